@@ -5,7 +5,7 @@ from __future__ import annotations
 import subprocess
 from pathlib import Path
 
-COMMITS = {"0.1.0": "eb5a9a4", "0.3.0": "3bedaaf"}
+COMMITS = {"0.1.0": "eb5a9a4", "0.3.0": "3bedaaf", "0.4.0": "8f96a43"}
 """The commit of each release that nodes may still run beside those of the present one."""
 _ROOT = Path(__file__).parents[2]
 

@@ -23,6 +23,8 @@ KEPT = Path(__file__).parent / "kept"
 _OF_APPLY = ("state/**/*.py", "script/*.py", "redis/*.py", "operations/*.py", "glob.py")
 """The modules whose constants count. Release 0.1.0 had others, and is not recorded again."""
 SEED, ENTRIES = 20_261_221, 4_000
+SENDERS = (b"", b"default\0\x00192.0.2.1:50000", b"team\0worker\x00192.0.2.2:50001")
+"""Clients as `pack_sender` encodes them: user, client name and address. Empty means unknown."""
 
 
 class Applied(msgspec.Struct, array_like=True):
@@ -54,14 +56,23 @@ def load(version: str) -> Kept:
     return msgspec.msgpack.decode(lzma.decompress(path_of(version).read_bytes()), type=Kept)
 
 
+def ended_waits(table: Any) -> list[tuple[Any, ...]]:
+    """Return the waits that the last entry ended, as they are stored in a recording."""
+    return [
+        (end.ticket, end.client, end.outcome, end.names, end.owner, end.request)
+        if hasattr(end, "outcome")
+        else (end.ticket, end.client, None, (), b"", b"")  # a blocked pop that was offered an item
+        for end in table.take_ended()
+    ]
+
+
 def record(seed: int, entries: int, tests: Path) -> Kept:
     """Apply random entries with the release that is imported; `tests` are its tests."""
     from tests_releases_commands import Commands, scripts_in
 
     import resplock
-    from resplock import levels, limits
+    from resplock import levels, limits, operations
     from resplock.node.messages import pack
-    from resplock.operations import encode_batch
     from resplock.redis import unsupported
     from resplock.state.snapshots import TableSnapshot
     from resplock.state.table import LockTable
@@ -79,13 +90,14 @@ def record(seed: int, entries: int, tests: Path) -> Kept:
     for _ in range(entries):
         stamp_ms += rng.choice((0, 1, 5, 40, 700, 12_000 if rng.random() < 0.1 else 3))
         run = [commands.draw() for _ in range(rng.choice((1, 1, 2, 5)))]
-        payload = encode_batch(run)
-        outcomes = pack(table.apply(first, stamp_ms, run))
-        ended: list[Any] = [
-            (end.ticket, end.client, end.outcome, end.names, end.owner, end.request)
-            for end in table.take_ended()
-        ]
-        raw = msgspec.Raw(encode(outcomes)), msgspec.Raw(encode(ended))
+        batch: list[Any] = [run]
+        if hasattr(
+            operations, "Senders"
+        ):  # from 0.4.0 on, an entry names the client of each command
+            batch.append(operations.Senders(tuple(rng.choice(SENDERS) for _ in run)))
+        payload = operations.encode_batch(*batch)
+        outcomes = pack(table.apply(first, stamp_ms, *batch))
+        raw = msgspec.Raw(encode(outcomes)), msgspec.Raw(encode(ended_waits(table)))
         made.append(Applied(first, stamp_ms, payload, *raw))
         first += len(run)
     table.check()

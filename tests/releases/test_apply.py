@@ -15,20 +15,28 @@ from msgspec.structs import replace
 
 from resplock import levels, limits
 from resplock.node.messages import pack
-from resplock.operations import Answer, ClientId, Executed, LockInfo, LockPage, decode_batch
+from resplock.operations import (
+    Answer,
+    ClientId,
+    Executed,
+    LockInfo,
+    LockPage,
+    decode_batch,
+    decode_sent,
+)
 from resplock.state.snapshots import restore
 from resplock.state.table import LockTable
 from resplock.types import LockName
 from tests.releases import record
 from tests.state.twin import image
 
-LEVELS = {"0.1.0": 1, "0.3.0": 13}
+LEVELS = {"0.1.0": 1, "0.3.0": 13, "0.4.0": 14}
 """The level that each release was recorded at."""
 
 UNUSED = ("SCRIPT_ELEMENTS_STEPS_MAX", "SCRIPT_SEARCHED_MAX", "SCRIPT_UNDECLARED_KEYS_MAX")
 """Bounds that only levels between those of the releases had."""
 
-_End = tuple[int, ClientId | None, Answer, tuple[LockName, ...], bytes, bytes]
+_End = tuple[int, ClientId | None, Answer | None, tuple[LockName, ...], bytes, bytes]
 
 
 @pytest.fixture(scope="module", params=LEVELS)
@@ -57,18 +65,15 @@ def test_the_same_log_gives_the_same_answers_and_the_same_table(kept: Any) -> No
     table = LockTable()
     table.raise_level(LEVELS[version])
     for entry in log.entries:
-        run = decode_batch(entry.payload)
+        run, senders = decode_sent(entry.payload)
         outcomes = [
             as_answered_by(version, outcome)
-            for outcome in pack(table.apply(entry.first, entry.stamp_ms, run))
+            for outcome in pack(table.apply(entry.first, entry.stamp_ms, run, senders))
         ]
         expected = msgspec.msgpack.decode(entry.outcomes, type=list[Answer])
         for operation, outcome, before in zip(run, outcomes, expected, strict=True):
             assert outcome == before, f"at {entry.first}, of {operation}"
-        ended = [
-            (end.ticket, end.client, end.outcome, end.names, end.owner, end.request)
-            for end in table.take_ended()
-        ]
+        ended = record.ended_waits(table)
         assert ended == msgspec.msgpack.decode(entry.ended, type=list[_End]), entry.first
     assert image(table) == image(restore(iter(log.snapshot)))
 
