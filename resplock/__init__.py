@@ -64,7 +64,7 @@ if TYPE_CHECKING:
         Semaphore,
     )
 
-__version__ = "0.4.0"
+__version__ = "0.5.0"
 __all__ = [
     "AsyncElection",
     "AsyncLock",

@@ -24,9 +24,11 @@ RELEASE_0_3: Final = 13
 that reach a limit have changed nothing."""
 RELEASE_0_4: Final = 14
 """The rules of release 0.4.0."""
-NEWEST: Final = RELEASE_0_4
+RELEASE_0_5: Final = 15
+"""The rules of release 0.5.0."""
+NEWEST: Final = RELEASE_0_5
 """The newest level that this release knows."""
-KNOWN: Final = (FIRST, RELEASE_0_3, RELEASE_0_4)
+KNOWN: Final = (FIRST, RELEASE_0_3, RELEASE_0_4, RELEASE_0_5)
 """The levels of all releases, in ascending order."""
 
 
