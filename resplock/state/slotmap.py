@@ -12,8 +12,9 @@ immutable and every write goes through `writable`.
 from __future__ import annotations
 
 from binascii import crc_hqx
+from bisect import bisect_left, insort
 from collections.abc import Iterator
-from itertools import compress, islice
+from itertools import islice
 from typing import Generic, TypeVar
 
 from resplock.limits import SLOTS
@@ -31,20 +32,21 @@ def _number(name: LockName) -> int:
 class SlotMap(Generic[Record]):
     """A map from names to records, with a dict for each hash slot."""
 
-    __slots__ = ("_slots", "_views")
+    __slots__ = ("_allocated", "_slots", "_views")
 
     def __init__(self) -> None:
         self._slots: list[dict[LockName, Record] | None] = [None] * SLOTS
+        self._allocated: list[int] = []
+        """The numbers of the slots that have a dict, ascending, so that a small map is cheap to scan."""
         self._views: list[Frozen[Record]] = []
 
     def __len__(self) -> int:
-        return sum(len(slot) for slot in self._slots if slot)
+        return sum([self.count(number) for number in self._allocated])
 
     def __iter__(self) -> Iterator[tuple[LockName, Record]]:
         """Yield every record, slot by slot, sorted by name within a slot."""
-        for slot in self._slots:
-            if slot:
-                yield from sorted(slot.items())
+        for number in self.used_slots():
+            yield from self.sorted_slot(number)
 
     def get(self, name: LockName) -> Record | None:
         """Return the record, or None."""
@@ -57,6 +59,7 @@ class SlotMap(Generic[Record]):
         slot = self._slots[number]
         if slot is None:
             slot = self._slots[number] = {}
+            insort(self._allocated, number)
         if self._views:
             for view in self._views:
                 view.preserve(number, slot)
@@ -109,7 +112,8 @@ class SlotMap(Generic[Record]):
 
     def used_slots(self, first: int = 0) -> list[int]:
         """Return the numbers of the slots that have records, from `first` on."""
-        return list(compress(range(first, SLOTS), self._slots[first:]))
+        slots, allocated = self._slots, self._allocated
+        return [number for number in allocated[bisect_left(allocated, first) :] if slots[number]]
 
 
 class Frozen(Generic[Record]):

@@ -135,6 +135,9 @@ class LockTable(Ledger):
             Execute: self.execute,
             Publish: self._publish,
         }
+        self.on_applied: Callable[[int, int, Sequence[Operation], list[Answer]], None] | None = None
+        """Called after each entry with its first index, stamp, operations and answers. The simulator checks
+        its invariants here, because it cannot wrap `apply` in the compiled build."""
 
     # --- what the node asks ----------------------------------------------------------------------
 
@@ -152,19 +155,18 @@ class LockTable(Ledger):
         known.
         """
         self._begin(first, stamp_ms)
-        if senders is None:
-            return [
-                self._carry_out(operation, index)
-                for index, operation in enumerate(operations, first)
-            ]
         outcomes: list[Answer] = []
-        each = senders.each() if senders.counts else senders.clients
+        each: Sequence[bytes] = ()
+        if senders is not None:
+            each = senders.each() if senders.counts else senders.clients
         known = len(each)
         run = operations if isinstance(operations, list) else [*operations]
         for position, operation in enumerate(run):
             client = each[position] if position < known else b""
             self.by = self.shared.one(client) if client else b""
             outcomes.append(self._carry_out(operation, first + position))
+        if self.on_applied is not None:
+            self.on_applied(first, stamp_ms, operations, outcomes)
         return outcomes
 
     def may_take_long(self, operations: Sequence[Operation]) -> bool:
@@ -208,6 +210,8 @@ class LockTable(Ledger):
                 yield
             if len(outcomes) % limits.OPERATIONS_PIECE == 0:
                 yield
+        if self.on_applied is not None:
+            self.on_applied(first, stamp_ms, operations, outcomes)
         return outcomes
 
     def _begin(self, first: int, stamp_ms: int) -> None:

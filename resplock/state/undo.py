@@ -37,7 +37,7 @@ class NotedLocks(SlotMap[Lock]):
 
     def __init__(self, locks: SlotMap[Lock]) -> None:
         self.all = locks
-        self._slots = locks._slots
+        self._slots, self._allocated = locks._slots, locks._allocated
         self._views = []
         self.before: list[tuple[LockName, Lock | None]] = []
 

@@ -10,7 +10,7 @@ see.
     tables       random logs: at once and in pieces, with snapshots, restores and dry runs meanwhile
     requests     what the parser makes of random bytes, cut anywhere
     scripts      random Lua, with its steps
-    clusters     the simulator, with a table beside the cluster
+    clusters     the simulator
 
 `calls` draws the words of commands. `child` runs a program in one form, and `comparing` two of them.
 """

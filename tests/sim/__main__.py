@@ -1,6 +1,12 @@
 """`python -m tests.sim`: see the package."""
 
-from tests.sim.campaign import main
+import sys
+
+from resplock import compiled
 
 if __name__ == "__main__":
+    if "--pure-python" not in sys.argv:
+        compiled.choose()  # before the first import of a module that may be compiled
+    from tests.sim.campaign import main
+
     main()

@@ -23,6 +23,7 @@ def main(argv: list[str] | None = None) -> None:
     parser.add_argument("--seeds", type=int, default=100, help="how many (default 100)")
     parser.add_argument("--start", type=int, default=1, help="the first (default 1)")
     parser.add_argument("--jobs", type=int, default=os.cpu_count() or 1, help="processes")
+    parser.add_argument("--pure-python", action="store_true", help="ignore the compiled build")
     options = parser.parse_args(argv)
     if options.seed is not None:
         sys.exit(_replay(options.seed))

@@ -30,6 +30,7 @@ from tests.sim.asking import waits
 from tests.sim.disk import Damaged, Disk, DiskFull, SnapshotFile
 from tests.sim.linearizable import NEVER
 from tests.sim.members import Gate
+from tests.sim.observer import Observer
 from tests.sim.transfer import Incoming
 from tests.sim.world import MS, S, Violation
 
@@ -129,7 +130,7 @@ class Host:
             return
         self.world.note(self.id, "loses power" if power else "is killed")
         self.process = None
-        process.ended_at = self.world.now
+        process.ended_at, process.is_dead = self.world.now, True
         if power:
             self.disk.lose_power(self.rng)
         else:
@@ -147,6 +148,7 @@ class Process:
         self.simulation = simulation = host.simulation
         self.incarnation = host.incarnation
         self.ended_at = NEVER
+        self.is_dead = False
         self.is_busy = False
         """Writing and syncing, which blocks the loop."""
         self.is_stopped = False
@@ -181,6 +183,7 @@ class Process:
             if self._has_ballast:
                 ballast.put_into(table)
         self.release, self.version = host.release, host.version
+        self.observer = Observer(self)
         simulation.safety.watch(self, table, meta)
         simulation.safety.installed(self, meta)
         election_timeout_ms, lease = knobs.election_timeout_ms, knobs.lease
@@ -211,7 +214,7 @@ class Process:
         if lease:
             host.promise_ms = max(host.promise_ms, config.promise_ms)
         rng = random.Random(host.rng.random())
-        core = RaftCore(config, disk, rng, Index(meta.index), voting_mark=voting_mark)
+        self.core = core = RaftCore(config, disk, rng, Index(meta.index), voting_mark=voting_mark)
         if self.version:
             core.remember(disk.marks)
         self.node = Node(core, table, settings, meta, self.incarnation)
@@ -219,16 +222,8 @@ class Process:
         self.node.fitness.recall(disk.unapplied_from)
         self.gate = Gate(self)
 
-    @property
-    def core(self) -> RaftCore:
-        return self.node.core
-
     def mono_ms(self) -> int:
         return self.host.clock.mono_ms(self.world.now)
-
-    @property
-    def is_dead(self) -> bool:
-        return self.ended_at < NEVER
 
     # --- events ----------------------------------------------------------------------------------
 
@@ -377,11 +372,11 @@ class Process:
         node = self.node
         self.simulation.safety.committed(self)
         last = node.core.last_index
-        was_right = ballast.is_right(node.table)
+        table = node.table
         node.gather(self.mono_ms(), self.host.clock.unix_ms(now_us))
         if (replaced := node.take_replaced()) is not None:
             self._replaced(replaced)
-            if was_right and not ballast.is_right(node.table):
+            if ballast.is_right(table) and not ballast.is_right(node.table):
                 raise Violation(f"{self.id} had the right table, and was given a wrong one")
         if node.core.last_index > last:
             self.simulation.safety.appended(self, last)
@@ -451,7 +446,7 @@ class Process:
     def _finish(self, ready: Ready) -> None:
         self._send(ready.send_after_persist)
         self._step_done()
-        self.node.advance(ready, self._is_late)
+        self.observer.advance(ready, self._is_late)
         self.simulation.safety.advanced(self, ready)
         for to_id in ready.snapshots_wanted:
             self._send_snapshot(to_id)
@@ -610,13 +605,12 @@ def with_turn(
     process: Process, action: Callable[..., None], arguments: tuple[Any, ...] = ()
 ) -> None:
     """An event and the turn that follows it."""
-
-    def event() -> None:
+    try:
         action(*arguments)
         if not process.is_busy:
             process.turn()
-
-    with_crash(process, event)
+    except Exception as error:  # noqa: BLE001
+        _crashed(process, error)
 
 
 def with_crash(
@@ -625,9 +619,11 @@ def with_crash(
     """The rest of a turn."""
     try:
         action(*arguments)
-    except Crashed:
-        pass
-    except Violation:
-        raise
-    except Exception as error:
+    except Exception as error:  # noqa: BLE001
+        _crashed(process, error)
+
+
+def _crashed(process: Process, error: Exception) -> None:
+    """Raise Violation unless the simulator itself has crashed the process."""
+    if not isinstance(error, Crashed):
         raise Violation(f"{process.id} failed: {type(error).__name__}: {error}") from error

@@ -11,15 +11,13 @@ from __future__ import annotations
 import dataclasses
 from bisect import bisect_right
 from collections import Counter
-from collections.abc import Generator, Iterator, Sequence
-from contextlib import contextmanager, nullcontext
-from functools import partial
+from collections.abc import Iterator, Sequence
 from itertools import chain
 from typing import TYPE_CHECKING
-from unittest.mock import patch
 
 import msgspec
 
+from resplock.node.node import _AppliedAll
 from resplock.operations import (
     Answer,
     Blocked,
@@ -29,8 +27,6 @@ from resplock.operations import (
     Granted,
     NameOrigins,
     Offered,
-    Operation,
-    Senders,
 )
 from resplock.raft.entries import (
     Configuration,
@@ -41,7 +37,6 @@ from resplock.raft.entries import (
 )
 from resplock.raft.messages import AppendReply, HeartbeatReply, Message, PreVoteRequest, VoteReply
 from resplock.raft.ready import Ready
-from resplock.state.redis import scripts
 from resplock.state.table import LockTable
 from resplock.types import Index, LockName, NodeId, Term
 from tests.sim import ballast, naming
@@ -74,10 +69,6 @@ _LOGS_EVERY = 64
 """Two logs are compared after so many entries."""
 _TOLD = 3 * S
 """When all is well, the log knows after so long that a client has gone."""
-_DEAF = 0.3
-"""How many processes collect no events, as far as somebody else does: they apply alike all the same."""
-_INTERPRETS = 0.3
-"""How many processes run every script by the interpreter, also those for which there is a short path."""
 _ENDS = ("released", "expired", "broken", "deleted")
 """The events that end a hold."""
 Results = tuple[Sequence[Answer], Sequence[Ended], Sequence[Event]]
@@ -99,6 +90,8 @@ class Safety:
         self.high_commit = (0, 0, 0)
         """The highest commit index anywhere, its entry's term, and the term in which it was seen."""
         self._configurations: list[tuple[int, Configuration]] = []
+        self._newest_configurations: dict[Process, tuple[Entry, Configuration | None]] = {}
+        """For each process, the last entry of its log at the last check, and the configuration there."""
         self._appended: dict[tuple[int, int], int] = {}
         """When the entry of this term that begins at this index was appended by its leader."""
         self._last_stamp = (0, 0)
@@ -114,7 +107,8 @@ class Safety:
         self._connections = simulation.connections
         self.calm_since = 0 if not knobs.faults else NEVER
         """Since when nothing fails any more."""
-        self._applied_first = 0
+        self.applied_first = 0
+        """The first index of the newest entry that any replica has applied."""
         self._results: dict[int, Results] = {}
         self._states: dict[int, bytes] = {}
         self._stamps: dict[int, int] = {}
@@ -177,6 +171,9 @@ class Safety:
         core = process.core
         if core.is_unfit:
             self.unfit_until = self._world.now
+            error = process.node.fitness.error
+            if error is not None and not isinstance(error, Planted | _AppliedAll):
+                raise Violation(f"{process.id} failed: {type(error).__name__}: {error}") from error
         elif self._simulation.failing and not ballast.is_right(process.node.table):
             raise Violation(f"I21: {process.id} goes on with a table that is half changed")
         found = process.node.comparison.last
@@ -232,7 +229,11 @@ class Safety:
         tail_first = core.log.tail_first
         on_disk = (entry for entry in reversed(process.host.disk.kept) if entry.last < tail_first)
         expected: Configuration | None = None
+        checked, found = self._newest_configurations.get(process, (None, None))
         for entry in chain(reversed(core.log.tail), on_disk):
+            if entry is checked:  # by log matching, nothing before it has changed
+                expected = found
+                break
             if entry.kind is EntryKind.CONFIG:
                 expected = configuration_of(entry)
                 break
@@ -241,6 +242,8 @@ class Safety:
                 if index < tail_first:
                     expected = configuration
                     break
+        if core.log.tail:
+            self._newest_configurations[process] = (core.log.tail[-1], expected)
         if expected is not None and core.configuration != expected:
             raise Violation(f"{core.id} goes by {core.configuration}, its log says {expected}")
 
@@ -341,61 +344,13 @@ class Safety:
     def watch(self, process: Process, table: LockTable, meta: SnapshotMeta) -> None:
         """Look at everything that this table applies from now on; it is as of `meta`."""
         self._check_restored(process, table, meta)
-        is_deaf = self._world.rng(f"deaf/{process.incarnation}").random() < _DEAF
-        interprets = self._world.rng(f"interprets/{process.incarnation}").random() < _INTERPRETS
-        natives = partial(patch.object, scripts, "NATIVES", {}) if interprets else nullcontext
-
-        def apply(
-            first: int,
-            stamp_ms: int,
-            operations: Sequence[Operation],
-            senders: Senders | None = None,
-        ) -> list[Answer]:
-            with _seen(process):
-                table.keeps_events = first > self._applied_first or not is_deaf
-                with natives():
-                    outcomes = LockTable.apply(table, first, stamp_ms, operations, senders)
-                note(first, stamp_ms, operations, outcomes)
-                return outcomes
-
-        def apply_in_pieces(
-            first: int,
-            stamp_ms: int,
-            operations: Sequence[Operation],
-            senders: Senders | None = None,
-        ) -> Generator[None, None, list[Answer]]:
-            table.keeps_events = first > self._applied_first or not is_deaf
-            pieces = LockTable.apply_in_pieces(table, first, stamp_ms, operations, senders)
-            while True:
-                try:
-                    with _seen(process), natives():
-                        next(pieces)
-                except StopIteration as done:
-                    outcomes: list[Answer] = done.value
-                    break
-                yield
-            with _seen(process):
-                note(first, stamp_ms, operations, outcomes)
-            return outcomes
-
-        def note(
-            first: int, stamp_ms: int, operations: Sequence[Operation], outcomes: list[Answer]
-        ) -> None:
-            ended = LockTable.take_ended(table)
-            table.take_ended = lambda: ended  # type: ignore[method-assign]
-            events = LockTable.take_events(table)
-            if not table.keeps_events:
-                events = list(self._results[first][2])
-            applied = outcomes, ended, events
-            self._applied(
-                process, table, Applied(first, stamp_ms, operations, *applied, self._world.now)
-            )
-
         for caller in self._simulation.failing:
             caller.plant(process, table)
-        table.apply = apply  # type: ignore[method-assign]
-        table.apply_in_pieces = apply_in_pieces  # type: ignore[method-assign]
-        table.take_events = list  # type: ignore[method-assign]
+        process.observer.attach(table)
+
+    def events_of(self, first: int) -> Sequence[Event]:
+        """Return the events that the first replica to apply an entry collected."""
+        return self._results[first][2]
 
     def _check_restored(self, process: Process, table: LockTable, meta: SnapshotMeta) -> None:
         # The level is raised after an entry has been applied and looked at.
@@ -413,10 +368,11 @@ class Safety:
     def _versions_at(self, index: int) -> int:
         return self._stamps.get(index, 0)
 
-    def _applied(self, process: Process, table: LockTable, entry: Applied) -> None:
+    def applied(self, process: Process, table: LockTable, entry: Applied) -> None:
+        """Check an entry that a replica has just applied."""
         first, results = entry.first, self._comparable(entry)
         last = first + max(len(entry.operations), 1) - 1
-        if first > self._applied_first:
+        if first > self.applied_first:
             self._apply_first(process, table, entry)
             self._stamps[last] = table.last_version
             self._results[first] = results
@@ -453,7 +409,7 @@ class Safety:
     def _apply_first(self, process: Process, table: LockTable, entry: Applied) -> None:
         """An entry that nobody has applied before: the model and the clients' history follow."""
         first, stamp_ms = entry.first, entry.stamp_ms
-        self._applied_first = first
+        self.applied_first = first
         appended = self._append_time(process, first)
         self._simulation.rules.follow(entry, appended)
         entry = self._without_elements(entry, table)
@@ -656,17 +612,6 @@ class Safety:
             return False
         granted_at = self._granted_at[hold.version]
         return connection.has_left and max(connection.gone_at, granted_at, self.calm_since) < since
-
-
-@contextmanager
-def _seen(process: Process) -> Iterator[None]:
-    """Report errors that the node would take for those of a command."""
-    try:
-        yield
-    except (Planted, StopIteration):
-        raise
-    except Exception as error:
-        raise Violation(f"{process.id} failed: {type(error).__name__}: {error}") from error
 
 
 def _names_of(entry: Applied) -> Iterator[str]:

@@ -70,7 +70,6 @@ class Simulation:
         seed: int,
         tell: Callable[[str], None] | None = None,
         knobs: Knobs | None = None,
-        safety: type[Safety] = Safety,
     ) -> None:
         self.world = World(seed, tell)
         self.knobs = knobs or knobs_module.draw_world(self.world)
@@ -85,7 +84,7 @@ class Simulation:
         self.items = jobs.Ledger(self)
         self.rules = users.Rules()
         self.libraries = libraries.Calls(Rules(ends_are_prompt=self.knobs.ends_per_entry > 1))
-        self.safety = safety(self)
+        self.safety = Safety(self)
         self.transfers = Transfers(self)
         self._incarnations = 0
         self.rate_max = (1000 + self.knobs.drift_permille) / 1000

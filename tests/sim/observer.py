@@ -1,0 +1,87 @@
+"""Reports every entry that a replica applies to the safety checks.
+
+The observer replaces no method, so it works with the compiled build as well as with the pure-Python build.
+It also varies two things that must not affect the result of `apply`: whether the replica collects events,
+and whether scripts take their native fast paths.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from typing import TYPE_CHECKING
+
+from resplock.operations import Answer, Operation
+from resplock.raft.ready import Ready
+from resplock.state.redis.native import NATIVES
+from resplock.state.table import LockTable
+from tests.sim.entry import Entry
+from tests.sim.world import Violation
+
+if TYPE_CHECKING:
+    from tests.sim.host import Process
+
+_WITHOUT_EVENTS = 0.3
+"""The share of processes that collect no events for entries that another replica has applied already."""
+_WITHOUT_NATIVES = 0.3
+"""The share of processes that run every script in the interpreter."""
+
+
+class Observer:
+    """Observes the state machines of one process."""
+
+    def __init__(self, process: Process) -> None:
+        self._process = process
+        self._safety = process.simulation.safety
+        rng, number = process.world.rng, process.incarnation
+        self._wants_events = rng(f"deaf/{number}").random() >= _WITHOUT_EVENTS
+        self._uses_natives = rng(f"interprets/{number}").random() >= _WITHOUT_NATIVES
+
+    def attach(self, table: LockTable) -> None:
+        """Report every entry that `table` applies from now on."""
+
+        def applied(
+            first: int, stamp_ms: int, operations: Sequence[Operation], outcomes: list[Answer]
+        ) -> None:
+            try:
+                self._report(table, Entry(first, stamp_ms, operations, outcomes, (), ()))
+            except Exception as error:  # the node would take it for an error in a command
+                raise Violation(f"checking entry {first} failed: {error!r}") from error
+
+        table.on_applied = applied
+        table.keeps_events = self._wants_events
+
+    def _report(self, table: LockTable, entry: Entry) -> None:
+        process, safety = self._process, self._safety
+        entry.now = process.world.now
+        entry.ended = table.ended[:]
+        if not table.keeps_events:
+            entry.events = safety.events_of(entry.first)
+        elif table is process.node.table:  # the node has taken the events of earlier pieces
+            entry.events = process.node.take_events() + table.take_events()
+        else:
+            entry.events = table.take_events()
+        safety.applied(process, table, entry)
+        self._choose_events(table, entry.first + max(len(entry.operations), 1))
+
+    def _choose_events(self, table: LockTable, next_index: int) -> None:
+        """The first replica to apply an entry always collects its events, because the checks need them."""
+        table.keeps_events = self._wants_events or next_index > self._safety.applied_first
+
+    def advance(self, ready: Ready, is_late: Callable[[], bool]) -> None:
+        """Call `Node.advance`."""
+        node = self._process.node
+        if not ready.committed:
+            node.advance(ready, is_late)
+            return
+        if ready.installed is not None or not node.has_long_entry:
+            node.take_events()  # of an entry that was abandoned halfway
+            self._choose_events(node.table, ready.committed[0].first)
+        if self._uses_natives:
+            node.advance(ready, is_late)
+            return
+        natives = NATIVES.copy()
+        NATIVES.clear()
+        try:
+            node.advance(ready, is_late)
+        finally:
+            NATIVES.update(natives)
