@@ -67,7 +67,7 @@ WAITERS_PER_LOCK = 10_000
 WAITERS_MAX = 100_000
 """Places in all queues together, about 1 kB each. Beyond that, new ones are answered -BUSY."""
 HOLDERS_PER_LOCK = 4096
-"""Holds of one shared lock or semaphore. Beyond that, it has no room."""
+"""Holds of one shared lock or semaphore. Beyond that, requests wait, or are rejected with `max_holders`."""
 DEADLOCK_STEPS_MAX = 256
 """Steps from owner to owner in the search for a cycle: half a millisecond, and only if somebody may be
 waiting for the owner."""

@@ -142,6 +142,15 @@ class Held(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=2):
     advice: Advice
 
 
+class HeldAtHolderLimit(Held, frozen=True, gc=False, array_like=True, tag=111):
+    """The request is compatible with the lock's holds, but the lock already has `max_holders` of them.
+
+    From feature level RELEASE_0_5 on; below it, the answer is a plain Held.
+    """
+
+    max_holders: int
+
+
 class Lost(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=3):
     """The REQUEST was granted with this version before, and that hold has ended since."""
 
@@ -256,6 +265,7 @@ LockAnswer: TypeAlias = (
     Granted
     | GrantedNumber
     | Held
+    | HeldAtHolderLimit
     | Lost
     | Renewed
     | Kept

@@ -40,6 +40,12 @@ class TimedOut(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=42):
     advice: Advice
 
 
+class TimedOutAtHolderLimit(TimedOut, frozen=True, gc=False, array_like=True, tag=112):
+    """The wait timed out. The fields are those of `HeldAtHolderLimit`."""
+
+    max_holders: int
+
+
 class QueueFull(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=45):
     """The queue of the lock has limits.WAITERS_PER_LOCK places already."""
 
@@ -102,5 +108,13 @@ class Unblocked(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=43):
 QueueOperation: TypeAlias = Cancel | Unblock
 
 QueueAnswer: TypeAlias = (
-    Queued | Blocked | TimedOut | QueueFull | Deadlock | Cancelled | NotWaiting | Unblocked
+    Queued
+    | Blocked
+    | TimedOut
+    | TimedOutAtHolderLimit
+    | QueueFull
+    | Deadlock
+    | Cancelled
+    | NotWaiting
+    | Unblocked
 )

@@ -296,6 +296,11 @@ def _replies(command: Command, described: dict[tuple[Field, ...], str]) -> Itera
             yield from _fields(own, "    ")
             yield f"    - the other fields as in {described[others]}"
             continue
+        if others[:-1] in described:
+            yield from _fields(own, "    ")
+            yield f"    - the other fields as in {described[others[:-1]]}, followed by:"
+            yield from _fields(others[-1:], "    ")
+            continue
         yield from _fields(reply.fields, "    ")
         if len(others) >= _SHARED_FIELDS_MIN:
             described[others] = f"`{reply.name}` of {_link(command.name)}"

@@ -609,6 +609,8 @@ def _outcome_encoders(protocol: int) -> Encoders:
         ops.GrantedNumber: _map_encoder(shapes.GRANTED_SLOT.fields, protocol),
         ops.Held: _map_encoder(shapes.HELD.fields, protocol),
         ops.TimedOut: _map_encoder(shapes.TIMEOUT.fields, protocol),
+        ops.HeldAtHolderLimit: _map_encoder(shapes.HELD_AT_HOLDER_LIMIT.fields, protocol),
+        ops.TimedOutAtHolderLimit: _map_encoder(shapes.TIMEOUT_AT_HOLDER_LIMIT.fields, protocol),
         ops.Queued: _map_encoder(shapes.QUEUED.fields, protocol),
         ops.Lost: _map_encoder(shapes.LOST.fields, protocol),
         ops.Released: _released_encoder(protocol),

@@ -198,6 +198,26 @@ TIMEOUT = Reply(
     (_status("timeout"), *_IN_THE_WAY),
     ops.TimedOut,
 )
+_MAX_HOLDERS = Field(
+    "max_holders",
+    RespType.INTEGER,
+    f"The maximum number of holders of one lock: {limits.HOLDERS_PER_LOCK}. Holds that have ended count "
+    "while their DELAY or ATLEAST lasts.",
+)
+HELD_AT_HOLDER_LIMIT = Reply(
+    "held at the holder limit",
+    RespType.MAP,
+    "Like `held`, when SHARED or LIMIT would admit another holder but the lock has the maximum number.",
+    (*HELD.fields, _MAX_HOLDERS),
+    ops.HeldAtHolderLimit,
+)
+TIMEOUT_AT_HOLDER_LIMIT = Reply(
+    "timeout at the holder limit",
+    RespType.MAP,
+    "Like `timeout`, when SHARED or LIMIT would admit another holder but the lock has the maximum number.",
+    (*TIMEOUT.fields, _MAX_HOLDERS),
+    ops.TimedOutAtHolderLimit,
+)
 QUEUED = Reply(
     "queued",
     RespType.MAP,

@@ -10,8 +10,17 @@ from collections.abc import Sequence
 
 from msgspec.structs import replace
 
-from resplock import limits
-from resplock.operations import Acquire, AcquireAll, Granted, GrantedNumber, Held, Options, Refused
+from resplock import levels, limits
+from resplock.operations import (
+    Acquire,
+    AcquireAll,
+    Granted,
+    GrantedNumber,
+    Held,
+    HeldAtHolderLimit,
+    Options,
+    Refused,
+)
 from resplock.state.backoff import FREE
 from resplock.state.ledger import Ledger
 from resplock.state.records import (
@@ -52,16 +61,23 @@ def names_of(operation: Acquisition) -> tuple[LockName, ...]:
 
 def fits(lock: Lock | None, options: Options) -> bool:
     """Return whether the holds of the lock, spent ones too, leave room for one more with these options."""
-    if lock is None:
-        return True
+    return lock is None or (not _has_max_holders(lock) and _is_compatible(lock, options))
+
+
+def _has_max_holders(lock: Lock) -> bool:
+    """Return whether the lock has as many holds as one lock may have. Spent holds count."""
+    extra = lock.extra
+    return len(lock.holds) + (0 if extra is None else len(extra.spent)) >= limits.HOLDERS_PER_LOCK
+
+
+def _is_compatible(lock: Lock, options: Options) -> bool:
+    """Return whether the lock's mode, permits and slots allow one more hold with these options."""
     if (extra := lock.extra) is not None and extra.spent:
         return _fits_beside_spent(lock, extra, options)
     if not lock.holds:
         return True
     mode = mode_of(options)
     if mode is Mode.EXCLUSIVE or mode is not lock.mode:
-        return False
-    if len(lock.holds) >= limits.HOLDERS_PER_LOCK:
         return False
     if mode is Mode.SHARED:
         return True
@@ -77,8 +93,6 @@ def _fits_beside_spent(lock: Lock, extra: Extra, options: Options) -> bool:
     """Return the same for a lock that has spent holds. What they are may differ from what is held now."""
     mode = mode_of(options)
     if mode is Mode.EXCLUSIVE or (lock.holds and mode is not lock.mode):
-        return False
-    if len(lock.holds) + len(extra.spent) >= limits.HOLDERS_PER_LOCK:
         return False
     used = extra.used
     for each in extra.spent:
@@ -187,13 +201,19 @@ def _obstacle_at(ledger: Ledger, name: LockName, lock: Lock, options: Options, a
     owner, version = None, 0
     if lock.holds and not fits(lock, options):
         hold = lock.holds[0]
-        owner, version, left_ms = hold.shown_owner, hold.version, hold.remaining_ms(now_ms)
+        owner, version, left_ms = hold.shown_owner, hold.version, ledger.remaining_ms(hold, now_ms)
     elif ahead and (front := ledger.queues.front(name)) is not None:
         owner, left_ms = front.owner, max(front.ends_ms - now_ms, 1)
     else:
         left_ms = max(lock.reopens_ms - now_ms, 1)
     advice = ledger.means.advice(name, lock, ahead, now_ms, left_ms)
-    return Held(owner, version, left_ms, ledger.queues.count(name), advice)
+    waiters = ledger.queues.count(name)
+    if ledger.feature_level >= levels.RELEASE_0_5 and _has_max_holders(lock):
+        if _is_compatible(lock, options):
+            return HeldAtHolderLimit(
+                owner, version, left_ms, waiters, advice, limits.HOLDERS_PER_LOCK
+            )
+    return Held(owner, version, left_ms, waiters, advice)
 
 
 # --- grants --------------------------------------------------------------------------------------
@@ -271,7 +291,9 @@ def extend(
     extended = renewed(hold, ledger.now, deadline_ms, ttl_ms, metadata, terms, ledger.by)
     ledger.put_hold(name, lock, hold, extended)
     ledger.add_event("renewed", name, hold.owner, hold.version)
-    return _granted(hold, extended.remaining_ms(ledger.clock_ms), waiters_of(ledger, [name]))
+    return _granted(
+        hold, ledger.remaining_ms(extended, ledger.clock_ms), waiters_of(ledger, [name])
+    )
 
 
 def claim(ledger: Ledger, name: LockName, hold: Hold, options: Options) -> None:

@@ -12,7 +12,13 @@ from __future__ import annotations
 from collections import deque
 from collections.abc import Iterable
 
-from resplock.operations import Answer, TimedOut, Unblocked
+from resplock.operations import (
+    Answer,
+    HeldAtHolderLimit,
+    TimedOut,
+    TimedOutAtHolderLimit,
+    Unblocked,
+)
 from resplock.state.grants import can_be_granted, grant, obstacle
 from resplock.state.ledger import Ledger
 from resplock.state.records import Place
@@ -65,7 +71,13 @@ def time_out(ledger: Ledger, place: Place, index: int) -> None:
     """End a place as timed out. The next waiter is not served yet."""
     held = obstacle(ledger, place.names, place.options, place)
     waiters = held.waiters - 1
-    outcome = TimedOut(held.owner, held.version, held.ttl_ms, waiters, held.advice)
+    outcome: TimedOut
+    if isinstance(held, HeldAtHolderLimit):
+        outcome = TimedOutAtHolderLimit(
+            held.owner, held.version, held.ttl_ms, waiters, held.advice, held.max_holders
+        )
+    else:
+        outcome = TimedOut(held.owner, held.version, held.ttl_ms, waiters, held.advice)
     end_place(ledger, place, outcome, b"timeout", index)
 
 

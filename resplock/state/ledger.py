@@ -46,6 +46,7 @@ from resplock.state.records import (
     with_changed,
     with_queue,
     without_holds,
+    without_repeatable_release,
 )
 from resplock.state.requests import Requests
 from resplock.state.script_cache import ScriptCache
@@ -187,6 +188,21 @@ class Ledger:
         """Return the deadline of a hold that gets this TTL now; 0 if it never expires."""
         return deadline_at(self.clock_ms + ttl_ms) if ttl_ms else 0
 
+    def expiry_ms(self, hold: Hold) -> int:
+        """Return the expiry time that commands report and act on, on the replicated clock; 0 for never.
+
+        An unclaimed grant ends at its claim deadline if that comes before the end of its TTL. Below feature
+        level RELEASE_0_5, commands see only the TTL.
+        """
+        if hold.terms is None or self.feature_level < levels.RELEASE_0_5:
+            return hold.deadline_ms
+        return hold.ends_ms
+
+    def remaining_ms(self, hold: Hold, now_ms: int) -> int:
+        """Return the time from `now_ms` until `expiry_ms`, at least 1; 0 if the hold never expires."""
+        expiry_ms = hold.deadline_ms if hold.terms is None else self.expiry_ms(hold)
+        return max(expiry_ms - now_ms, 1) if expiry_ms else 0
+
     def next_version(self, index: int) -> int:
         """Return a new fencing version: above all earlier ones, and not below the log index."""
         version = self.last_version + 1
@@ -224,6 +240,9 @@ class Ledger:
 
     def add_hold(self, name: LockName, before: Lock | None, after: Lock, hold: Hold) -> None:
         """Replace a lock by `after`, which has one more hold."""
+        extra = after.extra
+        if extra is not None and extra.spent and self.feature_level >= levels.RELEASE_0_5:
+            after = without_repeatable_release(after, hold.owner)
         self.put(name, before, after)
         self.owners.add(hold.owner, name)
         self._tie(name, hold)

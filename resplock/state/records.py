@@ -146,10 +146,6 @@ class Hold(msgspec.Struct, frozen=True, gc=False, array_like=True):
         """The number of the hold, or None if it has none."""
         return None if self.terms is None else self.terms.number
 
-    def remaining_ms(self, stamp_ms: int) -> int:
-        """Return the rest of the TTL at `stamp_ms`, at least 1; 0 if the hold never expires."""
-        return max(self.deadline_ms - stamp_ms, 1) if self.deadline_ms else 0
-
 
 def new_hold(
     now: Now,
@@ -209,7 +205,8 @@ class SpentHold(msgspec.Struct, frozen=True, gc=False, array_like=True):
     - `delayed_until_ms`: the end of its delay; 0 if it has none. Its owner can end it before.
     - `closed_until_ms`: the end of the shortest time that was asked for; 0 if that is over. Only an operator
       can end it before.
-    - `is_released`: whether its owner released it. Otherwise it was lost.
+    - `is_released`: whether a repeated release succeeds: its owner released it, and has not been granted the
+      lock again since (see `without_repeatable_release`).
     """
 
     owner: bytes
@@ -421,6 +418,21 @@ def with_changed(lock: Lock, old: Hold, new: Hold) -> Lock:
     if old.ends_ms and old.ends_ms == lock.next_deadline_ms:
         next_ms = sooner(earliest(holds), lock.reopens_ms)
     return _made(holds, next_ms, lock.mode, lock.extra or NO_EXTRA)
+
+
+def without_repeatable_release(lock: Lock, owner: bytes) -> Lock:
+    """Return the lock with none of this owner's spent holds marked as released.
+
+    A new grant supersedes them. If the new hold is lost, its release must not be mistaken for a repeated
+    release of an earlier one, and a lost hold may leave no record to tell the two apart.
+    """
+    extra = lock.extra or NO_EXTRA
+    if not [each for each in extra.spent if each.owner == owner and each.is_released]:
+        return lock
+    spent = [
+        replace(each, is_released=False) if each.owner == owner else each for each in extra.spent
+    ]
+    return replace(lock, extra=replace(extra, spent=tuple(spent)))
 
 
 def with_delay(lock: Lock, until_ms: int) -> Lock:

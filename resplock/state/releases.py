@@ -222,8 +222,8 @@ def release(ledger: Ledger, name: LockName, lock: Lock, hold: Hold, index: int) 
 def release_spent(ledger: Ledger, operation: Release, refusal: Answer, index: int) -> Answer:
     """Answer the release of a hold that its owner does not have any more.
 
-    refusal: the answer, unless the hold was released before and its shortest time goes on. An owner who has
-    lost the hold has to learn of that, but ends its delay by naming its version.
+    refusal: the answer, unless this repeats the release of the owner's latest hold during its minimum hold
+    time. An owner that lost the hold must be told so, but ends its delay by naming its version.
     """
     name = operation.name
     lock = ledger.locks.get(name)

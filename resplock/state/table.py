@@ -438,7 +438,9 @@ class LockTable(Ledger):
         self.totals.refusals += 1
         hold = lock.holds[0]
         advice = self.means.advice(name, lock, 0, self.clock_ms)
-        return Held(hold.shown_owner, hold.version, hold.remaining_ms(self.clock_ms), 0, advice)
+        return Held(
+            hold.shown_owner, hold.version, self.remaining_ms(hold, self.clock_ms), 0, advice
+        )
 
     def release(self, operation: Release, index: int) -> Answer:
         name = operation.name

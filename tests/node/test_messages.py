@@ -313,6 +313,8 @@ RESULTS: list[Result] = [
     ops.Executed((Granted(7, 5, 1), ops.Executed(()), INFO, ops.Advised(ADVICE), 1, None)),
     Loading(),
     GrantedNumber(7, 5, 1, 3),
+    ops.HeldAtHolderLimit(b"me", 7, 5, 0, ADVICE, 4096),
+    ops.TimedOutAtHolderLimit(b"me", 7, 5, 0, ADVICE, 4096),
 ]
 
 RELEASED: list[tuple[NodeMessage | SurveyMessage, str]] = [

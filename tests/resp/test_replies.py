@@ -187,6 +187,11 @@ OUTCOMES: list[tuple[ops.Answer | ops.NotDone, Any]] = [
     (ops.Held(None, 0, 70, 0, ADVICE), HELD | NOBODY | {b"waiters": 0}),
     (ops.TimedOut(b"o\r\n%d", 7, 250, 3, ADVICE), HELD | {b"status": b"timeout"}),
     (ops.TimedOut(None, 0, 70, 3, ADVICE), HELD | NOBODY | {b"status": b"timeout"}),
+    (ops.HeldAtHolderLimit(b"o\r\n%d", 7, 250, 3, ADVICE, 4096), HELD | {b"max_holders": 4096}),
+    (
+        ops.TimedOutAtHolderLimit(b"o\r\n%d", 7, 250, 3, ADVICE, 4096),
+        HELD | {b"status": b"timeout", b"max_holders": 4096},
+    ),
     (ops.Queued(2, 75), {b"status": b"queued", b"position": 2, b"estimated_wait_ms": 75}),
     (ops.Watched((7, 8)), b"OK"),
     (ops.Executed(None), None),

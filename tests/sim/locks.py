@@ -11,7 +11,6 @@ from collections.abc import Sequence
 
 from msgspec.structs import replace
 
-from resplock import levels
 from resplock.operations import (
     Answer,
     Cancelled,
@@ -33,6 +32,7 @@ from resplock.state.table import LockTable
 from resplock.types import LockName
 from tests.sim.asking import options_of
 from tests.sim.entry import Entry
+from tests.sim.reply_checks import ReleaseReplies, ReportedExpiries
 from tests.sim.strings import SCRIPTS
 from tests.sim.world import Violation
 from tests.state.model import Model, Others
@@ -51,13 +51,17 @@ class Locks:
         self._others: set[LockName] = set()
         """The keys of which the model knows nothing."""
         self._gone: set[ClientId] = set()
+        self._expiries = ReportedExpiries(self._names)
+        self._releases = ReleaseReplies(self._names)
         self.model = Model()
 
     def follow(self, entry: Entry, table: LockTable) -> None:
         """Raise Violation unless the model comes to the same."""
         self._check_askers(entry)
+        self._expiries.follow(entry, table)
+        self._releases.follow(entry, table)
         model, operations = self.model, entry.operations
-        model.has_spent = table.feature_level >= levels.RELEASE_0_4
+        model.level = table.feature_level
         model.numbers = numbers_of(entry.first, entry.outcomes)
         if self._has_others:
             operations = [each if self._knows(each) else _NOTHING for each in operations]

@@ -12,7 +12,7 @@ from dataclasses import dataclass, field, replace
 
 from msgspec import structs
 
-from resplock import limits
+from resplock import levels, limits
 from resplock.operations import (
     KEEP_TTL,
     Acquire,
@@ -35,6 +35,7 @@ from resplock.operations import (
     Granted,
     GrantedNumber,
     Held,
+    HeldAtHolderLimit,
     KeepAlive,
     Kept,
     Lost,
@@ -57,6 +58,7 @@ from resplock.operations import (
     SetUnixOffset,
     Stale,
     TimedOut,
+    TimedOutAtHolderLimit,
     Unblock,
     Unblocked,
     Undelivered,
@@ -164,8 +166,8 @@ class Model:
     holds: list[ModelHold] = field(default_factory=list)
     places: list[ModelPlace] = field(default_factory=list)
     delays: dict[LockName, int] = field(default_factory=dict)
-    has_spent: bool = False
-    """Whether holds are spent one by one, as from release 0.4 on. Before, a delay was that of the lock."""
+    level: int = levels.FIRST
+    """The feature level whose rules apply."""
     spent: list[SpentHold] = field(default_factory=list)
     freed: list[tuple[LockName, int]] = field(default_factory=list)
     """The numbers that were given back, in this order."""
@@ -194,6 +196,11 @@ class Model:
     numbers: dict[int, tuple[int, ...]] = field(default_factory=dict)
     """The table's answer to each Watch of this entry, by index. Set it before the entry is applied."""
     others: Others = field(default_factory=Others)
+
+    @property
+    def has_spent(self) -> bool:
+        """Whether holds are spent one by one. Before release 0.4, a delay applied to the whole lock."""
+        return self.level >= levels.RELEASE_0_4
 
     # --- entries ---------------------------------------------------------------------------------
 
@@ -277,7 +284,7 @@ class Model:
         if place.grace and place.grace < place.deadline:
             self.unqueue(place, Unblocked("disconnected"), b"disconnected")
         else:
-            self.unqueue(place, TimedOut(*self.obstacle(place)), b"timeout")
+            self.unqueue(place, self.rejection(place, timed_out=True), b"timeout")
 
     def run(self, operation: Operation) -> Answer:
         self.settle(*names_in(operation))
@@ -344,6 +351,12 @@ class Model:
         return sum(len(self.queue(name)) for name in names)
 
     def has_room(self, name: LockName, options: Options) -> bool:
+        return not self.is_full(name) and self.is_compatible(name, options)
+
+    def is_full(self, name: LockName) -> bool:
+        return len(self.held(name) + self.spent_of(name)) >= limits.HOLDERS_PER_LOCK
+
+    def is_compatible(self, name: LockName, options: Options) -> bool:
         living = self.held(name)
         holds = living + self.spent_of(name)
         if not holds:
@@ -386,6 +399,24 @@ class Model:
         if name in self.delays or self.ahead(name, asker):
             return False
         return self.has_room(name, options)
+
+    def rejection(
+        self,
+        asker: Options | ModelPlace,
+        names: tuple[LockName, ...] = (),
+        *,
+        timed_out: bool = False,
+    ) -> Held | TimedOut:
+        """Return the reply to a request that is not granted. It names the holder limit if that is why."""
+        fields = self.obstacle(asker, names)
+        options = asker.options if isinstance(asker, ModelPlace) else asker
+        names = asker.names if isinstance(asker, ModelPlace) else names
+        name = next((name for name in names if not self.is_free(name, asker)), None)
+        if name and self.level >= levels.RELEASE_0_5:
+            if self.is_full(name) and self.is_compatible(name, options):
+                kind = TimedOutAtHolderLimit if timed_out else HeldAtHolderLimit
+                return kind(*fields, limits.HOLDERS_PER_LOCK)
+        return TimedOut(*fields) if timed_out else Held(*fields)
 
     def obstacle(
         self, asker: Options | ModelPlace, names: tuple[LockName, ...] = ()
@@ -458,7 +489,7 @@ class Model:
             unheard = options.blocking and options.wait_ms > 0
             return self.grant(names, operation, unheard=unheard)
         if not options.wait_ms and options.blocking:
-            return Held(*self.obstacle(options, names))
+            return self.rejection(options, names)
         if len(self.places) >= limits.WAITERS_MAX:
             return Busy("")
         for name in names:
@@ -476,6 +507,8 @@ class Model:
         self, names: tuple[LockName, ...], mine: list[ModelHold], options: Options
     ) -> bool:
         if options.limit and options.permits > options.limit:
+            return True
+        if options.numbered and options.limit > limits.HOLDERS_PER_LOCK:
             return True
         semaphores = [hold for name in names for hold in self.held(name) if hold.limit]
         if options.limit:
@@ -526,7 +559,7 @@ class Model:
         if names_of(operation) != place.names:
             return SOME
         if not options.wait_ms and options.blocking:
-            return Held(*self.obstacle(place)[:3], len(self.ways(place)), NO_ADVICE)
+            return structs.replace(self.rejection(place), waiters=len(self.ways(place)))
         if mode_of(options) != mode_of(place.options):
             return SOME
         if options.numbered is not place.options.numbered:
@@ -618,6 +651,7 @@ class Model:
         for name in names:
             if not self.held(name):
                 self.limits[name] = 0
+            self.supersede(name, asked.owner)
             self.limits[name] = max(options.limit, self.limits[name])
             self.holds.append(
                 ModelHold(
@@ -642,6 +676,12 @@ class Model:
             )
             self.tell("acquired", name, asked.owner, self.last_version)
         return granted(self.holds[-1], ttl, self.waiters(names))
+
+    def supersede(self, name: LockName, owner: bytes) -> None:
+        """After a new grant, the owner's earlier releases can no longer be repeated."""
+        for each in self.spent if self.level >= levels.RELEASE_0_5 else ():
+            if (each.hold.name, each.hold.owner) == (name, owner):
+                each.released = False
 
     def take(self, name: LockName, owner: bytes, deadline: int) -> None:
         """Add a plain hold with this deadline, whether or not the lock has a queue."""
@@ -677,7 +717,13 @@ class Model:
         return ttl
 
     def left(self, hold: ModelHold) -> int:
-        return max(hold.deadline - self.now, 1) if hold.deadline else 0
+        return max(self.expiry(hold) - self.now, 1) if self.expiry(hold) else 0
+
+    def expiry(self, hold: ModelHold) -> int:
+        """Return the expiry that commands see; 0 for never. Before release 0.5, that was the TTL's end."""
+        if self.level < levels.RELEASE_0_5:
+            return hold.deadline
+        return 0 if hold.end() == FOREVER else hold.end()
 
     def hold_for(self, operation: Release | Renew) -> ModelHold | NotHeld | NotOwner | Stale:
         holds = self.held(operation.name)
@@ -886,7 +932,7 @@ class Model:
                 if operation.error:
                     self.leave(place, Unblocked("unblocked"), b"unblocked")
                 else:
-                    self.leave(place, TimedOut(*self.obstacle(place)), b"timeout")
+                    self.leave(place, self.rejection(place, timed_out=True), b"timeout")
                 return Cancelled(1)
         return Cancelled(0)
 

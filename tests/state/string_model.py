@@ -144,13 +144,13 @@ def run_on_value(
                 return Refused("")
             if hold is not None:
                 deadline = deadline_of(model, hold, operation)
-                if deadline != hold.deadline:
+                if deadline != model.expiry(hold):
                     move_end(model, hold, deadline)
             return Bulk(hold and hold.owner)
         case Expire():
             return expire(model, operation)
         case Persist():
-            if hold is None or not hold.deadline:
+            if hold is None or not model.expiry(hold):
                 return Number(0)
             set_deadline(model, hold, 0)
             return Number(1)
@@ -254,7 +254,7 @@ def give_name(model: Model, operation: Rename | Copy) -> Value:
     if isinstance(value_of(model, to), WrongType):
         return WrongType()
     replace_holds(model, to)
-    put(model, to, hold.owner, hold.deadline)
+    put(model, to, hold.owner, model.expiry(hold))
     if moves:
         delete(model, name)
     return done
@@ -307,7 +307,7 @@ def change(
     except ValueError:
         return Refused("")
     if hold is None or hold.owner != value:
-        put(model, name, value, hold.deadline if hold is not None else 0)
+        put(model, name, value, model.expiry(hold) if hold is not None else 0)
     return Number(told(value))
 
 
@@ -315,7 +315,7 @@ def deadline_of(model: Model, hold: ModelHold | None, operation: SetString | Get
     if operation.at_ms:
         return max(operation.at_ms - model.unix_offset, 1)
     if operation.ttl_ms == KEEP_TTL:
-        return hold.deadline if hold is not None else 0
+        return model.expiry(hold) if hold is not None else 0
     return model.now + operation.ttl_ms if operation.ttl_ms else 0
 
 
@@ -385,11 +385,12 @@ def expire(model: Model, operation: Expire) -> Value:
     if hold is None:
         return Number(0)
     moment = operation.ms + (-model.unix_offset if operation.is_unix else model.now)
+    expiry = model.expiry(hold)
     fits = {
-        "NX": not hold.deadline,
-        "XX": bool(hold.deadline),
-        "GT": 0 < hold.deadline < moment,
-        "LT": not hold.deadline or moment < hold.deadline,
+        "NX": not expiry,
+        "XX": bool(expiry),
+        "GT": 0 < expiry < moment,
+        "LT": not expiry or moment < expiry,
     }
     if not all(fits[condition] for condition in operation.conditions):
         return Number(0)

@@ -217,7 +217,7 @@ def test_a_mistake_is_not_taken_for_a_change_when_patched(
         tried(known_table(), Acquire(YOURS, b"me"))
 
 
-@pytest.mark.parametrize("level", [levels.FIRST, levels.NEWEST])
+@pytest.mark.parametrize("level", [levels.FIRST, levels.RELEASE_0_4, levels.NEWEST])
 def test_random_tries_come_to_no_part_that_a_dry_run_lacks(level: int) -> None:
     """Each is stopped before it changes anything, or is answered as `apply` answers it."""
     table, rng = LockTable(), random.Random(7)

@@ -47,6 +47,7 @@ from tests.state.test_waiting import A, B, Script
 from tests.state.twin import image
 
 POOL = A
+CLIENT = ClientId(NodeId("n1"), 1, 1)
 
 
 @pytest.fixture
@@ -176,6 +177,50 @@ def test_asking_again_never_makes_the_shortest_time_shorter(script: Script) -> N
     script.run(at_least(b"me", 500), at_least(b"me", 100), Acquire(A, b"me"))
     script.run(Release(A, b"me"))
     assert isinstance(script.run(Acquire(A, b"you"), after=499)[0], Held)
+
+
+@pytest.mark.parametrize(
+    "kind", [{"shared": True}, {"limit": 3}, {"limit": 3, "numbered": True}], ids=str
+)
+@pytest.mark.parametrize("terms", [{}, {"delay_ms": 500}, {"at_least_ms": 500}], ids=str)
+@pytest.mark.parametrize(
+    ("loss", "after"),
+    [((), 20), ((), 1_000), ((Break(A),), 0), ((Delete(A),), 0), ((Disconnect((CLIENT,)),), 0)],
+    ids=["expired", "expired long ago", "broken", "deleted", "disconnected"],
+)
+@pytest.mark.parametrize(
+    ("level", "expected"), [(levels.RELEASE_0_4, Released()), (levels.RELEASE_0_5, NotHeld(A))]
+)
+def test_releasing_a_lost_hold_is_not_mistaken_for_a_repeated_release(
+    kind: dict[str, int],
+    terms: dict[str, int],
+    loss: tuple[Operation, ...],
+    after: int,
+    level: int,
+    expected: Answer,
+) -> None:
+    script = Script()
+    script.table.raise_level(level)
+    script.run(at_least(b"me", 60_000, **kind), Release(A, b"me"))
+    options = HoldOptions(on_close=True, client=CLIENT, **kind, **terms)
+    assert isinstance(script.run(AcquireHold(A, b"me", 20, options=options))[0], Granted)
+    script.run(*loss, after=after)
+    script.table = snapshots.restore(iter(image(script.table)))
+    assert script.run(Release(A, b"me")) == [expected]
+
+
+def test_releasing_a_lost_string_key_is_not_mistaken_for_a_repeated_release(script: Script) -> None:
+    script.table.raise_level(levels.RELEASE_0_5)
+    script.run(at_least(b"me", 500), Release(A, b"me"), SetString(A, b"me", 20))
+    assert script.run(Release(A, b"me"), after=20) == [NotHeld(A)]
+
+
+def test_the_latest_release_of_each_owner_can_be_repeated(script: Script) -> None:
+    script.table.raise_level(levels.RELEASE_0_5)
+    for owner in (b"me", b"me", b"you"):
+        script.run(at_least(owner, 500, limit=3), Release(A, owner))
+    assert script.run(Release(A, b"me"), Release(A, b"you")) == [Released()] * 2
+    assert isinstance(script.run(at_least(b"me", 500, limit=3))[0], Held), "all permits stay taken"
 
 
 # --- lost holds with a delay ---------------------------------------------------------------------

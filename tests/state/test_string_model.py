@@ -102,7 +102,7 @@ class StringChance(Chance):
         return Evaluate(script, tuple(names), tuple(arguments), by_sha)
 
 
-@pytest.mark.parametrize("level", [levels.FIRST, levels.NEWEST])
+@pytest.mark.parametrize("level", [levels.FIRST, levels.RELEASE_0_4, levels.NEWEST])
 @pytest.mark.parametrize("seeds", [range(12), range(12, 24)], ids=str)
 def test_keys_and_locks_are_the_models(seeds: range, level: int) -> None:
     """After every entry outcomes, ends of waits, events and all that LOCK.GET shows are the model's."""

@@ -121,9 +121,19 @@ def test_table_does_what_the_model_does(run: Entries) -> None:
         twin.step(elapsed, commands)
 
 
+@pytest.mark.parametrize("level", [levels.RELEASE_0_4, levels.NEWEST])
 @given(st.integers(0, 2**32))
-def test_so_it_does_with_spent_holds_and_numbers(seed: int) -> None:
-    compare(seed, level=levels.NEWEST)
+def test_so_it_does_with_spent_holds_and_numbers(level: int, seed: int) -> None:
+    compare(seed, level=level)
+
+
+@pytest.mark.parametrize("level", [levels.RELEASE_0_4, levels.NEWEST])
+def test_table_matches_the_model_at_the_holder_limit(
+    monkeypatch: pytest.MonkeyPatch, level: int
+) -> None:
+    monkeypatch.setattr(limits, "HOLDERS_PER_LOCK", 2)
+    for seed in range(20):
+        compare(seed, level=level)
 
 
 @pytest.mark.parametrize("seed", range(20))
@@ -241,7 +251,7 @@ def test_a_snapshot_holds_the_moment_it_was_taken(before: Entries, during: Entri
     assert chunks == image(twin)
 
 
-@pytest.mark.parametrize("level", [levels.FIRST, levels.NEWEST])
+@pytest.mark.parametrize("level", [levels.FIRST, levels.RELEASE_0_4, levels.NEWEST])
 @pytest.mark.parametrize("ends_max", [0, 1, 3, 20])
 def test_ends_that_come_late_leave_everything_in_order(
     monkeypatch: pytest.MonkeyPatch, ends_max: int, level: int

@@ -91,7 +91,7 @@ class Twin:
     """Applies entries to both. Raises AssertionError as soon as they differ."""
 
     def __init__(self, level: int = levels.FIRST) -> None:
-        self.table, self.model = LockTable(), Model(has_spent=level >= levels.RELEASE_0_4)
+        self.table, self.model = LockTable(), Model(level=level)
         self.table.raise_level(level)
         self.table.keeps_events = True
         self.index, self.stamp = 1, 1
@@ -234,10 +234,11 @@ def seen(table: LockTable, name: LockName) -> object:
         info.mode,
         info.version,
         info.ttl_ms,
+        info.expires_at and info.expires_at - table.unix_offset_ms,
         info.limit,
         info.waiter_count,
         [
-            (each.owner, each.version, each.permits, each.holds, each.number)
+            (each.owner, each.version, each.permits, each.holds, each.number, each.ttl_ms)
             for each in info.holders
         ],
         [
@@ -258,9 +259,14 @@ def expected_info(model: Model, name: LockName) -> object:
         mode,
         held[0].version if held else 0,
         model.left(held[0]) if held else 0,
+        model.expiry(held[0]) if held else 0,
         1 if mode == "exclusive" else limit,
         len(queue),
-        [(h.owner, h.version, h.permits, h.count, h.number) for h in held if mode != "exclusive"],
+        [
+            (h.owner, h.version, h.permits, h.count, h.number, model.left(h))
+            for h in held
+            if mode != "exclusive"
+        ],
         [
             (
                 place.owner,

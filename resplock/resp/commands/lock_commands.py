@@ -48,13 +48,14 @@ _GLOSSARY = Glossary(
       in order of arrival. An attempt without WAIT goes ahead only of waiters with a lower priority.
     * SHARED: Hold the lock together with other shared holders, as readers do.
     * LIMIT as semaphore: Use the lock as a semaphore with n permits, of which this hold takes k. The first
-      hold sets the limit.
+      hold sets the limit. Whatever n is, a lock has at most {limits.HOLDERS_PER_LOCK} holders.
     * PERMITS (default 1)
     * SLOT: Also get a number from 0 to n - 1 that no other hold has, and that stays with the hold. The holds
       may differ in LIMIT, so that it can change while some are held.
     * REENTRANT: Count how many times the owner acquires the lock. It must release the lock as many times.
     * REQUEST: Makes retries safe: a request that is repeated with the same owner and ID takes effect once and
-      gets the same answer. Refusals are remembered too, so a new attempt needs a new ID.
+      gets the same answer, whose `ttl_ms` counts from the first one. Refusals are remembered too, so a new
+      attempt needs a new ID.
     * ONCLOSE (default KEEP): What happens to the hold when the connection closes. A holder that asks again
       with RELEASE ties its hold to the connection it asks on. KEEP is the same as leaving the option out, and
       does not undo an earlier RELEASE.
@@ -107,7 +108,15 @@ COMMANDS = (
     _command(
         ops.Acquire,
         (*WRITE, Flag.BLOCKING),
-        shapes=(shapes.GRANTED, shapes.GRANTED_SLOT, shapes.HELD, shapes.TIMEOUT, shapes.LOST),
+        shapes=(
+            shapes.GRANTED,
+            shapes.GRANTED_SLOT,
+            shapes.HELD,
+            shapes.HELD_AT_HOLDER_LIMIT,
+            shapes.TIMEOUT,
+            shapes.TIMEOUT_AT_HOLDER_LIMIT,
+            shapes.LOST,
+        ),
         errors=_QUEUE_ERRORS,
         nested=Nested("options", ops.Options, fuller=_FULLER),
         conflicts=_CONFLICTS,
@@ -132,6 +141,10 @@ COMMANDS = (
         is kept for {limits.WAITER_GRACE_MS} ms, and its owner can take it up again on any connection. An
         owner has one place in a queue: a second request takes the place over with its own WAIT, and the
         connection that was waiting gets UNBLOCKED, or INDOUBT if the REQUEST is the same.
+
+        A grant to a waiter that has disconnected is [unclaimed](waiting.md#unclaimed-grants): it ends within
+        {limits.WAITER_GRACE_MS} ms unless the owner repeats the request or renews the lock. LOCK.GET does not
+        claim it, and DELAY and ATLEAST do not apply when it ends this way.
 
         Send the version with each write to the resource that the lock protects, and have the resource reject
         any version lower than one it has already seen. A client that was paused past its TTL then does no
@@ -166,6 +179,9 @@ COMMANDS = (
 
         If the lock was lost, this is an error. But with the version, it also ends the DELAY of the lost hold:
         send it as soon as the work under the lock has stopped.
+
+        While the ATLEAST time of a released hold lasts, repeating the release succeeds, unless the owner has
+        been granted the lock again since.
     """),
     _command(ops.Renew, WRITE, shapes=(shapes.RENEWED,), errors=_HOLD_ERRORS)("""
         LOCK.RENEW key owner [VERSION version] [TTL ms]
@@ -219,7 +235,14 @@ COMMANDS = (
     _command(
         ops.Acquire,
         WRITE,
-        shapes=(shapes.GRANTED, shapes.GRANTED_SLOT, shapes.QUEUED, shapes.TIMEOUT, shapes.LOST),
+        shapes=(
+            shapes.GRANTED,
+            shapes.GRANTED_SLOT,
+            shapes.QUEUED,
+            shapes.TIMEOUT,
+            shapes.TIMEOUT_AT_HOLDER_LIMIT,
+            shapes.LOST,
+        ),
         errors=("QUEUEFULL", "UNBLOCKED", "WRONGTYPE"),
         nested=Nested("options", ops.Options, always={"blocking": False}, fuller=_FULLER),
         conflicts=_CONFLICTS,

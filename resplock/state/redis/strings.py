@@ -13,6 +13,7 @@ visible to both.
   key, as SET would set them, and none of the options of LOCK.ACQUIRE. The queue of the new name stays. RENAME
   and MOVE delete the old key as DEL does, so its next waiter is served.
 - DEL takes the lock from its holders, and so does an expiry in the past. DELIFEQ is a release by the owner.
+- The expiry of a key is `Ledger.expiry_ms`, whether a command reports it, compares it or keeps it.
 
 `execute` is how scripts call these commands, from within `apply`.
 """
@@ -250,7 +251,7 @@ def _end(
     if operation.at_ms:
         return deadline_at(operation.at_ms - ledger.unix_offset_ms)
     if operation.ttl_ms == KEEP_TTL:
-        return 0 if hold is None else hold.deadline_ms
+        return 0 if hold is None else ledger.expiry_ms(hold)
     return ledger.end_after(operation.ttl_ms)
 
 
@@ -443,7 +444,7 @@ def change_value(
     The same value again changes nothing, but counts as a change for WATCH, as in Redis.
     """
     if hold is None or hold.owner != value:
-        put_value(ledger, name, value, hold.deadline_ms if hold else 0, index)
+        put_value(ledger, name, value, ledger.expiry_ms(hold) if hold else 0, index)
     else:
         ledger.changed(name)
 
@@ -574,7 +575,7 @@ def hand_on(
     if refusal is not None:
         return refusal
     if elements is None:
-        put_value(ledger, to, hold.owner, hold.deadline_ms, index)
+        put_value(ledger, to, hold.owner, ledger.expiry_ms(hold), index)
     else:
         values = {element: each.value for element, each in elements.elements.items()}
         _put_elements(
@@ -685,7 +686,7 @@ def _get_expire(ledger: Ledger, operation: GetExpire, index: int) -> Answer:
     if operation.error:
         return Refused(operation.error)
     deadline_ms = _end(ledger, hold, operation)
-    if deadline_ms != hold.deadline_ms:
+    if deadline_ms != ledger.expiry_ms(hold):
         _move_end(ledger, operation.name, lock, hold, deadline_ms, index)
     elif operation.at_ms or operation.ttl_ms > 0:
         ledger.changed(operation.name)  # counts as a change for WATCH, as in Redis
@@ -701,7 +702,7 @@ def expire(ledger: Ledger, operation: Expire, index: int) -> Answer:
     if lock is None or hold is None:
         return NO
     moment_ms = operation.ms + (-ledger.unix_offset_ms if operation.is_unix else ledger.clock_ms)
-    if not all(_holds(each, hold.deadline_ms, moment_ms) for each in operation.conditions):
+    if not all(_holds(each, ledger.expiry_ms(hold), moment_ms) for each in operation.conditions):
         return NO
     _move_end(ledger, name, lock, hold, deadline_at(moment_ms), index)
     return YES
@@ -735,7 +736,7 @@ def _persist(ledger: Ledger, operation: Persist, index: int) -> Answer:
     hold = expiring_hold(lock)
     if isinstance(hold, WrongType):
         return hold
-    if lock is None or hold is None or not hold.deadline_ms:
+    if lock is None or hold is None or not ledger.expiry_ms(hold):
         return NO
     set_deadline(ledger, operation.name, lock, hold, 0)
     return YES
@@ -860,9 +861,12 @@ def _ttl(ledger: Ledger, lock: Lock | None, query: GetTtl, now_ms: int) -> Numbe
     """Return the TTL of the hold that ends last: the key exists until then."""
     if lock is None or not lock.holds:
         return _NO_KEY
-    if not all(hold.deadline_ms for hold in lock.holds):
-        return _NEVER_ENDS
-    last_ms = max(hold.deadline_ms for hold in lock.holds)
+    last_ms = 0
+    for hold in lock.holds:
+        expiry_ms = ledger.expiry_ms(hold)
+        if not expiry_ms:
+            return _NEVER_ENDS
+        last_ms = max(last_ms, expiry_ms)
     unix_ms = min(last_ms + ledger.unix_offset_ms, INTEGER_MAX)
     ms = unix_ms if query.is_unix else max(last_ms - now_ms, 0)
     return Number((ms + query.unit_ms // 2) // query.unit_ms)

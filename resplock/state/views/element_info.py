@@ -35,7 +35,7 @@ def element_info(
     hides_addresses: bool,
 ) -> LockInfo:
     """Return a key with elements as a lock, in about `room` bytes of reply."""
-    ttl_ms = hold.remaining_ms(now_ms)
+    ttl_ms = table.remaining_ms(hold, now_ms)
     expires_ms = hold.deadline_ms + table.unix_offset_ms if hold.deadline_ms else 0
     expires_at = UnixMs(min(expires_ms, limits.INTEGER_MAX))
     holders = tuple(_holders(collection, expires_at, ttl_ms, room, hides_addresses=hides_addresses))

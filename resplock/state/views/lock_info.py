@@ -37,7 +37,6 @@ def lock_info(
         return element_info(
             table, name, collection, hold, now_ms, room // 2, hides_addresses=hides_addresses
         )
-    offset_ms = table.unix_offset_ms
     mode, limit = _kind(table, name, lock)
     is_one = bool(lock.holds) and lock.mode is Mode.EXCLUSIVE
     client = NOBODY
@@ -49,13 +48,13 @@ def lock_info(
         mode=mode.name.lower(),
         version=hold.version,
         acquired_at=UnixMs(hold.acquired_at),
-        expires_at=_unix(hold.deadline_ms, offset_ms),
+        expires_at=_unix(table.expiry_ms(hold), table.unix_offset_ms),
         last_modified=UnixMs(hold.modified_at),
-        ttl_ms=hold.remaining_ms(now_ms),
+        ttl_ms=table.remaining_ms(hold, now_ms),
         limit=limit,
         waiter_count=table.queues.count(name),
         metadata=hold.metadata,
-        holders=_holders(lock, offset_ms, now_ms, room // 2, hides_addresses=hides_addresses),
+        holders=_holders(table, lock, now_ms, room // 2, hides_addresses=hides_addresses),
         waiters=_waiters(table, name, room // 2) if waiters else None,
         holds=(hold.terms or USUAL_TERMS).holds if is_one else 0,
         user=client.user,
@@ -72,9 +71,9 @@ def _data_info(table: Ledger, name: LockName, lock: Lock, hold: Hold, now_ms: in
         mode="data",
         version=hold.version,
         acquired_at=UnixMs(hold.acquired_at),
-        expires_at=_unix(hold.deadline_ms, table.unix_offset_ms),
+        expires_at=_unix(table.expiry_ms(hold), table.unix_offset_ms),
         last_modified=UnixMs(hold.modified_at),
-        ttl_ms=hold.remaining_ms(now_ms),
+        ttl_ms=table.remaining_ms(hold, now_ms),
         limit=0,
         waiter_count=table.queues.count(name),
         metadata=(),
@@ -98,7 +97,7 @@ def _unix(moment_ms: int, offset_ms: int) -> UnixMs:
 
 
 def _holders(
-    lock: Lock, offset_ms: int, now_ms: int, room: int, *, hides_addresses: bool
+    table: Ledger, lock: Lock, now_ms: int, room: int, *, hides_addresses: bool
 ) -> tuple[HoldInfo, ...]:
     """Return the oldest holds, as many as fit; none for an exclusive lock, whose owner says enough."""
     shown: list[HoldInfo] = []
@@ -115,8 +114,8 @@ def _holders(
                 owner=hold.owner,
                 version=hold.version,
                 acquired_at=UnixMs(hold.acquired_at),
-                expires_at=_unix(hold.deadline_ms, offset_ms),
-                ttl_ms=hold.remaining_ms(now_ms),
+                expires_at=_unix(table.expiry_ms(hold), table.unix_offset_ms),
+                ttl_ms=table.remaining_ms(hold, now_ms),
                 permits=terms.permits,
                 holds=terms.holds,
                 metadata=hold.metadata,

@@ -161,18 +161,19 @@ class _Filter:
             self.steps += self._owner_steps * len(hold.owner)
             if not self._owner_matches(hold.owner):
                 return False
-        if not self._expires_in_time(hold.deadline_ms):
+        if not self._expires_in_time(hold):
             return False
         self.steps += len(query.metadata) * len(hold.metadata)
         return all(pair in hold.metadata for pair in query.metadata)
 
-    def _expires_in_time(self, deadline_ms: int) -> bool:
+    def _expires_in_time(self, hold: Hold) -> bool:
         before, after = self._query.expires_before, self._query.expires_after
         if not (before or after):
             return True
-        if not deadline_ms:
+        expiry_ms = self._table.expiry_ms(hold)
+        if not expiry_ms:
             return False
-        expires_at = deadline_ms + self._offset_ms
+        expires_at = expiry_ms + self._offset_ms
         return not ((before and expires_at >= before) or (after and expires_at <= after))
 
 

@@ -1,0 +1,120 @@
+"""Checks that compare replies with what happens to the holds: I23 and I24.
+
+They use only commands, replies and events. They know neither the table's records nor the reference model,
+so they also catch a bug that the two share. Both invariants hold from feature level RELEASE_0_5 on.
+"""
+
+from __future__ import annotations
+
+import math
+from collections import defaultdict
+
+from resplock import levels
+from resplock.operations import (
+    Acquire,
+    GetLock,
+    GetTtl,
+    Held,
+    LockInfo,
+    Number,
+    Release,
+    Released,
+    Undelivered,
+)
+from resplock.state import queries
+from resplock.state.table import LockTable
+from resplock.types import LockName
+from tests.sim.entry import Entry
+from tests.sim.world import Violation
+
+_ENDS = frozenset({"expired", "released", "broken", "deleted"})
+
+
+class ReportedExpiries:
+    """I23: a hold does not end by time before the end that LOCK.GET, PTTL or a rejection reported."""
+
+    def __init__(self, names: frozenset[LockName]) -> None:
+        self._names = names
+        self._reported: dict[tuple[LockName, int], float] = {}
+        """The latest end reported for each live hold since it was last changed, by lock and version."""
+
+    def follow(self, entry: Entry, table: LockTable) -> None:
+        """Check the holds that this entry ended, and record what is reported about the others."""
+        if table.feature_level < levels.RELEASE_0_5:
+            return
+        events = [each for each in entry.events if each.name in self._names]
+        changed = {(each.name, each.version) for each in events if each.kind == "renewed"}
+        for operation in entry.operations:
+            if isinstance(operation, Undelivered):  # a node reports that the owner has disconnected
+                changed.update((name, operation.version) for name in operation.names)
+        for hold in changed:
+            self._reported.pop(hold, None)
+        for event in events:
+            hold = event.name, event.version
+            if event.kind == "acquired":
+                changed.add(hold)
+            elif event.kind in _ENDS:
+                reported_ms = self._reported.pop(hold, 0)
+                is_timed = event.kind == "expired" or event.reason == b"unclaimed"
+                if is_timed and entry.stamp_ms < reported_ms:
+                    raise Violation(
+                        f"I23: {event} at {entry.stamp_ms}, but its end was reported as {reported_ms}"
+                    )
+        for operation, outcome in zip(entry.operations, entry.outcomes, strict=True):
+            # A repeated REQUEST gets the original reply, which says nothing about the present.
+            if (
+                isinstance(outcome, Held)
+                and isinstance(operation, Acquire)
+                and not operation.request
+            ):
+                hold = operation.name, outcome.version
+                if hold in self._reported and hold not in changed:
+                    self._record(*hold, entry.stamp_ms, outcome.ttl_ms)
+        for name in {name for name, _ in changed}:
+            self._query(table, name, entry.stamp_ms)
+
+    def _query(self, table: LockTable, name: LockName, now_ms: int) -> None:
+        info = queries.answer(table, GetLock(name), now_ms)
+        if not isinstance(info, LockInfo) or not info.version:
+            return
+        for each in (info, *info.holders):
+            self._record(name, each.version, now_ms, each.ttl_ms)
+        if len(info.holders) <= 1:
+            pttl = queries.answer(table, GetTtl(name, 1), now_ms)
+            assert isinstance(pttl, Number)
+            if pttl.value:
+                self._record(name, info.version, now_ms, max(pttl.value, 0))
+
+    def _record(self, name: LockName, version: int, now_ms: int, ttl_ms: int) -> None:
+        """A TTL of 0 means no expiry, so an overdue hold is reported with 1 ms: allow for that."""
+        end_ms = now_ms + ttl_ms - 1 if ttl_ms else math.inf
+        self._reported[name, version] = max(end_ms, self._reported.get((name, version), 0))
+
+
+class ReleaseReplies:
+    """I24: a release succeeds only if it ends a hold, or if the owner did release its latest one."""
+
+    def __init__(self, names: frozenset[LockName]) -> None:
+        self._names = names
+        self._released: defaultdict[tuple[LockName, bytes], set[int]] = defaultdict(set)
+        """The versions that each owner has released since its latest grant, by lock and owner."""
+
+    def follow(self, entry: Entry, table: LockTable) -> None:
+        """Check the releases of this entry. The order of commands and events within it is not known."""
+        released = [each for each in entry.events if each.kind == "released" and not each.reason]
+        for operation, outcome in zip(entry.operations, entry.outcomes, strict=True):
+            if not isinstance(outcome, Released) or outcome.holds:
+                continue
+            assert isinstance(operation, Release)
+            holder = operation.name, operation.owner
+            versions = self._released[holder] | {
+                each.version for each in released if (each.name, each.owner) == holder
+            }
+            is_true = operation.version in versions if operation.version else bool(versions)
+            if operation.name in self._names and not is_true:
+                raise Violation(f"I24: entry {entry.first}: {operation} succeeds without a hold")
+        for event in entry.events:
+            if event.kind == "acquired" and table.feature_level >= levels.RELEASE_0_5:
+                self._released.pop((event.name, event.owner), None)
+            elif event.kind == "released" and not event.reason:
+                self._released[event.name, event.owner].add(event.version)

@@ -1,0 +1,96 @@
+"""A rejection names the limit on holders exactly when that limit is the reason."""
+
+from __future__ import annotations
+
+import pytest
+
+from resplock import levels, limits
+from resplock.operations import (
+    Acquire,
+    AcquireAll,
+    AcquireHold,
+    Granted,
+    Held,
+    HeldAtHolderLimit,
+    HoldOptions,
+    Release,
+    TimedOut,
+    TimedOutAtHolderLimit,
+)
+from resplock.state import snapshots
+from resplock.state.dry_run import DryRun
+from resplock.types import StampMs
+from tests.state.test_waiting import A, B, Script, wait
+from tests.state.twin import image
+
+MAX_HOLDERS = 3
+KINDS = pytest.mark.parametrize("kind", [{"shared": True}, {"limit": 10_000}], ids=str)
+
+
+@pytest.fixture(autouse=True)
+def low_limit(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(limits, "HOLDERS_PER_LOCK", MAX_HOLDERS)
+
+
+def acquire(owner: bytes, request: bytes = b"", **options: int) -> AcquireHold:
+    return AcquireHold(A, owner, 10_000, request, options=HoldOptions(**options))
+
+
+def full(level: int = levels.RELEASE_0_5, **options: int) -> Script:
+    script = Script()
+    script.table.raise_level(level)
+    outcomes = script.run(*[acquire(b"h%d" % number, **options) for number in range(MAX_HOLDERS)])
+    assert all(isinstance(each, Granted) for each in outcomes)
+    return script
+
+
+@KINDS
+def test_a_rejection_names_the_limit(kind: dict[str, int]) -> None:
+    script = full(**kind)
+    dry_run = DryRun(script.table)
+    dry_run.begin(StampMs(script.now))
+    (held,) = script.run(acquire(b"me", b"r", **kind))
+    assert held == HeldAtHolderLimit(b"h0", 1, 10_000, 0, held.advice, MAX_HOLDERS)
+    assert dry_run.answer(acquire(b"me", **kind)) == held
+    script.table = snapshots.restore(iter(image(script.table)))
+    assert script.run(acquire(b"me", b"r", **kind)) == [held]
+
+
+@KINDS
+def test_a_wait_is_granted_when_a_holder_leaves_or_times_out_with_the_limit(
+    kind: dict[str, int],
+) -> None:
+    script = full(**kind)
+    script.run(wait(b"w1", **kind), wait(b"w2", wait_ms=100, **kind), Release(A, b"h0"))
+    script.run(after=100)
+    (_, granted), (_, timed_out) = script.ends()
+    assert isinstance(granted, Granted)
+    assert isinstance(timed_out, TimedOutAtHolderLimit)
+    assert timed_out.max_holders == MAX_HOLDERS
+
+
+@KINDS
+def test_holds_in_their_minimum_hold_time_count(kind: dict[str, int]) -> None:
+    script = full(at_least_ms=500, **kind)
+    script.run(*[Release(A, b"h%d" % number) for number in range(MAX_HOLDERS)])
+    assert isinstance(script.run(acquire(b"me", **kind))[0], HeldAtHolderLimit)
+
+
+@KINDS
+def test_exclusive_requests_get_a_plain_rejection(kind: dict[str, int]) -> None:
+    outcomes = full(**kind).run(Acquire(A, b"me"), AcquireAll((B, A), b"me"))
+    assert [type(each) for each in outcomes] == [Held, Held]
+
+
+@pytest.mark.parametrize("numbered", [False, True])
+def test_a_semaphore_without_free_permits_gives_a_plain_rejection(numbered: bool) -> None:
+    kind = {"limit": MAX_HOLDERS, "numbered": numbered}
+    assert type(full(**kind).run(acquire(b"me", **kind))[0]) is Held
+
+
+@KINDS
+def test_level_14_does_not_name_the_limit(kind: dict[str, int]) -> None:
+    script = full(levels.RELEASE_0_4, **kind)
+    held, _ = script.run(acquire(b"me", **kind), wait(b"w1", wait_ms=100, **kind))
+    script.run(after=100)
+    assert [type(held), type(script.ends()[0][1])] == [Held, TimedOut]

@@ -1,0 +1,212 @@
+"""Every reply about an unclaimed grant reports when it really ends; below level 15, the end of its TTL."""
+
+from __future__ import annotations
+
+import pytest
+
+from resplock import levels, limits
+from resplock.operations import (
+    KEEP_TTL,
+    Acquire,
+    AcquireAll,
+    AcquireHold,
+    Answer,
+    Append,
+    Copy,
+    Disconnect,
+    Evaluate,
+    Execute,
+    Executed,
+    Expire,
+    GetExpire,
+    GetLock,
+    GetTtl,
+    Granted,
+    Held,
+    HoldOptions,
+    KeepAlive,
+    ListLocks,
+    LockInfo,
+    LockPage,
+    Look,
+    Number,
+    Operation,
+    Options,
+    Persist,
+    Query,
+    Release,
+    Renew,
+    Scripted,
+    SetString,
+    TimedOut,
+    Undelivered,
+)
+from resplock.state import queries
+from resplock.state.dry_run import DryRun
+from resplock.state.redis import native_strings
+from resplock.types import StampMs
+from tests.state.test_waiting import A, B, Script, client, wait
+
+TTL_MS = 60_000
+CLAIM_MS = limits.WAITER_GRACE_MS
+BOTH_LEVELS = pytest.mark.parametrize(
+    ("level", "left_ms"), [(levels.RELEASE_0_4, TTL_MS), (levels.RELEASE_0_5, CLAIM_MS)]
+)
+
+
+def request(ttl_ms: int = TTL_MS, **options: int) -> AcquireHold:
+    waiting = HoldOptions(wait_ms=60_000, client=client(1), **options)
+    return AcquireHold(A, b"me", ttl_ms, b"r", options=waiting)
+
+
+def unclaimed(level: int = levels.RELEASE_0_5, ttl_ms: int = TTL_MS, **options: int) -> Script:
+    """Return a table in which A was just granted to a waiter that has disconnected."""
+    script = Script()
+    script.table.raise_level(level)
+    script.run(Acquire(A, b"first"), request(ttl_ms, **options), Disconnect((client(1),)))
+    assert script.run(Release(A, b"first"))[0].promoted == b"me"
+    script.ends()
+    return script
+
+
+def ask(script: Script, query: Query) -> Answer:
+    return queries.answer(script.table, query, script.now)
+
+
+def pttl(script: Script) -> int:
+    return ask(script, GetTtl(A, 1)).value
+
+
+@BOTH_LEVELS
+@pytest.mark.parametrize("kind", [{}, {"shared": True}, {"limit": 2, "numbered": True}], ids=str)
+def test_lock_get_and_lock_list(level: int, left_ms: int, kind: dict[str, int]) -> None:
+    script = unclaimed(level, **kind)
+    end_ms = script.now + left_ms
+    info = ask(script, GetLock(A))
+    assert isinstance(info, LockInfo)
+    assert len(info.holders) == bool(kind)
+    assert {(each.ttl_ms, each.expires_at) for each in (info, *info.holders)} == {(left_ms, end_ms)}
+    page = ask(script, ListLocks(0, expires_after=end_ms - 1, expires_before=end_ms + 1))
+    assert isinstance(page, LockPage)
+    assert page.locks == (info,)
+
+
+@BOTH_LEVELS
+def test_ttl_commands_in_queries_transactions_and_scripts(level: int, left_ms: int) -> None:
+    script = unclaimed(level)
+    assert pttl(script) == left_ms
+    assert ask(script, GetTtl(A, 1000)) == Number(left_ms // 1000)
+    assert ask(script, GetTtl(A, 1, is_unix=True)) == Number(script.now + left_ms)
+    assert script.run(
+        Execute((Look(GetTtl(A, 1)),)), Evaluate(b"return redis.call('pttl', KEYS[1])", (A,))
+    ) == [Executed((Number(left_ms),)), Scripted(b":%d\r\n" % left_ms)]
+
+
+@BOTH_LEVELS
+@pytest.mark.parametrize("prefix", ["", "local interpreted = 1 "], ids=["native", "interpreted"])
+def test_redis_py_extends_from_the_reported_time(level: int, left_ms: int, prefix: str) -> None:
+    script = unclaimed(level)
+    source = next(source for source, _ in native_strings.KNOWN if "pttl" in source)
+    script.run(Evaluate((prefix + source).encode(), (A,), (b"me", b"500", b"0")))
+    assert pttl(script) == left_ms + 500
+
+
+@BOTH_LEVELS
+def test_rejections_dry_runs_and_timeouts(level: int, left_ms: int) -> None:
+    script = unclaimed(level)
+    tries = [Acquire(A, b"you"), AcquireAll((B, A), b"you")]
+    dry_run = DryRun(script.table)
+    dry_run.begin(StampMs(script.now))
+    for held in [*map(dry_run.answer, tries), *script.run(*tries)]:
+        assert isinstance(held, Held)
+        assert held.ttl_ms == left_ms
+    script.run(wait(b"you", wait_ms=100))
+    script.run(after=100)
+    ((_, timed_out),) = script.ends()
+    assert isinstance(timed_out, TimedOut)
+    assert timed_out.ttl_ms == left_ms - 100
+
+
+def test_retry_advice_does_not_exceed_the_claim_deadline() -> None:
+    script = unclaimed()
+    script.table.means.means[A] = 3_000_000
+    script.run(*[wait(b"w%d" % number) for number in range(5)])
+    (held,) = script.run(Acquire(A, b"you"))
+    assert held.advice.retry_after_ms == CLAIM_MS
+
+
+@pytest.mark.parametrize(("ttl_ms", "left_ms"), [(0, CLAIM_MS), (TTL_MS, CLAIM_MS), (500, 500)])
+def test_the_hold_ends_exactly_when_reported(ttl_ms: int, left_ms: int) -> None:
+    script = unclaimed(ttl_ms=ttl_ms)
+    assert pttl(script) == ask(script, GetLock(A)).ttl_ms == left_ms
+    assert isinstance(script.run(Acquire(A, b"you"), after=left_ms - 1)[0], Held)
+    assert isinstance(script.run(Acquire(A, b"you"), after=1)[0], Granted)
+
+
+def test_a_grant_whose_reply_could_not_be_delivered() -> None:
+    script = Script()
+    script.table.raise_level(levels.RELEASE_0_5)
+    (granted,) = script.run(request())
+    script.run(Undelivered((A,), b"me", granted.version, b"r"))
+    assert pttl(script) == CLAIM_MS
+
+
+@pytest.mark.parametrize(
+    "claim", [request(), Acquire(A, b"me", 1), Renew(A, b"me"), KeepAlive(b"me")]
+)
+def test_a_claim_restores_the_full_ttl(claim: Operation) -> None:
+    script = unclaimed()
+    script.run(claim)
+    assert pttl(script) == TTL_MS
+
+
+@pytest.mark.parametrize(
+    "options",
+    [{"at_least_ms": 30_000}, {"delay_ms": 30_000}, {"limit": 1, "numbered": True}],
+    ids=str,
+)
+def test_atleast_delay_and_slots_apply_only_if_the_ttl_ends_first(options: dict[str, int]) -> None:
+    other = Acquire(A, b"you", options=Options())
+    assert isinstance(unclaimed(**options).run(other, after=CLAIM_MS)[0], Granted)
+    assert isinstance(unclaimed(ttl_ms=500, **options).run(other, after=500)[0], Held)
+
+
+@pytest.mark.parametrize(
+    ("ttl_ms", "command", "at_level_14", "at_level_15"),
+    [
+        (TTL_MS, Expire(A, 30_000, conditions=("GT",)), TTL_MS, 30_000),
+        (TTL_MS, Expire(A, 30_000, conditions=("LT",)), 30_000, CLAIM_MS),
+        (0, Expire(A, 30_000, conditions=("XX",)), -1, 30_000),
+        (0, Expire(A, 30_000, conditions=("NX",)), 30_000, CLAIM_MS),
+        (TTL_MS, GetExpire(A, KEEP_TTL), TTL_MS, CLAIM_MS),
+        (TTL_MS, SetString(A, b"me", KEEP_TTL), TTL_MS, CLAIM_MS),
+        (TTL_MS, Append(A, b"+"), TTL_MS, CLAIM_MS),
+    ],
+)
+def test_commands_compare_and_keep_the_reported_expiry(
+    ttl_ms: int, command: Operation, at_level_14: int, at_level_15: int
+) -> None:
+    for level, expected in ((levels.RELEASE_0_4, at_level_14), (levels.RELEASE_0_5, at_level_15)):
+        script = unclaimed(level, ttl_ms)
+        script.run(command)
+        assert pttl(script) == expected
+
+
+@BOTH_LEVELS
+def test_a_copy_gets_the_reported_expiry(level: int, left_ms: int) -> None:
+    script = unclaimed(level)
+    script.run(Copy((A, B)))
+    assert ask(script, GetTtl(B, 1)) == Number(left_ms)
+
+
+@pytest.mark.parametrize("command", [Persist(A), GetExpire(A, 0)])
+@pytest.mark.parametrize(
+    ("level", "owner"), [(levels.RELEASE_0_4, None), (levels.RELEASE_0_5, b"me")]
+)
+def test_persist_removes_the_claim_deadline(
+    command: Operation, level: int, owner: bytes | None
+) -> None:
+    script = unclaimed(level, ttl_ms=0)
+    script.run(command)
+    script.run(after=CLAIM_MS)
+    assert script.owner() == owner
