@@ -71,6 +71,7 @@ from tests.sim import (  # noqa: F401  (register their own)
     mutants_of_lists,
     mutants_of_outcomes,
     mutants_of_repairs,
+    mutants_of_replies,
     mutants_of_skips,
     mutants_of_spent_holds,
     mutants_of_the_table,
