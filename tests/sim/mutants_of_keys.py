@@ -125,9 +125,9 @@ def who_overwrites_tells_nobody(patch: Patch) -> None:
     """No event says that the former holder has lost the lock."""
     real = strings.take_away
 
-    def _take_away(ledger: Ledger, name: LockName, lock: Lock, reason: bytes) -> Lock:
+    def _take_away(ledger: Ledger, name: LockName, lock: Lock, reason: bytes, *spent: Any) -> Lock:
         events = list(ledger.events)
-        without = real(ledger, name, lock, reason)
+        without = real(ledger, name, lock, reason, *spent)
         if reason == b"replaced":
             ledger.events[:] = events
         return without
