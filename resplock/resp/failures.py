@@ -45,8 +45,8 @@ ERRORS: dict[str, ErrorCode] = {
             "INDOUBT",
             "The command may or may not have taken effect: this node was cut off from the others for long, "
             "or it shut down while the client was waiting.",
-            "Repeat the command with the same REQUEST ID, or check the lock with LOCK.GET. Do not treat "
-            "it as a failure.",
+            "Repeat the command with the same REQUEST ID. Do not treat it as a failure. LOCK.GET shows the "
+            "outcome too, but does not [claim a grant](waiting.md#unclaimed-grants) that followed a wait.",
         ),
         ErrorCode(
             "CLUSTERDOWN",

@@ -481,7 +481,7 @@ _TAKEN_FOR_CLOSED = encode_failure(
 )
 _IN_DOUBT = encode_failure(
     "INDOUBT",
-    "the outcome of the command is unknown: repeat it with the same REQUEST, or check with LOCK.GET",
+    "the outcome of the command is unknown: repeat it with the same REQUEST",
 )
 _WRONG_TYPE = encode_failure("WRONGTYPE", "Operation against a key holding the wrong kind of value")
 _LOADING = encode_failure(

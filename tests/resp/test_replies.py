@@ -254,10 +254,7 @@ FAILURES: list[tuple[ops.Answer | ops.NotDone, str]] = [
     (ops.Refused("the lock is a semaphore\r\n"), "ERR the lock is a semaphore  "),
     (
         ops.InDoubt(),
-        (
-            "INDOUBT the outcome of the command is unknown: repeat it with the same REQUEST, or "
-            "check with LOCK.GET"
-        ),
+        ("INDOUBT the outcome of the command is unknown: repeat it with the same REQUEST"),
     ),
     (ops.NoLeader(), "CLUSTERDOWN there is no leader; the command was not proposed"),
     (ops.NoLeader("it is late"), "CLUSTERDOWN it is late; the command was not proposed"),
