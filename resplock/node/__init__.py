@@ -63,6 +63,7 @@ arrive in order, each once.
     fitness.py           what a node does that cannot use its own table
     skipping.py          leaving out a command that no node can apply
     replaying.py         making a table anew that such a command has left half changed
+    taint.py             detecting a table or a snapshot that contains a skipped command
     retention.py         how much of the log is kept for members that are behind
     moments.py           what members do after the same entry
     administration.py    the requests of operators

@@ -22,6 +22,8 @@ from __future__ import annotations
 
 from typing import final
 
+from msgspec.structs import replace
+
 from resplock import limits
 from resplock.node.messages import Failure, Judged, TableUsable, TableWanted
 from resplock.node.moments import Moments
@@ -61,6 +63,7 @@ class Fitness:
         "is_copy",
         "is_whole",
         "replaced_ms",
+        "tainted",
         "unapplied_from",
         "wrong",
     )
@@ -105,6 +108,8 @@ class Fitness:
         """The first tick since then."""
         self.is_whole = True
         """Whether the table is as of `applied_index`. An error leaves one that is half changed."""
+        self.tainted = ""
+        """Why the table cannot be rebuilt from this node's snapshot (see `taint`); empty if it can."""
         self._applied_before = int(core.last_index)
         """What earlier processes may have applied."""
         self.unapplied_from = 0
@@ -113,7 +118,7 @@ class Fitness:
     @property
     def why(self) -> str:
         """Why the table cannot be used; empty if it can."""
-        return self.wrong or (str(self.failure) if self.failure is not None else "")
+        return self.wrong or self.tainted or (str(self.failure) if self.failure is not None else "")
 
     @property
     def has_right_table(self) -> bool:
@@ -184,6 +189,16 @@ class Fitness:
         self._settle()
         self._reads.lose_all()
 
+    def require_resync(self, skipped: Skipped) -> None:
+        """Wait for another node's table, because this node's snapshot contains a skipped command.
+
+        The failure then blames no command: a leader expects a node to recover by itself from a skipped one.
+        """
+        assert self.failure is not None, "the node has not stopped applying"
+        self.tainted = f"its snapshot contains the skipped command at log index {skipped.first}"
+        self.failure = replace(self.failure, skipped=None, cause=self.tainted)
+        self.error = None
+
     def passed(self, entry: Entry) -> None:
         """Note that an entry was applied."""
         if entry.last >= self.unapplied_from:
@@ -207,6 +222,7 @@ class Fitness:
 
     def _recover(self) -> None:
         self.failure = self.error = None
+        self.tainted = ""
         self._settle()
 
     # --- the table of another node ---------------------------------------------------------------
@@ -221,7 +237,9 @@ class Fitness:
 
     @property
     def _wanted_index(self) -> int:
-        return self._core.applied_index if self.failure is None else self.failure.last
+        if self.failure is None or self.tainted:
+            return self._core.applied_index
+        return self.failure.last
 
     def arrived(self) -> None:
         """Note that such a table has arrived."""

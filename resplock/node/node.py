@@ -46,10 +46,11 @@ from resplock.node.peers import Peers
 from resplock.node.pipeline import Pipeline
 from resplock.node.reads import Reads
 from resplock.node.repairs import Repairs
-from resplock.node.replaying import Rebuilding, blamed_for, operations_in
+from resplock.node.replaying import Rebuilding, blamed_for, operations_in, record_skips
 from resplock.node.retention import Retention
 from resplock.node.settings import NodeSettings
 from resplock.node.skipping import Skipping
+from resplock.node.taint import SnapshotTaint, find_taint
 from resplock.node.upgrade import Upgrade
 from resplock.node.waiters import Waiters
 from resplock.operations import (
@@ -79,7 +80,6 @@ from resplock.raft.entries import (
     Skipped,
     SnapshotMeta,
     configuration_of,
-    skipped_by,
 )
 from resplock.raft.messages import AppendReply, Heartbeat, HeartbeatReply, Message
 from resplock.raft.ready import Ready
@@ -177,10 +177,8 @@ class Node:
         self._long_entry: _LongEntry | None = None
         """The next entry, if a part of it is applied."""
         self._rebuilding: Rebuilding | None = None
-        self._skipped: set[int] = set()
-        """The skipped commands that the table was made without, behind `_made_from`."""
-        self._made_from = snapshot.index
-        """The index of the snapshot that the table comes from."""
+        self._snapshot_taint = SnapshotTaint(core)
+        self._snapshot_taint.loaded(table, snapshot.index)
         self.upgrade = Upgrade(core, settings.newest_level, settings.upgrade_after_ms)
         self._failure_detector = FailureDetector(core.id, incarnation)
         self._disconnects = Disconnects()
@@ -458,6 +456,8 @@ class Node:
         clock_ms = core.clock_ms if core.is_leader else core.heard_clock_ms
         self._is_preparing = self.fitness.is_whole and self.table.prepare(clock_ms)
         self.fitness.tick(now_ms)
+        if core.skips and self._has_outdated_taint:
+            self._repairs.needs_snapshot = True
         self._repairs.grant(now_ms, self.snapshot.index)
         if core.is_leader:
             self.skipping.tick(now_ms)
@@ -479,6 +479,11 @@ class Node:
             self._repairs.hand_over(now_ms)
         if failure is not None and failed_ms >= limits.ANSWER_MS_MAX:
             self.pipeline.mark_in_doubt()
+        if self.fitness.tainted and not self.core.is_transferring:
+            # A stuck node accepts no transfer, but is elected once there is no leader. It has a correct
+            # table and can skip its command; this node can neither skip for it nor send it a table.
+            if self.skipping.has_stuck_successor:
+                self.core.step_down()
 
     def gather(self, now_ms: int, unix_ms: int) -> None:
         """Begin a turn: propose what was submitted, or forward it to the leader."""
@@ -491,6 +496,7 @@ class Node:
         if self._replacement is not None:
             self._replace_table(*self._replacement)
         if self.core.is_unfit:
+            self._check_stopped_table()
             self.fitness.go_on()
         leader = self._leader
         if not self.core.is_leader:
@@ -683,18 +689,21 @@ class Node:
 
         batch: the same commands with their clients, if this node proposed them.
         """
+        skipped: Sequence[int] = ()
+        if self.core.skips:
+            if (taint := self._taint_before(entry)) is not None:
+                raise _AppliedAll(f"it has applied the command at log index {taint.first}")
+            if self._long_entry is None:
+                skipped = self.core.skips.within(entry, self.core.commit_index)
+                record_skips(self.table, entry, skipped)
         if entry.kind is not _BATCH:
             self._apply_internal(entry)
             return _NO_COMMANDS
         if self._long_entry is not None:
             return self._apply_pieces(self._long_entry, is_late)
-        skipped: Sequence[int] = ()
-        if self.core.skips:
-            skipped = self.core.skips.within(entry, self.core.commit_index)
         operations: Sequence[Operation]
         if skipped:
             operations, senders = operations_in(entry, skipped)
-            self._skipped.update([entry.first + position for position in skipped])
         elif batch is None:
             operations, senders = decode_sent(entry.payload)
         else:
@@ -712,13 +721,14 @@ class Node:
 
     def _stop_at(self, entry: Entry, error: Exception) -> None:
         """Apply nothing more, because of an unexpected error. The table may be half changed."""
-        self._long_entry = None
-        self.digester.give_up()
         skipped = blamed_for(error, entry, self.table)
         if isinstance(error, _AppliedAll):
-            skipped = skipped_by(entry)
+            skipped = self._taint_before(entry)
+        self._long_entry = None
+        self.digester.give_up()
         left_out = len(self.core.skips.within(entry, self.core.commit_index))
         self.fitness.failed(entry, skipped, left_out, error)
+        self._check_stopped_table()
 
     def _take_outcomes(self, applied: _Applied) -> None:
         """Answer the clients whose commands are in an entry, with their outcomes."""
@@ -751,20 +761,9 @@ class Node:
 
     def _apply_internal(self, entry: Entry) -> None:
         """Apply an entry without commands: a configuration, a clock, or the first one of a term."""
-        if entry.kind is EntryKind.SKIP:
-            self._check_skipped(skipped_by(entry))
         self.table.apply(entry.first, entry.stamp_ms, ())
         if entry.kind is EntryKind.CONFIG:
             self.table.raise_level(configuration_of(entry).level)
-
-    def _check_skipped(self, skipped: Skipped) -> None:
-        """Raise an error if the table was made with commands that all others have skipped.
-
-        This node was missing when an operator decided so. Its table has to be made anew, now that it knows.
-        """
-        if self._made_from < skipped.first and skipped.first not in self._skipped:
-            raise _AppliedAll(f"it has applied the command at log index {skipped.first}")
-        self._skipped.discard(skipped.first)
 
     def _applied_internal(self, entry: Entry) -> None:
         """Follow an entry without commands that was applied to the table."""
@@ -773,6 +772,50 @@ class Node:
             self._leader.keeper.is_due = True
         elif entry.kind is EntryKind.CLOCK:
             self._leader.clock_applied()
+
+    # --- skipped commands that were applied: see `taint` -----------------------------------------
+
+    def _taint_before(self, entry: Entry) -> Skipped | None:
+        """Return commands that the table contains although a committed entry skips them, or None.
+
+        entry: the next one to apply. If it is applied in part, its own commands count too.
+        """
+        index = entry.first - 1 if self._long_entry is None else entry.last
+        return self.core.skips.find_applied(index, self.table.skipped, self.core.commit_index)
+
+    def _is_table_tainted(self, end: int) -> bool:
+        """Return whether the table, between two entries, contains a command that an entry up to `end`
+        skips."""
+        core = self.core
+        return core.skips.find_applied(core.applied_index, self.table.skipped, end) is not None
+
+    def _check_stopped_table(self) -> None:
+        """Discard a tainted table that has stopped at an entry, and resync if the snapshot is tainted too."""
+        fitness, commit_index = self.fitness, self.core.commit_index
+        if fitness.failure is None or fitness.tainted or self._rebuilding is not None:
+            return
+        if self._is_table_tainted(commit_index):
+            fitness.is_whole = False
+        if not fitness.is_whole and (taint := self._snapshot_taint.find(commit_index)) is not None:
+            fitness.require_resync(taint)
+
+    @property
+    def _has_outdated_taint(self) -> bool:
+        """Whether the snapshot is tainted but the table is not, so that a new snapshot should replace it.
+
+        This happens if a snapshot was still being written when the table was rebuilt from the previous one.
+        """
+        core = self.core
+        if self._snapshot_taint.find(core.commit_index) is None:
+            return False
+        return self.is_between_entries and core.applied_index > self.snapshot.index
+
+    @property
+    def may_send_snapshot(self) -> bool:
+        """Whether other nodes may be sent this node's newest snapshot."""
+        if not self.fitness.has_right_table:
+            return False
+        return self._snapshot_taint.find(self.core.last_index) is None
 
     # --- snapshots -------------------------------------------------------------------------------
 
@@ -802,10 +845,10 @@ class Node:
 
     @property
     def is_between_entries(self) -> bool:
-        """Whether the table is as of `applied_index`, so that a snapshot can be begun."""
+        """Whether the table is as of `applied_index` and not tainted, so that a snapshot can be begun."""
         if self.core.is_suspended and not self.fitness.has_right_table:
             return False
-        return self._long_entry is None
+        return self._long_entry is None and not self._is_table_tainted(self.core.last_index)
 
     def begin_snapshot(self) -> tuple[SnapshotMeta, TableSnapshot]:
         """Freeze the table as it is now. Call `snapshot_taken` once the snapshot is durable."""
@@ -819,6 +862,7 @@ class Node:
         self._retention.begun(meta.index, self._logged_bytes)
         self._logged_bytes = 0
         self._repairs.needs_snapshot = False
+        self._snapshot_taint.begun(self.table)
         return meta, TableSnapshot(self.table)
 
     @property
@@ -834,6 +878,7 @@ class Node:
         if meta.index > self.snapshot.index:
             self.snapshot = meta
             self._snapshot_bytes = length
+            self._snapshot_taint.taken(meta.index)
             self.core.compacted(meta)
 
     def snapshot_received(self, meta: SnapshotMeta, table: LockTable) -> bool:
@@ -883,7 +928,9 @@ class Node:
     def _replace_table(self, meta: SnapshotMeta, table: LockTable) -> None:
         """Replace the table by that of the leader, and go on behind it. The log stays."""
         self._replacement = None
-        if self.core.is_suspended and self.core.resume(meta):
+        core = self.core
+        taint = find_taint(table, meta.index, core.skips, core.last_index)
+        if core.is_suspended and taint is None and core.resume(meta):
             self._adopt(meta, table)
             self._replaced = meta
         else:
@@ -901,8 +948,8 @@ class Node:
         if self._rebuilding is not None:
             self._rebuilding.is_needless = True
             self._rebuilding = None
-        self.snapshot, self._made_from = meta, meta.index
-        self._skipped.clear()
+        self.snapshot = meta
+        self._snapshot_taint.loaded(table, meta.index)
         self.fitness.replaced()
         self._use(table)
         self._moments.reached(table.clock_ms, 0)
@@ -922,21 +969,26 @@ class Node:
     @property
     def needs_rebuilding(self) -> bool:
         """Whether an error has left the table half changed, and nobody makes it anew yet."""
-        return not self.fitness.is_whole and self._rebuilding is None
+        return not self.fitness.is_whole and self._rebuilding is None and not self.fitness.tainted
 
     def rebuild(self, table: LockTable, index: int) -> Rebuilding:
         """Begin to make the table anew, from that of the newest snapshot, which is at `index`.
 
         Call `Rebuilding.work` until it is complete, and then `rebuilt`.
         """
-        self._rebuilding = Rebuilding(self.core, table, index)
-        return self._rebuilding
+        self._snapshot_taint.reloaded(table, index)
+        rebuilding = Rebuilding(self.core, table, index)
+        if self.needs_rebuilding and index == self.snapshot.index:
+            self._rebuilding = rebuilding
+        else:
+            # The snapshot was replaced, or found to be tainted, while it was being read.
+            rebuilding.is_needless = True
+        return rebuilding
 
     def rebuilt(self, rebuilding: Rebuilding) -> bool:
-        """Use a table that was made anew. Return False if another one has arrived meanwhile."""
+        """Use a table that was made anew. Return False if it is outdated: see `needs_rebuilding` then."""
         if rebuilding is not self._rebuilding:
             return False
-        self._made_from, self._skipped = rebuilding.index, rebuilding.skipped
         self._use(rebuilding.table)
         self.fitness.rebuilt()
         self._rebuilding = None

@@ -13,7 +13,7 @@ import msgspec
 
 from resplock.operations import NameOrigins, Operation, Senders, decode_sent
 from resplock.raft.core import RaftCore
-from resplock.raft.entries import Entry, EntryKind, Skipped, configuration_of
+from resplock.raft.entries import Entry, EntryKind, Skipped, configuration_of, skipped_by
 from resplock.state.table import LockTable
 from resplock.types import Index
 
@@ -48,11 +48,20 @@ def blamed_for(error: Exception, entry: Entry, table: LockTable) -> Skipped | No
     return None
 
 
+def record_skips(table: LockTable, entry: Entry, skipped: Sequence[int]) -> None:
+    """Update `table.skipped` for an entry that is being applied. skipped: as for `operations_in`."""
+    table.skipped.update([entry.first + position for position in skipped])
+    if entry.kind is EntryKind.SKIP:
+        first, last = skipped_by(entry)
+        table.skipped.difference_update(range(first, last + 1))
+
+
 def replay(table: LockTable, entry: Entry, skipped: Sequence[int]) -> Generator[None]:
     """Apply an entry to a table, and yield now and then. skipped: as for `operations_in`."""
     operations, senders = (
         operations_in(entry, skipped) if entry.kind is EntryKind.BATCH else ([], None)
     )
+    record_skips(table, entry, skipped)
     if table.may_take_long(operations):
         yield from table.apply_in_pieces(entry.first, entry.stamp_ms, operations, senders)
     else:
@@ -68,15 +77,13 @@ class Rebuilding:
     def __init__(self, core: RaftCore, table: LockTable, index: int) -> None:
         """table: that of a snapshot at `index`, which no later one has replaced."""
         self.table = table
-        self.index = index
-        self.skipped: set[int] = set()
-        """The skipped commands that it leaves out."""
         self.is_needless = False
         """Whether the node has got another table meanwhile."""
         self._core = core
         self._skips = (
             core.skips.copy()
         )  # a snapshot that is ready meanwhile lets the core forget some
+        self._commit_index = core.commit_index  # later entries of the copy may still be truncated
         self._pieces = self._replay_all(index)
 
     def work(self, is_late: Callable[[], bool]) -> bool:
@@ -91,8 +98,7 @@ class Rebuilding:
             for entry in page:
                 if entry.first > core.applied_index:
                     return
-                skipped = self._skips.within(entry, core.commit_index) if self._skips else ()
-                self.skipped.update([entry.first + position for position in skipped])
+                skipped = self._skips.within(entry, self._commit_index) if self._skips else ()
                 yield from replay(self.table, entry, skipped)
                 yield
                 index = entry.last

@@ -13,7 +13,7 @@ that they have never applied the entry, and have been members since before it. O
 decide.
 
 A member that does not follow all the same, because it was missing when the operator decided, notices when it
-comes to the entry that skips the command: see `Node`.
+learns of the entry that skips the command: see `taint`.
 """
 
 from __future__ import annotations
@@ -120,6 +120,7 @@ class Skipping:
         known, links = self._failures(), self._peers.links
         learners = [member.id for member in self._core.configuration.learners]
         ahead = [id for id, other in known.items() if other.first > failure.first]
+        ahead.sort(key=lambda id: known[id].skipped is None)  # those may have no usable table
         for id in ahead or [id for id in learners if id in links and id not in known]:
             links[id].send(self._fitness.wish())
             return
@@ -145,6 +146,17 @@ class Skipping:
     def awaits_operator(self) -> bool:
         """Whether only an operator can decide to skip the command."""
         return not self._lack() and not self._possible() and bool(self._doubt())
+
+    @property
+    def has_stuck_successor(self) -> bool:
+        """Whether a voter that has the whole log is stuck at a command, which it could skip as the leader."""
+        known, core = self._failures(), self._core
+        for peer in core.voting_peers:
+            failure = known.get(peer.id)
+            if failure is not None and failure.skipped is not None:
+                if peer.match_index == core.last_index:
+                    return True
+        return False
 
     # --- what is known of the members ------------------------------------------------------------
 

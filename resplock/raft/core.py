@@ -211,7 +211,7 @@ class RaftCore(Replica):
         self.transferee = None
 
     def step_down(self) -> None:
-        """Stop leading, in the same term. No runtime needs this: tests use it to depose a leader."""
+        """Stop leading, in the same term, without naming a successor."""
         if self.role is Role.LEADER:
             self.become_follower(self.term, None)
 

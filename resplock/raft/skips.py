@@ -56,6 +56,21 @@ class Skips:
         """Return whether an entry up to `end` skips the command at `index`."""
         return any(at <= end and first <= index <= last for at, (first, last) in self._steps)
 
+    def pending_at(self, index: int) -> list[Skipped]:
+        """Return the skipped commands up to `index` whose SKIP entries come after it."""
+        return [skipped for at, skipped in self._steps if skipped.first <= index < at]
+
+    def find_applied(self, index: int, left_out: set[int], end: int) -> Skipped | None:
+        """Return commands that a state as of `index` has applied although a later entry up to `end` skips
+        them; None if there are none.
+
+        left_out: the indexes of the commands that the state has not applied.
+        """
+        for at, skipped in self._steps:
+            if skipped.first <= index < at <= end and skipped.first not in left_out:
+                return skipped
+        return None
+
     def within(self, entry: Entry, end: int) -> Sequence[int]:
         """Return the positions of the commands in `entry` that entries up to `end` skip."""
         return [index - entry.first for index in self.between(entry.first, entry.last, end)]

@@ -602,7 +602,7 @@ class Engine:
         return monotonic_ns() >= self._late_ns
 
     def _send_snapshot(self, id: NodeId) -> None:
-        if not self.node.fitness.has_right_table:
+        if not self.node.may_send_snapshot:
             self.node.core.report_snapshot(id, Index(0), ok=False)
             return
         members = self._configuration.voters + self._configuration.learners

@@ -106,6 +106,13 @@ def judge(node: Node, view: View, link: Links, awaits_users: bool = False) -> Co
 def _stuck(node: Node) -> Condition:
     message = f"this node stands still: {node.fitness.why}"
     failure, skipping = node.fitness.failure, node.skipping
+    if node.fitness.tainted:
+        return Condition(
+            "stuck",
+            message,
+            "start the nodes that skipped the command: this node resyncs from one of them. If their data "
+            "is lost, create a new cluster with `resplock restore`",
+        )
     if not node.core.is_leader:
         return Condition("stuck", message, "`resplock status` shows what the leader waits for")
     obstacle = skipping.obstacle()

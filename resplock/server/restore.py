@@ -26,11 +26,19 @@ import msgspec
 import structlog
 
 from resplock import levels
-from resplock.errors import StorageError
+from resplock.errors import DamagedSnapshot, StorageError
 from resplock.limits import RESTORE_CLOCK_BEHIND_MS_MAX, VERSION_MAX, VERSIONS_SKIPPED
 from resplock.node.replaying import blamed_for, replay
-from resplock.raft.entries import Configuration, HardState, Member, Skipped, SnapshotMeta
-from resplock.raft.membership import read_membership
+from resplock.node.taint import find_taint
+from resplock.raft.entries import (
+    Configuration,
+    Entry,
+    EntryKind,
+    HardState,
+    Member,
+    Skipped,
+    SnapshotMeta,
+)
 from resplock.raft.skips import Skips
 from resplock.server.bootstrap import cluster_of, write_cluster
 from resplock.server.clocks import unix_ms
@@ -75,7 +83,8 @@ def restore_into(
     """Create the data directory `target` for a node that is a cluster of its own.
 
     source: a data directory that no process is using, or a snapshot file; None for a cluster without locks,
-    whose versions are above those of earlier ones all the same. accept_loss: see `Log.open`.
+    whose versions are above those of earlier ones all the same. accept_loss: see `Log.open` and
+    `_replay`.
     accept_clock: continue even if this machine's clock is behind the latest time in the source.
     reset_users: leave out all users. Raises StorageError, also if `target` is not empty.
     """
@@ -95,6 +104,7 @@ def restore_into(
             _check_clock(source, now_ms, table.now.unix_ms)
             now_ms = max(now_ms, table.now.unix_ms)
         table.last_version = _last_version_before(table.last_version, now_ms * 1000)
+        table.skipped.clear()  # their SKIP entries belong to the old log
         if reset_users:
             table.users = Users()
         made = place / "made"
@@ -206,7 +216,7 @@ def _read(source: Path, copy: Path, accept_loss: bool) -> tuple[LockTable, Snaps
     try:
         log = Log.open(copy, accept_loss=accept_loss)
         try:
-            return _replay(log)
+            return _replay(log, accept_loss)
         finally:
             with contextlib.suppress(StorageError):  # all of it was read, and the copy is deleted
                 log.close()
@@ -220,17 +230,20 @@ def _copy_file(source: str, copy: str) -> None:
         shutil.copy2(source, copy)
 
 
-def _replay(log: Log) -> tuple[LockTable, SnapshotMeta]:
+def _replay(log: Log, accept_loss: bool) -> tuple[LockTable, SnapshotMeta]:
     """Apply all entries. It is unknown which of them were committed, and none that was may be missing.
 
     A command in which an unexpected error comes up is left out, as its cluster would have done, and logged.
+    accept_loss: continue even if every usable snapshot contains a command that the cluster has skipped.
     """
     skips, failed = Skips(), Skips()
-    read_membership(log, None, skips)
+    for entry in _entries_after(log, log.first_index - 1):
+        if entry.kind is EntryKind.SKIP:
+            skips.put(entry)
     while True:
-        table = _table_of(log)
+        table, index = _untainted_table(log, skips, accept_loss)
         try:
-            return table, _apply_all(log, table, skips, failed)
+            return table, _apply_all(log, table, index, skips, failed)
         except _Failed as error:
             logger.error(
                 "a command was left out, because it cannot be applied",
@@ -248,27 +261,68 @@ class _Failed(Exception):
         self.skipped = skipped
 
 
-def _table_of(log: Log) -> LockTable:
-    meta = log.snapshot
+def _untainted_table(log: Log, skips: Skips, accept_loss: bool) -> tuple[LockTable, int]:
+    """Return the table of the newest snapshot that contains no skipped command, and its index.
+
+    If there is none, return the newest one with `accept_loss`, and raise StorageError without.
+    """
+    taint: Skipped | None = None
+    for meta in _snapshots_of(log):
+        table = _table_at(log, meta)
+        taint = find_taint(table, meta.index, skips, log.last_index)
+        if taint is None:
+            return table, meta.index
+    assert taint is not None, "a log continues at least one snapshot"
+    if not accept_loss:
+        raise StorageError(
+            f"{log.snapshot_directory}: the snapshot contains the command at log index {taint.first}, "
+            "which the cluster has skipped. Restore from another node's directory, or add "
+            "--accept-data-loss to keep the effect of that command; later commands may then have "
+            "different results than their clients received."
+        )
+    logger.warning("restoring the effect of a skipped command", index=taint.first)
+    return _table_at(log, log.snapshot), log.snapshot.index
+
+
+def _snapshots_of(log: Log) -> Iterator[SnapshotMeta]:
+    """Yield the intact snapshots that the log continues, newest first. Index 0 is the empty table."""
+    yield log.snapshot
+    for file in reversed(snapshot_files.listing(log.snapshot_directory)):
+        if log.first_index - 1 <= file.index < log.snapshot.index:
+            try:
+                meta = snapshot_files.verify(file.path)
+            except DamagedSnapshot:
+                continue
+            yield meta
+    if log.first_index == 1:
+        yield SnapshotMeta()
+
+
+def _table_at(log: Log, meta: SnapshotMeta) -> LockTable:
     return restore(snapshot_files.read(log.snapshot_directory, meta)) if meta.index else LockTable()
 
 
-def _apply_all(log: Log, table: LockTable, skips: Skips, failed: Skips) -> SnapshotMeta:
-    """Apply all entries, but for skipped commands, and return the place of the last. Raises _Failed."""
-    index, term = log.snapshot.index, max(log.snapshot.term, log.hard_state.term)
+def _entries_after(log: Log, index: int) -> Iterator[Entry]:
     while index < log.last_index:
         for entry in log.entries(Index(index + 1), _READ_BYTES):
-            left_out = {*skips.within(entry, log.last_index), *failed.within(entry, log.last_index)}
-            try:
-                for _ in replay(table, entry, sorted(left_out)):
-                    pass
-            except Exception as error:
-                skipped = blamed_for(error, entry, table)
-                if skipped is None:
-                    raise
-                raise _Failed(skipped) from error
+            yield entry
             index = entry.last
-    return SnapshotMeta(index, term, table.clock_ms)
+
+
+def _apply_all(log: Log, table: LockTable, index: int, skips: Skips, failed: Skips) -> SnapshotMeta:
+    """Apply all entries after `index`, but for skipped commands, and return the place of the last. Raises
+    _Failed."""
+    for entry in _entries_after(log, index):
+        left_out = {*skips.within(entry, log.last_index), *failed.within(entry, log.last_index)}
+        try:
+            for _ in replay(table, entry, sorted(left_out)):
+                pass
+        except Exception as error:
+            skipped = blamed_for(error, entry, table)
+            if skipped is None:
+                raise
+            raise _Failed(skipped) from error
+    return SnapshotMeta(log.last_index, max(log.snapshot.term, log.hard_state.term), table.clock_ms)
 
 
 def _write(path: Path, node_id: NodeId, table: LockTable, meta: SnapshotMeta) -> None:

@@ -111,6 +111,12 @@ class MeansChunk(msgspec.Struct, frozen=True, array_like=True, tag=3):
     items: list[tuple[LockName, int]]
 
 
+class SkippedChunk(msgspec.Struct, frozen=True, array_like=True, tag=21):
+    """The indexes of skipped commands whose SKIP entries come after the snapshot. From format 4 on."""
+
+    items: list[Natural]
+
+
 Chunk: TypeAlias = (
     ScriptsChunk
     | LocksChunk
@@ -125,6 +131,7 @@ Chunk: TypeAlias = (
     | ItemWaitsChunk
     | DeliveriesChunk
     | UsersChunk
+    | SkippedChunk
 )
 
 TITLES: Final[dict[type[Chunk], str]] = {

@@ -34,6 +34,7 @@ class FrozenTable:
         "lists",
         "locks",
         "script_clock",
+        "skipped",
         "totals",
         "unix_offset_ms",
         "users",
@@ -47,6 +48,7 @@ class FrozenTable:
         self.last_version = table.last_version
         self.totals = copy(table.totals)
         self.script_clock = table.script_clock
+        self.skipped = sorted(table.skipped)
         self.locks = table.locks.freeze()
         self.answers = table.requests.answers.freeze()
         self.collections = table.collections.freeze()

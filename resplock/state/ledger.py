@@ -109,6 +109,9 @@ class Ledger:
         """The holds that end together with each client's connection."""
         self.departing: dict[ClientId, None] = {}
         """Disconnected clients that still have places or holds, in the order in which they disconnected."""
+        self.skipped: set[int] = set()
+        """The indexes of the commands that were left out and whose SKIP entries are not applied yet. The node
+        maintains it (`resplock.node.taint`). No command depends on it, and digests ignore it."""
         self.applying = 0
         """The index of the command that is being applied, or was last; 0 before the first one of an entry."""
         self.ends_left = 0

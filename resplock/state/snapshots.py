@@ -3,7 +3,7 @@
 Pure. A snapshot is taken while commands are applied: `TableSnapshot` freezes the maps, and `next_chunk`
 encodes a little at a time. Chunks are msgpack: first the Head, then any number of Chunk structs. FORMAT rises
 when an older release could no longer read what a newer one writes. Below feature level RELEASE_0_4, snapshots
-have the bytes that release 0.3 writes.
+have the bytes that release 0.3 writes, and at that level those that release 0.4 writes.
 """
 
 from __future__ import annotations
@@ -30,6 +30,7 @@ from resplock.state.chunks import (
     PlacesChunk,
     ScriptClockChunk,
     ScriptsChunk,
+    SkippedChunk,
     UsersChunk,
     WatchedChunk,
     chunk_decoder,
@@ -43,7 +44,8 @@ from resplock.state.slotmap import Frozen
 from resplock.state.table import LockTable
 from resplock.types import LockName
 
-FORMAT = 3
+FORMAT = 4
+_FORMAT_0_4 = 3
 _FORMAT_0_3 = 2
 _CHUNK_BYTES = 32 * 1024
 """A chunk ends with the record that reaches this length: encoding it takes a fraction of a millisecond. Only
@@ -81,7 +83,7 @@ class TableSnapshot:
         is_former = content.feature_level < levels.RELEASE_0_4
         yield _encoder.encode(
             Head(
-                format=_FORMAT_0_3 if is_former else FORMAT,
+                format=_format_at(content.feature_level),
                 feature_level=content.feature_level,
                 clock_ms=content.clock_ms,
                 unix_offset_ms=content.unix_offset_ms,
@@ -89,6 +91,8 @@ class TableSnapshot:
                 totals=content.totals,
             )
         )
+        if content.skipped and content.feature_level >= levels.RELEASE_0_5:
+            yield _encoder.encode(SkippedChunk(content.skipped))
         if content.script_clock is not None:
             yield _encoder.encode(ScriptClockChunk(content.script_clock))
         if content.users_changed_at:
@@ -104,6 +108,13 @@ class TableSnapshot:
         for kind, records in content.lists.items():
             is_shorter = is_former and kind is PlacesChunk
             yield from _chunks(kind, map(_place_in_0_3, records) if is_shorter else records)
+
+
+def _format_at(level: int) -> int:
+    """Return the format of snapshots at a feature level."""
+    if level >= levels.RELEASE_0_5:
+        return FORMAT
+    return _FORMAT_0_4 if level >= levels.RELEASE_0_4 else _FORMAT_0_3
 
 
 # --- without the fields that came with release 0.4, which have their defaults ---------------------
@@ -188,6 +199,8 @@ def _adopt_rest(table: LockTable, chunk: Chunk) -> None:
             table.script_clock = chunk.clock
         case WatchedChunk():
             table.watched.update(chunk.items)
+        case SkippedChunk():
+            table.skipped.update(chunk.items)
 
 
 def _adopt_clients(

@@ -164,3 +164,30 @@ def test_a_single_node_goes_on(make_server: MakeServer) -> None:
         assert node.call("GET", "a") == b"b"
         assert error_of(node, "APPEND", "poison", "x") == SKIPPED
         assert node.call("GET", "a") == b"b"
+
+
+def test_a_skipped_command_does_not_survive_in_a_snapshot(make_cluster: MakeCluster) -> None:
+    """n3 has the command in its snapshot, and is down when the operator skips it."""
+    cluster = make_cluster(3).start()
+    cluster.wait_for_newest_level()
+    n1, n2, n3 = cluster
+    assert n1.call("APPEND", "poison", "x") == 1
+    cluster.wait_until_whole()
+    assert not isinstance(n3.call("RAFT.SNAPSHOT"), Failure)
+    for node in (n3, n1, n2):
+        node.kill9()
+    with with_tracebacks(n1, n2):
+        for node in (n1, n2):
+            node.through = THROUGH
+            node.start()
+        advice = eventually(lambda: advice_of(cluster), "the advice of a stuck leader")
+        assert n1.call("RAFT.SKIP", int(advice.rpartition(" ")[2])) == "OK"
+        eventually(lambda: n1.call("SET", "poison", "first", "NX") == "OK", "a grant")
+        n3.start()
+        n3.shows("the lock table was replaced by that of the leader")
+        for _ in range(2):
+            cluster.wait_until_whole()
+            assert n1.call("RAFT.TRANSFER", "n3") == "OK"
+            assert n3.call("GET", "poison") == b"first"
+            assert are_equal(cluster)
+            n3.restart()

@@ -321,7 +321,7 @@ class Trio:
     def send_snapshot(self, server: Server, to: Server) -> None:
         """Bring a server's newest snapshot to another one, at once."""
         meta = server.node.snapshot
-        if to.node.wants_snapshot(meta):
+        if server.node.may_send_snapshot and to.node.wants_snapshot(meta):
             to.chunks = server.chunks
             to.node.snapshot_received(meta, restore(iter(server.chunks)))
         server.node.snapshot_sent(to.id, Index(meta.index), ok=True)

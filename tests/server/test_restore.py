@@ -3,20 +3,27 @@
 from __future__ import annotations
 
 import errno
+import shutil
+import tempfile
 from pathlib import Path
 
 import pytest
 from structlog.testing import capture_logs
 
+from resplock import levels
 from resplock.errors import DamagedLog, StorageError
 from resplock.limits import RESTORE_CLOCK_BEHIND_MS_MAX, VERSIONS_SKIPPED
+from resplock.node.replaying import replay
 from resplock.operations import Acquire, Answer, SetUnixOffset, encode_batch
-from resplock.raft.entries import Entry, EntryKind
+from resplock.raft.entries import Entry, EntryKind, Skipped, skip
 from resplock.server import restore as restore_module
+from resplock.server.disk import snapshot_files
 from resplock.server.disk.rocks import Rocks
+from resplock.state import snapshots
 from resplock.state.table import LockTable
-from resplock.types import NodeId, lock_name
-from tests.server.disk.tools import make, opened
+from resplock.types import Index, NodeId, StampMs, Term, lock_name
+from tests.node.servers import image
+from tests.server.disk.tools import make, meta_at, opened, take_snapshot
 
 NEWEST_MS = 1_800_000_000_000
 
@@ -101,3 +108,69 @@ def test_a_command_that_cannot_be_applied(backup: Path, monkeypatch: pytest.Monk
     assert [line["event"] for line in lines if line["log_level"] == "error"] == [
         "a command was left out, because it cannot be applied"
     ]
+
+
+SKIPPED = lock_name(0, b"skipped")
+
+
+def with_skip(path: Path, *, is_tainted: bool, level: int, keeps_log: bool = False) -> Path:
+    """Return a data directory whose snapshot is between a command and the entry that skips it.
+
+    keeps_log: whether the log still has the entries before the snapshot.
+    """
+    commands = [Acquire(lock_name(0, b"a"), b"me"), Acquire(SKIPPED, b"me")]
+    batch = Entry(1, 1, 2, EntryKind.BATCH, 5_000, encode_batch(commands))
+    table = LockTable()
+    table.raise_level(level)
+    list(replay(table, batch, [] if is_tainted else [1]))
+    with opened(make(path)) as log:
+        log.save(None, [batch, skip(Term(1), Index(3), StampMs(5_000), Skipped(2, 2))])
+        take_snapshot(log.snapshot_directory, meta_at(2), image(table))
+        log.compact(meta_at(2), through=Index(0 if keeps_log else 2))
+    return path
+
+
+def restored_table(source: Path, **options: bool) -> LockTable:
+    target = Path(tempfile.mkdtemp(dir=source.parent))
+    restore_module.restore_into(target, NodeId("n1"), source, **options)
+    [file] = snapshot_files.listing(target / "snapshots")
+    return snapshots.restore(snapshot_files.read_file(file.path)[1])
+
+
+@pytest.mark.parametrize("level", [levels.RELEASE_0_4, levels.RELEASE_0_5])
+def test_a_correct_snapshot_before_a_skip_entry(tmp_path: Path, level: int) -> None:
+    """Neither the directory nor a backup passes the record of skipped commands on to the new log."""
+    path = with_skip(tmp_path / "data", is_tainted=False, level=level)
+    backup = shutil.copy(snapshot_files.snapshot_path(path / "snapshots", meta_at(2)), tmp_path)
+    for source in (path, Path(backup)):
+        table = restored_table(source)
+        assert [name for name, _ in table.locks] == [lock_name(0, b"a")]
+        assert not table.skipped
+
+
+def test_a_snapshot_with_a_skipped_command_is_bypassed(tmp_path: Path) -> None:
+    path = with_skip(tmp_path / "data", is_tainted=True, level=levels.NEWEST, keeps_log=True)
+    assert [name for name, _ in restored_table(path).locks] == [lock_name(0, b"a")]
+
+
+def test_the_snapshot_before_one_with_a_skipped_command_is_used(tmp_path: Path) -> None:
+    path = make(tmp_path / "data")
+    table = LockTable()
+    table.raise_level(levels.NEWEST)
+    with opened(path) as log:
+        for index, name in enumerate((lock_name(0, b"a"), SKIPPED), 1):
+            payload = encode_batch([Acquire(name, b"me")])
+            entry = Entry(1, index, index, EntryKind.BATCH, 5_000, payload)
+            log.save(None, [entry])
+            list(replay(table, entry, []))
+            take_snapshot(log.snapshot_directory, meta_at(index), image(table))
+            log.compact(meta_at(index), through=Index(index - 1))
+        log.save(None, [skip(Term(1), Index(3), StampMs(5_000), Skipped(2, 2))])
+    assert [name for name, _ in restored_table(path).locks] == [lock_name(0, b"a")]
+
+
+def test_a_snapshot_with_a_skipped_command_is_the_last_resort(tmp_path: Path) -> None:
+    path = with_skip(tmp_path / "data", is_tainted=True, level=levels.NEWEST)
+    with pytest.raises(StorageError, match=r"log index 2, which .* skipped.*--accept-data-loss"):
+        restored_table(path)
+    assert restored_table(path, accept_loss=True).locks.get(SKIPPED) is not None

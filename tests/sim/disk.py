@@ -148,6 +148,7 @@ class Disk(MemoryLog):
         assert configuration_level(file.meta) <= self.level, "an old release could start here"
         if self.is_full:
             raise DiskFull
+        self.files = [each for each in self.files if each.meta.index != file.meta.index]
         self.files.append(file)
         self.files.sort(key=lambda each: each.meta.index)
         del self.files[:-SNAPSHOTS_KEPT]

@@ -584,7 +584,7 @@ class Process:
         self.node.snapshot_received(file.meta, table)
 
     def _send_snapshot(self, to_id: NodeId) -> None:
-        if not self.node.fitness.has_right_table:
+        if not self.node.may_send_snapshot:
             self.core.report_snapshot(to_id, Index(0), False)
         else:
             self.simulation.transfers.begin(self, to_id)
