@@ -1,19 +1,26 @@
-"""Many seeds: a progress bar, the rate, the seeds that failed, and one digest of all traces."""
+"""Runs a range of seeds, and reports those that failed and one digest of all traces.
+
+Without --start, the range begins at a random seed, so that every campaign explores new runs.
+"""
 
 from __future__ import annotations
 
 import argparse
+import gc
 import hashlib
 import multiprocessing
 import os
+import secrets
 import sys
 import time
 from collections.abc import Iterator
 
+from resplock import compiled
 from tests.sim.simulation import Report, simulate
 from tests.sim.world import S
 
 _BAR = 30
+_START_MAX = 10**12
 
 
 def main(argv: list[str] | None = None) -> None:
@@ -21,13 +28,14 @@ def main(argv: list[str] | None = None) -> None:
     parser = argparse.ArgumentParser(prog="python -m tests.sim", description=__doc__)
     parser.add_argument("seed", nargs="?", type=int, help="replay this one, with its trace")
     parser.add_argument("--seeds", type=int, default=100, help="how many (default 100)")
-    parser.add_argument("--start", type=int, default=1, help="the first (default 1)")
+    parser.add_argument("--start", type=int, help="the first seed (default: a random one)")
     parser.add_argument("--jobs", type=int, default=os.cpu_count() or 1, help="processes")
     parser.add_argument("--pure-python", action="store_true", help="ignore the compiled build")
     options = parser.parse_args(argv)
     if options.seed is not None:
         sys.exit(_replay(options.seed))
-    sys.exit(_campaign(range(options.start, options.start + options.seeds), options.jobs))
+    start = secrets.randbelow(_START_MAX) if options.start is None else options.start
+    sys.exit(_campaign(range(start, start + options.seeds), options.jobs))
 
 
 def _say(text: str = "", end: str = "\n") -> None:
@@ -42,24 +50,28 @@ def _replay(seed: int) -> int:
 
 
 def _campaign(seeds: range, jobs: int) -> int:
+    build = "compiled" if compiled.is_in_use() else "pure-Python"
+    _say(f"{build} build; to repeat this campaign: --start {seeds.start} --seeds {len(seeds)}")
     started = time.monotonic()
     digest = hashlib.blake2b(digest_size=16)
     failed: list[Report] = []
-    virtual_us = calls = faults = unknown = 0
+    virtual_us = calls = faults = histories = unknown = 0
     for done, report in enumerate(_reports(seeds, jobs), 1):
         digest.update(f"{report.seed} {report.digest}\n".encode())
         virtual_us += report.virtual_us
         calls += report.calls
         faults += report.faults
+        histories += report.histories
         unknown += report.unknown
         if report.violation:
             failed.append(report)
             _say(f"\r{'':<{_BAR + 60}}\rseed {report.seed}: {report.violation.splitlines()[0]}")
         _progress(done, len(seeds), virtual_us, time.monotonic() - started, len(failed))
     _say()
+    _say(f"{calls} client commands, {faults} faults, {virtual_us // S} virtual seconds")
     _say(
-        f"{calls} client commands, {faults} faults, {virtual_us // S} virtual seconds; "
-        f"{unknown} locks not decided"
+        f"linearizability undecided for {unknown} of {histories} lock histories "
+        f"({unknown / max(histories, 1):.2%})"
     )
     if failed:
         _say(f"FAILED: {' '.join(str(report.seed) for report in failed)}")
@@ -70,10 +82,20 @@ def _campaign(seeds: range, jobs: int) -> int:
 def _reports(seeds: range, jobs: int) -> Iterator[Report]:
     """In the order of the seeds."""
     if jobs <= 1:
-        yield from map(simulate, seeds)
+        yield from map(_simulate, seeds)
         return
     with multiprocessing.get_context("fork").Pool(jobs) as pool:
-        yield from pool.imap(simulate, seeds)
+        yield from pool.imap(_simulate, seeds)
+
+
+def _simulate(seed: int) -> Report:
+    """Run one seed. Nearly all that it allocates lives until it ends, so collect garbage only then."""
+    gc.disable()
+    try:
+        return simulate(seed)
+    finally:
+        gc.enable()
+        gc.collect(0)
 
 
 def _progress(done: int, total: int, virtual_us: int, elapsed_s: float, failed: int) -> None:

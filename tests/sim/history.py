@@ -136,6 +136,8 @@ class History:
     """By lock and version: when the end of that hold was first applied."""
     has_lines: bool = False
     """Whether a lock that nobody holds may be refused: somebody waits for it, or a DELAY runs."""
+    checked: int = 0
+    """Locks whose history was searched for a linearization."""
     unknown: int = 0
     """Locks for which the search was given up."""
 
@@ -341,6 +343,7 @@ class History:
         for name in self.keys:
             by_key[name].append(Step("get", now, now, reply=("info", *final.get(name, ()))))
             explained = explain(by_key[name])
+            self.checked += 1
             if explained is None:
                 self.unknown += 1
             elif not explained:

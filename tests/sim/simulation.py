@@ -57,7 +57,10 @@ class Report:
     terms: int = 0
     transfers: int = 0
     resumed: int = 0
+    histories: int = 0
+    """The number of per-lock histories that were checked for linearizability."""
     unknown: int = 0
+    """The number of those for which the search reached its step limit."""
     unfenced_lost: int = 0
     met: Counter[str] = field(default_factory=Counter)
 
@@ -304,6 +307,7 @@ class Simulation:
             terms=len(self.safety.leaders),
             transfers=self.transfers.finished,
             resumed=self.transfers.resumed,
+            histories=self.history.checked,
             unknown=self.history.unknown,
             unfenced_lost=sum(resource.unfenced_lost for resource in self.resources.values()),
             met=self.safety.met,

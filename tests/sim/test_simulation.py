@@ -14,11 +14,12 @@ import pytest
 from resplock.node.backlog import RULES_CHANGED
 from resplock.operations import Evaluate, Scripted
 from resplock.types import LockName
+from tests.sim import campaign
 from tests.sim.elements import answer_of
 from tests.sim.knobs import FAULTS, Knobs, draw, draw_world
 from tests.sim.library_scripts import NAMES, is_done
 from tests.sim.planting import LIBRARIES, LINES, MEMBERS, PAUSES, STRINGS, WORKERS
-from tests.sim.simulation import Simulation, simulate
+from tests.sim.simulation import Report, Simulation, simulate
 from tests.sim.world import MS, S, World
 
 SLICE = (1, 2, 3, 4, 6, 7, 8, 10, 12, 70560)
@@ -168,18 +169,32 @@ def test_pauses_make_a_resource_without_fencing_lose_updates() -> None:
 
 
 def test_a_campaign_names_the_seeds_that_failed(monkeypatch: pytest.MonkeyPatch) -> None:
-    from tests.sim import campaign
-    from tests.sim.simulation import Report
-
     said: list[str] = []
     monkeypatch.setattr(campaign, "_say", lambda text="", end="\n": said.append(text))
     monkeypatch.setattr(
         campaign, "simulate", lambda seed: Report(seed, "d", "wrong" if seed in (3, 5) else "")
     )
     with pytest.raises(SystemExit) as ended:
-        campaign.main(["--seeds", "6", "--jobs", "1"])
+        campaign.main(["--seeds", "6", "--start", "1", "--jobs", "1"])
     assert ended.value.code == 1
     assert "FAILED: 3 5" in said
     with pytest.raises(SystemExit) as ended:
-        campaign.main(["--seeds", "2", "--jobs", "1"])
+        campaign.main(["--seeds", "2", "--start", "1", "--jobs", "1"])
     assert ended.value.code == 0
+
+
+def test_a_campaign_starts_at_a_random_seed_and_reports_it(monkeypatch, capsys) -> None:
+    ran: list[int] = []
+
+    def run(seed: int) -> Report:
+        ran.append(seed)
+        return Report(seed, "d", histories=8, unknown=1)
+
+    monkeypatch.setattr(campaign, "simulate", run)
+    for _ in range(2):
+        with pytest.raises(SystemExit):
+            campaign.main(["--seeds", "2", "--jobs", "1"])
+        printed = capsys.readouterr().out
+        assert f"--start {ran[-2]} --seeds 2" in printed
+        assert "undecided for 2 of 16 lock histories (12.50%)" in printed
+    assert len(set(ran)) == 4
