@@ -11,7 +11,7 @@ import random
 from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING
 
-from resplock import __version__, levels
+from resplock import levels
 from resplock.node.administration import AddServer, RemoveServer, Request, Transfer
 from resplock.operations import Result
 from resplock.raft import configurations
@@ -19,7 +19,7 @@ from resplock.raft.entries import Configuration
 from resplock.types import NodeId
 from tests.sim import ballast
 from tests.sim.disk import Disk
-from tests.sim.host import Host, Process
+from tests.sim.host import VERSIONS, Host, Process
 from tests.sim.world import MS, chance
 
 if TYPE_CHECKING:
@@ -316,6 +316,8 @@ class Faults:
             self._simulation.operator.update(self.rng.choice(older), levels.NEWEST)
         elif self._simulation.knobs.is_old:
             self._simulation.operator.update(self.rng.choice(hosts), levels.FIRST)
+        elif self._simulation.knobs.starts_at_0_4:
+            self._simulation.operator.update(self.rng.choice(hosts), levels.RELEASE_0_4)
 
     def transfer(self) -> None:
         """Another server is to lead."""
@@ -401,8 +403,8 @@ class Operator:
         empty.release, empty.version = host.release, host.version
 
     def update(self, host: Host, release: int) -> None:
-        """Install a release, and restart the server with it: the present one, or 0.1.0."""
-        version = __version__ if release == levels.NEWEST else ""
+        """Install the release whose newest feature level is `release`, and restart the server."""
+        version = VERSIONS.get(release, "")
         if (host.release, host.version) != (release, version):
             host.release, host.version = release, version
             self._world.note(host.id, f"gets a release that knows feature level {release}")

@@ -40,6 +40,8 @@ if TYPE_CHECKING:
     from tests.sim.simulation import Simulation
 
 UNIX_MS = 1_800_000_000_000
+VERSIONS = {levels.RELEASE_0_4: "0.4.0", levels.NEWEST: __version__}
+"""The version that a release reports to its peers, by its newest feature level."""
 _MARK_SYNC = 1 * S
 _MARKS_ASKED = 300 * MS
 _ROUNDS_MAX = 1_000
@@ -83,7 +85,7 @@ class Host:
         self.sync_factor = 1
         self.release = simulation.knobs.oldest_level
         """The newest feature level that the release knows which is installed here."""
-        self.version = "" if simulation.knobs.is_old or simulation.knobs.is_former else __version__
+        self.version = VERSIONS.get(self.release, "")
         """The release as it names itself to others; 0.3.0 and earlier ones do not."""
         self.is_retired = False
         """It was removed, or its data is gone: it never starts again."""

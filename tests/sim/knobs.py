@@ -44,6 +44,14 @@ CORRUPT_EVERY = 3 * S
 SEVER_EVERY = 4 * S
 """The same of one more kind, which comes with clients that try: see `draw_tries`."""
 
+REORDERED_INFLIGHT_MAX = 16
+"""The largest replication window in a world that reorders messages and sends one entry in each.
+
+An append that overtakes another is rejected, and the leader then sends its whole window again. With hundreds
+of single-entry appends in flight, catching up can take a whole window of messages for each entry.
+Real nodes cannot get there: a link is one TCP connection, which never reorders messages.
+"""
+
 KINDS = (
     ("exclusive",),
     ("exclusive", "reentrant"),
@@ -156,7 +164,10 @@ class Knobs:
     """Whether all servers begin with a release that knows the first feature level only."""
 
     is_former: bool = False
-    """Whether all servers begin with release 0.3.0, which knows the level before the newest."""
+    """Whether all servers begin with release 0.3.0."""
+
+    starts_at_0_4: bool = False
+    """Whether all servers begin with release 0.4.0. They may be rolled back to it until the level rises."""
 
     pioneers: int = 0
     """Clients that use new commands before all servers are updated (see `pioneers`)."""
@@ -185,7 +196,9 @@ class Knobs:
         """The newest feature level that the release knows with which all servers begin."""
         if self.is_old:
             return levels.FIRST
-        return levels.RELEASE_0_3 if self.is_former else levels.NEWEST
+        if self.is_former:
+            return levels.RELEASE_0_3
+        return levels.RELEASE_0_4 if self.starts_at_0_4 else levels.NEWEST
 
 
 def draw(rng: random.Random) -> Knobs:
@@ -222,6 +235,8 @@ def draw(rng: random.Random) -> Knobs:
     knobs.overlaps = rng.random() < 0.3
     knobs.redirects = rng.random() < 0.1
     knobs.faults = _draw_faults(rng)
+    if knobs.reorders and knobs.append_bytes_max == 1:
+        knobs.inflight_messages_max = min(knobs.inflight_messages_max, REORDERED_INFLIGHT_MAX)
     return knobs
 
 
@@ -243,6 +258,7 @@ def draw_world(world: World) -> Knobs:
         knobs = replace(knobs, has_other_settings=world.rng("settings").choice((0.0, 0.3)))
     knobs = draw_comparisons(world.rng("comparisons"), knobs)
     knobs = draw_failures(world.rng("failures"), knobs)
+    knobs = draw_upgrade_from_0_4(world.rng("upgrade from 0.4"), knobs)
     rng = world.rng("workers")
     if knobs.is_old or rng.random() < 0.7:
         return knobs
@@ -267,6 +283,14 @@ def draw_updates(rng: random.Random, knobs: Knobs) -> Knobs:
         is_old=rng.random() < 0.5,
         is_former=True,
     )
+
+
+def draw_upgrade_from_0_4(rng: random.Random, knobs: Knobs) -> Knobs:
+    """Return the same world, sometimes with a rolling upgrade from 0.4.0 and with rollbacks."""
+    if rng.random() < 0.85 or knobs.oldest_level < levels.NEWEST or knobs.has_failures:
+        return knobs
+    faults = knobs.faults | {"update": int(UPDATE_EVERY * rng.choice((1, 3)))}
+    return replace(knobs, starts_at_0_4=True, faults=faults)
 
 
 def draw_copies(rng: random.Random, knobs: Knobs) -> Knobs:

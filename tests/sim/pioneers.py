@@ -93,7 +93,8 @@ def check_known(process: Process, entry: Entry) -> None:
         for each in operation.steps if isinstance(operation, Execute) else (operation,):
             if level_of(each) > process.release:
                 raise Violation(f"{process.id} must apply {each}, which its release does not know")
-            if process.node.table.feature_level >= levels.RELEASE_0_3 and _is_fatal(each):
+            has_tokens = process.node.table.feature_level >= levels.RELEASE_0_3
+            if not process.version and has_tokens and _is_fatal(each):
                 raise Violation(f"{process.id} runs release 0.3.0, and ends at {each}")
 
 

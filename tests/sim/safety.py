@@ -17,6 +17,7 @@ from typing import TYPE_CHECKING
 
 import msgspec
 
+from resplock import levels
 from resplock.node.node import _AppliedAll
 from resplock.operations import (
     Answer,
@@ -27,6 +28,7 @@ from resplock.operations import (
     Granted,
     NameOrigins,
     Offered,
+    Operation,
 )
 from resplock.raft.entries import (
     Configuration,
@@ -102,6 +104,9 @@ class Safety:
         knobs = simulation.knobs
         others = (knobs.pioneers, knobs.has_failures, knobs.workers, knobs.members, knobs.libraries)
         self.locks = Locks(simulation.history.keys, has_others=any(others))
+        self._attribution = naming.Attribution(
+            self._caller_of, is_always_known=knobs.oldest_level >= levels.RELEASE_0_4
+        )
         self._granted_at: dict[int, int] = {}
         """When the grant of each version was first applied."""
         self._connections = simulation.connections
@@ -413,8 +418,7 @@ class Safety:
         appended = self._append_time(process, first)
         self._simulation.rules.follow(entry, appended)
         entry = self._without_elements(entry, table)
-        knobs = self._simulation.knobs
-        naming.check(entry, table, is_always_known=not (knobs.is_old or knobs.is_former))
+        self._attribution.check(entry, table)
         self.locks.follow(entry, table)
         self._world.trace.update(_encoder.encode((first, stamp_ms, entry.outcomes)))
         self._world.trace.update(_encoder.encode((entry.ended, entry.events)))
@@ -422,6 +426,12 @@ class Safety:
         self._check_time(table)
         self._tell_history(entry, appended)
         self.check_nothing_leaks()
+
+    def _caller_of(self, operation: Operation) -> bytes:
+        """Return the name of the client that sent a tagged operation."""
+        tag = tag_of(operation)
+        assert tag is not None
+        return self._simulation.clients[self._simulation.history.calls[tag].client].owner
 
     def _without_elements(self, entry: Applied, table: LockTable) -> Applied:
         """What is left of an entry when those have seen it who know about keys with elements."""

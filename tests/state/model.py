@@ -287,7 +287,8 @@ class Model:
             self.unqueue(place, self.rejection(place, timed_out=True), b"timeout")
 
     def run(self, operation: Operation) -> Answer:
-        self.settle(*names_in(operation))
+        if not string_model.is_unknown_script(self, operation):
+            self.settle(*names_in(operation))
         match operation:
             case Acquire() | AcquireAll():
                 return self.ask_once(operation) if operation.request else self.ask(operation)

@@ -408,6 +408,12 @@ def move_end(model: Model, hold: ModelHold, deadline: int) -> None:
 # --- scripts -------------------------------------------------------------------------------------
 
 
+def is_unknown_script(model: Model, operation: object) -> bool:
+    """Return whether the operation is an EVALSHA that gets NOSCRIPT, and so never accesses its keys."""
+    is_by_sha = isinstance(operation, Evaluate) and operation.by_sha
+    return is_by_sha and operation.script.lower() not in model.scripts
+
+
 def evaluate(model: Model, operation: Evaluate) -> Value:
     source: bytes | None = operation.script
     if operation.by_sha:

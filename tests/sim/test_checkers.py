@@ -1,0 +1,115 @@
+"""Scripted situations that the simulator's checkers must judge correctly, independent of any seed."""
+
+from __future__ import annotations
+
+import pytest
+
+from resplock import levels, limits
+from resplock.operations import (
+    Acquire,
+    Copy,
+    Evaluate,
+    Execute,
+    GetString,
+    Look,
+    Rename,
+    Senders,
+    SetString,
+)
+from resplock.raft.messages import AppendRequest
+from resplock.script import script_sha1
+from resplock.state.table import LockTable
+from resplock.types import lock_name
+from tests.raft.cluster import Cluster
+from tests.sim.entry import Entry
+from tests.sim.knobs import REORDERED_INFLIGHT_MAX, draw
+from tests.sim.locks import Locks
+from tests.sim.naming import Attribution, sender_of
+from tests.sim.world import Violation, World
+from tests.state.string_model import RELEASE
+
+A, B = lock_name(0, b"a"), lock_name(0, b"b")
+
+
+class Log:
+    """Applies one command per entry, and passes each entry to a checker."""
+
+    def __init__(self, check):
+        self.table = LockTable()
+        self.table.raise_level(levels.NEWEST)
+        self.table.keeps_events = True
+        self._check, self._index = check, 0
+
+    def apply(self, client, operation, stamp_ms=1):
+        self._index += 1
+        table, senders = self.table, Senders((sender_of(client, "connection"),))
+        outcomes = table.apply(self._index, stamp_ms, [operation], senders)
+        results = outcomes, table.take_ended(), table.take_events()
+        self._check(Entry(self._index, stamp_ms, [operation], *results), table)
+        return outcomes[0]
+
+
+def log_in_which_c2_copies():
+    log = Log(Attribution(lambda _: b"c2", is_always_known=True).check)
+    log.apply(b"c1", Acquire(A, b"c1", 1_000))
+    return log
+
+
+@pytest.mark.parametrize("step", [Rename((A, B)), Copy((A, B))])
+class TestAttributionOfACopiedHold:
+    def test_it_names_the_caller_until_the_owner_renews(self, step):
+        log = log_in_which_c2_copies()
+        log.apply(b"c2", Execute((Look(GetString(A)), step)))
+        log.apply(b"c3", Acquire(B, b"c3", 1_000))
+        log.apply(b"c1", Acquire(B, b"c1", 1_000))
+        with pytest.raises(Violation, match=r"I22: .* names b'c2' instead of b'c1'"):
+            log.apply(b"c2", Acquire(B, b"c1", 1_000))
+
+    def test_naming_the_owner_instead_of_the_caller_is_a_violation(self, step):
+        log = log_in_which_c2_copies()
+        with pytest.raises(Violation, match=r"I22: .* names b'c1' instead of b'c2'"):
+            log.apply(b"c1", Execute((Look(GetString(A)), step)))
+
+
+@pytest.mark.parametrize("is_loaded", [False, True])
+def test_only_a_script_that_runs_expires_its_overdue_keys(monkeypatch, is_loaded):
+    monkeypatch.setattr(limits, "ENDS_PER_ENTRY", 1)
+    log = Log(Locks([A, B], has_others=False).follow)
+    if is_loaded:
+        log.apply(b"c1", Evaluate(RELEASE, (A,), (b"v1",)))
+    log.apply(b"c1", SetString(A, b"v1", 10))
+    log.apply(b"c1", SetString(B, b"v2", 20))
+    log.apply(b"c1", Evaluate(script_sha1(RELEASE), (B,), (b"v2",), by_sha=True), stamp_ms=100)
+    assert (log.table.locks.get(B) is None) == is_loaded
+
+
+def test_reordering_is_drawn_with_small_appends_but_not_with_a_large_window_of_them():
+    worlds = [draw(World(seed).rng("knobs")) for seed in range(300)]
+    windows = {k.inflight_messages_max for k in worlds if k.reorders and k.append_bytes_max == 1}
+    assert max(windows) == REORDERED_INFLIGHT_MAX
+    assert any(k.reorders and k.inflight_messages_max > REORDERED_INFLIGHT_MAX for k in worlds)
+
+
+def appends_to_catch_up(entries, window, reorder):
+    """Return how many single-entry appends a follower is sent until it has caught up."""
+    cluster = Cluster(3, append_bytes_max=1, inflight_messages_max=window)
+    leader = cluster.elect("n1")
+    cluster.isolate("n3")
+    for _ in range(entries):
+        cluster.commit("n1")
+    cluster.heal()
+    cluster.sent.clear()
+    cluster.reorder = reorder
+    while cluster.core("n3").last_index < leader.last_index:
+        cluster.tick("n1")
+        cluster.settle()
+    return len(cluster.of_kind(AppendRequest, to_id="n3"))
+
+
+def test_only_reordering_makes_the_leader_resend_its_window():
+    """The reason for REORDERED_INFLIGHT_MAX: the resends are finite, and absent on an ordered link."""
+    assert appends_to_catch_up(60, window=256, reorder=0.0) < 65
+    large = appends_to_catch_up(60, window=256, reorder=1.0)
+    small = appends_to_catch_up(60, window=REORDERED_INFLIGHT_MAX, reorder=1.0)
+    assert large > 1_000
+    assert large > 2 * small
