@@ -49,8 +49,10 @@ CATEGORIES = frozenset(
         "connection",
         "transaction",
         "scripting",
+        "array",
+        *("bloom", "cms", "cuckoo", "json", "search", "tdigest", "timeseries", "topk"),
         "lock",
         "raft",
     ]
 )
-"""Redis's categories and our own."""
+"""The categories of Redis, of the modules that Redis 8 includes, and our own."""

@@ -36,7 +36,10 @@ _NO_HASH: Final = (
 )
 _NO_PASSWORD: Final = "The password you are trying to remove from the user does not exist"
 _FIRST_OF_SUBCOMMAND: Final = "Allowing first-arg of a subcommand is not supported"
+_DATABASE_RULES: Final = "Restricting a user to some databases is not supported"
 _HASH: Final = re.compile(rb"[0-9a-f]{64}")
+_MODULE_COMMAND: Final = re.compile(r"(bf|cf|cms|_?ft|json|tdigest|topk|ts)\.[a-z_]+(\|[a-z_]+)?")
+"""The commands of the modules that Redis 8 includes. Rules may name them, without any effect."""
 _BOUND: Final = re.compile(rb"max-(commands|connections|locks|waiters)=([0-9]{1,9})", re.IGNORECASE)
 
 
@@ -152,6 +155,10 @@ def _changed_selector(selector: Selector, word: bytes, catalogue: Catalogue) -> 
         return replace(selector, commands=ALL_COMMANDS)
     if low in (b"nocommands", b"-@all"):
         return replace(selector, commands=NO_COMMANDS)
+    if low == b"alldbs":  # Valkey 9.1; every user can access all databases
+        return selector
+    if low == b"resetdbs" or low.startswith(b"db="):
+        raise RuleError(_DATABASE_RULES)
     if word[:1] in b"~%":
         return _with_key_rule(selector, word)
     if word[:1] == b"&":
@@ -199,7 +206,7 @@ def _command_rule(rule: str, catalogue: Catalogue) -> str:
         if name[1:] not in CATEGORIES:
             raise RuleError(_UNKNOWN)
         return rule
-    if name in catalogue:
+    if name in catalogue or _MODULE_COMMAND.fullmatch(name):
         return rule
     command, bar, first = name.rpartition("|")
     if sign == "-" or not bar or command not in catalogue:

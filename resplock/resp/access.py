@@ -23,13 +23,27 @@ _SUBSCRIBES: Final = {"SUBSCRIBE": False, "SSUBSCRIBE": False, "PSUBSCRIBE": Tru
 _PUBLISHES: Final = ("PUBLISH", "SPUBLISH")
 
 
-_ONLY_IN_RULES: Final = (
-    *("lolwut", "client|caching", "latency|graph"),
-    *("xgroup|create", "xgroup|createconsumer", "xgroup|delconsumer", "xgroup|destroy"),
-    *("xgroup|help", "xgroup|setid"),
-    *("xinfo|consumers", "xinfo|groups", "xinfo|help", "xinfo|stream"),
-)
-"""The other commands and subcommands of Redis 7.2, which rules may name."""
+_ONLY_IN_RULES: Final = """
+    arcount ardel ardelrange arget argetrange argrep arinfo arinsert arlastitems arlen armget armset arnext
+    arop arring arscan arseek arset
+    client|caching client|import-source
+    cluster|cancelslotmigrations cluster|flushslot cluster|getslotmigrations cluster|migrateslots
+    cluster|migration cluster|slot-stats cluster|syncslots clusterscan
+    commandlog commandlog|get commandlog|help commandlog|len commandlog|reset
+    digest increx latency|graph lolwut msetex script|show trimslots
+    hotkeys hotkeys|get hotkeys|help hotkeys|reset hotkeys|start hotkeys|stop
+    sentinel|config sentinel|debug sentinel|failover sentinel|flushconfig sentinel|get-primary-addr-by-name
+    sentinel|info-cache sentinel|is-master-down-by-addr sentinel|is-primary-down-by-addr sentinel|monitor
+    sentinel|pending-scripts sentinel|primaries sentinel|primary sentinel|remove sentinel|reset sentinel|set
+    sentinel|simulate-failure
+    vadd vcard vdim vemb vgetattr vinfo vismember vlinks vrandmember vrange vrem vsetattr vsim
+    xcfgset xidmprecord xnack
+    xgroup|create xgroup|createconsumer xgroup|delconsumer xgroup|destroy xgroup|help xgroup|setid
+    xinfo|consumers xinfo|groups xinfo|help xinfo|stream
+"""
+"""The other commands and subcommands of Redis 8.8, Valkey 9.1 and their Sentinels, which rules may name.
+
+They are not in `KINDS`, because that would change the errors that scripts get during `apply`."""
 
 
 def _subject(command: Command, parent: Command | None = None) -> Subject:

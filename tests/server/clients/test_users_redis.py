@@ -218,3 +218,41 @@ def test_rules_may_name_every_command_of_redis(redis: RedisProcess) -> None:
     assert {b"lolwut", b"xgroup|create", b"client|caching"} <= set(names)
     rules = [sign + name for name in names for sign in (b"+", b"-")]
     assert of_ours([[b"ACL", b"SETUSER", b"u", *rules]]) == [b"OK"]
+
+
+NEWER_NAMES = {
+    "Redis 8.8": """
+        @array arcount ardel ardelrange arget argetrange argrep arinfo arinsert arlastitems arlen armget
+        armset arnext arop arring arscan arseek arset client|no-touch client|setinfo cluster|migration
+        cluster|myshardid cluster|slot-stats cluster|syncslots delex digest hexpire hexpireat hexpiretime
+        hgetdel hgetex hotkeys hotkeys|get hotkeys|help hotkeys|reset hotkeys|start hotkeys|stop hpersist
+        hpexpire hpexpireat hpexpiretime hpttl hsetex httl increx msetex trimslots vadd vcard vdim vemb
+        vgetattr vinfo vismember vlinks vrandmember vrange vrem vsetattr vsim waitaof xackdel xcfgset xdelex
+        xidmprecord xnack
+    """,
+    "Valkey 9.1": """
+        client|capa client|import-source client|no-touch client|setinfo clusterscan
+        cluster|cancelslotmigrations cluster|flushslot cluster|getslotmigrations cluster|migrateslots
+        cluster|myshardid cluster|slot-stats cluster|syncslots commandlog commandlog|get commandlog|help
+        commandlog|len commandlog|reset delifeq hexpire hexpireat hexpiretime hgetdel hgetex hpersist
+        hpexpire hpexpireat hpexpiretime hpttl hsetex httl msetex script|show waitaof
+    """,
+    "Sentinel": "sentinel|failover sentinel|monitor sentinel|primaries",
+    "modules": "@bloom @json @search @timeseries bf.add FT.SEARCH ft._list ft.config|get json.get ts.add",
+}
+"""Names that Redis 7.0 lacks. Those of the two servers come from their COMMAND and ACL CAT replies."""
+
+
+@pytest.mark.parametrize("source", NEWER_NAMES)
+def test_rules_may_name_the_commands_of_newer_servers(source: str) -> None:
+    rules = [sign + name for name in NEWER_NAMES[source].encode().split() for sign in (b"+", b"-")]
+    assert of_ours([[b"ACL", b"SETUSER", b"u", *rules]]) == [b"OK"]
+
+
+def test_valkey_database_rules_are_accepted_only_if_they_restrict_nothing() -> None:
+    accepted, *rejected = of_ours(
+        [[b"ACL", b"SETUSER", b"u", rule] for rule in (b"alldbs", b"db=0,1", b"resetdbs")]
+    )
+    assert accepted == b"OK"
+    for error in rejected:
+        assert str(error).endswith("Restricting a user to some databases is not supported")
