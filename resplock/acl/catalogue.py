@@ -56,3 +56,14 @@ CATEGORIES = frozenset(
     ]
 )
 """The categories of Redis, of the modules that Redis 8 includes, and our own."""
+
+KEYLESS_IN_SCRIPTS: Mapping[bytes, Subject] = {
+    b"DBSIZE": Subject("dbsize", frozenset({"keyspace", "read", "fast"})),
+    b"ECHO": Subject("echo", frozenset({"connection", "fast"})),
+    b"PING": Subject("ping", frozenset({"connection", "fast"})),
+    b"SELECT": Subject("select", frozenset({"connection", "fast"})),
+}
+"""The commands without keys that scripts can call from feature level RELEASE_0_5 on.
+
+`Selector.in_scripts` never lists them, because stored users predate them. Instead, each replica evaluates the
+user's rules against these entries during `apply`. Changing an entry therefore needs a new feature level."""

@@ -5,15 +5,19 @@ Pure. The package's docstring describes how these types are stored.
 
 from __future__ import annotations
 
-from typing import TypeAlias
+from typing import Annotated, TypeAlias
 
 import msgspec
+from msgspec import Meta
 
+from resplock import limits
 from resplock.types import LockName, Natural
+
+_DatabaseIndex: TypeAlias = Annotated[int, Meta(ge=0, lt=limits.DATABASES)]
 
 
 class Evaluate(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=40):
-    """EVAL, EVALSHA and their _RO forms: run a script. It may use the locks in `names`, and no others.
+    """EVAL, EVALSHA and their _RO forms: run a script. `names` are the keys that it declares.
 
     `script` is the source, or with `by_sha` its SHA1 in hex. Answers: Scripted or Busy.
     """
@@ -25,6 +29,9 @@ class Evaluate(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=40):
     read_only: bool = False
     user: bytes = b""
     """The user whose permissions the script has; empty for all permissions."""
+    db: _DatabaseIndex = 0
+    """The client's database if `names` is empty; otherwise the names contain it. Ignored below feature level
+    RELEASE_0_5, because earlier releases skip this field when they decode the operation."""
 
 
 class Scripted(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=64):
@@ -58,6 +65,7 @@ class CallFunction(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=4
     arguments: tuple[bytes, ...] = ()
     read_only: bool = False
     user: bytes = b""
+    db: _DatabaseIndex = 0
 
 
 class LoadLibrary(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=43):

@@ -74,6 +74,10 @@ WHY: Final = {name.encode(): kind.why for kind in KINDS for name in kind.names}
 """The reason by the command's name in capitals; a subcommand follows its container's name."""
 
 
+NOT_ALLOWED_IN_SCRIPTS: Final = b"This Redis command is not allowed from script"
+IN_SCRIPTS_SINCE_0_5: Final = (b"SELECT", b"DBSIZE", b"ECHO", b"LCS", b"MOVE", b"PING")
+"""The commands that get NOT_ALLOWED_IN_SCRIPTS only below feature level RELEASE_0_5."""
+
 _WHY_NOT_IN_SCRIPTS: Final = (
     WHY
     | {b"WAITAOF": WHY[b"SYNC"]}

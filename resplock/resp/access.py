@@ -61,7 +61,7 @@ def _subject(command: Command, parent: Command | None = None) -> Subject:
 
 
 def _catalogue() -> Catalogue:
-    found = {name: Subject(name, frozenset()) for name in _ONLY_IN_RULES} | {
+    found = {name: Subject(name, frozenset()) for name in _ONLY_IN_RULES.split()} | {
         name.lower().replace(" ", "|"): Subject(name.lower().replace(" ", "|"), frozenset())
         for kind in KINDS
         for name in kind.names
@@ -75,7 +75,7 @@ def _catalogue() -> Catalogue:
 
 CATALOGUE: Final[Catalogue] = _catalogue()
 IN_SCRIPTS: Final = [CATALOGUE[name.decode().lower()] for name in {**OF_STRINGS, **OF_DATA_TYPES}]
-"""The commands that scripts can call."""
+"""The commands that `Selector.in_scripts` may list. See also `KEYLESS_IN_SCRIPTS`."""
 
 
 def keys_of(command: Command, argv: list[bytes]) -> list[KeyUse]:

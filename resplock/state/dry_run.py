@@ -275,6 +275,10 @@ class DryRun(LockTable):
         """Return None: there will be nothing to undo."""
         return None
 
+    def count_keys(self, db: int) -> int:
+        """Defer to `apply`, which removes expired keys before it counts."""
+        raise WouldChange
+
     # --- the changes of a Ledger -----------------------------------------------------------------
 
     def next_version(self, index: int) -> int:

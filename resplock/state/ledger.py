@@ -151,6 +151,10 @@ class Ledger:
         """How many holds have ended together whose events are still to come."""
         self.ended: list[Ended | Offered] = []
 
+    def count_keys(self, db: int) -> int:
+        """Return the number of keys in a database, for DBSIZE in a script."""
+        return self.locks_by_db[db]
+
     # --- changes ---------------------------------------------------------------------------------
 
     def savepoint(self) -> Savepoint | None:

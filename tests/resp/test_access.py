@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from resplock.acl.catalogue import KEYLESS_IN_SCRIPTS
 from resplock.redis.key_uses import READING, WRITING
 from resplock.resp.access import CATALOGUE, IN_SCRIPTS, keys_of
 from resplock.resp.commands import COMMANDS
@@ -28,3 +29,8 @@ def test_a_part_has_the_categories_of_the_whole() -> None:
 
 def test_an_invalid_call_uses_no_keys() -> None:
     assert keys_of(COMMANDS[b"EVAL"], [b"EVAL", b"x", b"9", b"a"]) == []
+
+
+def test_scripts_and_clients_agree_on_the_categories_of_keyless_commands() -> None:
+    for name, subject in KEYLESS_IN_SCRIPTS.items():
+        assert subject == CATALOGUE[name.decode().lower()]

@@ -32,6 +32,8 @@ def _evaluation(*, by_sha: bool = False, read_only: bool = False) -> Parse:
             if by_sha and len(argv[1]) != _SHA_BYTES:
                 raise CommandError("No matching script. Please use EVAL.", "NOSCRIPT") from None
             raise
+        if not names:
+            return ops.Evaluate(argv[1], names, arguments, by_sha, read_only, db=db)
         return ops.Evaluate(argv[1], names, arguments, by_sha, read_only)
 
     return parse
@@ -73,7 +75,7 @@ def _call(*, read_only: bool) -> Parse:
         except CommandError:
             raise CommandError("Bad number of keys provided") from None
         names, arguments = _keys_and_arguments(argv, db)
-        return ops.CallFunction(argv[1], names, arguments, read_only)
+        return ops.CallFunction(argv[1], names, arguments, read_only, db=0 if names else db)
 
     return parse
 

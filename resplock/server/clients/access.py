@@ -14,7 +14,7 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from resplock import levels
+from resplock import levels, limits
 from resplock.acl.permissions import Denial, Permissions
 from resplock.acl.rules import FULL_ACCESS, password_hash
 from resplock.errors import CommandError
@@ -43,7 +43,7 @@ from resplock.server.clients.binders import PROPOSALS, QUERIES, Binders
 from resplock.server.clients.claims import Claims
 from resplock.server.clients.rate_limit import RateLimit
 from resplock.state.table import LockTable
-from resplock.types import lock_name
+from resplock.types import LockName, key_of, lock_name
 
 DEFAULT: Final = b"default"
 """The user of everybody who names no other."""
@@ -137,6 +137,8 @@ class Access:
             if command.name == "LOCK.KEEPALIVE" and command.has_arity(argv):
                 # One stands for all of the owner.
                 names = list(islice(table.owners.any_of(argv[1]), 1))
+            elif command.group is Group.SCRIPTING:
+                names = _in_any_database(table, names)
             if None not in map(table.locks.get, names) and self._commands.spare(names):
                 return
         raise _exceeds(self.user, f"{most} commands a second on each node")
@@ -220,6 +222,16 @@ def _prepares(command: Command) -> bool:
     if command.group is Group.CONNECTION:
         return Flag.ADMIN not in command.flags
     return command.full_name in ("lock.watch", "script|load")
+
+
+def _in_any_database(table: LockTable, names: list[LockName]) -> list[LockName]:
+    """Return a script's keys in a database that has all of them, if any: the script can call SELECT."""
+    if None not in map(table.locks.get, names):
+        return names
+    for db in range(limits.DATABASES):
+        if all(table.locks.get(lock_name(db, key_of(name))) is not None for name in names):
+            return [lock_name(db, key_of(name)) for name in names]
+    return names
 
 
 def _has_same_permissions(user: User, other: User) -> bool:

@@ -16,7 +16,7 @@ from resplock import levels
 from resplock.errors import CommandError
 from resplock.operations import Query
 from resplock.redis.data_types import level_of, level_of_command
-from resplock.redis.unsupported import REFERENCE
+from resplock.redis.unsupported import IN_SCRIPTS_SINCE_0_5, NOT_ALLOWED_IN_SCRIPTS, REFERENCE
 from resplock.resp.commands import Command
 from resplock.server.engine import Engine
 
@@ -64,4 +64,10 @@ def explain(engine: Engine, error: bytes) -> bytes:
     elif present < levels.RELEASE_0_3 and _UNDECLARED in error:
         why = engine.node.upgrade.needed("that", levels.RELEASE_0_3).encode()
         return error.replace(_UNDECLARED, _UNDECLARED + b"; " + why, 1)
+    elif present < levels.RELEASE_0_5 and NOT_ALLOWED_IN_SCRIPTS in error:
+        # This error does not name the command, so list all that the level allows.
+        *others, last = [name.decode() for name in IN_SCRIPTS_SINCE_0_5]
+        what = f"{', '.join(others)} or {last} in a script"
+        why = engine.node.upgrade.needed(what, levels.RELEASE_0_5).encode()
+        return error.replace(NOT_ALLOWED_IN_SCRIPTS, NOT_ALLOWED_IN_SCRIPTS + b"; " + why, 1)
     return error

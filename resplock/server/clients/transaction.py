@@ -24,6 +24,7 @@ from resplock.operations import (
     Look,
     Operation,
     Query,
+    Scripted,
 )
 from resplock.resp.commands import Bound, Call, Command, Route
 from resplock.resp.replies import ENCODERS, encode, encode_error
@@ -158,7 +159,10 @@ class Transaction:
                 parts.append(_reply_to(item, output, answer_locally))
             else:
                 result = next(left)
-                parts.append(ENCODERS[output.protocol][type(result)](result))
+                reply = ENCODERS[output.protocol][type(result)](result)
+                if type(result) is Scripted and reply.startswith(b"-"):
+                    reply = output.errors.explain(reply)
+                parts.append(reply)
             output.errors.note(parts[-1])
         return b"".join(parts)
 

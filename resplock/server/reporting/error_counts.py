@@ -55,6 +55,10 @@ class ErrorCounts:
             name = OTHERS
         self.by_code[name] = self.by_code.get(name, 0) + 1
 
+    def explain(self, reply: bytes) -> bytes:
+        """Return a script's error reply as the client should see it."""
+        return self._explain(reply)
+
     def _counting(self, encoders: Encoders) -> Encoders:
         counting = {kind: self._noting(encoders[kind]) for kind in MAY_BE_ERRORS}
         counting[Scripted] = self._explaining(encoders[Scripted])

@@ -1,7 +1,7 @@
 """LCS: the longest common subsequence of two values.
 
 Pure and deterministic. The time is proportional to the product of the lengths, which is limited. Scripts
-cannot call it, because one script could do so very often.
+are charged for it in advance, see `steps_for`.
 """
 
 from __future__ import annotations
@@ -9,10 +9,11 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Final, TypeAlias
 
-from resplock.errors import CommandError
+from resplock.errors import LimitReached
 from resplock.limits import COMPARED_MAX
 from resplock.operations import Bulk, CompareStrings, Matches, Number, WrongType
 from resplock.state.ledger import Ledger
+from resplock.state.records import Hold
 from resplock.state.redis.strings import hold_of
 
 Range: TypeAlias = tuple[int, int, int, int]
@@ -21,7 +22,7 @@ _TOO_LONG: Final = f"the lengths of two values that are compared may multiply to
 
 
 def compare(ledger: Ledger, query: CompareStrings) -> Bulk | Number | Matches | WrongType:
-    """Answer LCS. Raises CommandError if it would take too long."""
+    """Answer LCS. Raises LimitReached if it would take too long."""
     values = []
     for name in query.names:
         hold = hold_of(ledger.locks.get(name))
@@ -30,7 +31,7 @@ def compare(ledger: Ledger, query: CompareStrings) -> Bulk | Number | Matches | 
         values.append(b"" if hold is None else hold.owner)
     one, other = values
     if len(one) * len(other) > COMPARED_MAX:
-        raise CommandError(_TOO_LONG)
+        raise LimitReached(_TOO_LONG)
     lengths = _lengths(one, other)
     if query.shows == "LEN":
         return Number(lengths[-1][-1])
@@ -39,6 +40,16 @@ def compare(ledger: Ledger, query: CompareStrings) -> Bulk | Number | Matches | 
         return Bulk(b"".join([one[first : last + 1] for first, last, _, _ in reversed(ranges)]))
     long = [each for each in ranges if each[1] - each[0] + 1 >= query.length_min]
     return Matches(tuple(long), lengths[-1][-1], query.with_lengths)
+
+
+def steps_for(ledger: Ledger, query: CompareStrings) -> int:
+    """Return the script steps that LCS costs: one for each cell of the table of lengths."""
+    cells = 1
+    for name in query.names:
+        hold = hold_of(ledger.locks.get(name))
+        if isinstance(hold, Hold):
+            cells *= len(hold.owner) + 1
+    return cells
 
 
 def _lengths(one: bytes, other: bytes) -> list[list[int]]:

@@ -2,6 +2,9 @@
 
 Pure and deterministic. Errors are Redis's, word for word, but for those of limits that Redis does not have.
 From feature level RELEASE_0_3 on, all work of a script and its commands uses up the same steps.
+
+From level RELEASE_0_5 on, a script starts in its client's database, and SELECT changes the database until
+the script ends. A declared key that is accessed in another database counts as an undeclared one.
 """
 
 from __future__ import annotations
@@ -10,13 +13,15 @@ from collections.abc import Sequence
 from typing import Any, Final
 
 from resplock import levels, limits
-from resplock.acl.permissions import ChannelUse, KeyUse
+from resplock.acl.catalogue import KEYLESS_IN_SCRIPTS
+from resplock.acl.permissions import ChannelUse, Denial, KeyUse
 from resplock.errors import CommandError, LimitReached
 from resplock.operations import (
     Answer,
     Append,
     Busy,
     CallFunction,
+    CompareStrings,
     Evaluate,
     GetSorted,
     Number,
@@ -24,19 +29,20 @@ from resplock.operations import (
     Publish,
     Refused,
     SortElements,
+    User,
 )
 from resplock.redis import sorting
 from resplock.redis.data_types import GRAMMARS as OF_DATA_TYPES
 from resplock.redis.data_types import level_of, level_of_command
 from resplock.redis.key_uses import uses_of_keys
 from resplock.redis.payloads import TOO_LONG
-from resplock.redis.strings import GRAMMARS
-from resplock.redis.unsupported import refusal
-from resplock.script import ErrorReply, Reply, Run
+from resplock.redis.strings import GRAMMARS, integer, wrong_arity
+from resplock.redis.unsupported import IN_SCRIPTS_SINCE_0_5, NOT_ALLOWED_IN_SCRIPTS, refusal
+from resplock.script import ErrorReply, Reply, Run, StatusReply
 from resplock.script.failures import BudgetExceeded
-from resplock.state import collections
+from resplock.state import collections, releases
 from resplock.state.ledger import Ledger
-from resplock.state.redis import data_types, draws, elements, messages, sets, strings
+from resplock.state.redis import data_types, draws, elements, lcs, messages, sets, strings
 from resplock.state.redis import sorting as element_sorting
 from resplock.state.redis.script_replies import reply_of
 from resplock.state.script_clock import ScriptClock
@@ -47,7 +53,7 @@ _ARITY: Final = ErrorReply(b"ERR Wrong number of args calling Redis command from
 _UNDECLARED: Final = ErrorReply(
     b"ERR Script attempted to access a key that it did not declare in KEYS"
 )
-_NOT_ALLOWED: Final = ErrorReply(b"ERR This Redis command is not allowed from script")
+_NOT_ALLOWED: Final = ErrorReply(b"ERR " + NOT_ALLOWED_IN_SCRIPTS)
 _NOT_FOR_SCRIPTS: Final = frozenset(
     b"""
     AUTH BLPOP BRPOP CLIENT CONFIG DBSIZE DEBUG DISCARD DUMP ECHO EVAL EVALSHA EVAL_RO EVALSHA_RO EXEC
@@ -57,12 +63,17 @@ _NOT_FOR_SCRIPTS: Final = frozenset(
     """.split()
 )
 """Known commands that scripts cannot call: in some cases as in Redis, in others because they work on
-undeclared keys or may take long."""
+undeclared keys or may take long. Level RELEASE_0_5 allows those in IN_SCRIPTS_SINCE_0_5."""
 _COMMANDS: Final = {
     name: each for name, each in GRAMMARS.items() if name not in _NOT_FOR_SCRIPTS
 } | OF_DATA_TYPES
+_COMMANDS_0_5: Final = _COMMANDS | {
+    name: each for name, each in GRAMMARS.items() if name in IN_SCRIPTS_SINCE_0_5
+}
 _COMMANDS_AT: Final = {
-    level: {name: each for name, each in _COMMANDS.items() if level_of_command(name) <= level}
+    level: _COMMANDS_0_5
+    if level >= levels.RELEASE_0_5
+    else {name: each for name, each in _COMMANDS.items() if level_of_command(name) <= level}
     for level in levels.KNOWN
 }
 """The commands that scripts can call, by feature level. Those that wait never do so in a script, as in Redis
@@ -84,6 +95,8 @@ _LIMITS: Final = frozenset(
 _KEYS: Final[int] = limits.KEYS_PER_ENTRY
 _SYNTAX_ERROR: Final = ErrorReply(b"ERR syntax error")
 _READ_ONLY: Final = ErrorReply(b"ERR Write commands are not allowed from read-only scripts.")
+_OK: Final = StatusReply(b"OK")
+_PONG: Final = StatusReply(b"PONG")
 
 
 class Caller:
@@ -102,7 +115,11 @@ class Caller:
         """
         self.ledger = ledger
         self._declared = frozenset(operation.names)
-        self._db = operation.names[0][0] if operation.names else 0
+        self._db = 0
+        if operation.names:
+            self._db = operation.names[0][0]
+        elif ledger.feature_level >= levels.RELEASE_0_5:
+            self._db = operation.db
         self._read_only = read_only
         self._index = index
         self._rewritten_bytes = 0
@@ -219,6 +236,8 @@ class Caller:
             return handler(self.ledger, bound, self._index)
         if type(bound) in data_types.READERS:
             return data_types.read_within(self.ledger, bound, self._index)
+        if type(bound) is CompareStrings:
+            return self._lcs(bound)
         try:
             outcome = strings.execute(self.ledger, bound, self._index)
         except LimitReached as reached:
@@ -228,6 +247,14 @@ class Caller:
         if type(bound) in _REWRITING and type(outcome) is Number:
             self._count_rewritten(outcome.value)
         return outcome
+
+    def _lcs(self, query: CompareStrings) -> Answer:
+        """Answer LCS. Raises BudgetExceeded and LimitReached."""
+        assert self._run is not None, "LCS needs a feature level that counts steps"
+        for name in query.names:
+            releases.settle(self.ledger, name, self._index)
+        self._run.spend(lcs.steps_for(self.ledger, query))
+        return lcs.compare(self.ledger, query)
 
     def _denied_keys(
         self, words: list[bytes], bound: Any, names: Sequence[LockName]
@@ -248,10 +275,7 @@ class Caller:
         if self._permissions is None:
             return None
         denial = self._permissions.denial_in_script(command.upper(), keys, channels)
-        if denial is None:
-            return None
-        text = denial.error(self._permissions.user).text
-        return ErrorReply(b"ERR ACL failure in script: " + text.encode(errors="surrogateescape"))
+        return None if denial is None else _acl_error(denial, self._permissions.user)
 
     def _may_use(self, names: Sequence[LockName]) -> bool:
         """Return whether a script may use keys that it does not declare, and count them.
@@ -300,8 +324,10 @@ class Caller:
             )
 
     def _other(self, words: list[bytes]) -> Reply:
-        """Answer TIME, and every other command with an error."""
+        """Answer the commands without keys, and every other command with an error."""
         name = words[0].upper()
+        if name in KEYLESS_IN_SCRIPTS and self._level >= levels.RELEASE_0_5:
+            return self._keyless(name, words)
         if name in _NOT_FOR_SCRIPTS or name.startswith(b"LOCK."):
             return _NOT_ALLOWED
         if name != b"TIME":
@@ -311,6 +337,33 @@ class Caller:
             return _ARITY
         return self._time()
 
+    def _keyless(self, name: bytes, words: list[bytes]) -> Reply:
+        """Answer DBSIZE, ECHO, PING and SELECT. As in Redis, arity is checked before permissions."""
+        if name != b"PING" and len(words) != (1 if name == b"DBSIZE" else 2):
+            return _ARITY
+        if self._permissions is not None:
+            denial = self._permissions.denial(KEYLESS_IN_SCRIPTS[name], words, (), ())
+            if denial is not None:
+                return _acl_error(denial, self._permissions.user)
+        if name == b"SELECT":
+            return self._select(words[1])
+        if name == b"DBSIZE":
+            return self.ledger.count_keys(self._db)
+        if len(words) > 2:
+            return ErrorReply(b"ERR " + wrong_arity("ping").text.encode())
+        return words[1] if len(words) == 2 else _PONG
+
+    def _select(self, index: bytes) -> Reply:
+        """Answer SELECT. The client's own database does not change."""
+        try:
+            db = integer(index)
+        except CommandError as error:
+            return ErrorReply(b"ERR " + error.text.encode())
+        if not 0 <= db < limits.DATABASES:
+            return ErrorReply(b"ERR DB index is out of range")
+        self._db = db
+        return _OK
+
     def _time(self) -> Reply:
         """Answer TIME. From now on the script's commands take unix times by the same clock."""
         ledger = self.ledger
@@ -319,6 +372,11 @@ class Caller:
         ledger.unix_offset_ms = ledger.time_offset_ms
         seconds, ms = divmod(ledger.clock_ms + ledger.unix_offset_ms, 1000)
         return [b"%d" % seconds, b"%d" % (ms * 1000)]
+
+
+def _acl_error(denial: Denial, user: User) -> ErrorReply:
+    text = denial.error(user).text
+    return ErrorReply(b"ERR ACL failure in script: " + text.encode(errors="surrogateescape"))
 
 
 def steps_for_elements(ledger: Ledger, names: Sequence[LockName]) -> int:

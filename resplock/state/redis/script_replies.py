@@ -14,6 +14,7 @@ from resplock.operations import (
     Done,
     ElementPage,
     FieldValues,
+    Matches,
     Members,
     NoItem,
     Number,
@@ -96,10 +97,23 @@ def _nested(outcome: Answer) -> Reply:
             return [key_of(outcome.name), outcome.item]
         case Taken():
             return _nested(outcome.popped)
+        case Matches():
+            return [b"matches", _ranges(outcome), b"len", outcome.length]
         case NoItem():
             return None
         case _:
             raise AssertionError(f"no command of scripts answers {outcome!r}")
+
+
+def _ranges(matches: Matches) -> Reply:
+    """Return the matching ranges of LCS with IDX."""
+    ranges: list[Reply] = []
+    for first, last, other_first, other_last in matches.ranges:
+        match: list[Reply] = [[first, last], [other_first, other_last]]
+        if matches.with_lengths:
+            match.append(last - first + 1)
+        ranges.append(match)
+    return ranges
 
 
 def _score(score: float | None) -> bytes | None:
