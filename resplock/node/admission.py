@@ -2,20 +2,23 @@
 
 Pure. While a cluster is updated, some members run an earlier release. A command that one of them cannot apply
 would end it, and again at each start, because the command stays in the log. So the leader asks here before it
-proposes commands, those that other nodes have forwarded among them. A follower asks before it forwards any,
-because its leader may run an earlier release. Connections need not know of this.
+proposes commands, those that other nodes have forwarded among them. Connections need not know of this.
+
+Only the leader is sure to know the feature level: a follower's log may be empty or behind. So a follower
+forwards every command that its leader can decode. The exception is a 0.3.0 leader, which checks nothing.
 
 Invariant: every command that this node proposes is known at the feature level in force at its index.
 """
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from types import MappingProxyType
 from typing import Any, Final, final
 
 from resplock import levels
 from resplock.errors import CommandError
+from resplock.node.peers import Peer
 from resplock.node.upgrade import Upgrade
 from resplock.node.upgrade_status import listed
 from resplock.operations import (
@@ -24,7 +27,9 @@ from resplock.operations import (
     Evaluate,
     Execute,
     Increment,
+    NoLeader,
     Operation,
+    Result,
     SetIf,
 )
 from resplock.raft.core import RaftCore
@@ -36,21 +41,46 @@ _NAMES: Final[Mapping[type[Any], str]] = MappingProxyType(
     {SetIf: "SET with IFEQ or IFNE", AcquireHold: "LOCK.ACQUIRE with SLOT or ATLEAST"}
 )
 """What to call operations that are only a form of a command."""
+LEVEL_UNKNOWN: Final = NoLeader(
+    "this node has just started and does not know the feature level of the cluster yet"
+)
 
 
 @final
 class Admission:
     """Refuses commands for the sake of members that run an earlier release."""
 
-    __slots__ = ("_core", "_upgrade")
+    __slots__ = ("_core", "_upgrade", "knows_level")
 
-    def __init__(self, core: RaftCore, upgrade: Upgrade) -> None:
+    def __init__(self, core: RaftCore, upgrade: Upgrade, knows_level: Callable[[], bool]) -> None:
         self._core = core
         self._upgrade = upgrade
+        self.knows_level = knows_level
+        """Returns whether this node's log has caught up since it started, so that its configuration has the
+        feature level of the cluster."""
 
     def refused(self, operations: Sequence[Operation]) -> Mapping[int, CommandError]:
         """Return the errors of the operations that may not go into the log, by their position."""
-        level = self._core.configuration.level
+        return self._errors(operations, self._core.configuration.level)
+
+    def not_forwarded(self, operations: Sequence[Operation], leader: Peer) -> Mapping[int, Result]:
+        """Return the results of the operations that a follower must not send to this leader, by position.
+
+        Until this node knows the feature level, the result is one that clients retry.
+        """
+        checks_level = bool(leader.release)
+        level = leader.level if checks_level else self._core.configuration.level
+        errors = self._errors(operations, level)
+        if level >= levels.NEWEST or self.knows_level():
+            return errors
+        results: dict[int, Result] = dict.fromkeys(errors, LEVEL_UNKNOWN)
+        if not checks_level:
+            for position, operation in enumerate(operations):
+                if _ends_former_releases(operation):
+                    results[position] = LEVEL_UNKNOWN
+        return results
+
+    def _errors(self, operations: Sequence[Operation], level: int) -> Mapping[int, CommandError]:
         if level >= levels.NEWEST:
             return _NONE  # no earlier release can follow the rules of this level
         errors = {}
@@ -67,7 +97,7 @@ class Admission:
             for step in operation.steps:
                 if (error := self._refusal(step, level)) is not None:
                     return error
-        if level >= levels.RELEASE_0_3 and _ends_former_releases(operation):
+        if level == levels.RELEASE_0_3 and _ends_former_releases(operation):
             if former := self._upgrade.former_releases():
                 return CommandError(
                     "INCR of a key with at most one byte after 'redisson_lock_token:' ends nodes of release "
@@ -86,4 +116,6 @@ def _ends_former_releases(operation: Any) -> bool:
         return fencing_tokens.is_of_short_name(operation.name)
     if type(operation) is Evaluate or type(operation) is CallFunction:
         return any(map(fencing_tokens.is_of_short_name, operation.names))
+    if type(operation) is Execute:
+        return any(map(_ends_former_releases, operation.steps))
     return False

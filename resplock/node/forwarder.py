@@ -19,7 +19,7 @@ from resplock.node.administration import (
     Transfer,
     with_leader,
 )
-from resplock.node.admission import Admission
+from resplock.node.admission import LEVEL_UNKNOWN, Admission
 from resplock.node.backlog import Backlog
 from resplock.node.batches import Answers, Batch
 from resplock.node.disconnects import Disconnects
@@ -173,7 +173,7 @@ class Forwarder:
         if self.pipeline.commands + len(batch.operations) > limits.PROPOSALS_QUEUED_MAX:
             self.pipeline.refused(batch, Busy("too many commands wait for the leader"))
             return
-        batch.refused = self._admission.refused(batch.operations)
+        batch.refused = self._admission.not_forwarded(batch.operations, leader)
         logged = batch.logged
         if not logged:
             self.pipeline.answer_in_turn(batch, batch.completed(()))
@@ -193,7 +193,7 @@ class Forwarder:
             is_named=self.table.feature_level >= levels.RELEASE_0_3 and not self.core.is_unfit,
         )
         senders = None
-        if self.table.feature_level >= levels.RELEASE_0_4:
+        if leader.level >= levels.RELEASE_0_4:  # it logs them if the feature level allows
             senders = senders_of(batch)
         forward = Forward(
             self.core.term, serial, logged, tries, batch.users_at, self._round, senders
@@ -240,12 +240,9 @@ class Forwarder:
             if isinstance(request, Transfer) and request.is_done(leader.peer):
                 self.answers.append((pending.client, [Done()]))
                 continue
-            if (
-                isinstance(request, RaiseLevel)
-                and leader.level <= self.core.configuration.level < levels.NEWEST
-            ):
-                text = f"not upgraded: {leader.peer} leads and runs an earlier release: update it first"
-                self.answers.append((pending.client, [CommandError(text)]))
+            refusal = self._cannot_raise_level(leader) if isinstance(request, RaiseLevel) else None
+            if refusal is not None:
+                self.answers.append((pending.client, [refusal]))
                 continue
             if isinstance(request, CompareTables | SkipCommand) and not leader.release:
                 what = "compared" if isinstance(request, CompareTables) else "skipped"
@@ -257,6 +254,16 @@ class Forwarder:
             self.requests[serial] = pending
             leader.send(Administer(self.core.term, serial, request))
         self.backlog.requests = []
+
+    def _cannot_raise_level(self, leader: Peer) -> Result | None:
+        """Return the reply to RAFT.UPGRADE if the leader may not know a higher level: it would reply OK."""
+        if leader.level <= self.core.configuration.level < levels.NEWEST:
+            return CommandError(
+                f"not upgraded: {leader.peer} leads and runs an earlier release: update it first"
+            )
+        if leader.level < levels.NEWEST and not self._admission.knows_level():
+            return LEVEL_UNKNOWN
+        return None
 
     def _confirm_own_removal(self) -> None:
         """Answer requests to remove this node once that is committed: no leader talks to it any more."""

@@ -201,7 +201,7 @@ class Node:
         )
         self._repairs = Repairs(core, self._peers, self.comparison, self._moments, self.fitness)
         self.skipping = Skipping(core, self._peers, self.fitness, self.upgrade, self.answers)
-        admission = Admission(core, self.upgrade)
+        admission = Admission(core, self.upgrade, lambda: self.has_whole_log)
         self._leader = Leader(
             core,
             table,

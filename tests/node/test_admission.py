@@ -6,6 +6,8 @@ import pytest
 
 from resplock import levels
 from resplock.errors import CommandError
+from resplock.node.administration import RaiseLevel
+from resplock.node.admission import LEVEL_UNKNOWN
 from resplock.node.messages import Forward
 from resplock.operations import (
     AcquireHold,
@@ -15,6 +17,7 @@ from resplock.operations import (
     Evaluate,
     Execute,
     GetString,
+    Granted,
     HoldOptions,
     Increment,
     Look,
@@ -23,8 +26,10 @@ from resplock.operations import (
     Result,
     SetIf,
     SetString,
+    pack_sender,
 )
-from tests.node.servers import Caller, Trio, led_by_n1, name
+from resplock.raft.messages import Heartbeat
+from tests.node.servers import Caller, Server, Trio, acquire, led_by_n1, name
 
 KEY = name("k")
 IFNE = SetIf(KEY, b"x", b"y", False)
@@ -123,3 +128,101 @@ def test_a_node_that_is_not_connected_may_come_back_with_0_3_0() -> None:
     trio.link(trio["n3"])
     [answer] = ask(trio, "n1", Increment(SHORT, 1))
     assert isinstance(answer, Number)
+
+
+def test_the_token_is_allowed_from_level_14_although_a_node_is_down() -> None:
+    """A 0.3.0 node cannot rejoin such a cluster."""
+    trio = led_by_n1(level=levels.RELEASE_0_4)
+    trio.unlink(trio["n3"])
+    [answer] = ask(trio, "n1", Increment(SHORT, 1))
+    assert isinstance(answer, Number)
+
+
+def empty_follower(trio: Trio, leader_level: int, leader_release: str) -> Server:
+    """Restart n3 with an empty directory. It hears of its leader, but receives no entries."""
+    trio.wipe("n3")
+    leader, follower = trio["n1"], trio["n3"]
+    follower.node.link_up(leader.id, leader.incarnation, leader_level, leader_release)
+    core = leader.node.core
+    follower.node.step(
+        Heartbeat(core.term, leader.id, follower.id, core.commit_index, core.term, 0, 0)
+    )
+    follower.outbox.clear()
+    assert follower.node.core.configuration.level == levels.FIRST
+    return follower
+
+
+def forward(trio: Trio, caller: Caller, operation: Operation) -> list[Result]:
+    """Submit an operation at n3, whose Raft messages are lost, and return the result."""
+    follower = trio["n3"]
+    follower.node.submit(caller, [operation])
+    for _ in range(10):
+        for server in trio.servers.values():
+            server.sync()
+            server.turn()
+            to_others = [message for message in server.outbox if message.to_id != follower.id]
+            server.outbox.clear()
+            server.outbox.extend(to_others)
+        trio["n1"].node.core.announce_commit()
+        trio.carry()
+    assert follower.node.core.configuration.level == levels.FIRST
+    return caller.take()
+
+
+AT_LEAST = AcquireHold(KEY, b"me", options=HoldOptions(at_least_ms=7))
+
+
+@pytest.mark.parametrize("level", [levels.RELEASE_0_4, levels.NEWEST])
+@pytest.mark.parametrize("operation", [AT_LEAST, IFNE, Execute((IFNE,))])
+def test_an_empty_follower_forwards_new_commands(level: int, operation: Operation) -> None:
+    trio = led_by_n1(level=level)
+    empty_follower(trio, level, "0.4.0")
+    [result] = forward(trio, Caller(), operation)
+    assert type(result).__name__ in ("Granted", "Done", "Executed")
+    assert operation in trio["n1"].commands()
+
+
+def test_the_leader_rejects_what_an_empty_follower_forwards_too_early() -> None:
+    trio = led_by_n1(level=levels.RELEASE_0_3)
+    empty_follower(trio, levels.NEWEST, "0.5.0")
+    [error] = forward(trio, Caller(), AT_LEAST)
+    assert str(error).startswith("LOCK.ACQUIRE with SLOT or ATLEAST needs feature level 14")
+
+
+def test_a_lock_acquired_through_an_empty_follower_names_its_client() -> None:
+    trio = led_by_n1(level=levels.NEWEST)
+    empty_follower(trio, levels.NEWEST, "0.5.0")
+    caller = Caller()
+    caller.sender = pack_sender(b"default", b"worker", "10.0.0.1:1")
+    [result] = forward(trio, caller, acquire("k"))
+    assert isinstance(result, Granted)
+    lock = trio["n1"].node.table.locks.get(KEY)
+    assert lock is not None
+    assert lock.holds[0].by == caller.sender
+
+
+@pytest.mark.parametrize("operation", [AT_LEAST, IFNE, *CALLS])
+def test_an_empty_follower_of_a_0_3_0_leader_asks_for_a_retry(operation: Operation) -> None:
+    """That leader checks nothing, and would crash on some of these."""
+    trio = led_by_n1(level=levels.RELEASE_0_3)
+    empty_follower(trio, levels.RELEASE_0_3, "")
+    assert forward(trio, Caller(), operation) == [LEVEL_UNKNOWN]
+    assert forward(trio, Caller(), SetString(KEY, b"1")) == [Done()]
+    assert operation not in trio["n1"].commands()
+
+
+def test_a_follower_does_not_forward_what_its_leader_cannot_decode() -> None:
+    trio = led_by_n1(level=levels.RELEASE_0_3, newest_level=levels.RELEASE_0_3, release="")
+    follower, caller = trio["n2"], Caller()
+    follower.node.submit(caller, [AT_LEAST])
+    follower.turn()
+    assert not follower.mail
+    assert "needs feature level 14" in str(caller.take()[0])
+
+
+def test_an_empty_follower_does_not_let_an_older_leader_confirm_an_upgrade() -> None:
+    trio = led_by_n1(level=levels.RELEASE_0_4)
+    follower, operator = empty_follower(trio, levels.RELEASE_0_4, "0.4.0"), Caller()
+    follower.node.administer(operator, RaiseLevel())
+    follower.turn()
+    assert operator.take() == [LEVEL_UNKNOWN]

@@ -22,6 +22,7 @@ from resplock.node.administration import (
     SkipCommand,
     Transfer,
 )
+from resplock.node.admission import LEVEL_UNKNOWN
 from resplock.raft.entries import Member
 from resplock.raft.status import PeerStatus
 from resplock.resp.binder import Call
@@ -183,12 +184,15 @@ async def _probe(context: ServerContext, id: NodeId, address: Address) -> str:
         raise CommandError(
             f"{id} at {address} belongs to another cluster, {theirs.cluster_id}; this one is {own}"
         )
-    level = context.engine.node.applied_configuration.level
+    node = context.engine.node
+    level = node.applied_configuration.level
     if theirs.level < level:
         raise CommandError(
             f"{id} at {address} runs a release that knows feature levels up to {theirs.level}, and this "
             f"cluster has {level}: start {id} with a newer release"
         )
+    if theirs.level < levels.NEWEST and not node.is_abreast:
+        raise CommandError(LEVEL_UNKNOWN.why, "CLUSTERDOWN")
     return theirs.server.uuid
 
 

@@ -27,19 +27,9 @@ _UNDECLARED: Final = b"access a key that it did not declare in KEYS"
 
 
 def check_command(engine: Engine, command: Command) -> None:
-    """Raise CommandError if the command came with a later feature level.
-
-    A node that has just started may not have heard of the present level yet.
-    """
-    node = engine.node
-    if command.level > node.core.configuration.level:
-        if not node.is_abreast:
-            raise CommandError(
-                f"this node has just started and waits for the leader to tell whether the cluster has "
-                f"{command.name}",
-                "CLUSTERDOWN",
-            )
-        raise CommandError(node.upgrade.needed(command.name, command.level))
+    """Raise CommandError if the command came with a later feature level."""
+    if command.level > engine.node.core.configuration.level:
+        raise _unavailable(engine, command.name, command.level)
 
 
 def check_query(engine: Engine, name: str, query: Query) -> None:
@@ -48,13 +38,26 @@ def check_query(engine: Engine, name: str, query: Query) -> None:
     `resplock.node.admission` does the same for operations.
     """
     if (level := level_of(query)) > engine.node.core.configuration.level:
-        raise CommandError(engine.node.upgrade.needed(f"this form of {name}", level))
+        raise _unavailable(engine, f"this form of {name}", level)
+
+
+def _unavailable(engine: Engine, what: str, level: int) -> CommandError:
+    """Return the error for a feature above this node's level.
+
+    A node that has just started may not know the level of the cluster yet, so its clients should retry.
+    """
+    if not engine.node.is_abreast:
+        return CommandError(
+            f"this node has just started and waits for the leader to tell whether the cluster has {what}",
+            "CLUSTERDOWN",
+        )
+    return CommandError(engine.node.upgrade.needed(what, level))
 
 
 def explain(engine: Engine, error: bytes) -> bytes:
     """Return the error of a script; if a later feature level knows what it called, with the level's name."""
     present = engine.node.table.feature_level
-    if present >= levels.NEWEST:
+    if present >= levels.NEWEST or not engine.node.is_abreast:
         return error
     if refused := _REFUSED_IN_SCRIPT.search(error):
         level = level_of_command(refused[1])

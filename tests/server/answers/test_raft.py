@@ -91,6 +91,17 @@ class TestAdd:
         [request] = server.engine.administered
         assert request.member.peer_address == "[fd00::4]:9000"
 
+    async def test_an_older_release_is_not_added_before_the_level_is_known(self) -> None:
+        server, client = server_with(FakePeers(NEW))
+        server.engine.node.is_abreast = False
+        client.call(b"RAFT.ADD", b"n4", b"10.0.0.4:7379")
+        for _ in range(5):
+            await asyncio.sleep(0)
+            server.loop.run()
+        [reply] = client.take()
+        assert str(reply).startswith("CLUSTERDOWN this node has just started")
+        assert server.engine.administered == []
+
     async def test_a_member_may_be_added_again(self) -> None:
         server, _ = await added(FakePeers(NEW, CLUSTER), b"n4", b"10.0.0.4:7379")
         assert len(server.engine.administered) == 1

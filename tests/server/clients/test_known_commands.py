@@ -7,9 +7,11 @@ from typing import cast
 import pytest
 
 from resplock import levels
+from resplock.errors import CommandError
 from resplock.node.upgrade import Upgrade
 from resplock.node.upgrade_status import UpgradeStatus
-from resplock.server.clients.known_commands import explain
+from resplock.resp.commands import find
+from resplock.server.clients.known_commands import check_query, explain
 from resplock.server.engine import Engine
 from resplock.types import NodeId
 from tests.server.fakes import FakeEngine
@@ -55,3 +57,22 @@ def test_other_errors_are_left_alone() -> None:
     unknown = b"-ERR resplock has no streams: no XADD, see docs/reference.md\r\n"
     for error in (b"-ERR value is not an integer or out of range\r\n", unknown):
         assert explain(engine_at(levels.FIRST), error) == error
+
+
+@pytest.mark.parametrize("error", [REFUSED, UNDECLARED])
+def test_a_node_that_has_just_started_does_not_blame_the_level(error: bytes) -> None:
+    """The leader has run the script, perhaps at a higher level."""
+    engine = engine_at(levels.FIRST)
+    engine.node.is_abreast = False
+    assert explain(engine, error) == error
+
+
+@pytest.mark.parametrize(("is_abreast", "code"), [(False, "CLUSTERDOWN"), (True, "ERR")])
+def test_a_new_query_is_rejected_permanently_only_at_a_known_level(
+    is_abreast: bool, code: str
+) -> None:
+    engine = engine_at(levels.FIRST)
+    engine.node.is_abreast = is_abreast
+    with pytest.raises(CommandError) as raised:
+        check_query(engine, "HLEN", find([b"HLEN"]).bind([b"HLEN", b"h"], 0))
+    assert raised.value.code == code
