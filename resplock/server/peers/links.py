@@ -126,6 +126,8 @@ class Link:
         """The time at which the link last came up or went down."""
         self.last_error = ""
         self._logged_ms = 0
+        self._is_confirmed = False
+        """Whether a handshake has completed since the link last went down."""
 
     @property
     def is_idle(self) -> bool:
@@ -150,8 +152,11 @@ class Link:
         for other in (self.dialed, self.accepted):
             if other is not None and other.incarnation != session.incarnation:
                 other.end("it was restarted")
-        if self.sending is None and session.up and not session.ended.is_set():
-            self._begin()
+        if session.up and not session.ended.is_set():
+            if not self._is_confirmed:
+                self._log_connected(session)
+            if self.sending is None:
+                self._begin()
         if not session.dialed:
             self.peers.wake_dialer(self.id)
 
@@ -167,6 +172,7 @@ class Link:
             self.peers.tidy(self)
             return
         self.last_error = reason
+        self._is_confirmed = False
         self.receiving = None
         if self.sending is session:
             self.sending = None
@@ -196,6 +202,22 @@ class Link:
         """Log a problem with this peer."""
         self.peers.complaints.complain(kind, self.id, **fields)
 
+    def _log_connected(self, session: Session) -> None:
+        """Log the connection after a handshake, which proves that the peer is alive.
+
+        Falling back to the remaining session proves nothing: the sessions of a dead peer end one by one.
+        """
+        self._is_confirmed = True
+        stamp_ms = now_ms()
+        if stamp_ms - self._logged_ms >= _LOGGED_EVERY_MS:
+            self._logged_ms = stamp_ms
+            logger.info(
+                "connected to peer",
+                peer=self.id,
+                address=session.streams[ConnectionKind.RAFT].address,
+                incarnation=session.incarnation,
+            )
+
     def _begin(self) -> None:
         """Bring the link up if a session is. A session that is in use stays in use."""
         if self.sending is None:
@@ -212,13 +234,5 @@ class Link:
             return
         self.since_ms = now_ms()
         self.peers.route(self)
-        if self.since_ms - self._logged_ms >= _LOGGED_EVERY_MS:
-            self._logged_ms = self.since_ms
-            logger.info(
-                "connected to peer",
-                peer=self.id,
-                address=session.streams[ConnectionKind.RAFT].address,
-                incarnation=session.incarnation,
-            )
         theirs = session.theirs
         self.peers.events.link_up(self.id, session.incarnation, theirs.level, theirs.release)

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import asyncio
 import itertools
+from collections.abc import Mapping, Sequence
+from typing import Any
 from unittest import mock
 
 import pytest
@@ -12,6 +14,7 @@ from structlog.testing import capture_logs
 
 from resplock import limits
 from resplock.raft.log_reports import LogReport, Mark
+from resplock.server.peers import links
 from resplock.server.peers.greeting import ConnectionKind
 from tests.server.peers.nodes import Node, eventually, nodes, on_uvloop
 
@@ -119,6 +122,46 @@ async def test_a_node_that_ends_is_noticed_at_once() -> None:
         assert two.say(three, 1)
         assert two.peers.status(one.id).last_error
         assert ("down", "n2") not in three.events
+
+
+async def both_sessions(one: Node, other: Node) -> None:
+    link = one.peers.link(other.id)
+    await eventually(lambda: all(each and each.up for each in (link.dialed, link.accepted)))
+
+
+def connections_in(logs: Sequence[Mapping[str, Any]], peer: str) -> list[str]:
+    """The log lines about connecting to a peer, and about losing the connection."""
+    events = [line["event"] for line in logs if line.get("peer") == peer]
+    return [each for each in events if each in ("connected to peer", "connection to peer lost")]
+
+
+@pytest.mark.parametrize("is_dropped", [False, True])
+@on_uvloop
+async def test_a_peer_that_is_gone_is_not_logged_as_connected(is_dropped: bool) -> None:
+    """Its two sessions end one after the other, whichever side closes them."""
+    with mock.patch.object(links, "now_ms", side_effect=itertools.count(10_000, 10_000)):
+        async with nodes("n1", "n2") as (one, two):
+            await both_sessions(one, two)
+            with capture_logs() as logs:
+                if is_dropped:
+                    one.peers.retire("a test")
+                else:
+                    two.peers.close()
+                await eventually(lambda: one.peers.link(two.id).is_idle)
+    assert connections_in(logs, "n2") == ["connection to peer lost"]
+
+
+@on_uvloop
+async def test_a_live_peer_is_logged_as_connected_after_a_broken_session() -> None:
+    with mock.patch.object(links, "now_ms", side_effect=itertools.count(10_000, 10_000)):
+        async with nodes("n1", "n2") as (one, two):
+            await both_sessions(one, two)
+            with capture_logs() as logs:
+                session = one.peers.link(two.id).dialed
+                assert session is not None
+                session.end("a test")
+                await both_sessions(one, two)
+    assert connections_in(logs, "n2") == ["connection to peer lost", "connected to peer"]
 
 
 @on_uvloop
