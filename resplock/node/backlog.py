@@ -11,6 +11,10 @@ Clients' permissions are checked before their commands are submitted. Invariant:
 by the rules of users as of `users_at`. So whenever these change, and whenever older commands come back, those
 that their clients may not send any more are refused. Some, such as scripts, name their user from then on, and
 are checked when they are applied.
+
+Any node that has applied a user change may acknowledge it, and a follower can be ahead of the leader in
+applying. Invariant: a leader proposes nothing while another node may have applied a user change that the
+leader has not (`users_barrier`).
 """
 
 from __future__ import annotations
@@ -52,10 +56,10 @@ class Backlog:
         "_rules_changed_at",
         "batch",
         "core",
-        "lacks_users",
         "pipeline",
         "requests",
         "users_at",
+        "users_barrier",
     )
 
     def __init__(
@@ -78,15 +82,21 @@ class Backlog:
         """The last change of users that `follow_rules` was called for."""
         self._rules_changed_at: Callable[[Client], int] = _never
         self._by_present_rules: Callable[[Client, Operation], Operation] = as_it_is
-        self.lacks_users = False
-        """Whether this node was elected with changes of users in its log that it had not applied."""
+        self.users_barrier = 0
+        """The log index that a leader must apply before it proposes commands or starts reads, because the log
+        up to there may contain a user change that another node has acknowledged."""
+
+    @property
+    def lacks_users(self) -> bool:
+        """Whether this leader has yet to apply a user change that may have been acknowledged."""
+        return self.users_barrier > self.core.applied_index
 
     def may_leave(self) -> bool:
         """Return whether commands may be proposed or forwarded now.
 
         They may not while the outcome of commands sent to an earlier leader is open, while earlier commands
-        are coming back, or while this node leads and its core takes no proposals. A new leader must first
-        apply the changes of users in its log, because the former one may have answered them.
+        are coming back, or while this node leads and its core takes no proposals or it has not reached
+        `users_barrier`.
         """
         core, pipeline = self.core, self.pipeline
         if pipeline.returned:  # since `take_back`
@@ -95,7 +105,7 @@ class Backlog:
             return False
         if not core.is_leader:
             return True
-        return not (core.is_busy or core.is_transferring or (self.lacks_users and core.behind))
+        return not (core.is_busy or core.is_transferring or self.lacks_users)
 
     def take_batch(self) -> Batch:
         """Remove and return the commands that are to be proposed or forwarded now."""

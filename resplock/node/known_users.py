@@ -32,6 +32,12 @@ def unapplied_changes(core: RaftCore, end: int) -> Iterator[tuple[int, PutUser |
         index = entry.last + 1
 
 
+def changes_users(operations: Sequence[Operation]) -> bool:
+    """Return whether any of the operations may change a user."""
+    kinds = set(map(type, operations))
+    return PutUser in kinds or DeleteUsers in kinds
+
+
 def _operations_in(entry: Entry, core: RaftCore) -> Sequence[Operation]:
     """Return the commands of an entry that will be applied; none if they cannot be read: see `fitness`."""
     try:

@@ -17,7 +17,7 @@ from resplock.node.batches import Answers, Batch
 from resplock.node.clock import ReplicatedClock
 from resplock.node.comparison import Comparison
 from resplock.node.failure_detector import FailureDetector
-from resplock.node.known_users import unapplied_changes
+from resplock.node.known_users import changes_users, unapplied_changes
 from resplock.node.membership import MembershipKeeper, PendingRequest
 from resplock.node.messages import Administer, Ask, Forward, NotProposed, Outdated
 from resplock.node.moments import Moments
@@ -53,8 +53,10 @@ class Leader:
         "_reads",
         "_refusals",
         "_repairs",
+        "_scanned_index",
         "_skipping",
         "_slow_commits",
+        "announced_index",
         "backlog",
         "clock",
         "comparison",
@@ -103,6 +105,10 @@ class Leader:
         """When the last batch was proposed, on the replicated clock."""
         self._slow_commits = 0
         """How many of the last batches took limits.SLOW_COMMIT_MS or more, one after the other."""
+        self.announced_index = 0
+        """The commit index as of the last Ready. No follower has learned a higher one from this node."""
+        self._scanned_index = 0
+        """The index up to which `raise_users_barrier` has inspected the proposed batches."""
 
     def use(self, table: LockTable) -> None:
         """Replace the table: a snapshot was installed."""
@@ -113,18 +119,34 @@ class Leader:
 
     def propose_backlog(self, stamp_ms: StampMs, unix_ms: int) -> None:
         """Propose what was submitted since the last turn as one entry, and start its queries."""
+        if self.announced_index > self.core.applied_index:
+            self.raise_users_barrier()
         self._renew_unix_offset(stamp_ms, unix_ms)
         if self._refusals.uncounted:
             self._count_refusals(stamp_ms)
-        if self._reads.asked:
-            self._reads.start(self.core)
         backlog = self.backlog
+        if self._reads.asked and not backlog.lacks_users:
+            self._reads.start(self.core)
         if not backlog.batch.clients:
             self._propose_clock(stamp_ms)
         elif backlog.may_leave() and not self.waits_for_more():
             self.propose(backlog.take_batch(), stamp_ms)
         else:
             backlog.limit()
+
+    def raise_users_barrier(self) -> None:
+        """Hold back commands and reads until the user changes that followers may have applied are applied
+        here.
+
+        A leader normally applies an entry in the turn that announces its commit, so this only runs when it
+        falls behind. It inspects each batch at most once.
+        """
+        backlog = self.backlog
+        for batch in self.pipeline.batches:
+            if self._scanned_index < batch.first <= self.announced_index:
+                if changes_users(batch.operations):
+                    backlog.users_barrier = max(backlog.users_barrier, batch.first)
+        self._scanned_index = self.announced_index
 
     def propose(self, batch: Batch, stamp_ms: StampMs) -> None:
         """Append a batch to the log as one entry, except for what is refused without one: commands that a
@@ -262,6 +284,16 @@ class Leader:
             case _:
                 assert_never(message)
 
+    def send_back_queries(self, users_at: int) -> None:
+        """Reject the forwarded queries whose read has not started, because the user change at `users_at` was
+        just applied. Their nodes check the permissions again and repeat them."""
+        reads = self._reads
+        waiting = {client for client, _ in reads.asked}
+        for link in self._peers.links.values():
+            if link.reads in waiting:
+                link.reject_outdated_reads(users_at)
+        reads.asked = [asked for asked in reads.asked if not isinstance(asked[0], RemoteReads)]
+
     def end_absent_nodes(self, now_ms: int) -> None:
         """Submit a NodeGone for each node that is gone and has clients in the table, whenever that is due."""
         if not self.failure_detector.is_due(now_ms):
@@ -279,7 +311,8 @@ class Leader:
         """Start the clock: this node was elected."""
         self.table.begin_to_lead()
         self.clock.start(self.core.term, self.core.clock_ms, now_ms)
-        self.backlog.lacks_users = self.has_changes_of_users()
+        # The previous leader may have committed these, although this one does not know it yet.
+        self.backlog.users_barrier = self.core.term_start - 1 if self.has_changes_of_users() else 0
 
     def has_changes_of_users(self) -> bool:
         """Return whether the log may hold changes of users that this node has not applied yet."""

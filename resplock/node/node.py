@@ -417,6 +417,7 @@ class Node:
         users_at = self.table.users.changed_at
         self.backlog.follow_rules(rules_changed_at, by_present_rules, users_at)
         self._forwarder.ask_queries_again()
+        self._leader.send_back_queries(users_at)
         for client in self._reads.withdraw(lambda client: rules_changed_at(client) > before):
             self.answers.append((client, [CommandError(RULES_CHANGED.what, "BUSY")]))
 
@@ -479,6 +480,8 @@ class Node:
             self._repairs.hand_over(now_ms)
         if failure is not None and failed_ms >= limits.ANSWER_MS_MAX:
             self.pipeline.mark_in_doubt()
+            # The dropped batches can no longer be inspected for user changes.
+            self.backlog.users_barrier = self.core.last_index
         if self.fitness.tainted and not self.core.is_transferring:
             # A stuck node accepts no transfer, but is elected once there is no leader. It has a correct
             # table and can skip its command; this node can neither skip for it nor send it a table.
@@ -493,8 +496,9 @@ class Node:
         self._watch_leadership(now_ms)
         self.backlog.take_back()
         self._submit_disconnects()
-        if self._replacement is not None:
-            self._replace_table(*self._replacement)
+        replacement = self._replacement
+        if replacement is not None:
+            self._replace_table(*replacement)
         if self.core.is_unfit:
             self._check_stopped_table()
             self.fitness.go_on()
@@ -506,7 +510,7 @@ class Node:
         leader.administer(now_ms)
         if self.is_loading or self.hindrance is not None or self.core.is_unfit:
             self.backlog.limit()
-        else:
+        elif replacement is None:  # new state may have other users: `follow_rules` must run first
             leader.propose_backlog(stamp_ms, unix_ms)
 
     def _watch_leadership(self, now_ms: int) -> None:
@@ -532,7 +536,9 @@ class Node:
 
     def ready(self) -> Ready:
         """Return what to do next, in the order that `Ready` prescribes."""
-        return self.core.ready()
+        ready = self.core.ready()
+        self._leader.announced_index = self.core.commit_index
+        return ready
 
     def advance(self, ready: Ready, is_late: Callable[[], bool] = _never) -> None:
         """Apply what `ready` has committed, now that all of it is durable and sent.

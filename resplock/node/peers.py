@@ -61,6 +61,12 @@ class Peer:
         reads, self.reads = self.reads, RemoteReads(self)
         reads.give_back()
 
+    def reject_outdated_reads(self, users_at: int) -> None:
+        """Like `give_back_reads`, but the peer repeats its queries here, once it has applied the user change
+        at `users_at`."""
+        reads, self.reads = self.reads, RemoteReads(self)
+        reads.reject_outdated(users_at)
+
 
 @final
 class Peers:
@@ -223,6 +229,12 @@ class RemoteReads(Remote):
     def give_back(self) -> None:
         for serial, _ in self._expected:
             self._link.send(NotProposed(serial))
+        self._expected.clear()
+
+    def reject_outdated(self, users_at: int) -> None:
+        """Reject all unanswered queries as checked against the permissions from before `users_at`."""
+        for serial, _ in self._expected:
+            self._link.send(Outdated(serial, users_at))
         self._expected.clear()
 
 

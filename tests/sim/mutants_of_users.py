@@ -17,6 +17,18 @@ from resplock.state import users
 from resplock.state.table import LockTable
 from resplock.state.users import Users
 from tests.sim.planting import MEMBERS, Patch, mutant_in, restored
+from tests.sim.world import MS, S
+
+LAGGING_LEADER = MEMBERS | {
+    "members": 64,
+    "applied_per_turn": 1,
+    "committed_bytes_max": 1,
+    "sync": 4 * MS,
+    "sync_jitter": 8 * MS,
+    "faults": {},
+    "faulty": 4 * S,
+}
+"""A world in which a leader applies one entry per turn, and its turns wait for a slow disk."""
 
 
 @mutant_in(**MEMBERS)
@@ -70,6 +82,12 @@ def only_the_last_change_of_a_turn_is_followed(patch: Patch) -> None:
 def a_new_leader_does_not_look_for_changes_of_users(patch: Patch) -> None:
     """I15: the former one has answered them, and this one has not applied them yet."""
     patch.setattr(Leader, "has_changes_of_users", lambda self: False)
+
+
+@mutant_in(**LAGGING_LEADER)
+def a_lagging_leader_ignores_committed_user_changes(patch: Patch) -> None:
+    """I15: a follower applies and acknowledges a user change before the leader has applied it."""
+    patch.setattr(Leader, "raise_users_barrier", lambda self: None)
 
 
 @mutant_in(**MEMBERS)
