@@ -14,7 +14,7 @@ Invariants:
 from __future__ import annotations
 
 from bisect import bisect_left, insort
-from collections.abc import Iterable
+from collections.abc import Sequence
 from typing import Final, TypeAlias
 
 from resplock import limits
@@ -86,7 +86,18 @@ class Changes:
 class Collection:
     """The elements of one key. A list has `items` instead."""
 
-    __slots__ = ("changes", "elements", "era", "items", "mode", "order", "shrunk_in", "size")
+    __slots__ = (
+        "_names",
+        "_removals_left",
+        "changes",
+        "elements",
+        "era",
+        "items",
+        "mode",
+        "order",
+        "shrunk_in",
+        "size",
+    )
 
     def __init__(self, mode: Mode) -> None:
         self.mode = mode
@@ -102,6 +113,10 @@ class Collection:
         """Where changes are noted, or None."""
         self.shrunk_in: Changes | None = None
         """Where it was noted last that elements were removed."""
+        self._names: list[bytes] | None = None
+        """The cache of `names`. It is local to this node, and no result depends on whether it exists."""
+        self._removals_left = 0
+        """How many more removals update `_names` before it is dropped."""
 
     def __len__(self) -> int:
         return len(self.items) or len(self.elements)
@@ -130,6 +145,49 @@ class Collection:
         copy.order, copy.size = self.order.copy(), self.size
         return copy
 
+    def names(self) -> list[bytes]:
+        """Return the names of the elements, oldest first. The caller must not change or keep the list.
+
+        It is built on first use and then kept up to date, so that access by position is O(1).
+        """
+        names = self._names
+        if names is None:
+            names = self._names = list(self.elements)
+        self._removals_left = _CACHED_REMOVALS_MAX
+        return names
+
+    def position_of(self, version: int) -> int:
+        """Return the position in `names` of the first element that has at least this version."""
+        return self._bisect(self.names(), version)
+
+    def has_version(self, version: int) -> bool:
+        """Return whether an element has this version."""
+        names = self.names()
+        position = self._bisect(names, version)
+        return position < len(names) and self.elements[names[position]].version == version
+
+    def _bisect(self, names: list[bytes], version: int) -> int:
+        low, high = 0, len(names)
+        while low < high:
+            middle = (low + high) // 2
+            if self.elements[names[middle]].version < version:
+                low = middle + 1
+            else:
+                high = middle
+        return low
+
+    def _pop(self, name: bytes) -> Element:
+        """Remove an element, which must exist, from `elements` and from the cache of `names`."""
+        names = self._names
+        if names is not None:
+            position = self._bisect(names, self.elements[name].version)
+            if self._removals_left and position < len(names) and names[position] == name:
+                self._removals_left -= 1
+                del names[position]
+            else:
+                self._names = None
+        return self.elements.pop(name)
+
     def put(self, name: bytes, element: Element) -> None:
         """Add an element, or replace it in its place."""
         before = self.elements.get(name)
@@ -137,6 +195,8 @@ class Collection:
             self.changes.elements.append((self, name, before))
         if before is None:
             self.size += len(name) + ELEMENT_BYTES
+            if self._names is not None:
+                self._names.append(name)
         else:
             self.size -= _length(before.value)
             self._leave_order(name, before)
@@ -147,18 +207,19 @@ class Collection:
 
     def remove(self, name: bytes) -> Element | None:
         """Remove an element, if it is there."""
-        element = self.elements.pop(name, None)
-        if element is not None:
-            if self.changes is not None:
-                self._note_removal(self.changes)
-                self.changes.elements.append((self, name, element))
-            self.size -= len(name) + ELEMENT_BYTES + _length(element.value)
-            self._leave_order(name, element)
+        if name not in self.elements:
+            return None
+        element = self._pop(name)
+        if self.changes is not None:
+            self._note_removal(self.changes)
+            self.changes.elements.append((self, name, element))
+        self.size -= len(name) + ELEMENT_BYTES + _length(element.value)
+        self._leave_order(name, element)
         return element
 
     def remove_ranked(self, begin: int, end: int) -> list[tuple[bytes, Element]]:
         """Remove the members of a sorted set with these ranks, and return them in their order."""
-        gone = [(name, self.elements.pop(name)) for _, name in self.order[begin:end]]
+        gone = [(name, self._pop(name)) for _, name in self.order[begin:end]]
         if self.changes is not None:
             self._note_removal(self.changes)
             self.changes.elements += [(self, name, element) for name, element in gone]
@@ -197,24 +258,30 @@ class Collection:
         self.size -= sum(map(len, taken)) + ELEMENT_BYTES * len(taken)
         return taken if from_front else taken[::-1]
 
-    def clear(self) -> None:
-        """Remove all items of a list."""
-        if self.changes is not None:
-            self.changes.items.append((self, 0, 0, self.items.copy()))
-        self.items.clear()
-        self.size = 0
+    def push(self, items: Sequence[bytes], *, to_front: bool) -> None:
+        """Add items to an end of a list, in the order that results from adding them one by one."""
+        added = list(items)
+        if to_front:
+            added.reverse()
+        self.splice(0 if to_front else len(self.items), 0, added)
 
-    def extend(self, items: Iterable[bytes]) -> None:
-        """Append items to a list."""
-        for item in items:
-            if self.changes is not None:
-                self.changes.items.append((self, len(self.items), 1, []))
-            self.items.append(item)
-            self.size += len(item) + ELEMENT_BYTES
+    def splice(self, position: int, count: int, items: list[bytes]) -> None:
+        """Replace `count` items of a list, starting at `position`, with these items."""
+        gone = self._splice(position, count, items)
+        if self.changes is not None:
+            self.changes.items.append((self, position, len(items), gone))
+
+    def _splice(self, position: int, count: int, items: list[bytes]) -> list[bytes]:
+        gone = self.items[position : position + count]
+        self.items[position : position + count] = items
+        self.size += sum(map(len, items)) - sum(map(len, gone))
+        self.size += ELEMENT_BYTES * (len(items) - count)
+        return gone
 
     def undo_elements(self, before: dict[bytes, Element | None]) -> None:
         """Give names the elements again that they had before, or None for none."""
         self.changes = None
+        self._names = None
         is_moved, are_many = False, _MANY * len(before) > len(self.elements)
         for name, element in before.items():
             now = self.elements.get(name)
@@ -235,10 +302,7 @@ class Collection:
 
     def undo_items(self, position: int, count: int, before: list[bytes]) -> None:
         """Put the items that were there before in the place of `count` others."""
-        gone = self.items[position : position + count]
-        self.items[position : position + count] = before
-        self.size += sum(map(len, before)) - sum(map(len, gone))
-        self.size += ELEMENT_BYTES * (len(before) - count)
+        self._splice(position, count, before)
 
     @property
     def oldest(self) -> tuple[bytes, int]:
@@ -254,17 +318,15 @@ class Collection:
     @property
     def encoding(self) -> bytes:
         """What OBJECT ENCODING says of it in Redis, with the default settings."""
-        names = [*self.elements, *self.items]
-        values = [each.value for each in self.elements.values() if isinstance(each.value, bytes)]
-        longest = max(map(len, [*names, *values]))
         if self.mode is Mode.LIST:
-            packed = _LISTPACK_HEAD_BYTES + sum(map(_packed_length, self.items))
-            return b"listpack" if packed <= _LISTPACK_BYTES_MAX else b"quicklist"
-        if self.mode is Mode.SET and len(self) <= _INTSET_MAX and all(map(_is_integer, names)):
+            return b"listpack" if _fits_listpack(self.items) else b"quicklist"
+        count = len(self.elements)
+        if self.mode is Mode.SET and count <= _INTSET_MAX and all(map(_is_integer, self.elements)):
             return b"intset"
-        most = _LISTPACK_FIELDS_MAX if self.mode is Mode.HASH else _LISTPACK_MAX
-        if len(self) <= most and longest <= _LISTPACK_ELEMENT_BYTES_MAX:
-            return b"listpack"
+        if count <= (_LISTPACK_FIELDS_MAX if self.mode is Mode.HASH else _LISTPACK_MAX):
+            lengths = [max(len(name), _length(each.value)) for name, each in self.elements.items()]
+            if max(lengths) <= _LISTPACK_ELEMENT_BYTES_MAX:
+                return b"listpack"
         return b"skiplist" if self.mode is Mode.SORTED_SET else b"hashtable"
 
     def check(self) -> None:
@@ -272,6 +334,7 @@ class Collection:
         assert len(self) > 0, "an empty collection is kept"
         assert len(self) <= limits.ELEMENTS_MAX, "too many elements"
         assert not (self.items and self.elements), "a list with named elements"
+        assert self._names in (None, list(self.elements)), "the cached names are stale"
         named = sum(len(name) + _length(each.value) for name, each in self.elements.items())
         listed = sum(map(len, self.items))
         assert self.size == named + listed + ELEMENT_BYTES * len(self), "the size is off"
@@ -282,6 +345,9 @@ class Collection:
 
 _MANY: Final = 8
 """When more than 1/8 of the elements are put back, the size and the order are computed anew."""
+_CACHED_REMOVALS_MAX: Final = 32
+"""The cache of `Collection.names` is dropped after this many removals without a read. Updating it for them
+costs about as much as rebuilding it for the largest key."""
 
 
 def _by_version(pair: tuple[bytes, Element]) -> int:
@@ -300,6 +366,18 @@ def _is_integer(member: bytes) -> bool:
     return True
 
 
+def _fits_listpack(items: list[bytes]) -> bool:
+    """Return whether Redis would store a list in one listpack."""
+    room = _LISTPACK_BYTES_MAX - _LISTPACK_HEAD_BYTES
+    if len(items) * _PACKED_BYTES_MIN > room:
+        return False
+    for item in items:
+        room -= _packed_length(item)
+        if room < 0:
+            return False
+    return True
+
+
 def _packed_length(item: bytes) -> int:
     """Return how many bytes an item takes in a listpack, where integers are shorter."""
     if _is_integer(item):
@@ -309,6 +387,7 @@ def _packed_length(item: bytes) -> int:
 
 
 _BITS_BY_SIZE: Final = {0: 8, 1: 13, 2: 16, 3: 24, 4: 32, 8: 64}
+_PACKED_BYTES_MIN: Final = 2
 _LISTPACK_HEAD_BYTES: Final = 7
 _LISTPACK_MAX: Final = 128
 _LISTPACK_FIELDS_MAX: Final = 512
@@ -413,5 +492,5 @@ def restored(record: CollectionRecord) -> Collection:
     collection = Collection(record.mode)
     for name, element in record.elements:
         collection.put(name, element)
-    collection.extend(record.items)
+    collection.push(record.items, to_front=False)
     return collection

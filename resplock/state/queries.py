@@ -117,7 +117,7 @@ def _is_current(table: LockTable, query: CheckVersion) -> bool:
     if lock is not None and lock.mode >= Mode.HASH:
         collection = table.collections.get(query.name)
         assert collection is not None, "a key without its elements"
-        return any(each.version == query.version for each in collection.elements.values())
+        return collection.has_version(query.version)
     return lock is not None and any(hold.version == query.version for hold in lock.holds)
 
 

@@ -49,6 +49,7 @@ from resplock.operations import (
     StoreMembers,
     WrongType,
 )
+from resplock.resp.commands import find
 from resplock.state import queries
 from resplock.state.snapshots import TableSnapshot, restore
 from resplock.state.table import LockTable
@@ -338,3 +339,30 @@ def test_searching_takes_a_script_steps(script: Script) -> None:
     answer = script.run(*items, Evaluate(source, (A,)))[-1]
     assert isinstance(answer, Scripted)
     assert b"the script takes more than 200000 steps" in answer.resp2
+
+
+# --- access by position --------------------------------------------------------------------------
+
+
+@pytest.mark.parametrize("removed", [1, 30, 100])
+def test_results_do_not_depend_on_what_a_replica_has_read(removed: int) -> None:
+    members = tuple(b"%d" % number for number in range(300))
+    rolled_back = b"redis.call('SREM', KEYS[1], '250') string.rep('x', 1e7)"
+    reader, other = Script(), Script()
+    for operation in (
+        AddMembers(A, members),
+        RemoveElements(A, "set", members[: 2 * removed : 2]),
+        AddMembers(A, members[:3]),
+        PopMembers(A, removed),
+        Evaluate(rolled_back, (A,)),
+        PopMembers(A, 5),
+    ):
+        assert reader.run(operation) == other.run(operation)
+        queries.answer(reader.table, DrawElements(A, "set"), reader.now)
+    assert image(reader.table) == image(other.table)
+
+
+def test_zunionstore_gives_versions_to_the_members_of_the_largest_key_first(script: Script) -> None:
+    for line in (b"ZADD b 1 x 2 q", b"ZADD c 1 y 2 z 3 x", b"ZADD d 1 w", b"ZUNIONSTORE a 3 b c d"):
+        script.run(find(line.split()).bind(line.split(), 0))
+    assert list(script.table.collections.get(A).elements) == [b"y", b"z", b"x", b"q", b"w"]

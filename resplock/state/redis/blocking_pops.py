@@ -298,10 +298,14 @@ def _give_back(ledger: Ledger, ticket: int, index: int) -> None:
 
 def _return_items(found: Collection, items: Sequence[bytes], *, to_front: bool) -> None:
     """Put items back into a list, the last that was taken first, as long as there is room."""
+    returned: list[bytes] = []
+    size = 0
     for item in reversed(items):
-        if elements.refusal_to_grow(found, 1, len(item)):
-            return
-        found.insert(0 if to_front else len(found.items), item)
+        size += len(item)
+        if elements.refusal_to_grow(found, len(returned) + 1, size):
+            break
+        returned.append(item)
+    found.push(returned, to_front=to_front)
 
 
 def _return_members(

@@ -97,13 +97,17 @@ READERS: Final[dict[type[Any], Callable[[Ledger, Any], Answer]]] = {DrawElements
 
 def _some(collection: Collection, rng: Random, count: int) -> list[bytes]:
     """Return random elements: different ones, at most all, or with a negative count also repeated ones."""
-    names = list(collection.elements)
+    names = collection.names()
     size = len(names)
     if count < 0:
         return [names[int(rng.random() * size)] for _ in range(-count)]
     if count >= size:
-        return names
+        return names.copy()
+    # A partial Fisher-Yates shuffle. `moved` records the swaps, so that the names need not be copied.
+    drawn: list[bytes] = []
+    moved: dict[int, bytes] = {}
     for place in range(count):
         other = place + int(rng.random() * (size - place))
-        names[place], names[other] = names[other], names[place]
-    return names[:count]
+        drawn.append(moved.get(other, names[other]))
+        moved[other] = moved.get(place, names[place])
+    return drawn

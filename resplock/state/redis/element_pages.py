@@ -7,7 +7,6 @@ every node and at any time.
 
 from __future__ import annotations
 
-from bisect import bisect_left
 from collections.abc import Callable
 from typing import Any, Final
 
@@ -15,7 +14,7 @@ from resplock import glob, limits
 from resplock.operations import Answer, ElementPage, ScanElements, WrongType
 from resplock.script.values import shortest_number
 from resplock.state.ledger import Ledger
-from resplock.state.records import Element, Mode
+from resplock.state.records import Mode
 from resplock.state.redis import elements
 
 _WHOLE_MAX: Final = 128
@@ -29,15 +28,15 @@ def _scan(ledger: Ledger, query: ScanElements) -> Answer:
         return found
     if found is None:
         return _NOTHING
-    every = list(found.elements.items())
-    begin = bisect_left(every, query.cursor, key=_version)
-    end = len(every) if len(every) <= _WHOLE_MAX else min(begin + query.count, len(every))
+    names = found.names()
+    begin = found.position_of(query.cursor)
+    end = len(names) if len(names) <= _WHOLE_MAX else min(begin + query.count, len(names))
     matches = glob.compile(query.pattern) if query.pattern else b"".__eq__
     per_byte = glob.steps_per_byte(query.pattern)
     words: list[bytes] = []
     steps = 0
-    for number in range(begin, end):
-        name, element = every[number]
+    for name in names[begin:end]:
+        element = found.elements[name]
         if steps >= limits.LIST_STEPS_MAX:
             return ElementPage(element.version, tuple(words))
         steps += per_byte * len(name)
@@ -47,11 +46,7 @@ def _scan(ledger: Ledger, query: ScanElements) -> Answer:
                 words.append(shortest_number(element.value))
             elif found.mode is Mode.HASH:
                 words.append(element.value)
-    return ElementPage(every[end][1].version if end < len(every) else 0, tuple(words))
-
-
-def _version(each: tuple[bytes, Element]) -> int:
-    return each[1].version
+    return ElementPage(found.elements[names[end]].version if end < len(names) else 0, tuple(words))
 
 
 _NOTHING: Final = ElementPage(0, ())

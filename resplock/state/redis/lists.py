@@ -47,8 +47,7 @@ def _push(ledger: Ledger, operation: PushItems, index: int) -> Answer:
     items = operation.items
     if refused := elements.refusal_to_grow(found, len(items), sum(map(len, items))):
         return refused
-    for item in items:
-        found.insert(0 if operation.to_front else len(found.items), item)
+    found.push(items, to_front=operation.to_front)
     elements.finish(ledger, operation.name, found, index)
     return Number(len(found))
 
@@ -85,9 +84,7 @@ def _set(ledger: Ledger, operation: SetItem, index: int) -> Answer:
         return _OUT_OF_RANGE
     if refused := elements.refusal_to_grow(found, 0, len(operation.item)):
         return refused
-    position = operation.position % len(found)
-    found.take(position)
-    found.insert(position, operation.item)
+    found.splice(operation.position % len(found), 1, [operation.item])
     elements.finish(ledger, operation.name, found, index)
     return DONE
 
@@ -111,12 +108,9 @@ def _remove(ledger: Ledger, operation: RemoveItems, index: int) -> Answer:
     found = elements.to_change(ledger, operation.name, "list", index)
     if isinstance(found, WrongType):
         return found
-    places = [place for place, item in enumerate(found.items) if item == operation.item]
-    if operation.count > 0:
-        places = places[: operation.count]
-    elif operation.count < 0:
-        places = places[operation.count :]
-    for place in reversed(places):
+    size, count = len(found), operation.count
+    places = _search(found.items, operation.item, size, abs(count) or size, from_front=count >= 0)
+    for place in sorted(places, reverse=True):
         found.take(place)
     if places:
         elements.finish(ledger, operation.name, found, index)
@@ -129,9 +123,8 @@ def _trim(ledger: Ledger, operation: TrimList, index: int) -> Answer:
         return found
     begin, end = elements.positions(len(found), operation.first, operation.last)
     if end - begin < len(found):
-        kept = found.items[begin:end]
-        found.clear()
-        found.extend(kept)
+        found.splice(end, len(found) - end, [])
+        found.splice(0, begin, [])
         elements.finish(ledger, operation.name, found, index)
     return DONE
 
@@ -202,13 +195,25 @@ def _places(items: list[bytes], query: FindItems) -> list[int]:
     """Return the positions that LPOS asks for, in the order of the search."""
     size = len(items)
     compared = min(query.most or size, size)
-    if query.rank > 0:
-        places = [place for place in range(compared) if items[place] == query.item]
-    else:
-        last = size - 1
-        places = [place for place in range(last, last - compared, -1) if items[place] == query.item]
-    first = abs(query.rank) - 1
-    return places[first : first + query.count] if query.count else places[first:]
+    skipped = abs(query.rank) - 1
+    count = 1 if query.count is None else query.count or size
+    places = _search(items, query.item, compared, skipped + count, from_front=query.rank > 0)
+    return places[skipped:]
+
+
+def _search(
+    items: list[bytes], item: bytes, compared: int, most: int, *, from_front: bool
+) -> list[int]:
+    """Search `compared` items from one end of a list. Return the positions of the first `most` matches."""
+    places: list[int] = []
+    last = len(items) - 1
+    for offset in range(compared):
+        place = offset if from_front else last - offset
+        if items[place] == item:
+            places.append(place)
+            if len(places) == most:
+                break
+    return places
 
 
 READERS: Final[dict[type[Any], Callable[[Ledger, Any], Answer]]] = {

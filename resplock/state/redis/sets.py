@@ -7,7 +7,7 @@ Pure and deterministic. A combination takes time for each element of its keys. S
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
-from typing import Any, Final
+from typing import Any, Final, TypeAlias
 
 from resplock import limits
 from resplock.operations import (
@@ -39,6 +39,7 @@ _TOO_MUCH: Final = Refused(
 )
 LIMITS: Final[tuple[Refused, ...]] = (_TOO_MUCH,)
 """Why a command may be refused that Redis would carry out."""
+_Merge: TypeAlias = Callable[[float, float], float]
 _SETS: Final = (Mode.SET,)
 _BOTH: Final = (Mode.SET, Mode.SORTED_SET)
 
@@ -197,29 +198,54 @@ def _scores(sources: list[Collection], how: Combination, weighing: Weighing) -> 
     weights = weighing.weights or (1.0,) * len(sources)
     # Redis adds the scores of the smallest key first, and floats may depend on the order.
     ordered = sorted(zip(sources, weights, strict=False), key=lambda each: len(each[0]))
-    first = _scores_of(*ordered[0])
-    # As in Redis: in an intersection, a product that is not a number makes the whole sum 0.
-    others = [_scores_of(*each, is_raw=how == "inter") for each in ordered[1:]]
+    totals = _scores_of(*ordered[0])
     merge = _AGGREGATES[weighing.aggregate]
+    if how == "union":
+        return _union(totals, [_scores_of(*each) for each in ordered[1:]], merge)
+    for source, weight in ordered[1:]:
+        totals = _intersection(totals, source, weight, merge)
+    return totals
+
+
+def _union(
+    totals: dict[bytes, float], others: list[dict[bytes, float]], merge: _Merge
+) -> dict[bytes, float]:
+    """Merge other scores into `totals`, and return them with the members of the last key first.
+
+    That order is replicated state: ZUNIONSTORE assigns versions in it.
+    """
     for other in others:
-        if how == "inter":
-            first = {member: score for member, score in first.items() if member in other}
-        for member in _shorter(first, other):
-            if member in first and member in other:
-                first[member] = merge(first[member], other[member])
-        if how == "union":
-            first = other | first
-    return first
+        common = [each for each in _shorter(totals, other) if each in totals and each in other]
+        merged = {member: merge(totals[member], other[member]) for member in common}
+        totals.update(other)
+        totals.update(merged)
+    union: dict[bytes, float] = {}
+    for other in reversed(others):
+        union.update(other)
+    union.update(totals)
+    return union
 
 
-def _scores_of(source: Collection, weight: float, *, is_raw: bool = False) -> dict[bytes, float]:
+def _intersection(
+    totals: dict[bytes, float], source: Collection, weight: float, merge: _Merge
+) -> dict[bytes, float]:
+    """Return the members of `totals` that a key has, too, with its weighted scores merged in."""
+    common: dict[bytes, float] = {}
+    for member, total in totals.items():
+        element = source.elements.get(member)
+        if element is not None:
+            score = element.value
+            # As in Redis: in an intersection, a product that is not a number makes the whole sum 0.
+            common[member] = merge(total, weight * score if isinstance(score, float) else weight)
+    return common
+
+
+def _scores_of(source: Collection, weight: float) -> dict[bytes, float]:
     """Return the weighted scores of a sorted set; each member of a set has 1."""
     if source.mode is Mode.SET:
         return dict.fromkeys(source.elements, weight)
     if weight == 1.0:
         return {member: score for score, member in source.order}
-    if is_raw:
-        return {member: weight * score for score, member in source.order}
     return {member: _number(weight * score) for score, member in source.order}
 
 
@@ -228,7 +254,7 @@ def _number(score: float) -> float:
     return score if score == score else 0.0
 
 
-_AGGREGATES: Final[dict[str, Callable[[float, float], float]]] = {
+_AGGREGATES: Final[dict[str, _Merge]] = {
     "SUM": lambda one, other: _number(one + other),
     "MIN": min,
     "MAX": max,
