@@ -114,6 +114,7 @@ COMMANDS = (
 
         The statistics of the cluster, such as those in LOCK.STATS, are not reset.
         -> simple string: OK.
+        O(N) where N is the number of connections
     """),
     _config()("""
         CONFIG REWRITE
@@ -133,6 +134,10 @@ COMMANDS = (
     _command(flags=ANYTIME, categories=("dangerous",))("""
         INFO [section [section ...]]
         Returns information and statistics about the node, in Redis's sections.
+
+        With more than 200 connections, the fields that sum over all of them (`blocked_clients`,
+        `mem_clients_normal`, `total_commands_processed`, `instantaneous_ops_per_sec` and `total_net_*`) are
+        cached for 1 ms per 10 connections, which is 1 s with 10,000.
         * section ... (default the default sections): The sections to return.
         -> verbatim string: Lines of `field:value`, grouped under `# Section` lines.
         Tips: nondeterministic_output request_policy:all_shards response_policy:special

@@ -24,7 +24,7 @@ def info(context: ServerContext, connection: Connection, _: Call) -> Any:
 
 def lines(context: ServerContext, call: Call) -> str:
     """Return the lines of the wanted connections of this node."""
-    ids = call.values["ids"]
+    ids = frozenset(call.values["ids"] or ())
     return "".join(
         client_line(context.clients, connection)
         for connection in context.clients

@@ -247,6 +247,7 @@ def _prepare(context: ServerContext, setting: Setting, text: str) -> Change:
 
 def reset_statistics(context: ServerContext, _: Connection, __: Call) -> Any:
     context.clients.reset_statistics()
+    context.info_totals.clear()
     context.engine.observer.reset_statistics()
     return OK
 

@@ -99,6 +99,8 @@ class ServerContext:
     """The rate of commands of this node's clients."""
     topology: Topology = field(init=False)
     condition: ConditionLog = field(init=False)
+    info_totals: dict[object, tuple[int, dict[str, object]]] = field(default_factory=dict)
+    """The fields of INFO that are sums over all connections, each group with the time it was computed at."""
     _tasks: set[asyncio.Task[None]] = field(default_factory=set, init=False)
 
     def __post_init__(self) -> None:

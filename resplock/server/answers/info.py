@@ -39,6 +39,9 @@ Fields: TypeAlias = dict[str, object]
 
 _TTL_SAMPLE = 200
 """The keys whose TTLs make up an average."""
+_EXACT_CONNECTIONS_MAX = 200
+"""With more connections, sums over all of them are cached; see `_totals`."""
+_CONNECTIONS_PER_CACHED_MS = 10
 
 
 def info(context: ServerContext, sections: tuple[bytes, ...]) -> str:
@@ -60,6 +63,20 @@ def info(context: ServerContext, sections: tuple[bytes, ...]) -> str:
 
 def _lines(fields: Fields) -> str:
     return "".join(f"{name}:{value}\r\n" for name, value in fields.items())
+
+
+def _totals(context: ServerContext, compute: Callable[[ServerContext], Fields]) -> Fields:
+    """Return fields that are sums over all connections. With many connections they may be cached.
+
+    Clients such as ioredis send INFO whenever they connect, so computing the sums each time would make a mass
+    reconnect quadratic. The maximum age grows with the cost: it is 1 s with 10,000 connections.
+    """
+    count, stamp_ms = len(context.clients), now_ms()
+    age_ms_max = count // _CONNECTIONS_PER_CACHED_MS if count > _EXACT_CONNECTIONS_MAX else 0
+    cached = context.info_totals.get(compute)
+    if cached is None or stamp_ms - cached[0] >= age_ms_max:
+        cached = context.info_totals[compute] = (stamp_ms, compute(context))
+    return cached[1]
 
 
 def _server(context: ServerContext) -> Fields:
@@ -105,11 +122,15 @@ def _clients(context: ServerContext) -> Fields:
     return {
         "connected_clients": len(clients),
         "maxclients": clients.maxclients,
-        "blocked_clients": clients.blocked,
+        **_totals(context, _blocked_clients),
         "tracking_clients": 0,
-        "pubsub_clients": len(clients.pubsub.all_subscribers()),
+        "pubsub_clients": clients.pubsub.client_count,
         "clients_in_timeout_table": 0,
     }
+
+
+def _blocked_clients(context: ServerContext) -> Fields:
+    return {"blocked_clients": context.clients.blocked}
 
 
 def _memory(context: ServerContext) -> Fields:
@@ -134,9 +155,13 @@ def _memory(context: ServerContext) -> Fields:
         "maxmemory_human": "0B",
         "maxmemory_policy": "noeviction",
         "mem_fragmentation_ratio": "1.00",
-        "mem_clients_normal": clients_bytes(context),
+        **_totals(context, _client_memory),
         "mem_allocator": "libc",
     }
+
+
+def _client_memory(context: ServerContext) -> Fields:
+    return {"mem_clients_normal": clients_bytes(context)}
 
 
 def _human(size: int) -> str:
@@ -173,9 +198,7 @@ def _stats(context: ServerContext) -> Fields:
     clients, totals = context.clients, context.engine.node.table.totals
     return {
         "total_connections_received": clients.received,
-        "total_commands_processed": clients.commands_run,
-        "instantaneous_ops_per_sec": context.rate.per_second(now_ms(), clients.commands_run),
-        **_traffic(clients.traffic),
+        **_totals(context, _throughput),
         "rejected_connections": clients.refused,
         "expired_keys": totals.expired,
         "evicted_keys": 0,
@@ -190,6 +213,15 @@ def _stats(context: ServerContext) -> Fields:
         "latest_fork_usec": 0,
         "total_forks": 0,
         "log_lines_lost": logs.lines_lost(),
+    }
+
+
+def _throughput(context: ServerContext) -> Fields:
+    commands = context.clients.commands_run
+    return {
+        "total_commands_processed": commands,
+        "instantaneous_ops_per_sec": context.rate.per_second(now_ms(), commands),
+        **_traffic(context.clients.traffic),
     }
 
 

@@ -763,7 +763,9 @@ class Connection(asyncio.Protocol):
 
     def use(self, access: Access) -> None:
         """Follow the rules of a user from now on."""
+        former = self.user_name
         self.access, self.rules_at = access, access.rules_at
+        self._registry.user_changed(self, former)
         self._sign()
         self._shortcuts.use(access)
 

@@ -141,7 +141,7 @@ class LockEvents:
         Raises BUSY, and changes nothing, if a bound would be exceeded.
         """
         own = self._followed.get(subscriber, {})
-        if len(own.keys() | owners) > limits.OWNERS_WATCHED_MAX:
+        if len(own) + len(set(owners).difference(own)) > limits.OWNERS_WATCHED_MAX:
             raise _too_many(f"{limits.OWNERS_WATCHED_MAX} owners watched by one connection")
         if len(self._followers) + self._followers.count_new(owners) > (
             limits.OWNERS_WATCHED_ON_NODE_MAX

@@ -145,12 +145,12 @@ class PubSub:
     ) -> None:
         """Raise BUSY if a client may not add these subscriptions, because a bound would be exceeded."""
         own = self.of(subscriber)
-        wanted_patterns = own.patterns.keys() | patterns
-        total = len(own.channels.keys() | channels) + len(wanted_patterns)
-        total += len(own.shard_channels.keys() | shard_channels)
+        wanted_patterns = len(own.patterns) + len(set(patterns).difference(own.patterns))
+        total = len(own.channels) + len(set(channels).difference(own.channels)) + wanted_patterns
+        total += len(own.shard_channels) + len(set(shard_channels).difference(own.shard_channels))
         if total > limits.SUBSCRIPTIONS_MAX:
             raise _too_many(f"{limits.SUBSCRIPTIONS_MAX} subscriptions of one connection")
-        if len(wanted_patterns) > limits.PATTERN_SUBSCRIPTIONS_MAX:
+        if wanted_patterns > limits.PATTERN_SUBSCRIPTIONS_MAX:
             raise _too_many(f"{limits.PATTERN_SUBSCRIPTIONS_MAX} patterns of one connection")
         new = self._channels.count_new(channels) + self._shard_channels.count_new(shard_channels)
         if len(self._channels) + len(self._shard_channels) + new > limits.CHANNELS_MAX:
@@ -319,6 +319,11 @@ class PubSub:
     def all_subscribers(self) -> list[tuple[Subscriber, Subscriptions]]:
         """Return all clients with subscriptions, and these."""
         return list(self._subscriptions.items())
+
+    @property
+    def client_count(self) -> int:
+        """The number of clients with subscriptions."""
+        return len(self._subscriptions)
 
     @property
     def channel_count(self) -> int:

@@ -13,6 +13,7 @@ from __future__ import annotations
 import asyncio
 import resource
 import ssl
+from collections import Counter
 from collections.abc import Callable, Iterator
 from functools import partial
 
@@ -120,6 +121,8 @@ class Clients:
         """TCP keepalive probes are sent after so many seconds of silence; 0 is never."""
         self._connections: dict[int, Connection] = {}
         self._activity: dict[int, _Activity] = {}
+        self._count_by_user: Counter[bytes] = Counter()
+        """The number of connections in `_connections` of each user that has any."""
         self._loop = asyncio.get_running_loop()
         self._sweeping: asyncio.TimerHandle | None = None
         self._to_sweep: list[Connection] = []
@@ -225,6 +228,7 @@ class Clients:
             self._log_in_by_certificate(connection, transport)
         self._connections[connection.id] = connection
         self._activity[connection.id] = _Activity(connection.created_ms)
+        self._count(connection.user_name, 1)
         self.traffic.add(connection)
         connection.node_mode_changed()
         if self._all_left is not None:  # it was accepted at the last moment
@@ -251,6 +255,7 @@ class Clients:
         """Remove a closed connection."""
         if self._connections.pop(connection.id, None) is not None:
             del self._activity[connection.id]
+            self._count(connection.user_name, -1)
             self._commands_of_closed += connection.commands_run
             self.pubsub.remove(connection)
             self.lock_events.remove(connection)
@@ -258,6 +263,17 @@ class Clients:
             self.promises.end(connection)
             if not self._connections and self._all_left is not None and not self._all_left.done():
                 self._all_left.set_result(None)
+
+    def user_changed(self, connection: Connection, former: bytes) -> None:
+        """Count a connection for its current user instead of the user named `former`."""
+        if connection.id in self._connections:
+            self._count(former, -1)
+            self._count(connection.user_name, 1)
+
+    def _count(self, user: bytes, change: int) -> None:
+        self._count_by_user[user] += change
+        if not self._count_by_user[user]:
+            del self._count_by_user[user]
 
     def get(self, client_id: int) -> Connection | None:
         """Return the connection with this id, or None."""
@@ -281,10 +297,8 @@ class Clients:
                 record_failed_login(connection, user)
             raise
         if access.user.bounds.connections:
-            others = [
-                each for each in self if each.access.user.name == user and each is not connection
-            ]
-            check_connections(access.user, len(others))
+            others = self._count_by_user[user] - (connection.user_name == user)
+            check_connections(access.user, others)
         connection.authenticate(access)
 
     def _log_in_by_certificate(self, connection: Connection, transport: asyncio.Transport) -> None:

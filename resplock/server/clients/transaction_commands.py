@@ -94,7 +94,8 @@ def watch(connection: Connection, engine: Engine, wanted: Watch) -> None:
     """Watch keys, for WATCH. The reply comes once the log has given their numbers."""
     if connection.transaction is not None:
         raise CommandError("WATCH inside MULTI is not allowed")
-    if len(connection.watched_keys.keys() | wanted.names) > limits.WATCHED_PER_CONNECTION:
+    watched = connection.watched_keys
+    if len(watched) + len(set(wanted.names).difference(watched)) > limits.WATCHED_PER_CONNECTION:
         connection.watch_failed = True
         raise CommandError(f"a connection may watch {limits.WATCHED_PER_CONNECTION} keys at most")
     connection.await_delivery()

@@ -34,7 +34,10 @@ def follow(clients: Clients, node: Node) -> None:
     clients.lock_events.hides_keys = not all(
         logins.access(user).has_full_access for user in logins.all()
     )
+    unchanged: set[Access] = set()  # so that each user is looked up once, not for each connection
     for connection in clients:
+        if connection.access in unchanged:
+            continue
         former, rules_at = connection.access, connection.rules_at
         name = former.user.name
         user = logins.get(name)
@@ -45,6 +48,7 @@ def follow(clients: Clients, node: Node) -> None:
             continue
         access = logins.access(user)
         if access is former:
+            unchanged.add(access)
             continue
         connection.use(access)
         if access.rules_at == former.rules_at or _may_ask_again(connection, former):
