@@ -50,7 +50,7 @@ COMMANDS = (
         Deletes users, and closes their connections.
         * username ...: The names of the users.
         -> integer: The number of users that were deleted.
-        O(N) where N is the number of users
+        O(U+C) where U is the number of users and C the number of connections
     """),
     _command(since="0.3.0")("""
         ACL DRYRUN username command [command ...]
@@ -58,6 +58,7 @@ COMMANDS = (
         * command ...: The command and its arguments.
         -> simple string: OK, if the user may make the call.
         -> bulk string: Why it may not.
+        O(N) where N is the number of the user's rules
     """),
     _command(flags=_FLAGS, since="0.3.0")("""
         ACL GENPASS [bits]
@@ -78,12 +79,14 @@ COMMANDS = (
         - limits (map, optional): How much the user may use, by the names that follow `max-`; missing without
           limits.
         -> nil: The user doesn't exist.
+        O(N) where N is the number of the user's rules
     """),
     help_of("ACL", Group.SERVER),
     _command()("""
         ACL LIST
         Returns the rules of all users, as in Redis's ACL files.
         -> array: One line for each user.
+        O(N) where N is the number of users
     """),
     _command(since="0.3.0")("""
         ACL LOG [count-or-reset]
@@ -91,6 +94,7 @@ COMMANDS = (
         * count-or-reset (default 10): How many entries to list; or RESET, to forget all entries.
         -> array: The latest entries, each a map with the fields of Redis 7.2.
         -> simple string: OK, for RESET.
+        O(N) where N is the number of entries returned
     """),
     _command(since="0.3.0", level=levels.RELEASE_0_3)("""
         ACL SETUSER username [rule [rule ...]]
@@ -100,12 +104,14 @@ COMMANDS = (
         * rule ... (default none): The rules of Redis 7.2, and the limits `max-commands=`, `max-connections=`,
           `max-locks=` and `max-waiters=` with a number.
         -> simple string: OK.
-        O(N) where N is the number of rules
+        O(N+U+C) where N is the number of the user's rules, U the number of users and C the number of
+            connections
     """),
     _command()("""
         ACL USERS
         Lists all usernames.
         -> array: The names, sorted.
+        O(N) where N is the number of users
     """),
     _command(flags=_FLAGS)("""
         ACL WHOAMI

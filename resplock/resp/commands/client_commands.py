@@ -144,6 +144,7 @@ COMMANDS = (
         * timeout: The length of the pause. If another pause is active, the one that ends later counts.
         * WRITE | ALL as mode (default ALL): WRITE suspends only commands that go through the log.
         -> simple string: OK.
+        O(N) where N is the number of connections
     """),
     _command()("""
         CLIENT REPLY <ON | OFF | SKIP>

@@ -38,6 +38,7 @@ COMMANDS = (
 
         Administrative commands are left out, and so are passwords.
         -> simple string: OK.
+        O(N) where N is the number of connections
     """),
     _command()("""
         SLOWLOG
@@ -149,6 +150,7 @@ COMMANDS = (
         MEMORY DOCTOR
         Returns a report about this node's memory problems.
         -> verbatim string: The report.
+        O(N) where N is the number of connections
         Tips: nondeterministic_output request_policy:all_shards response_policy:special
     """),
     help_of("MEMORY", Group.SERVER),
@@ -168,6 +170,7 @@ COMMANDS = (
         MEMORY STATS
         Returns details about this node's memory usage.
         -> map: Those of Redis's fields that apply, in bytes.
+        O(N) where N is the number of connections
         Tips: nondeterministic_output request_policy:all_shards response_policy:special
     """),
     _command(ops.DescribeKey, READ_SLOWLY, "RO")("""
@@ -176,5 +179,6 @@ COMMANDS = (
         * SAMPLES (default 0): Accepted as in Redis, but has no effect.
         -> integer: The estimate, in bytes.
         -> nil: The key doesn't exist.
+        O(1); O(N) for a shared lock or a semaphore, where N is the number of holders
     """),
 )

@@ -113,7 +113,7 @@ COMMANDS = (
           as {SCAN_COUNT_MAX}.
         -> array: Two elements: the cursor of the next page as a bulk string, which is `0` after the last
            page, and an array of fields and values of a hash. It can be empty before the end.
-        O(N) for every call, where N is the size of the key
+        O(log(N)+M) for every call, where N is the number of elements and M is COUNT
         Tips: nondeterministic_output
     """),
     _command(ops.DrawElements, READ_SLOWLY, where={"count": DRAWN})("""
@@ -124,7 +124,7 @@ COMMANDS = (
         -> bulk string: Without a count, one of them.
         -> array: With a count, the fields; with WITHVALUES also their values.
         -> nil: Without a count, the key doesn't exist.
-        O(N) where N is the size of the key
+        O(N) where N is the number of elements returned
         Tips: nondeterministic_output
     """),
 )

@@ -65,7 +65,6 @@ COMMANDS = (
         LSET key index element
         Sets the value of an item in a list by its index.
         -> simple string: OK.
-        O(N) where N is the length of the list
     """),
     _command(ops.InsertItem, ADD_SLOWLY, "RW insert", notes=BOUNDS)("""
         LINSERT key <BEFORE | AFTER> pivot element
@@ -73,20 +72,20 @@ COMMANDS = (
         * BEFORE | AFTER as where: On which side.
         * pivot: The first item that equals this one.
         -> integer: The length of the list, -1 without the other item, or 0 if the key doesn't exist.
-        O(N) where N is the length of the list
+        O(N) where N is the number of items before the pivot
     """),
     _command(ops.RemoveItems, WRITE_SLOWLY, "RW delete", where={"count": ANY_INTEGER})("""
         LREM key count element
         Removes items from a list. Deletes the list if the last item was removed.
         * count: How many to remove; from the end if it is negative, all if it is 0.
         -> integer: The number of items that were removed.
-        O(N) where N is the length of the list
+        O(N) where N is the number of items searched
     """),
     _command(ops.TrimList, WRITE_SLOWLY, "RW delete")("""
         LTRIM key start stop
         Removes items from both ends of a list. Deletes the list if all items were trimmed.
         -> simple string: OK.
-        O(N) where N is the length of the list
+        O(N) where N is the number of items removed
     """),
     _command(ops.MoveItem, ADD_SLOWLY, notes=BOUNDS, glossary=MOVING)("""
         LMOVE source destination <LEFT | RIGHT> <LEFT | RIGHT>
@@ -125,7 +124,7 @@ COMMANDS = (
         -> integer: The index of the match.
         -> array: With COUNT, the indexes.
         -> nil: Without COUNT, there is no match.
-        O(N) where N is the length of the list
+        O(N) where N is the number of items searched
     """),
     _command(ops.CountElements, READ, "RO")("""
         LLEN key
@@ -137,12 +136,11 @@ COMMANDS = (
         Returns an item from a list by its index.
         -> bulk string: The item.
         -> nil: There is no such item.
-        O(N) where N is the length of the list
     """),
     _command(ops.GetItems, READ_SLOWLY)("""
         LRANGE key start stop
         Returns a range of items from a list.
         -> array: The items.
-        O(N) where N is the length of the list
+        O(N) where N is the number of items returned
     """),
 )

@@ -215,6 +215,7 @@ COMMANDS = (
         SCRIPT LOAD script
         Loads a script into the script cache of all nodes, without running it.
         -> bulk string: The SHA1 digest of the script, in hex.
+        O(N) where N is the length of the script
         Tips: request_policy:all_nodes response_policy:all_succeeded
     """),
     _command(
@@ -225,12 +226,14 @@ COMMANDS = (
         Determines whether scripts exist in the script cache.
         * sha1 ...: The SHA1 digests of the scripts.
         -> array: For each script 1 if it exists, otherwise 0.
+        O(N) where N is the number of digests
         Tips: request_policy:all_shards response_policy:agg_logical_and
     """),
     _command(ops.FlushScripts, grammar=Grammar("script|flush", -2, _flush))("""
         SCRIPT FLUSH [ASYNC | SYNC]
         Removes all scripts from the script cache.
         -> simple string: OK.
+        O(N) where N is the number of cached scripts
         Tips: request_policy:all_nodes response_policy:all_succeeded
     """),
     help_of("SCRIPT", Group.SCRIPTING),
@@ -260,6 +263,7 @@ COMMANDS = (
         * REPLACE: Replace an existing library of the same name.
         * function-code: The source of the library: `#!lua name=...`, then code that registers its functions.
         -> bulk string: The library's name.
+        O(N+M) where N is the length of the code and M the number of functions in all libraries
         Tips: request_policy:all_shards response_policy:all_succeeded
     """),
     _command(
@@ -271,6 +275,7 @@ COMMANDS = (
         Deletes a library and its functions.
         * library-name: The name of the library.
         -> simple string: OK.
+        O(N) where N is the number of functions in the library
         Tips: request_policy:all_shards response_policy:all_succeeded
     """),
     _command(
@@ -279,6 +284,7 @@ COMMANDS = (
         FUNCTION FLUSH [ASYNC | SYNC]
         Deletes all libraries.
         -> simple string: OK.
+        O(N) where N is the number of functions
         Tips: request_policy:all_shards response_policy:all_succeeded
     """),
     _command(ops.ListLibraries, grammar=Grammar("function|list", -2, _list_libraries))("""
@@ -287,6 +293,7 @@ COMMANDS = (
         * LIBRARYNAME (default any): Only libraries whose name matches this glob.
         * WITHCODE: Include the source of each library.
         -> array: A map for each library.
+        O(N) where N is the number of functions
         Tips: nondeterministic_output_order
     """),
     _command(
@@ -305,6 +312,7 @@ COMMANDS = (
         FUNCTION DUMP
         Dumps all libraries into a serialized binary payload.
         -> bulk string: The payload, for `FUNCTION RESTORE`.
+        O(N) where N is the length of the payload
     """),
     _command(
         ops.RestoreLibraries,
@@ -321,6 +329,7 @@ COMMANDS = (
         * APPEND: Keep existing libraries, and fail if a name is taken.
         * REPLACE: Replace existing libraries of the same name.
         -> simple string: OK.
+        O(N) where N is the length of the payload
         Tips: request_policy:all_shards response_policy:all_succeeded
     """),
     help_of("FUNCTION", Group.SCRIPTING),

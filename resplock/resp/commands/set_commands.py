@@ -84,7 +84,7 @@ COMMANDS = (
         -> bulk string: Without a count, the member.
         -> set: With a count, the members.
         -> nil: Without a count, the key doesn't exist.
-        O(N) where N is the number of members
+        O(N) where N is the number of elements returned
         Tips: nondeterministic_output
     """),
     _command(ops.DrawElements, READ_SLOWLY, where={"count": _DRAWN})("""
@@ -93,7 +93,7 @@ COMMANDS = (
         -> bulk string: Without a count, one of them.
         -> array: With a count, the members.
         -> nil: Without a count, the key doesn't exist.
-        O(N) where N is the size of the key
+        O(N) where N is the number of elements returned
         Tips: nondeterministic_output
     """),
     _command(ops.ScanElements, READ_SLOWLY)(f"""
@@ -103,7 +103,7 @@ COMMANDS = (
           as {SCAN_COUNT_MAX}.
         -> array: Two elements: the cursor of the next page as a bulk string, which is `0` after the last
            page, and an array of members of a set. It can be empty before the end.
-        O(N) for every call, where N is the size of the key
+        O(log(N)+M) for every call, where N is the number of elements and M is COUNT
         Tips: nondeterministic_output
     """),
     _command(ops.CombineMembers, READ_SLOWLY, notes=TOGETHER)("""

@@ -107,7 +107,7 @@ COMMANDS = (
         -> integer: The number of members that were added.
         -> double: With INCR, the new score.
         -> nil: With INCR, the condition was not met.
-        O(log(N)) for each member added, where N is the number of members
+        O(M*log(N)) where N is the number of members and M the number of those to be added
     """),
     _command(
         ops.AddScores, ADD, "RW access update", notes=BOUNDS, where={"increment": Decimal()}
@@ -170,7 +170,7 @@ COMMANDS = (
           as {SCAN_COUNT_MAX}.
         -> array: Two elements: the cursor of the next page as a bulk string, which is `0` after the last
            page, and an array of members and scores of a sorted set. It can be empty before the end.
-        O(N) for every call, where N is the size of the key
+        O(log(N)+M) for every call, where N is the number of elements and M is COUNT
         Tips: nondeterministic_output
     """),
     _command(ops.DrawElements, READ_SLOWLY, where={"count": DRAWN})("""
@@ -180,7 +180,7 @@ COMMANDS = (
         -> bulk string: Without a count, one of them.
         -> array: With a count, the members.
         -> nil: Without a count, the key doesn't exist.
-        O(N) where N is the size of the key
+        O(N) where N is the number of elements returned
         Tips: nondeterministic_output
     """),
     _command(ops.CountNames, READ, notes=_SAME_SCORES, glossary=_BY_NAME)("""

@@ -128,6 +128,7 @@ COMMANDS = (
         -> simple string: OK.
         -> nil: The condition was not met.
         -> bulk string: With GET, the previous value, whether or not the key was set.
+        O(1); O(M) to replace a key with M elements
     """),
     _write(ops.SetString, ADD, "OW insert", errors=())("""
         SETNX key value
@@ -205,12 +206,14 @@ COMMANDS = (
         APPEND key value
         Appends a string to the value of a key.
         -> integer: The length of the new value, in bytes.
+        O(N) where N is the length of the value
     """),
     _write(ops.Overwrite, ADD_SLOWLY, "RW update", notes=(_NEW_GRANT,))("""
         SETRANGE key offset value
         Overwrites a part of a string value, starting at an offset.
         * offset: The position of the first byte to overwrite.
         -> integer: The length of the new value, in bytes.
+        O(N) where N is the length of the value
     """),
     _command(ops.GetString, READ)("""
         GET key
@@ -293,14 +296,14 @@ COMMANDS = (
         DEL key [key ...]
         Deletes one or more keys, which takes the locks from their holders.
         -> integer: The number of keys that were deleted.
-        O(N) where N is the number of keys
+        O(N+M) where N is the number of keys and M the number of their elements or holders
         Tips: request_policy:multi_shard response_policy:agg_sum
     """),
     _write_key(ops.Delete, WRITE, "RM delete", notes=(_DELETED,), errors=())("""
         UNLINK key [key ...]
         Deletes one or more keys, which takes the locks from their holders.
         -> integer: The number of keys that were deleted.
-        O(N) where N is the number of keys
+        O(N+M) where N is the number of keys and M the number of their elements or holders
         Tips: request_policy:multi_shard response_policy:agg_sum
     """),
     _key(
@@ -318,6 +321,7 @@ COMMANDS = (
         The old key is granted to its next waiter, as after `DEL`.
         * newkey: The new key.
         -> simple string: OK.
+        O(1) for a string; O(N) for a hash, set, sorted set or list, where N is the number of elements
     """),
     _key(
         ops.Rename,
@@ -334,6 +338,7 @@ COMMANDS = (
         The old key is granted to its next waiter, as after `DEL`.
         * newkey: The new key.
         -> integer: 1, or 0 if the key doesn't exist, or if the other key exists or has waiters.
+        O(1) for a string; O(N) for a hash, set, sorted set or list, where N is the number of elements
     """),
     _key(
         ops.Copy,
@@ -350,6 +355,7 @@ COMMANDS = (
         * DB (default the selected one): The database of the destination.
         * REPLACE: Overwrite the destination if it exists.
         -> integer: 1, or 0 if the key doesn't exist, or if the other key exists or has waiters.
+        O(1) for a string; O(N) for a hash, set, sorted set or list, where N is the number of elements
     """),
     _key(ops.Copy, WRITE, batchable=False)(f"""
         MOVE key db
@@ -360,6 +366,7 @@ COMMANDS = (
         Scripts cannot call it.
         * db: The database to move the key to.
         -> integer: 1, or 0 if the key doesn't exist, or if the other key exists or has waiters.
+        O(1) for a string; O(N) for a hash, set, sorted set or list, where N is the number of elements
     """),
     _key(ops.DumpString, READ_SLOWLY)("""
         DUMP key
@@ -441,22 +448,26 @@ COMMANDS = (
         TTL key
         Returns the time until a key expires, in seconds.
         -> integer: The time, or -1 if the key has no expiry, or -2 if the key doesn't exist.
+        O(1); O(N) for a shared lock or a semaphore, where N is the number of holders
         Tips: nondeterministic_output
     """),
     _key(ops.GetTtl, READ, errors=())("""
         PTTL key
         Returns the time until a key expires, in milliseconds.
         -> integer: The time, or -1 if the key has no expiry, or -2 if the key doesn't exist.
+        O(1); O(N) for a shared lock or a semaphore, where N is the number of holders
         Tips: nondeterministic_output
     """),
     _key(ops.GetTtl, READ, errors=())("""
         EXPIRETIME key
         Returns the time at which a key expires, as a Unix timestamp in seconds.
         -> integer: The time, or -1 if the key has no expiry, or -2 if the key doesn't exist.
+        O(1); O(N) for a shared lock or a semaphore, where N is the number of holders
     """),
     _key(ops.GetTtl, READ, errors=())("""
         PEXPIRETIME key
         Returns the time at which a key expires, as a Unix timestamp in milliseconds.
         -> integer: The time, or -1 if the key has no expiry, or -2 if the key doesn't exist.
+        O(1); O(N) for a shared lock or a semaphore, where N is the number of holders
     """),
 )

@@ -51,12 +51,13 @@ COMMANDS = (
         the reply is `-EXECABORT` with the limit.
         -> array: The reply to each command, in order.
         -> nil: A watched key has changed, so no command was run.
-        Depends on the commands
+        O(N) where N is the number of watched keys, plus the cost of the queued commands
     """),
     _command()("""
         DISCARD
         Discards a transaction and unwatches all keys.
         -> simple string: OK.
+        O(N) where N is the number of queued commands and watched keys
     """),
     _command(ops.Watch, key_flags="RO", where={"key ...": Key(field="names")})(f"""
         WATCH key [key ...]
@@ -74,11 +75,12 @@ COMMANDS = (
         is not run.
         * key ...: The keys to watch. They need not exist.
         -> simple string: OK.
-        O(1) for each key
+        O(N) where N is the number of keys
     """),
     _command()("""
         UNWATCH
         Forgets all watched keys of the connection.
         -> simple string: OK.
+        O(N) where N is the number of watched keys
     """),
 )
