@@ -23,13 +23,14 @@
 # make bench-waiting    clients in line, locks that end at once, subscribers: what they cost
 # make bench-extras     what TLS, users and monitoring cost
 # make bench-client     what a lock costs the program: resplock.Lock beside redis-py's own
+# make bench-complexity each command's CPU time at its limit and at 10% of it, against the documented complexity
 # make scale   memory, stalls, restart and idle connections at scale, and what a node costs
 #
 # ARGS="..." is passed on, as in: make test ARGS="tests/resp -k inline"
 # Each makes .venv when it is missing and updates it when pyproject.toml has changed. `make test` without ARGS and the
 # benchmarks first compile what has changed of the hot modules, if there is a C compiler; `make run` serves at once.
 
-.PHONY: run console compile test test-rare test-checkers test-update drills check format fuzz sim compat recipes redis-suites packages test-packages bench bench-cluster bench-far bench-failover bench-stability bench-waiting bench-extras bench-client scale
+.PHONY: run console compile test test-rare test-checkers test-update drills check format fuzz sim compat recipes redis-suites packages test-packages bench bench-cluster bench-far bench-failover bench-stability bench-waiting bench-extras bench-client bench-complexity scale
 .DEFAULT_GOAL := run
 
 BIN := .venv/bin
@@ -155,6 +156,9 @@ bench-extras: $(COMPILED)
 
 bench-client: $(COMPILED)
 	$(BIN)/python -m bench.locks $(ARGS)
+
+bench-complexity: $(DEV_READY)
+	$(BIN)/python -m bench.complexity $(ARGS)
 
 scale: $(COMPILED)
 	$(BIN)/python -m bench.scale $(ARGS)
