@@ -104,8 +104,9 @@ class SlotMap(Generic[Record]):
 
     def next_used(self, first: int) -> int:
         """Return the first slot from `first` on that has records, or SLOTS."""
-        slots = self._slots
-        for number in range(first, SLOTS):
+        slots, allocated = self._slots, self._allocated
+        for position in range(bisect_left(allocated, first), len(allocated)):
+            number = allocated[position]
             if slots[number]:
                 return number
         return SLOTS

@@ -89,6 +89,14 @@ def test_work_does_not_grow_with_the_size(large_keys: list[Server], line: str) -
     assert growth(large_keys, line) < 1.5
 
 
+@pytest.mark.parametrize("line", ["INFO keyspace", "LOCK.LIST COUNT 1"])
+def test_work_does_not_grow_with_the_used_hash_slots(line: str) -> None:
+    servers = [Server(300), Server(3_000)]
+    for server in servers:
+        server.fill("MSET k[],1", server.size)
+    assert growth(servers, line) < 1.5
+
+
 def test_zunion_is_linear_in_the_number_of_keys() -> None:
     servers = [Server(15), Server(150)]
     for server in servers:

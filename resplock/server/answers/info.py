@@ -19,6 +19,7 @@ from statistics import fmean
 from typing import TypeAlias
 
 from resplock import __version__, build
+from resplock.limits import SLOTS
 from resplock.server.answers.connection import REDIS_VERSION, redis_mode
 from resplock.server.answers.context import ServerContext
 from resplock.server.answers.memory import (
@@ -354,15 +355,13 @@ def _average_ttls(table: LockTable, now_ms: int) -> dict[int, int]:
     As in Redis, it is that of a sample. The hash of its name decides whether a key belongs to it.
     """
     found: dict[int, list[int]] = {}
-    left = _TTL_SAMPLE
-    for slot in table.locks.used_slots():
+    left, slot = _TTL_SAMPLE, -1
+    while left and (slot := table.locks.next_used(slot + 1)) < SLOTS:
         names = table.locks.some(slot, left)
         for name in names:
             if end_ms := table.deadline_of(name):
                 found.setdefault(name[0], []).append(max(end_ms - now_ms, 0))
         left -= len(names)
-        if not left:
-            break
     return {db: round(fmean(ttls)) for db, ttls in found.items()}
 
 

@@ -50,7 +50,8 @@ def page(table: Ledger, query: ListLocks, now_ms: int) -> LockPage:
     wanted = _Filter(query, table)
     found: list[LockInfo] = []
     room, looked_at = limits.LIST_BYTES_MAX, 0
-    for slot in table.locks.used_slots(cursor.slot):
+    slot = cursor.slot - 1
+    while (slot := table.locks.next_used(slot + 1)) < limits.SLOTS:
         if slot != cursor.slot:
             cursor = _Cursor(slot)
         locks = _locks_of(table, cursor)
