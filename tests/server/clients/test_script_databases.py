@@ -64,10 +64,13 @@ def run(server: FakeServer, commands: Commands, client: FakeClient | None = None
 
 def run_on_redis(redis: RedisProcess, commands: Commands) -> list[Any]:
     reset = ["FLUSHALL", "FUNCTION FLUSH", "ACL DELUSER u"]
-    data = b"".join(array(*argv_of(each)) for each in (*reset, *commands))
-    replies, whole = parse_replies(redis.answer(data))
+    data = b"".join(array(*argv_of(each)) for each in (*reset, *commands, "QUIT"))
+    # End with QUIT, because Redis 8 may drop its replies when a client closes its side first.
+    with redis.connect() as link, link.makefile("rb") as received:
+        link.sendall(data)
+        replies, whole = parse_replies(received.read())
     assert whole
-    return replies[len(reset) :]
+    return replies[len(reset) : -1]
 
 
 def pcall(line: str) -> list[str]:
