@@ -3,7 +3,8 @@
 Here are also a small model of what a server does about permissions (`Gate`, after `resplock.server.clients`),
 and what must hold of them, seen by somebody who knows every change and when it was answered (`Rules`).
 
-Each command adds a number of its own to a set, so that it is found again in the log.
+Each command adds a number of its own to a set, so that it is found again in the log. Every other script comes
+from a client of database 1, and selects database 0, where the sets are.
 """
 
 from __future__ import annotations
@@ -36,6 +37,7 @@ from resplock.operations import (
     Selector,
     User,
 )
+from resplock.state.table import LockTable
 from resplock.types import LockName, key_of, lock_name
 from tests.node.servers import rules_changed_at
 from tests.sim.entry import Entry
@@ -49,6 +51,8 @@ if TYPE_CHECKING:
 SETS = tuple(lock_name(0, b"set/%d" % number) for number in range(3))
 NAMES = (b"ann", b"bob", b"cid")
 _SCRIPT = b"return redis.call('sadd', ARGV[2], ARGV[1])"
+_SELECTING_SCRIPT = b"redis.pcall('select', 0) " + _SCRIPT
+"""Below level 15, SELECT fails, but a script without keys starts in database 0."""
 _ADDED = b":1\r\n"
 
 
@@ -107,7 +111,7 @@ class Rules:
         self._latest: dict[Connection, int] = {}
         """The last command of each connection that is in the log."""
 
-    def follow(self, entry: Entry, appended: int) -> None:
+    def follow(self, entry: Entry, appended: int, table: LockTable) -> None:
         """Look at an entry that was applied for the first time."""
         commands = zip(entry.operations, entry.outcomes, strict=True)
         for index, (operation, outcome) in enumerate(commands, entry.first):
@@ -130,6 +134,8 @@ class Rules:
                     is_allowed = call.name in (self._changes[user] or [(0, frozenset())])[-1][1]
                     if isinstance(outcome, Scripted) and (outcome.resp2 == _ADDED) != is_allowed:
                         raise Violation(f"I15: at {index} {user!r} is answered {outcome}: {call}")
+                    if outcome == Scripted(_ADDED):
+                        _check_database(call, table)
 
     def _check_change(self, name: bytes, before: int, *, is_done: bool) -> None:
         present = self._present.get(name, 0)
@@ -172,6 +178,13 @@ class Rules:
                 raise Violation(f"H5: {call} was not done as its client was told")
 
 
+def _check_database(call: Call, table: LockTable) -> None:
+    """Check that a script added its number to the set in database 0. Nothing removes members."""
+    found = table.collections.get(call.name)
+    if found is None or b"%d" % call.number not in found.elements:
+        raise Violation(f"I25: the script of {call} wrote to another database than it selected")
+
+
 def _sets_of(user: User) -> frozenset[LockName]:
     patterns = {rule.pattern for rule in user.selectors[0].keys}
     return frozenset([name for name in SETS if key_of(name) in patterns])
@@ -197,7 +210,8 @@ class Connection:
         member = b"%d" % number
         command: Operation = AddMembers(name, (member,))
         if is_script:
-            command = Evaluate(_SCRIPT, (), (member, key_of(name)), user=self.user)
+            script, db = (_SELECTING_SCRIPT, 1) if number % 2 else (_SCRIPT, 0)
+            command = Evaluate(script, (), (member, key_of(name)), user=self.user, db=db)
         if self.process.gate.lets(self.user, command):
             call = Call(number, self, name)
             self._rules.calls.append(call)

@@ -13,7 +13,9 @@ from resplock.node.leader import Leader
 from resplock.node.peers import RemoteBatch
 from resplock.node.pipeline import Pipeline
 from resplock.operations import PutUser
+from resplock.script import StatusReply
 from resplock.state import users
+from resplock.state.redis.script_commands import Caller
 from resplock.state.table import LockTable
 from resplock.state.users import Users
 from tests.sim.planting import MEMBERS, Patch, mutant_in, restored
@@ -136,3 +138,9 @@ def later_commands_overtake_those_that_come_back(patch: Patch) -> None:
         self.is_returning = False
 
     patch.setattr(Pipeline, "return_from", return_from)
+
+
+@mutant_in(**MEMBERS | {"is_old": False, "is_former": False, "faults": {}, "faulty": 3 * S})
+def a_script_ignores_select(patch: Patch) -> None:
+    """I25: the script continues in its client's database."""
+    patch.setattr(Caller, "_select", lambda self, index: StatusReply(b"OK"))

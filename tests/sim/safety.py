@@ -416,7 +416,7 @@ class Safety:
         first, stamp_ms = entry.first, entry.stamp_ms
         self.applied_first = first
         appended = self._append_time(process, first)
-        self._simulation.rules.follow(entry, appended)
+        self._simulation.rules.follow(entry, appended, table)
         entry = self._without_elements(entry, table)
         self._attribution.check(entry, table)
         self.locks.follow(entry, table)
