@@ -9,6 +9,8 @@ from __future__ import annotations
 import sys
 import tracemalloc
 from collections.abc import Callable
+from functools import partial
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
@@ -50,7 +52,7 @@ def growth(servers: list[Server], line: str) -> float:
     for server in servers:
         server.run(case.measured, *case.after)
         words = server.expand(case.measured)
-        works.append(work_of(lambda server=server, words=words: server.timed([words])))
+        works.append(work_of(partial(server.timed, [words])))
         server.run(*case.after)
     return works[1] / works[0]
 
@@ -154,3 +156,28 @@ def test_a_connection_that_leaves_a_user_frees_its_share(server: FakeServer, lea
     assert str(call(server, second, "AUTH u x")).startswith("BUSY")
     call(server, first, leaving)
     assert call(server, second, "AUTH u x") == b"OK"
+
+
+@pytest.mark.parametrize(
+    ("rule", "command", "release"),
+    [
+        ("max-locks", "SET new{} 1", "DEL new0"),
+        ("max-waiters", "LOCK.ENQUEUE held{} me", "LOCK.CANCEL held0 me"),
+    ],
+)
+def test_a_user_at_its_limit_is_rejected_cheaply_until_it_has_room(
+    rule: str, command: str, release: str
+) -> None:
+    servers = [Server(20), Server(200)]
+    works = []
+    for server in servers:
+        node = server.fake.engine.node
+        node.answered, node.backlog = 1, SimpleNamespace(batch=SimpleNamespace(operations=[]))
+        server.run("MSET held[0..$(n)],1 heldmore 1")
+        server.run(f"ACL SETUSER u on nopass ~* +@all {rule}=$(n)", "AUTH u x")
+        server.run(*map(command.format, range(server.size)))
+        more = [server.expand(command.format("more"))]
+        assert server.timed(more)[1].startswith(b"-BUSY")
+        works.append(work_of(partial(server.timed, more)))
+        server.run(release, command.format("more"))
+    assert works[1] < 1.2 * works[0]

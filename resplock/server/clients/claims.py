@@ -40,6 +40,22 @@ class _Claim(NamedTuple):
     """The place of the command among all that this node has proposed or forwarded."""
 
 
+class _Progress(NamedTuple):
+    """How far the node is. While this stays the same, no claim can end, so one check of them is enough.
+
+    Otherwise each command in the pipeline of a user at its limit would check all claims again.
+    """
+
+    applied_index: int
+    applying: int
+    """The index of the last command of an entry that is applied in pieces."""
+    answered: int
+
+    @classmethod
+    def of(cls, node: Node) -> _Progress:
+        return cls(node.core.applied_index, node.table.applying, node.answered)
+
+
 class Claims:
     """What one user has asked for, as far as it may still exist."""
 
@@ -51,6 +67,8 @@ class Claims:
         """The keys that did not exist when the user named them."""
         self._places: dict[LockName, _Claim] = {}
         """The locks that the user wanted to wait for."""
+        self._locks_checked_at: _Progress | None = None
+        self._places_checked_at: _Progress | None = None
 
     def add(self, node: Node, operation: Operation) -> str:
         """Count what an operation may create. Return the limit that it would exceed, or an empty string."""
@@ -64,28 +82,34 @@ class Claims:
         new = [name for name in names if table.locks.get(name) is None]
         if self._locks_max and new:
             if len(self._locks) + len(new) > self._locks_max:
-                self._forget_locks(table, node.answered)
+                self._forget_locks(table, _Progress.of(node))
             if len(self._locks) + len(new) > self._locks_max:
                 return f"{self._locks_max} locks through each node"
             self._locks.update(dict.fromkeys(new, claim))
         if self._waiters_max and len(new) < len(names) and _waits(operation):
             if len(self._places) >= self._waiters_max:
-                self._forget_places(table, node.answered)
+                self._forget_places(table, _Progress.of(node))
             if len(self._places) >= self._waiters_max:
                 return f"{self._waiters_max} places in queues through each node"
             self._places[names[0]] = claim
         return ""
 
-    def _forget_locks(self, table: LockTable, answered: int) -> None:
+    def _forget_locks(self, table: LockTable, progress: _Progress) -> None:
+        if progress == self._locks_checked_at:
+            return
+        self._locks_checked_at = progress
         for name, (owner, number) in list(self._locks.items()):
             lock = table.locks.get(name)
             is_gone = lock is None or (owner and lock.hold_of(owner) is None)
-            if is_gone and number < answered:
+            if is_gone and number < progress.answered:
                 del self._locks[name]
 
-    def _forget_places(self, table: LockTable, answered: int) -> None:
+    def _forget_places(self, table: LockTable, progress: _Progress) -> None:
+        if progress == self._places_checked_at:
+            return
+        self._places_checked_at = progress
         for name, (owner, number) in list(self._places.items()):
-            if table.queues.place_of((name,), owner) is None and number < answered:
+            if table.queues.place_of((name,), owner) is None and number < progress.answered:
                 del self._places[name]
 
 
