@@ -31,6 +31,8 @@ from resplock.state.redis import elements
 from resplock.state.redis.strings import NOTHING
 
 _DRAWS_PER_INDEX: Final = 1 << 24
+_COPIED_PER_DRAW: Final = 32
+"""Copying this many names takes about as long as recording one swap."""
 _TOO_MANY: Final = Refused(f"a command returns {ELEMENTS_MAX} random elements at most")
 LIMITS: Final[tuple[Refused, ...]] = (_TOO_MANY,)
 """Why a command may be refused that Redis would carry out."""
@@ -103,7 +105,14 @@ def _some(collection: Collection, rng: Random, count: int) -> list[bytes]:
         return [names[int(rng.random() * size)] for _ in range(-count)]
     if count >= size:
         return names.copy()
-    # A partial Fisher-Yates shuffle. `moved` records the swaps, so that the names need not be copied.
+    # A partial Fisher-Yates shuffle. For many draws, it is fastest on a copy of the names.
+    if count * _COPIED_PER_DRAW > size:
+        names = names.copy()
+        for place in range(count):
+            other = place + int(rng.random() * (size - place))
+            names[place], names[other] = names[other], names[place]
+        return names[:count]
+    # The same shuffle without a copy: `moved` records the swaps.
     drawn: list[bytes] = []
     moved: dict[int, bytes] = {}
     for place in range(count):
