@@ -1,4 +1,4 @@
-"""Updating a cluster node by node, and undoing it: release 0.3.0 beside the present one, under load.
+"""Rolling upgrades from 0.3.0 and 0.4.0, and rollbacks, under load.
 
 See Trial for what is checked of the clients' histories: no lock is lost, no reply is wrong, and in the end
 all replicas hold the same.
@@ -9,7 +9,6 @@ from __future__ import annotations
 import random
 import subprocess
 from collections.abc import Iterator
-from pathlib import Path
 
 import pytest
 
@@ -25,7 +24,8 @@ from tests.e2e.waiting import eventually
 from tests.e2e.wire import Failure, Wire, by_field, command
 from tests.releases.checkout import check_out
 
-OLD = "0.3.0"
+LEVELS = {"0.3.0": levels.RELEASE_0_3, "0.4.0": levels.RELEASE_0_4}
+"""The releases whose nodes form a cluster with the current one, with their feature levels."""
 FIRST = "0.1.0"
 """Its data can be opened, but its nodes are refused."""
 WARM_UP = 100
@@ -35,26 +35,42 @@ LOOK, UPGRADE = [each for each in _EXAMPLES if "7502" in each.command]
 
 
 @pytest.fixture(scope="module")
-def released(tmp_path_factory: pytest.TempPathFactory) -> dict[str, str]:
-    """What makes a node run the released source."""
-    return {"PYTHONPATH": str(check_out(OLD, tmp_path_factory.mktemp("released"), "resplock"))}
+def sources(tmp_path_factory: pytest.TempPathFactory) -> dict[str, dict[str, str]]:
+    """The environment that makes a node run a release, by version."""
+    return {
+        version: {
+            "PYTHONPATH": str(check_out(version, tmp_path_factory.mktemp(version), "resplock"))
+        }
+        for version in (FIRST, *LEVELS)
+    }
 
 
-@pytest.fixture(scope="module")
-def first(tmp_path_factory: pytest.TempPathFactory) -> dict[str, str]:
-    """What makes a node run the source of the first release."""
-    return {"PYTHONPATH": str(check_out(FIRST, tmp_path_factory.mktemp("first"), "resplock"))}
+@pytest.fixture(params=LEVELS)
+def old(request: pytest.FixtureRequest) -> str:
+    return request.param
 
 
 @pytest.fixture
-def cluster(make_cluster: MakeCluster, released: dict[str, str]) -> Cluster:
-    """Three nodes of the released version."""
-    return of_release(make_cluster, OLD, released)
+def released(sources: dict[str, dict[str, str]], old: str) -> dict[str, str]:
+    return sources[old]
+
+
+@pytest.fixture
+def first(sources: dict[str, dict[str, str]]) -> dict[str, str]:
+    return sources[FIRST]
+
+
+@pytest.fixture
+def cluster(make_cluster: MakeCluster, old: str, released: dict[str, str]) -> Cluster:
+    """Three nodes of the old release."""
+    made = of_release(make_cluster, old, released)
+    eventually(lambda: levels_of(made) == {LEVELS[old]}, "the level of the old release")
+    return made
 
 
 @pytest.fixture
 def from_the_first(
-    make_cluster: MakeCluster, released: dict[str, str], first: dict[str, str]
+    make_cluster: MakeCluster, sources: dict[str, dict[str, str]], first: dict[str, str]
 ) -> Cluster:
     """Three nodes with the data of 0.1.0, of which n1 runs the present release, and the others 0.3.0."""
     made = of_release(make_cluster, FIRST, first)
@@ -62,7 +78,7 @@ def from_the_first(
     for node in made:
         node.terminate()
     made["n1"].settings = {}
-    made["n2"].settings = made["n3"].settings = released
+    made["n2"].settings = made["n3"].settings = sources["0.3.0"]
     return made.start()
 
 
@@ -115,7 +131,7 @@ def levels_of(cluster: Cluster) -> set[int]:
 
 @pytest.mark.timeout(150)
 def test_all_nodes_are_updated_and_then_the_new_level_is_switched_on(
-    cluster: Cluster, released: dict[str, str]
+    cluster: Cluster, old: str, released: dict[str, str]
 ) -> None:
     rng = random.Random(3)
     trial = Trial(cluster, rng)
@@ -128,10 +144,10 @@ def test_all_nodes_are_updated_and_then_the_new_level_is_switched_on(
                 assert isinstance(refused, Failure)
                 assert "not upgraded" in refused
             if number == 2:
-                if version_of(cluster.leader()) == OLD:  # which does not know the next level
+                if version_of(cluster.leader()) == old:  # which does not know the next level
                     cluster.leader().call("RAFT.TRANSFER", node.id)
                 type_as_shown(LOOK, node)
-        assert levels_of(cluster) == {levels.RELEASE_0_3}
+        assert levels_of(cluster) == {LEVELS[old]}
         upgrade = cluster.leader().status()["upgrade"]
         assert upgrade == f"feature level {levels.NEWEST} follows in 24 hours, or with RAFT.UPGRADE"
         type_as_shown(UPGRADE, rng.choice(list(cluster)))
@@ -143,7 +159,7 @@ def test_all_nodes_are_updated_and_then_the_new_level_is_switched_on(
     node.settings = released
     node.begin()
     assert node.wait() == 1
-    newest = f"has feature level {levels.NEWEST}, but this release supports only levels up to 13"
+    newest = f"has feature level {levels.NEWEST}, but this release supports only levels up to"
     assert newest in node.log()
     node.settings = {}
     cluster.start()
@@ -151,21 +167,23 @@ def test_all_nodes_are_updated_and_then_the_new_level_is_switched_on(
 
 
 @pytest.mark.timeout(150)
-def test_an_update_can_be_undone_before_that(cluster: Cluster, released: dict[str, str]) -> None:
-    """The old release goes on with the log, the snapshots and the files of the new one."""
+def test_a_rolling_upgrade_can_be_rolled_back_before_the_level_rises(
+    cluster: Cluster, old: str, released: dict[str, str]
+) -> None:
+    """The old release continues from the log, the snapshots and the files that the new one wrote."""
     rng = random.Random(4)
-    for node in cluster:
-        node.terminate()
-        node.settings = {}
-    cluster.start()
     trial = Trial(cluster, rng)
     with trial.load() as load:
+        for node in in_any_order(cluster, rng):
+            install(cluster, node, load, {})
         load.run_until_answered(WARM_UP)
         for node in cluster:
+            assert version_of(node) == __version__
             assert isinstance(node.call("RAFT.SNAPSHOT"), dict)
         for node in in_any_order(cluster, rng):
             install(cluster, node, load, released)
-            assert version_of(node) == OLD
+            assert version_of(node) == old
+        assert levels_of(cluster) == {LEVELS[old]}
         load.run_until_answered(WARM_UP)
         assert not load.codes.keys() & UNTOLD, load.codes
     cluster.assert_clean_logs()
@@ -239,7 +257,7 @@ def test_no_call_ends_a_node_that_is_not_updated(from_the_first: Cluster) -> Non
 
 
 def test_a_node_that_is_too_old_is_not_added(
-    make_cluster: MakeCluster, released: dict[str, str], tmp_path: Path
+    make_cluster: MakeCluster, old: str, released: dict[str, str]
 ) -> None:
     """A new cluster is at the newest level from its first moment."""
     cluster = make_cluster(1).start()
@@ -248,8 +266,7 @@ def test_a_node_that_is_too_old_is_not_added(
     refused = cluster["n1"].call("RAFT.ADD", guest.id, guest.address)
     assert isinstance(refused, Failure)
     assert (
-        f"knows feature levels up to {levels.RELEASE_0_3}, and this cluster has {levels.NEWEST}"
-        in refused
+        f"knows feature levels up to {LEVELS[old]}, and this cluster has {levels.NEWEST}" in refused
     )
 
 
