@@ -138,7 +138,7 @@ COMMANDS = (
         -> simple string: OK, even if there was nothing to enable.
         Depends on the round-trip time between nodes.
     """),
-    _command(errors=_NO_LEADER, since="0.3.1")(f"""
+    _command(errors=_NO_LEADER, since="0.4.0")(f"""
         RAFT.COMPARE [TRUST id]
         Compares the lock tables of all nodes now, and repairs them.
 
