@@ -24,6 +24,7 @@ when. Nothing reads a clock, a set's order or a hash, so a run is the same byte 
     members      programs that act in the names of users, whose permissions change meanwhile
     faults       what strikes, when; and the operator who mends it
     safety       what must hold at every entry, on every replica (I1 to I12, Raft's own)
+    skips        snapshots around skipped commands, and the invariant that no replica keeps their effect
     entry        what one entry of the log was
     locks        the naive model of the lock table beside the real one
     history      what clients saw, and what must hold of it (H1 to H9)

@@ -8,19 +8,19 @@ from __future__ import annotations
 
 from resplock.state.records import Hold, plain
 from resplock.state.table import LockTable
-from resplock.types import lock_name
+from resplock.types import LockName, lock_name
 
 NAME = lock_name(0, b"ballast")
 RIGHT, WRONG = b"right", b"wrong"
 
 
-def put_into(table: LockTable, value: bytes = RIGHT) -> None:
-    """Give the key this value."""
-    slot = table.locks.writable(NAME)
-    before = slot.get(NAME)
+def put_into(table: LockTable, value: bytes = RIGHT, name: LockName = NAME) -> None:
+    """Set a key without changing anything else: no version, counter or event."""
+    slot = table.locks.writable(name)
+    before = slot.get(name)
     if before is not None:
-        table.drop_plain(slot, NAME, before)
-    table.add_plain(slot, NAME, plain(Hold(value, 0, 0, 0, 0, 0, 0)))
+        table.drop_plain(slot, name, before)
+    table.add_plain(slot, name, plain(Hold(value, 0, 0, 0, 0, 0, 0)))
 
 
 def is_right(table: LockTable) -> bool:

@@ -1,7 +1,7 @@
 """Commands in which an unexpected error comes up: on all servers, or on some, or until a fault is mended.
 
 Each changes a half before it fails. In the end a command has had an effect exactly if its client was told so:
-I21.
+I21. The whole effect of a command is its key, so that `skips` can check it apart from the rest of the state.
 """
 
 from __future__ import annotations
@@ -12,8 +12,9 @@ from typing import TYPE_CHECKING, Any
 from resplock.node.administration import SkipCommand
 from resplock.operations import Increment, InDoubt, Number, Result
 from resplock.state.table import LockTable
-from resplock.types import LockName, lock_name
+from resplock.types import LockName
 from tests.sim import ballast
+from tests.sim.skips import PREFIX, SkipChecks, SkipScenario
 from tests.sim.world import MS, S, Violation
 
 if TYPE_CHECKING:
@@ -23,12 +24,12 @@ if TYPE_CHECKING:
 _EVERY = 2 * S
 _LOOKS_EVERY = 1 * S
 _UNTIL = 5 * S
-_PREFIX = lock_name(0, b"failing/")
+_NEVER_FIXED = 1000 * S
 
 
 def is_of_these(name: object) -> bool:
     """Whether a key is that of such a command."""
-    return isinstance(name, bytes) and name.startswith(_PREFIX)
+    return isinstance(name, bytes) and name.startswith(PREFIX)
 
 
 class Planted(Exception):
@@ -46,6 +47,8 @@ class _Call:
         self.able = able
         self.mended_at = mended_at
         self.result: Result | None = None
+        self.is_overruled = False
+        """Whether the operator has skipped it although a server that was cut off may have acknowledged it."""
 
     def deliver(self, results: Sequence[Result]) -> None:
         """Take the answer."""
@@ -65,6 +68,8 @@ class Caller:
         self._rng = simulation.world.rng("failing")
         self._has_stopped = False
         self.calls: dict[LockName, _Call] = {}
+        self.checks = SkipChecks()
+        self._scenario = SkipScenario(simulation) if simulation.knobs.has_skip_snapshots else None
 
     def start(self) -> None:
         """Begin to ask."""
@@ -99,23 +104,39 @@ class Caller:
 
     def _draw_call(self) -> _Call:
         world, rng = self._simulation.world, self._rng
-        name = LockName(_PREFIX + b"%d" % len(self.calls))
+        name = LockName(PREFIX + b"%d" % len(self.calls))
         ids = sorted(host.id for host in self._simulation.hosts())
         able = frozenset(rng.sample(ids, rng.choice((0, 0, 0, 1, len(ids) - 1))))
-        mended_at = world.now + rng.choice((100 * MS, 2 * S, 1000 * S))
+        mended_at = world.now + rng.choice((100 * MS, 2 * S, _NEVER_FIXED))
+        if self._scenario and len(ids) > 1 and self._scenario.rng.random() < 0.3:
+            able, mended_at = frozenset({self._scenario.rng.choice(ids)}), world.now + _NEVER_FIXED
         call = self.calls[name] = _Call(name, able, mended_at)
         return call
 
     def _look_after(self) -> None:
-        """An operator skips a command, once all servers are there and only he can decide that."""
+        """An operator skips a command, once all servers are there and only he can decide that; or while
+        the scenario has cut off a server."""
         self._simulation.world.after(_LOOKS_EVERY, self._look_after)
+        is_early = self._scenario is not None and self._scenario.is_isolating
+        decides = is_early or self._simulation.faults.is_over
         for process in self._simulation.processes():
             failure, skipping = process.node.fitness.failure, process.node.skipping
-            if not (self._simulation.faults.is_over and process.core.is_leader and failure):
+            if not (decides and process.core.is_leader and failure):
                 continue
             if skipping.awaits_operator and failure.skipped:
+                if is_early or self._follows_overruled(failure.skipped[0]):
+                    self.calls[self.checks.commands[failure.skipped[0]]].is_overruled = True
                 self._simulation.world.note("sim", f"an operator skips {failure.skipped[0]}")
                 process.call(process.node.administer, self, SkipCommand(failure.skipped[0]))
+
+    def _follows_overruled(self, index: int) -> bool:
+        """Return whether a command is between an overruled one and its SKIP entry. The server that was cut
+        off may have acknowledged it too, and has had to discard that state."""
+        checks = self.checks
+        return any(
+            self.calls[name].is_overruled and at < index < checks.skipped.get(name, 0)
+            for at, name in checks.commands.items()
+        )
 
     def deliver(self, _: Sequence[Result]) -> None:
         """Take the answer to the operator."""
@@ -129,18 +150,38 @@ class Caller:
 
         def increment(operation: Increment, index: int) -> Any:
             call = self.calls.get(operation.name)
-            if call and process.id not in call.able and process.started_at < call.mended_at:
+            if call is None:
+                return real(operation, index)
+            if process.id not in call.able and process.started_at < call.mended_at:
                 ballast.put_into(table, ballast.WRONG)
                 raise Planted(operation.name)
-            return real(operation, index)
+            ballast.put_into(table, name=call.name)
+            return Number(1)
 
         table.handlers[Increment] = increment
+
+    def applied(self, process: Process, table: LockTable, first: int, last: int) -> None:
+        """Check a table that has applied the entry from `first` to `last`, and advance the scenario."""
+        checks, is_in_use = self.checks, table is process.node.table
+        checks.read_log(process.core)
+        checks.check(
+            process.id, table, first, last, process.core.commit_index if is_in_use else last
+        )
+        if self._scenario is None or not is_in_use or self._simulation.faults.is_over:
+            return
+        for index in range(first, last + 1):
+            if (name := checks.commands.get(index)) is None:
+                continue
+            if table.locks.get(name) is None:
+                self._scenario.left_out(process)
+            elif self.calls[name].able == {process.id}:
+                self._scenario.applied_alone(process)
 
     def check_at_rest(self, table: LockTable) -> None:
         """What clients were told is so."""
         for call in self.calls.values():
             is_there = table.locks.get(call.name) is not None
-            if isinstance(call.result, Number) and not is_there:
+            if isinstance(call.result, Number) and not (is_there or call.is_overruled):
                 raise Violation(f"I21: {call.name!r} was acknowledged, and is not there")
             is_open = call.result is None or isinstance(call.result, Number | InDoubt)
             if is_there and not is_open:

@@ -167,6 +167,8 @@ class Process:
         self.sessions: dict[NodeId, Session] = {}
         """By peer."""
         self.incoming = Incoming()
+        self.wants_snapshot = False
+        """Whether to take a snapshot as soon as possible, as after RAFT.SNAPSHOT."""
         self._snapshot_runs = False
         self._turn_planned = False
         self._digests = False
@@ -474,7 +476,8 @@ class Process:
         early_campaign_ms = node.core.take_early_campaign_ms()
         if early_campaign_ms is not None:
             self.world.after(early_campaign_ms * MS, self.call, node.core.campaign_early)
-        if node.snapshot_due and node.is_between_entries and not self._snapshot_runs:
+        is_due = self.wants_snapshot or node.snapshot_due
+        if is_due and node.is_between_entries and not self._snapshot_runs:
             self._begin_snapshot()
         for to_id in node.take_recipients():
             self._send_snapshot(to_id)
@@ -541,7 +544,7 @@ class Process:
 
     def _begin_snapshot(self) -> None:
         """Freeze the table; encode it while commands go on; write, sync and rename the file."""
-        self._snapshot_runs = True
+        self._snapshot_runs, self.wants_snapshot = True, False
         meta, snapshot = self.node.begin_snapshot()
         self.world.after(1 * MS, self.call, self._encode_snapshot, meta, snapshot, [])
 

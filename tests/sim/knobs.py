@@ -175,6 +175,9 @@ class Knobs:
     has_failures: bool = False
     """Whether an unexpected error comes up in some commands (see `failing`)."""
 
+    has_skip_snapshots: bool = False
+    """Whether servers take snapshots between such a command and its SKIP entry, and restart (see `skips`)."""
+
     compare_every_ms: int = 0
     """How often the leader compares the tables of all members; 0 for never."""
 
@@ -259,6 +262,8 @@ def draw_world(world: World) -> Knobs:
     knobs = draw_comparisons(world.rng("comparisons"), knobs)
     knobs = draw_failures(world.rng("failures"), knobs)
     knobs = draw_upgrade_from_0_4(world.rng("upgrade from 0.4"), knobs)
+    if knobs.has_failures:
+        knobs = replace(knobs, has_skip_snapshots=world.rng("has-skip-snapshots").random() < 0.5)
     rng = world.rng("workers")
     if knobs.is_old or rng.random() < 0.7:
         return knobs

@@ -6,13 +6,15 @@ from typing import Any
 
 from msgspec.structs import replace
 
+from resplock.node import Node
 from resplock.node.fitness import Fitness
 from resplock.node.messages import TableWanted
 from resplock.node.repairs import Repairs
 from resplock.node.skipping import Skipping
+from resplock.node.taint import SnapshotTaint
 from resplock.raft import replica
 from resplock.raft.skips import Skips
-from tests.sim.planting import Patch, mutant_in
+from tests.sim.planting import Patch, mutant_in, restored
 from tests.sim.world import S
 
 WORLD = {
@@ -28,6 +30,16 @@ WORLD = {
     "healed": 15 * S,
 }
 """A world in which some commands cannot be applied, everywhere or on some servers."""
+SNAPSHOTS = WORLD | {
+    "has_skip_snapshots": True,
+    "election_timeout_ms": 200,
+    "applied_per_turn": 1,
+    "committed_bytes_max": 1,
+    "faults": {},
+    "faulty": 12 * S,
+    "healed": 10 * S,
+}
+"""The same, with snapshots between a command and its SKIP entry, and restarts from them."""
 
 
 @mutant_in(**WORLD)
@@ -77,3 +89,27 @@ def reports_outlive_a_skip(patch: Patch) -> None:
 def a_leader_that_stands_still_stays(patch: Patch) -> None:
     """Others could apply the command, and nobody asks them to lead."""
     patch.setattr(Repairs, "hand_over", lambda self, now_ms: None)
+
+
+@mutant_in(**SNAPSHOTS)
+def a_skipped_command_survives_in_a_snapshot(patch: Patch) -> None:
+    """A node assumes that its snapshot contains no skipped command."""
+    real = Node._taint_before
+
+    def taint_before(self: Node, entry: Any) -> Any:
+        taint = real(self, entry)
+        return None if taint is None or taint.first <= self.snapshot.index else taint
+
+    patch.setattr(Node, "_taint_before", taint_before)
+
+
+@mutant_in(**SNAPSHOTS)
+def a_tainted_snapshot_is_used_for_a_rebuild(patch: Patch) -> None:
+    """The rebuilt table contains the skipped command again, and the node never asks for a resync."""
+    patch.setattr(SnapshotTaint, "find", lambda self, end: None)
+
+
+@mutant_in(**SNAPSHOTS | {"servers": 1})
+def a_snapshot_forgets_what_it_leaves_out(patch: Patch) -> None:
+    """A correct snapshot is mistaken for a tainted one, and no other node can replace it."""
+    restored(patch, lambda table: table.skipped.clear())

@@ -197,6 +197,8 @@ class Safety:
                 )
             self.high_commit = (commit_index, term, core.term)
             self._check_durable(process, commit_index, term)
+            for caller in self._simulation.failing:
+                caller.checks.read_log(core)
 
     def _check_applied(self, process: Process, committed: Sequence[Entry]) -> None:
         """State machine safety: all apply the same, in the same order."""
@@ -350,6 +352,7 @@ class Safety:
         """Look at everything that this table applies from now on; it is as of `meta`."""
         self._check_restored(process, table, meta)
         for caller in self._simulation.failing:
+            caller.checks.check(process.id, table, 0, meta.index, meta.index)
             caller.plant(process, table)
         process.observer.attach(table)
 
@@ -377,6 +380,8 @@ class Safety:
         """Check an entry that a replica has just applied."""
         first, results = entry.first, self._comparable(entry)
         last = first + max(len(entry.operations), 1) - 1
+        for caller in self._simulation.failing:
+            caller.applied(process, table, first, last)
         if first > self.applied_first:
             self._apply_first(process, table, entry)
             self._stamps[last] = table.last_version
@@ -397,8 +402,8 @@ class Safety:
     def _comparable(self, entry: Applied) -> Results:
         """Return what must be the same on every replica.
 
-        A server that is started once a fault is mended may apply a command while the others skip it. It tells
-        nobody, and makes its table anew when it hears of that. `failing` judges what the clients are told.
+        A server may apply a command that the others skip, until it learns of the SKIP entry. `skips` checks
+        the effect of such a command, and `failing` what its client is told.
         """
         if not self._simulation.failing:
             return entry.outcomes, entry.ended, entry.events
@@ -408,8 +413,7 @@ class Safety:
             if not isinstance(operation, NameOrigins)  # as those that are skipped become
             if not is_of_these(getattr(operation, "name", b""))
         ]
-        events = [each for each in entry.events if not is_of_these(getattr(each, "name", b""))]
-        return outcomes, entry.ended, events
+        return outcomes, entry.ended, entry.events
 
     def _apply_first(self, process: Process, table: LockTable, entry: Applied) -> None:
         """An entry that nobody has applied before: the model and the clients' history follow."""
@@ -436,13 +440,8 @@ class Safety:
     def _without_elements(self, entry: Applied, table: LockTable) -> Applied:
         """What is left of an entry when those have seen it who know about keys with elements."""
         simulation = self._simulation
-        if simulation.pioneers or simulation.failing:
-            events = [
-                each
-                for each in entry.events
-                if getattr(each, "name", b"") not in PIONEERED
-                and not is_of_these(getattr(each, "name", b""))
-            ]
+        if simulation.pioneers:
+            events = [each for each in entry.events if getattr(each, "name", b"") not in PIONEERED]
             entry = dataclasses.replace(entry, events=events)
         if simulation.programs:
             simulation.libraries.rules.follow(entry, table)
