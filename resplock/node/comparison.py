@@ -14,6 +14,7 @@ wrong may have sent it to others before anybody knew, and together they are no m
 
 from __future__ import annotations
 
+from collections import deque
 from collections.abc import Container, Iterable, Sequence
 
 import msgspec
@@ -32,6 +33,8 @@ from resplock.raft.core import RaftCore
 from resplock.state import digests
 from resplock.state.digests import DIGEST_BYTES
 from resplock.types import LockName, NodeId
+
+_UNLOGGED_MAX = 16
 
 
 class Finding(msgspec.Struct, frozen=True):
@@ -94,6 +97,7 @@ class Comparison:
         "found_ms",
         "is_trusted",
         "last",
+        "unlogged",
     )
 
     def __init__(
@@ -123,6 +127,9 @@ class Comparison:
         """What the last comparison of this leadership has found."""
         self.found_ms = 0
         """When it did, by this process's clock."""
+        self.unlogged: deque[Finding] = deque(maxlen=_UNLOGGED_MAX)
+        """The results that the runtime has not logged yet. Unlike `last`, they outlive the leadership. The
+        oldest ones are dropped when the queue is full."""
         self.is_trusted = False
         """Whether an operator has said that this node's table is right, whatever the majority holds."""
 
@@ -250,6 +257,7 @@ class Comparison:
             self._begin(now_ms, clock_ms, tuple(buckets[: limits.COMPARED_BUCKETS_MAX]))
             return
         self.last, self.found_ms = self._judge(own.index, answers, buckets), now_ms
+        self.unlogged.append(self.last)
         self._answer(Bulk(str(self.last).encode()))
 
     def _answer(self, result: Result) -> None:

@@ -20,6 +20,7 @@ Invariants:
 
 from __future__ import annotations
 
+from collections import deque
 from typing import final
 
 from msgspec.structs import replace
@@ -36,6 +37,7 @@ from resplock.raft.entries import Entry, Skipped, SnapshotMeta
 from resplock.types import NodeId, Term
 
 _PURPOSE = "standstill"
+_UNLOGGED_MAX = 16
 
 
 @final
@@ -65,6 +67,7 @@ class Fitness:
         "replaced_ms",
         "tainted",
         "unapplied_from",
+        "unlogged",
         "wrong",
     )
 
@@ -114,6 +117,9 @@ class Fitness:
         """What earlier processes may have applied."""
         self.unapplied_from = 0
         """The first index of an entry that no process of this node has applied; 0 if it is not known."""
+        self.unlogged: deque[tuple[str, Exception | None]] = deque(maxlen=_UNLOGGED_MAX)
+        """Why the table became unusable, and the error if there was one, until the runtime logs it. The node
+        may have recovered by then. The oldest items are dropped when the queue is full."""
 
     @property
     def why(self) -> str:
@@ -148,6 +154,8 @@ class Fitness:
 
     def distrust(self, why: str) -> None:
         """Answer nothing from the table any more."""
+        if why != self.wrong:
+            self.unlogged.append((why, None))
         was_right, self.wrong = not self.wrong, why
         self._settle()
         if was_right:
@@ -184,6 +192,7 @@ class Fitness:
         cause = f"{type(error).__name__}: {error}"[: limits.FAILURE_CHARACTERS_MAX]
         self.failure = Failure(entry.first, entry.last, skipped, cause, is_certain, left_out)
         self.error, self.failed_ms, self.is_whole = error, 0, False
+        self.unlogged.append((str(self.failure), error))
         if is_certain:
             self.unapplied_from = entry.first
         self._settle()
@@ -198,6 +207,7 @@ class Fitness:
         self.tainted = f"its snapshot contains the skipped command at log index {skipped.first}"
         self.failure = replace(self.failure, skipped=None, cause=self.tainted)
         self.error = None
+        self.unlogged.append((self.tainted, None))
 
     def passed(self, entry: Entry) -> None:
         """Note that an entry was applied."""

@@ -17,31 +17,28 @@ logger = structlog.get_logger()
 
 
 class TableLog:
-    """Compares what is known of the tables with what was known last, and logs changes."""
+    """Logs the results of comparisons, and each time that the table becomes unusable."""
 
     def __init__(self, comparison: Comparison, fitness: Fitness) -> None:
         self._comparison = comparison
         self._fitness = fitness
-        self._found = comparison.last
-        self._why = ""
+        self._found: Finding | None = None
 
     def look(self) -> None:
-        """Log what has changed since the last call."""
-        why = self._fitness.why
-        if why != self._why:
-            self._why = why
-            if self._fitness.error is not None:
+        """Log what has happened since the last call."""
+        while self._comparison.unlogged:
+            before, self._found = self._found, self._comparison.unlogged.popleft()
+            self._say(self._found, before)
+        while self._fitness.unlogged:
+            why, error = self._fitness.unlogged.popleft()
+            if error is not None:
                 logger.error(
                     "a command cannot be applied, which is a fault of resplock",
                     reason=why,
-                    exc_info=self._fitness.error,
+                    exc_info=error,
                 )
-            elif why:
+            else:
                 logger.error("this server cannot use its lock table", reason=why)
-        if self._comparison.last is not self._found:
-            before, self._found = self._found, self._comparison.last
-            if self._found is not None:
-                self._say(self._found, before)
 
     def _say(self, found: Finding, before: Finding | None) -> None:
         if not found.are_equal:
