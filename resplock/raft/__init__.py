@@ -11,6 +11,7 @@ The interface:
     entries              the parts of the log
     messages             the messages between servers
     log_reports          what they tell each other when they connect
+    events               state transitions for the runtime to log
 
 The rules, one module for each topic:
 

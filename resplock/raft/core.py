@@ -66,7 +66,8 @@ class RaftCore(Replica):
     """One server of a cluster, which may have only this server.
 
     Besides the properties below, these attributes may be read: `id`, `term`, `vote`, `role`, `leader_id`,
-    `is_voter`, `progress` (by id, while leading), `has_forgotten` (see `recollection`) and
+    `is_voter`, `progress` (by id, while leading), `has_forgotten` (see `recollection`), `events` (a queue
+    that the runtime drains) and
 
     - `clock_ms`: the replicated clock. The core sets it when this server is elected. From then on the node
       advances it, before `tick`, `propose` and `ready`.
@@ -395,6 +396,19 @@ class RaftCore(Replica):
     def remember(self, marks: Iterable[Mark]) -> None:
         """Take the marks that were kept on disk, or that another server has told since."""
         recollection.remember(self, marks)
+
+    def mark_stale(self) -> None:
+        """Restore `has_forgotten` at startup, if the previous process exited before it had caught up."""
+        recollection.mark_stale(self)
+
+    def stale_voters(self) -> list[NodeId]:
+        """Return the voters whose logs are known to be stale, including this server."""
+        return recollection.stale_voters(self)
+
+    @property
+    def is_durably_caught_up(self) -> bool:
+        """Whether the log is not stale, and every entry that is known to be committed is on disk."""
+        return not self.has_forgotten and self.log.stable_index >= self.log.commit_index
 
     # --- work ------------------------------------------------------------------------------------
 

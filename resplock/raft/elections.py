@@ -26,6 +26,7 @@ from __future__ import annotations
 from resplock.limits import EARLY_VOTE_JITTER_MS, EARLY_VOTES_MAX, UNFIT_TIMEOUTS
 from resplock.raft import recollection, replication
 from resplock.raft.entries import Member
+from resplock.raft.events import LeaderFound
 from resplock.raft.messages import PreVoteReply, PreVoteRequest, VoteReply, VoteRequest
 from resplock.raft.replica import Replica
 from resplock.raft.roles import Role
@@ -60,11 +61,10 @@ def may_campaign(replica: Replica) -> bool:
     """Return whether this server could lead: it does not lead yet, is no learner, may elect itself, and is
     fit or needed.
     """
-    log = replica.log
     return (
         replica.role not in (Role.LEADER, Role.LEARNER)
         and may_vote(replica)
-        and recollection.may_elect(replica, log.last_term, log.last_index)
+        and recollection.may_elect(replica)
         and (not replica.is_unfit or _is_needed(replica))
     )
 
@@ -227,10 +227,10 @@ def may_vote(replica: Replica, voter_uuid: str = "") -> bool:
 def is_up_to_date(replica: Replica, last_term: int, last_index: int) -> bool:
     """Return whether a candidate's log is at least as new as this server's (Raft paper, 5.4.1).
 
-    If this server has forgotten a part of its log, others have to say what it had.
+    A server that has lost part of its log cannot tell, and rejects every candidate.
     """
     own = (replica.log.last_term, replica.log.last_index)
-    return (last_term, last_index) >= own and recollection.may_elect(replica, last_term, last_index)
+    return (last_term, last_index) >= own and recollection.may_elect(replica)
 
 
 def on_pre_vote_request(replica: Replica, message: PreVoteRequest) -> None:
@@ -342,6 +342,7 @@ def become_leader(replica: Replica) -> None:
     assert replica.vote == replica.id
     replica.set_role(Role.LEADER)
     replica.leader_id = replica.id
+    replica.events.append(LeaderFound(replica.id, replica.term))
     log = replica.log
     replica.clock_ms = StampMs(max(log.last_stamp_ms, replica.heard_clock_ms))
     replica.heartbeat_elapsed = 0

@@ -4,13 +4,13 @@ Pure. Nothing on such a disk tells it from the right one, but the other servers 
 server is the newest committed entry that it is known to have acknowledged. A leader learns the marks from
 acknowledgements. Servers exchange what they know when they connect and now and then, and keep it on disk.
 
-A server whose log ends before its mark has forgotten entries that it had acknowledged, perhaps more than
-anybody knows of, and perhaps votes. Until a leader has brought it up to date, it
+A server whose log ends before its mark is *stale*: it has lost entries that it had acknowledged, perhaps more
+than any other server knows of, and perhaps votes. Until a leader has caught it up, it
 
-- campaigns and votes only for a log that is at least as new as those of all other voters, as they have
-  reported them since it started. So nothing is lost that any disk still has, and a cluster whose machines
-  all come back from old images elects the one with the newest log.
-- gives no vote in any term that it is told of, because it may have voted there.
+- neither campaigns nor votes. Even the newest log that is left may lack committed entries, and a leader with
+  that log would issue their fencing tokens again. If this leaves no quorum, an operator must run
+  `resplock restore`, which skips past all earlier tokens.
+- treats its vote as used in every term that a peer reports, because it may have voted there.
 
 If this process had everything before, it has gone back in time: a virtual machine has resumed an old image of
 its memory. Then it must end, because it would name its clients and their requests in the log by numbers that
@@ -27,11 +27,12 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
+from resplock.raft.events import CaughtUp, StaleLogDetected
 from resplock.raft.log_reports import MARKS_MAX, LogReport, Mark
 from resplock.raft.messages import TERM_JUMP_MAX
 from resplock.raft.replica import NOBODY, Replica
 from resplock.raft.roles import Role
-from resplock.types import Index, Term
+from resplock.types import Index, NodeId, Term
 
 _NOWHERE = (0, 0)
 """The place in the log before its first entry."""
@@ -55,51 +56,63 @@ def remember(replica: Replica, marks: Iterable[Mark]) -> None:
     for mark in marks:
         replica.raise_mark(mark.uuid, mark.term, mark.index)
     mine = replica.marks.get(replica.config.uuid, _NOWHERE)
-    if not replica.has_forgotten and mine > (replica.log.last_term, replica.log.last_index):
+    if mine > (replica.log.last_term, replica.log.last_index):
+        mark_stale(replica)
+
+
+def mark_stale(replica: Replica) -> None:
+    """Stop voting and campaigning until a leader has caught this server up."""
+    if not replica.has_forgotten:
         replica.has_forgotten = True
         replica.has_gone_back = replica.has_had_all
+        replica.events.append(StaleLogDetected(replica.log.last_index))
         _spend_vote(replica)
 
 
 def take_report(replica: Replica, uuid: str, told: LogReport) -> None:
     """Take what the server `uuid` has reported when it connected, before any message from it."""
     replica.reports[uuid] = told
+    replica.reported_at[uuid] = replica.now
     remember(replica, told.marks)
     if replica.has_forgotten:
         _spend_vote(replica)
 
 
 def _spend_vote(replica: Replica) -> None:
-    """Stop any campaign, and give no vote in the newest term that was reported."""
+    """Stop campaigning or leading, and give no vote in the newest term that was reported."""
     term, newest = replica.term, replica.term + TERM_JUMP_MAX
     for told in replica.reports.values():
         if term < told.term <= newest:
             term = Term(told.term)
-    if term > replica.term or replica.role in (Role.PRE_CANDIDATE, Role.CANDIDATE):
+    if term > replica.term or replica.role in (Role.PRE_CANDIDATE, Role.CANDIDATE, Role.LEADER):
         replica.become_follower(term, None)
     if replica.vote == NOBODY:
         replica.vote = replica.id
 
 
-def may_elect(replica: Replica, last_term: int, last_index: int) -> bool:
-    """Return whether a server whose log ends there may lead, as far as this server remembers.
+def may_elect(replica: Replica) -> bool:
+    """Return whether this server may campaign and vote: its log is not known to be stale."""
+    return not replica.has_forgotten
 
-    If it has forgotten something, it must have heard from all other voters, and no log may be newer. The
-    owner of the newest log knows who votes.
+
+def stale_voters(replica: Replica) -> list[NodeId]:
+    """Return the voters whose logs are known to be stale, including this server. For diagnostics only.
+
+    A peer's report is ignored once there has been a leader since, which may have caught the peer up.
     """
-    if not replica.has_forgotten:
-        return True
-    reports = replica.reports
-    newest = max(reports.values(), key=_end_of, default=None)
-    if newest is None or newest.end > (last_term, last_index):
-        return False
-    is_own = newest.end <= (replica.log.last_term, replica.log.last_index)
-    voters = _voters(replica) if is_own else [mark.uuid for mark in newest.marks]
-    return all(uuid in reports or uuid == replica.config.uuid for uuid in voters)
-
-
-def _end_of(told: LogReport) -> tuple[int, int]:
-    return told.end
+    is_leader = replica.role is Role.LEADER
+    last_leader_at = max(replica.leader_heard_at, replica.led_until)
+    stale: list[NodeId] = []
+    for member in replica.membership.configuration.voters:
+        told = replica.reports.get(member.uuid)
+        if member.uuid == replica.config.uuid:
+            if replica.has_forgotten:
+                stale.append(member.id)
+        elif told is not None and not is_leader:
+            is_current = replica.reported_at[member.uuid] >= last_leader_at
+            if is_current and told.end < replica.marks.get(member.uuid, _NOWHERE):
+                stale.append(member.id)
+    return stale
 
 
 def heard_commit(replica: Replica, index: Index, term: Term) -> None:
@@ -113,4 +126,6 @@ def heard_commit(replica: Replica, index: Index, term: Term) -> None:
 
 def has_all(replica: Replica) -> None:
     """Note that this server has everything that was committed until now."""
+    if replica.has_forgotten:
+        replica.events.append(CaughtUp())
     replica.has_had_all, replica.has_forgotten = True, False

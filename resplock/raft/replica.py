@@ -12,6 +12,7 @@ place:
 from __future__ import annotations
 
 import random
+from collections import deque
 from collections.abc import Iterable
 from typing import Final
 
@@ -24,6 +25,14 @@ from resplock.raft.entries import (
     Member,
     SnapshotMeta,
     configuration_of,
+)
+from resplock.raft.events import (
+    EVENTS_MAX,
+    LeaderFound,
+    MemberKind,
+    MembershipChanged,
+    RaftEvent,
+    StaleLogDetected,
 )
 from resplock.raft.lease import Lease
 from resplock.raft.log import RaftLog
@@ -55,6 +64,7 @@ class Replica:
         "early_votes",
         "election_elapsed",
         "election_timeout",
+        "events",
         "has_forgotten",
         "has_gone_back",
         "has_had_all",
@@ -76,6 +86,7 @@ class Replica:
         "links_down",
         "log",
         "marks",
+        "member_kind",
         "membership",
         "now",
         "outstanding",
@@ -84,6 +95,7 @@ class Replica:
         "progress",
         "quorum_first",
         "reads",
+        "reported_at",
         "reports",
         "rng",
         "role",
@@ -115,6 +127,8 @@ class Replica:
         self.config = config
         self.id = config.id
         self.rng = rng
+        self.events: deque[RaftEvent] = deque(maxlen=EVENTS_MAX)
+        """Transitions that the runtime has not logged yet, oldest first."""
 
         # Durable (figure 2): the term, the vote, the log. `saved` is written, or is being written.
         self.saved: HardState = log.hard_state
@@ -131,6 +145,8 @@ class Replica:
         # What is remembered of this server and of others (see `recollection`).
         self.has_forgotten = (self.log.last_term, self.log.last_index) < voting_mark
         """Whether this server has lost entries that it had acknowledged."""
+        if self.has_forgotten:
+            self.events.append(StaleLogDetected(self.log.last_index))
         self.has_had_all = False
         """Whether this server has had everything that was committed, at some time since it started."""
         self.has_gone_back = False
@@ -139,10 +155,13 @@ class Replica:
         """The term and index of each server's mark, by uuid."""
         self.reports: dict[str, LogReport] = {}
         """What each other server has reported since this one started, by uuid."""
+        self.reported_at: dict[str, int] = {}
+        """The tick at which each of `reports` arrived."""
 
         self.role = Role.LEARNER
         self.leader_id: NodeId | None = None
         self.is_voter = False
+        self.member_kind: MemberKind | None = None
         self.is_unfit = False
         """Whether others should lead, because the state machine of this server cannot be used."""
         self.is_suspended = False
@@ -291,6 +310,7 @@ class Replica:
             self.restart_election_timer()
         if leader_id is not None:
             self.cancel_early_campaign()
+            self.events.append(LeaderFound(leader_id, term))
         self.leader_id = leader_id
         self.verified_index = Index(0)
         self.votes_received.clear()
@@ -352,10 +372,21 @@ class Replica:
         """
         self.heard_of_removal = False
         self.is_voter = self.membership.has_voter(self.id, self.config.uuid)
+        if self.is_voter:
+            self._set_member_kind(MemberKind.VOTER)
+        elif self.membership.has_learner(self.id, self.config.uuid):
+            self._set_member_kind(MemberKind.LEARNER)
+        else:
+            self._set_member_kind(MemberKind.NON_MEMBER)
         if self.role is Role.LEADER:
             self.update_peers()
         else:
             self.update_role()
+
+    def _set_member_kind(self, kind: MemberKind) -> None:
+        if kind is not self.member_kind:
+            self.events.append(MembershipChanged(self.member_kind, kind, self.log.last_index))
+            self.member_kind = kind
 
     def commit_to(self, end: Index) -> None:
         """Commit everything up to `end`, which may include the removal of this server."""
@@ -367,6 +398,7 @@ class Replica:
         """Stop campaigning: the removal of this server is committed, although its own log does not show it
         yet."""
         self.heard_of_removal = True
+        self._set_member_kind(MemberKind.NON_MEMBER)
         self.become_follower(self.term, None)
 
     @property

@@ -171,12 +171,13 @@ class Server:
         node = engine.node
         recollection = Recollection(self._directory.path, node.core, peers, self._fail)
         recollection.recall()
+        engine.on_log_report = recollection.store_staleness
         if cluster is not None:
             self._check_settings(cluster, node.core.configuration)
             if self._is_new(cluster):
                 node.upgrade.hurry()
             peers.open(self._identity, engine)
-        if node.core.is_sole_voter:
+        if node.core.is_sole_voter and not node.core.has_forgotten:
             node.member_seen(self._identity.member)
             await engine.lead()
             await self._check_claims(node, peers)
@@ -222,6 +223,7 @@ class Server:
 
         def look() -> None:
             withdrawal.look()
+            recollection.store_staleness()
             for each in leader_events:
                 each.publish_changes()
             self._follow_start(clients, node)

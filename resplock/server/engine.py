@@ -175,6 +175,8 @@ class Engine:
         """Called with a question about clients, or an answer to one, from another node."""
         self.on_users_changed: Callable[[], None] = _nothing
         """Called when a user or its rules have changed, before anything else is answered."""
+        self.on_log_report: Callable[[], None] = _nothing
+        """Called after a peer has reported what it knows of the logs, before any message from it."""
         self.on_skipped: Callable[[], None] = _nothing
         """Called when a snapshot has replaced entries, so that their events are missing."""
 
@@ -280,6 +282,7 @@ class Engine:
     def log_reported(self, uuid: str, report: LogReport) -> None:
         core = self.node.core
         core.take_log_report(uuid, report)
+        self.on_log_report()
         if core.has_gone_back:
             self._fatal(
                 StorageError(
@@ -362,6 +365,8 @@ class Engine:
         while self.node.has_applied_enough and not self.node.is_loading:
             self._last_turn()
         self._sync()
+        self.cluster_log.look()
+        self._table_log.look()
 
     def _last_turn(self) -> None:
         """Run a turn without postponing it."""

@@ -7,6 +7,10 @@ without the leader can be a minute old, and an old copy that is newer than that 
 is gone.
 
 The file is one line of JSON. Releases up to 0.3.0 ignore it. If it is lost, only less is remembered.
+
+The file `stale` exists while this node's own log is known to be stale. Without it, a node that restarts
+halfway through catching up, or while the peer that told it is down, would vote. The file contains the node's
+uuid, because it does not apply to a new server in the same directory. Releases up to 0.4.0 ignore it.
 """
 
 from __future__ import annotations
@@ -25,7 +29,7 @@ from resplock.addresses import split_host
 from resplock.errors import StorageError
 from resplock.raft.core import RaftCore
 from resplock.raft.log_reports import Mark
-from resplock.server.disk.files import replace_file, storage_errors
+from resplock.server.disk.files import replace_file, storage_errors, sync_directory
 from resplock.server.peers import Peers, Unreachable
 from resplock.server.peers.tasks import in_thread, report
 
@@ -33,6 +37,7 @@ logger = structlog.get_logger()
 
 FORMAT = 1
 FILE = "marks"
+STALE_FILE = "stale"
 
 
 class _Stored(msgspec.Struct, frozen=True):
@@ -48,6 +53,8 @@ class Recollection:
         self, directory: Path, core: RaftCore, peers: Peers, fatal: Callable[[Exception], None]
     ) -> None:
         self._path = directory / FILE
+        self._stale_path = directory / STALE_FILE
+        self._has_stale_file = False
         self._core = core
         self._peers = peers
         self._fatal = fatal
@@ -55,7 +62,12 @@ class Recollection:
         self._task: asyncio.Task[None] | None = None
 
     def recall(self) -> None:
-        """Read the marks that were stored before the last stop. Call this before there are links."""
+        """Read what was stored before the last stop. Call this before there are links."""
+        with storage_errors(self._stale_path, "read it"):
+            uuid = self._stale_path.read_bytes() if self._stale_path.exists() else None
+        if uuid == self._core.config.uuid.encode():
+            self._has_stale_file = True
+            self._core.mark_stale()
         with storage_errors(self._path, "read the marks of other nodes"):
             data = self._path.read_bytes() if self._path.exists() else encode(())
         try:
@@ -68,16 +80,33 @@ class Recollection:
             self._stored = stored.marks
             self._core.remember(stored.marks)
 
+    def store_staleness(self) -> None:
+        """Create or delete the file `stale`, durably. Call this before a stale node accepts entries."""
+        core, path = self._core, self._stale_path
+        try:
+            if core.has_forgotten and not self._has_stale_file:
+                self._has_stale_file = True
+                with storage_errors(path, "create it"):
+                    replace_file(path, core.config.uuid.encode())
+            elif self._has_stale_file and core.is_durably_caught_up:
+                self._has_stale_file = False
+                with storage_errors(path, "delete it"):
+                    path.unlink(missing_ok=True)
+                    sync_directory(path.parent)
+        except StorageError as error:
+            self._fatal(error)
+
     def start(self) -> None:
         """Begin to ask and to store."""
         self._task = asyncio.get_running_loop().create_task(self._run())
         self._task.add_done_callback(report)
 
     async def close(self) -> None:
-        """Store the marks for the last time."""
+        """Store everything for the last time."""
         if self._task is not None:
             self._task.cancel()
             await asyncio.gather(self._task, return_exceptions=True)
+        self.store_staleness()
         await self.store()
 
     async def _run(self) -> None:

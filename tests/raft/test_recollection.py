@@ -11,7 +11,6 @@ from resplock.raft.entries import HardState
 from resplock.raft.log_reports import LogReport, Mark
 from resplock.raft.messages import (
     AppendReply,
-    PreVoteReply,
     PreVoteRequest,
     TimeoutNow,
     VoteRequest,
@@ -112,10 +111,10 @@ def test_a_vote_is_not_given_twice(cluster: Cluster) -> None:
 
 
 @pytest.mark.parametrize("order", [("n1", "n2", "n3"), ("n3", "n1", "n2"), ("n2", "n3", "n1")])
-def test_if_all_come_back_from_old_images_the_newest_leads(
+def test_if_all_restart_from_old_images_no_leader_is_elected(
     cluster: Cluster, order: tuple[str, ...]
 ) -> None:
-    """Each knows that others have forgotten something, and nobody could vote for ever."""
+    """Even the newest image lacks a committed entry, whose fencing token a leader would issue again."""
     images = {}
     for id in order:
         for core in cluster.cores():
@@ -134,47 +133,45 @@ def test_if_all_come_back_from_old_images_the_newest_leads(
         )
     meet(cluster)
     assert [cluster.core(id).has_forgotten for id in order] == [True, True, False]
-    newest = cluster.log_of(order[2])
     cluster.tick(count=100)
-    assert cluster.log_of(cluster.leader().id)[: len(newest)] == newest
-    cluster.commit(cluster.leader().id)
-    cluster.tick(count=3)
-    assert not any(core.has_forgotten for core in cluster.cores())
+    assert cluster.leaders() == []
+    assert all(core.stale_voters() == sorted(order[:2]) for core in cluster.cores())
 
 
-def test_without_one_of_the_others_it_does_not_know_who_has_the_newest_log(
-    cluster: Cluster,
-) -> None:
+def test_if_the_leader_dies_during_the_catch_up_the_cluster_waits_for_it(cluster: Cluster) -> None:
+    image = image_of(cluster, "n2")
+    cluster.commit("n1")
+    old = put_back(cluster, "n2", image)
+    for id in ("n1", "n3"):
+        old.take_log_report(f"u-{id}", cluster.core(id).report_log())
+    cluster.crash("n1")
+    cluster.tick(count=100)
+    assert cluster.leaders() == []
+    cluster.restart("n1")
+    meet(cluster)
+    cluster.tick(count=100)
+    assert cluster.leader().id != "n2"
+    assert not old.has_forgotten
+
+
+def test_a_new_leader_that_learns_that_it_is_stale_steps_down(cluster: Cluster) -> None:
+    leader = cluster.core("n1")
+    leader.has_had_all = False  # as before its first commit
+    leader.take_log_report("u-n3", LogReport(1, 1, 9, (Mark("u-n1", 1, 9),)))
+    assert (leader.role, leader.has_forgotten) == (Role.FOLLOWER, True)
+
+
+def test_a_peer_no_longer_counts_as_stale_once_there_was_a_leader(cluster: Cluster) -> None:
+    """Its report is from before it caught up."""
     image = image_of(cluster, "n2")
     cluster.commit("n1")
     cluster.core("n3").remember(cluster.core("n1").report_log().marks)
-    cluster.crash("n1")
-    old = put_back(cluster, "n2", image)
-    meet(cluster, "n2", "n3")
-    old.step(PreVoteRequest(5, N3, N2, 99, 4, "u-n2"))
-    cluster.tick(count=100)
-    assert cluster.leaders() == []
-    old.take_log_report("u-n1", LogReport(1, 1, cluster.core("n3").last_index))
-    cluster.tick(count=100)
-    assert cluster.leader().id == "n3"
-
-
-def test_the_owner_of_the_newest_log_says_who_votes(cluster: Cluster) -> None:
-    """The old copy may have another configuration."""
-    old = cluster.core("n2")
-    old.has_forgotten, old.leader_id = True, None
-
-    def is_granted() -> bool:
-        old.step(PreVoteRequest(9, N3, N2, 9, 9, "u-n2"))
-        cluster.work("n2")
-        reply = cluster.sent[-1]
-        assert isinstance(reply, PreVoteReply)
-        return reply.granted
-
-    old.take_log_report("u-n3", LogReport(1, 9, 9, (Mark("u-n2"), Mark("u-n3"), Mark("u-n4"))))
-    assert not is_granted()
-    old.take_log_report("u-n4", LogReport(1, 1, 1))
-    assert is_granted(), "n1 does not vote any more"
+    put_back(cluster, "n2", image)
+    meet(cluster)
+    assert cluster.core("n3").stale_voters() == ["n2"]
+    cluster.tick(count=30)
+    cluster.leader().step_down()
+    assert [core.stale_voters() for core in cluster.cores()] == [[], [], []]
 
 
 def test_marks_are_of_entries_that_were_committed_in_their_own_term(cluster: Cluster) -> None:

@@ -14,7 +14,7 @@ from resplock.raft.entries import Configuration
 from resplock.raft.log_reports import LogReport, Mark
 from resplock.server import recollection as module
 from resplock.server.disk.datadir import DataDirectory
-from resplock.server.recollection import FILE, Recollection
+from resplock.server.recollection import FILE, STALE_FILE, Recollection
 from resplock.types import NodeId
 from tests.raft.cluster import Cluster
 from tests.server.peers.nodes import Node, nodes, on_uvloop
@@ -64,6 +64,30 @@ def test_a_damaged_file_is_ignored(tmp_path: Path, at: int) -> None:
         of(tmp_path, cluster).recall()
     assert cluster.core("n2").marks == {}
     assert [line["log_level"] for line in logs] == ["warning"]
+
+
+def test_a_stale_node_stays_stale_across_restarts_until_it_has_caught_up(tmp_path: Path) -> None:
+    cluster = Cluster(3)
+    cluster.core("n2").remember(MARKS)
+    of(tmp_path, cluster).store_staleness()
+    cluster.crash("n2")
+    cluster.restart("n2")
+    recollection = of(tmp_path, cluster)
+    recollection.recall()
+    recollection.store_staleness()
+    assert cluster.core("n2").has_forgotten
+    assert (tmp_path / STALE_FILE).read_bytes() == b"u-n2"
+    cluster.elect("n1")
+    cluster.tick(count=2)
+    recollection.store_staleness()
+    assert os.listdir(tmp_path) == []
+
+
+def test_a_new_server_in_the_same_directory_is_not_stale(tmp_path: Path) -> None:
+    (tmp_path / STALE_FILE).write_bytes(b"an earlier uuid")
+    cluster = Cluster(3)
+    of(tmp_path, cluster).recall()
+    assert not cluster.core("n2").has_forgotten
 
 
 def test_the_bytes_of_format_1() -> None:

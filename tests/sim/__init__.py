@@ -23,6 +23,7 @@ when. Nothing reads a clock, a set's order or a hash, so a run is the same byte 
                  library_scripts, how they do it; elements, what must hold of such locks
     members      programs that act in the names of users, whose permissions change meanwhile
     faults       what strikes, when; and the operator who mends it
+    images       several machines restart from disk images of different ages
     safety       what must hold at every entry, on every replica (I1 to I12, Raft's own)
     skips        snapshots around skipped commands, and the invariant that no replica keeps their effect
     entry        what one entry of the log was

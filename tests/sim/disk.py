@@ -86,6 +86,10 @@ class Disk(MemoryLog):
         """The first index of an entry that this server has never applied."""
         self.marks: tuple[Mark, ...] = ()
         """What this server remembers of the others."""
+        self.is_stale = False
+        """The server's own record that its log is stale: the file `stale`."""
+        self.awaits_catch_up = False
+        """The checker's record of the same, which the server does not read."""
         self._written: tuple[HardState | None, Sequence[Entry]] | None = None
         self._unsynced: list[Entry] = []
         """The end of `kept` that a power failure may take."""

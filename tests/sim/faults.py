@@ -2,7 +2,8 @@
 
 Faults lose no more than what Raft promises to survive: the data of at most one voter, and only of
 three or more, may be damaged or wiped before its replacement votes, and nobody shrinks the cluster
-meanwhile. All else may strike at any time.
+meanwhile. A stale server does not vote until a leader has caught it up, so its data counts as lost until
+then. All else may strike at any time. `images` goes further, and has the operator undo it.
 """
 
 from __future__ import annotations
@@ -20,6 +21,7 @@ from resplock.types import NodeId
 from tests.sim import ballast
 from tests.sim.disk import Disk
 from tests.sim.host import VERSIONS, Host, Process
+from tests.sim.images import Images, knows_more
 from tests.sim.world import MS, chance
 
 if TYPE_CHECKING:
@@ -54,6 +56,7 @@ class Faults:
             "damage": self.damage,
             "wipe": self.wipe,
             "old-copy": self.copy_disk,
+            "images": Images(simulation).begin,
             "clock-jump": self.jump_clock,
             "membership": self.change_membership,
             "rolling-restart": self.restart_all,
@@ -261,7 +264,7 @@ class Faults:
         if (
             self.is_over
             or host not in self._expendables()
-            or not all(_knows_more(other.disk, host.uuid, image) for other in others)
+            or not all(knows_more(other.disk, host.uuid, image) for other in others)
             or any(
                 each.core.is_leader and each.core.term < term
                 for each in self._simulation.processes()
@@ -324,11 +327,6 @@ class Faults:
         voters = self._simulation.operator.voters()
         chosen = self.rng.choice((None, *voters))
         self._simulation.operator.request(Transfer(chosen))
-
-
-def _knows_more(disk: Disk, uuid: str, image: Disk) -> bool:
-    """Whether a disk says that the server `uuid` has acknowledged more than this image of it has."""
-    return any(mark.uuid == uuid and (mark.term, mark.index) > image.end for mark in disk.marks)
 
 
 class Operator:
@@ -479,4 +477,5 @@ class Operator:
             elif host.has_lost_entries and not host.disk.has_lost and not host.disk.is_damaged:
                 process = host.process
                 if host.disk.last_index >= core.commit_index and process is not None:
-                    host.has_lost_entries = process.core.has_forgotten
+                    # A new leader's commit index can be low, and a server may not know yet that it is stale.
+                    host.has_lost_entries = host.disk.is_stale or not process.core.has_had_all

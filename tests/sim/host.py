@@ -221,6 +221,8 @@ class Process:
         self.core = core = RaftCore(config, disk, rng, Index(meta.index), voting_mark=voting_mark)
         if self.version:
             core.remember(disk.marks)
+        if disk.is_stale:
+            core.mark_stale()
         self.node = Node(core, table, settings, meta, self.incarnation)
         self.node.fitness.is_copy = disk.has_copy
         self.node.fitness.recall(disk.unapplied_from)
@@ -235,7 +237,7 @@ class Process:
         """Begin to tick."""
         self.world.after(self.host.rng.randrange(10 * MS) + 1, self.call, self._tick)
         self.world.after(_MARK_SYNC, self._sync_mark)
-        if "old-copy" in self.simulation.knobs.faults:
+        if self.simulation.knobs.faults.keys() & {"old-copy", "images"}:
             self.world.after(_MARKS_ASKED, self._ask_for_marks)
 
     def call(self, action: Callable[..., None], *arguments: Any) -> None:
@@ -261,6 +263,7 @@ class Process:
         self.node.member_seen(peer.host.member)
         if self.version and peer.version:
             self.core.take_log_report(peer.host.uuid, peer.core.report_log())
+            self._store_staleness()
             if self.core.has_gone_back:
                 raise Violation(f"{self.id} believes that its memory was replaced")
         # A leader of 0.3.0 would refuse nothing. Here it refuses what ends it, or it would end at once.
@@ -278,10 +281,18 @@ class Process:
         rate = self.host.clock.rate_permille
         self.world.after(self.simulation.knobs.tick * 1000 // rate, self.call, self._tick)
         self.node.tick(self.mono_ms())
+        self._store_staleness()
         if self.node.is_cut_off:
             self._close_tied()
         if self.core.has_unsynced and not self.is_busy:
             self._begin_sync()
+
+    def _store_staleness(self) -> None:
+        """As `Recollection.store_staleness` does."""
+        if self.core.has_forgotten:
+            self.host.disk.is_stale = True
+        elif self.host.disk.is_stale and self.core.is_durably_caught_up:
+            self.host.disk.is_stale = False
 
     def _sync_mark(self) -> None:
         if not self.is_dead:

@@ -38,6 +38,9 @@ UPDATE_EVERY = 3 * S
 COPY_EVERY = 2 * S
 """The same of images of a machine that are put back later, in some worlds without other releases."""
 
+IMAGES_EVERY = 6 * S
+"""The same of restarts of several machines from images of different ages: see `draw_images`."""
+
 CORRUPT_EVERY = 3 * S
 """The same of wrong tables, which comes with comparisons: see `draw_comparisons`."""
 
@@ -264,6 +267,7 @@ def draw_world(world: World) -> Knobs:
     knobs = draw_upgrade_from_0_4(world.rng("upgrade from 0.4"), knobs)
     if knobs.has_failures:
         knobs = replace(knobs, has_skip_snapshots=world.rng("has-skip-snapshots").random() < 0.5)
+    knobs = draw_images(world.rng("has images"), knobs)
     rng = world.rng("workers")
     if knobs.is_old or rng.random() < 0.7:
         return knobs
@@ -303,6 +307,16 @@ def draw_copies(rng: random.Random, knobs: Knobs) -> Knobs:
     if rng.random() < 0.85 or knobs.servers < 3 or knobs.is_old or knobs.is_former:
         return knobs
     return replace(knobs, faults=knobs.faults | {"old-copy": COPY_EVERY})
+
+
+def draw_images(rng: random.Random, knobs: Knobs) -> Knobs:
+    """The same world, in which several machines may restart from disk images (see `images`)."""
+    excluded = {"membership", "wipe", "damage", "old-copy", "corrupt", "update"}
+    if rng.random() < 0.8 or knobs.servers < 2 or knobs.faults.keys() & excluded:
+        return knobs
+    if knobs.has_failures:
+        return knobs  # an image does not record which commands its server has applied since
+    return replace(knobs, faults=knobs.faults | {"images": IMAGES_EVERY})
 
 
 def draw_tries(rng: random.Random, knobs: Knobs) -> Knobs:

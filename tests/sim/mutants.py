@@ -74,6 +74,7 @@ from tests.sim import (  # noqa: F401  (register their own)
     mutants_of_replies,
     mutants_of_skips,
     mutants_of_spent_holds,
+    mutants_of_stale_disks,
     mutants_of_the_table,
     mutants_of_tries,
     mutants_of_users,
@@ -206,7 +207,7 @@ def who_has_lost_entries_votes(patch: Patch) -> None:
 )
 def an_old_copy_of_a_disk_votes(patch: Patch) -> None:
     """Pitfall 26: what others remember of this server does not count."""
-    patch.setattr(recollection, "may_elect", lambda replica, last_term, last_index: True)
+    patch.setattr(recollection, "may_elect", lambda replica: True)
 
 
 @mutant

@@ -39,6 +39,7 @@ from resplock.raft.entries import (
 )
 from resplock.raft.messages import AppendReply, HeartbeatReply, Message, PreVoteRequest, VoteReply
 from resplock.raft.ready import Ready
+from resplock.raft.roles import Role
 from resplock.state.table import LockTable
 from resplock.types import Index, LockName, NodeId, Term
 from tests.sim import ballast, naming
@@ -123,6 +124,10 @@ class Safety:
         """When a server could last not use its table."""
         self._blocked: dict[int, int | None] = {}
         """The calls that wait, by their tickets."""
+        self.has_intact_quorum = True
+        """False while so many servers run on detectably stale images that no leader may be elected."""
+        self._stale_votes: dict[int, tuple[int, str]] = {}
+        """The term and vote of each process when it was first seen to be stale, by its incarnation."""
 
     # --- the log ---------------------------------------------------------------------------------
 
@@ -184,6 +189,13 @@ class Safety:
         found = process.node.comparison.last
         if found is not None and not found.are_equal and found.keys != (ballast.NAME,):
             raise Violation(f"I10: {process.id} has compared the tables: {found}, {found.keys}")
+        if core.has_forgotten or process.host.disk.awaits_catch_up:
+            self._check_stale(process)
+        if not self.has_intact_quorum and core.is_leader:
+            raise Violation(
+                f"I2: {core.id} leads without an intact quorum, and would issue the fencing tokens from "
+                f"{core.last_index + 1} to {self.high_commit[0]} again"
+            )
         if core.is_leader and self.leaders.get(core.term) != core.id:
             self._check_leader(process)
         commit_index = core.commit_index
@@ -199,6 +211,19 @@ class Safety:
             self._check_durable(process, commit_index, term)
             for caller in self._simulation.failing:
                 caller.checks.read_log(core)
+
+    def _check_stale(self, process: Process) -> None:
+        """A server that has learned that it is stale, even before a restart, neither votes nor campaigns."""
+        core, disk = process.core, process.host.disk
+        disk.awaits_catch_up = core.has_forgotten or not core.has_had_all
+        if not disk.awaits_catch_up:
+            return
+        if core.role not in (Role.FOLLOWER, Role.LEARNER):
+            raise Violation(f"pitfall 26: {core.id} is stale, and is a {core.role.name}")
+        vote = (core.term, core.vote)
+        before = self._stale_votes.setdefault(process.incarnation, vote)
+        if vote != before and core.vote not in ("", core.id):
+            raise Violation(f"pitfall 26: {core.id} is stale, and votes for {core.vote}")
 
     def _check_applied(self, process: Process, committed: Sequence[Entry]) -> None:
         """State machine safety: all apply the same, in the same order."""
@@ -333,11 +358,7 @@ class Safety:
 
     def _check_vote(self, process: Process, message: VoteReply) -> None:
         disk = process.host.disk
-        reports = process.core.reports
-        if disk.has_lost and not all(
-            voter.uuid in reports or voter.uuid == process.host.uuid
-            for voter in process.core.configuration.voters
-        ):
+        if disk.has_lost and not process.core.has_had_all:
             raise Violation(f"{message} left, and its log has lost entries before {disk.mark}")
         durable = disk.hard_state
         if durable.term == message.term and durable.vote != message.to_id:

@@ -18,6 +18,7 @@ from tests.sim import campaign
 from tests.sim.elements import answer_of
 from tests.sim.knobs import FAULTS, Knobs, draw, draw_world
 from tests.sim.library_scripts import NAMES, is_done
+from tests.sim.mutants_of_stale_disks import IMAGES
 from tests.sim.planting import LIBRARIES, LINES, MEMBERS, PAUSES, STRINGS, WORKERS
 from tests.sim.simulation import Report, Simulation, simulate
 from tests.sim.world import MS, S, World
@@ -132,6 +133,16 @@ def test_tables_are_compared_among_all_that() -> None:
     assert [each.groups for each in found if each] == [(("n1", "n2", "n3"),)]
 
 
+@pytest.mark.parametrize(
+    ("servers", "seed", "outcome"), [(3, 1, "stale majority"), (5, 2, "stale minority")]
+)
+def test_machines_restart_from_disk_images(servers: int, seed: int, outcome: str) -> None:
+    world = IMAGES | {"servers": servers, "healed": 8 * S}
+    report = Simulation(seed, knobs=replace(draw(World(seed).rng("knobs")), **world)).run()
+    assert report.violation == ""
+    assert report.met[outcome] > 0
+
+
 def _digest(hash_seed: str) -> str:
     command = [sys.executable, "-m", "tests.sim", "--seeds", "2", "--start", "40", "--jobs", "1"]
     environment = {**os.environ, "PYTHONHASHSEED": hash_seed}
@@ -157,7 +168,7 @@ def test_reading_along_changes_nothing() -> None:
 
 def test_every_kind_of_fault_strikes_somewhere() -> None:
     drawn = {kind for seed in range(200) for kind in draw_world(World(seed)).faults}
-    assert drawn == {*FAULTS, "sever", "update", "old-copy", "corrupt"}
+    assert drawn == {*FAULTS, "sever", "update", "old-copy", "images", "corrupt"}
 
 
 def test_pauses_make_a_resource_without_fencing_lose_updates() -> None:

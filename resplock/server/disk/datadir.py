@@ -8,7 +8,7 @@ I/O.
       identity             format, node id, uuid, and from format 2 on the feature level; if it exists, the
                            directory is complete
       cluster              (resplock.server.bootstrap)
-      marks                (resplock.server.recollection)
+      marks  stale         (resplock.server.recollection)
       log/  snapshots/     (resplock.server.disk.log)
       differences/         (resplock.server.disk.differences)
       unapplied            (resplock.server.rebuilding)
@@ -62,6 +62,8 @@ _OURS = frozenset(
         "users.new",
         "marks",
         "marks.new",
+        "stale",
+        "stale.new",
         "log",
         "log.new",
         "snapshots",

@@ -60,9 +60,43 @@ def test_it_says_how_the_server_stands() -> None:
 def test_it_says_that_the_disk_is_an_old_copy_until_all_is_there_again() -> None:
     cluster = Cluster(3)
     log = log_of(cluster, "n3")
-    cluster.core("n3").has_forgotten = True
+    cluster.core("n3").mark_stale()
     [line] = said(log)
     assert "an old copy of the data directory was put back" in line
     cluster.elect("n1")
     cluster.tick(count=2)
-    assert said(log) == ["this server has everything again, and votes", "a leader was elected"]
+    assert said(log) == ["a leader was elected", "this server has everything again, and votes"]
+
+
+def test_a_stale_disk_is_logged_even_if_the_node_catches_up_between_two_polls() -> None:
+    cluster = Cluster(3)
+    log = log_of(cluster, "n3")
+    cluster.core("n3").mark_stale()
+    cluster.elect("n1")
+    cluster.tick(count=2)
+    stale, _, caught_up = said(log)
+    assert "an old copy of the data directory was put back" in stale
+    assert caught_up == "this server has everything again, and votes"
+
+
+def test_every_election_between_two_polls_is_logged_and_counted() -> None:
+    cluster = Cluster(3)
+    log = log_of(cluster, "n1")
+    cluster.elect("n1")
+    cluster.elect("n2")
+    assert said(log) == ["this server is the leader", "a leader was elected"]
+    assert log.elections == 2
+
+
+def test_a_learner_that_is_promoted_between_two_polls_logs_both_steps() -> None:
+    cluster = Cluster(2, learners=1)
+    log = log_of(cluster, "n3")
+    cluster.elect("n1")
+    leader = cluster.core("n1")
+    leader.propose_configuration(configurations.with_voter(leader.configuration, NodeId("n3")))
+    cluster.settle()
+    assert said(log) == [
+        "this server is a learner, and becomes a voter once it has caught up",
+        "a leader was elected",
+        "this server was promoted to voter",
+    ]
