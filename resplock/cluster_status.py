@@ -92,9 +92,10 @@ class ClusterStatus:
             text = f"{nodes}; {self.leader_id} leads term {self._term}"
             return text if self.can_decide else f"{text}, without a majority"
         text = f"{nodes}; no leader is known"
-        if not self._up:
+        with_log = [answer for answer in self._up if answer["last_log_index"]]
+        if not with_log:
             return text
-        newest = max(self._up, key=lambda each: (each["last_log_term"], each["last_log_index"]))
+        newest = max(with_log, key=lambda each: (each["last_log_term"], each["last_log_index"]))
         return f"{text}; {newest['id']} has the newest log of those that are up"
 
     @property

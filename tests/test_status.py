@@ -193,6 +193,11 @@ class TestTrouble:
         )
         assert "n2 has the newest log" in cluster.headline
 
+    def test_an_empty_log_is_not_the_newest(self) -> None:
+        empty = {"last_log_term": 0, "last_log_index": 0}
+        cluster = cluster_of({id: answer(id, "learner", **empty) for id in ("n1", "n2", "n3")})
+        assert cluster.headline.endswith("no leader is known")
+
     def test_a_leader_that_has_no_room_for_another_client(self) -> None:
         cluster = cluster_of(
             {

@@ -42,6 +42,7 @@ from resplock.server.disk import snapshot_files
 from resplock.server.disk.datadir import DataDirectory
 from resplock.server.disk.log import Log
 from resplock.server.engine import Engine
+from resplock.server.health import DataPaths
 from resplock.server.lease_promise import LeasePromise
 from resplock.server.peers import Identity, Peers
 from resplock.server.recollection import Recollection
@@ -194,6 +195,7 @@ class Server:
             port=ports.port,
             peers=peers,
             tls=self._tls,
+            paths=DataPaths(self._directory.path, bootstrap.find_set_aside(self._directory.path)),
         )
         answers = Answers(context)
         clients.dispatcher.answer_locally = answers.answer

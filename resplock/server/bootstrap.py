@@ -22,6 +22,7 @@ from __future__ import annotations
 import asyncio
 import hashlib
 import os
+import shlex
 import time
 import zlib
 from collections.abc import Callable, Mapping
@@ -512,12 +513,22 @@ def _begin_anew(directory: DataDirectory, cluster: ClusterFile, error: StorageEr
     logger.error(
         f"{directory.node_id} has lost acknowledged data: it joins as a new server once the leader has "
         "added it, and then gets everything from the leader",
+        if_majority_lost_data=f"resplock restore {shlex.quote(str(aside))} --accept-data-loss "
+        f"--data-dir NEW_DIR --node-id {directory.node_id}",
         reason=str(error),
         set_aside=str(aside),
         old_uuid=old,
         uuid=directory.uuid,
     )
     return cluster
+
+
+def find_set_aside(path: Path) -> Path | None:
+    """Return the directory in which this node last set corrupt data aside, if any. Raises StorageError."""
+    with storage_errors(path, "look for data that was set aside"):
+        logs = [log for log in path.glob("damaged-*/log") if log.is_dir()]
+        # Not by name: a number is reused once the operator has moved that directory away.
+        return max(logs, key=lambda log: (log.stat().st_mtime_ns, log)).parent if logs else None
 
 
 def _next_damaged(path: Path) -> Path:

@@ -6,12 +6,15 @@ them as soon as its ports are open, whatever else it is waiting for.
 
 from __future__ import annotations
 
+import shlex
 from collections.abc import Callable
-from typing import Protocol
+from pathlib import Path
+from typing import NamedTuple, Protocol
 
 import msgspec
 
 from resplock.node import Node
+from resplock.raft.core import RaftCore
 from resplock.server.clocks import now_ms
 from resplock.server.peers.peers import LinkStatus
 from resplock.server.topology import View
@@ -34,6 +37,15 @@ class Condition(msgspec.Struct, frozen=True):
         return self.state in ("leading", "following")
 
 
+class DataPaths(NamedTuple):
+    """The directories that `resplock restore` can read on this node."""
+
+    directory: Path
+    set_aside: Path | None = None
+    """Where the node last moved a corrupt or truncated log, if it ever did."""
+
+
+_RUNBOOK = "docs/runbooks.md#a-majority-has-lost-data"
 _MEANS_DOWN = (
     *("not connected yet", "connect call failed", "connection refused", "no answer in time"),
     *("it closed the connection", "connection reset", "unreachable", "no route to host"),
@@ -63,7 +75,9 @@ class ConditionLog:
         return condition, stamp_ms - self._since_ms
 
 
-def judge(node: Node, view: View, link: Links, awaits_users: bool = False) -> Condition:
+def judge(
+    node: Node, view: View, link: Links, paths: DataPaths, awaits_users: bool = False
+) -> Condition:
     """Return the condition of a node. awaits_users: whether it refuses clients until it knows the users."""
     if node.hindrance is not None:
         return Condition(*node.hindrance)
@@ -88,7 +102,9 @@ def judge(node: Node, view: View, link: Links, awaits_users: bool = False) -> Co
             "RAFT.ADD",
         )
     if view.leader is None:
-        return _leaderless(view, link, node.core.has_forgotten)
+        if view.nodes == (view.me,) and not view.me.is_voter:
+            return _joining(view, paths)
+        return _leaderless(node.core, view, link, paths)
     status = link(view.leader.id)
     follows = f"following {view.leader.id}"
     if status is not None and not status.connected:
@@ -127,21 +143,67 @@ def _stuck(node: Node) -> Condition:
     return Condition("stuck", message, advice)
 
 
-def _leaderless(view: View, link: Links, has_forgotten: bool) -> Condition:
-    if view.nodes == (view.me,) and not view.me.is_voter:
+def _joining(view: View, paths: DataPaths) -> Condition:
+    me = view.me
+    if paths.set_aside is None:
         return Condition(
             "joining",
             "waiting to be added with RAFT.ADD",
-            f"call RAFT.ADD {view.me.id} {view.me.address}@{view.me.peer_port} on a node of the cluster",
+            f"call RAFT.ADD {me.id} {me.address}@{me.peer_port} on a node of the cluster. This needs a "
+            f"leader: if a majority of the nodes has lost its data, see {_RUNBOOK}",
         )
-    if has_forgotten:
-        return Condition(
-            "leaderless",
-            f"no leader is known, and {view.me.id} does not vote, because an old copy of its data "
-            "directory was put back",
-            "start all other nodes: they have what it lacks. If the data of one is lost for good, make a new "
-            "cluster with `resplock restore` from the node with the newest log",
-        )
+    return Condition(
+        "joining",
+        f"{me.id} lost acknowledged log entries, moved its data to {paths.set_aside}, and is waiting for a "
+        "leader to add it again",
+        "start the other nodes: their leader adds it automatically. If a majority of the nodes has lost "
+        f"data, no leader can be elected: {_restore_advice(me.id, paths.set_aside, accepts_loss=True)}",
+    )
+
+
+def _restore_advice(id: NodeId, source: Path, accepts_loss: bool = False) -> str:
+    flag = " --accept-data-loss" if accepts_loss else ""
+    return (
+        "stop all nodes and create a new cluster from the one with the newest data. On this node, that is "
+        f"`resplock restore {shlex.quote(str(source))}{flag} --data-dir NEW_DIR --node-id {id}`. "
+        f"See {_RUNBOOK}"
+    )
+
+
+def _voters_with_data_loss(core: RaftCore, link: Links) -> list[NodeId]:
+    """Return the voters that run with a stale log, or with a new data directory, and so cannot vote."""
+    lost = set(core.stale_voters())
+    for voter in core.configuration.voters:
+        status = link(voter.id)
+        if status is not None and status.uuid and status.uuid != voter.uuid:
+            lost.add(voter.id)
+    return sorted(lost)
+
+
+def _leaderless(core: RaftCore, view: View, link: Links, paths: DataPaths) -> Condition:
+    unreachable = _unreachable(view, link)
+    lost = _voters_with_data_loss(core, link)
+    if not lost:
+        return unreachable or Condition("leaderless", "no leader is known")
+    cause = (
+        f"{lost[0]} does not vote, because it has"
+        if len(lost) == 1
+        else f"{' and '.join(lost)} do not vote, because they have"
+    ) + " lost acknowledged log entries (an old copy of a data directory, or a failed disk)"
+    restore = _restore_advice(view.me.id, paths.directory)
+    # An unreachable node may be a leader that has already caught the others up.
+    if unreachable is None and len(core.configuration.voters) - len(lost) < view.quorum:
+        return Condition("leaderless", f"no leader can be elected: {cause}", restore)
+    return Condition(
+        "leaderless",
+        f"{unreachable.message if unreachable else 'no leader is known'}; {cause}",
+        f"start and connect all other nodes: {view.quorum} nodes with intact data are needed to elect a "
+        f"leader. If fewer are left, {restore}",
+    )
+
+
+def _unreachable(view: View, link: Links) -> Condition | None:
+    """Return the condition of a leaderless node that cannot reach some peers; None if it reaches all."""
     missing, is_refused = [], False
     for other in view.others:
         status = link(other.id)
@@ -150,7 +212,7 @@ def _leaderless(view: View, link: Links, has_forgotten: bool) -> Condition:
             is_refused = is_refused or not any(each in reason.lower() for each in _MEANS_DOWN)
             missing.append(f"{other.id} at {other.address} ({reason})")
     if not missing:
-        return Condition("leaderless", "no leader is known")
+        return None
     return Condition(
         "leaderless",
         f"no leader is known, and there is no connection to {' and '.join(missing)}",

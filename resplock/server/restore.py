@@ -97,7 +97,7 @@ def restore_into(
             raise StorageError(
                 f"{source}: contains no commands, because its node has received none from a leader. Use "
                 "another node's directory, or, if this node has set damaged data aside, the directory "
-                "damaged-1 in it."
+                "damaged-1 in it, with --accept-data-loss. If no node has any data, use --empty."
             )
         now_ms = unix_ms()
         if source is not None and not accept_clock:

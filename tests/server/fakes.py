@@ -243,7 +243,7 @@ class FakeEngine:
             is_leader=True,
             is_sole_voter=False,
             is_removed=False,
-            has_forgotten=False,
+            stale_voters=list,
             is_unfit=False,
             id="n1",
             leader_id="n1",

@@ -27,7 +27,7 @@ def core(leader: str | None, *voters: Member, term: int = 1, learners: Any = ())
     return SimpleNamespace(
         term=term,
         leader_id=leader,
-        has_forgotten=False,
+        stale_voters=list,
         is_unfit=False,
         configuration=Configuration(voters=voters, learners=tuple(learners)),
     )

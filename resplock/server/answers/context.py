@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable, Coroutine, Mapping
 from dataclasses import dataclass, field
+from pathlib import Path
 from typing import Any, Protocol, TypeAlias
 
 import msgspec
@@ -16,7 +17,7 @@ from resplock.server.clients.connection import Connection
 from resplock.server.clients.registry import Clients
 from resplock.server.clocks import now_ms, unix_ms
 from resplock.server.engine import Engine
-from resplock.server.health import Condition, ConditionLog, judge
+from resplock.server.health import Condition, ConditionLog, DataPaths, judge
 from resplock.server.peers import Hello, Identity, LinkStatus
 from resplock.server.tls import TlsKeeper
 from resplock.server.topology import Topology, View
@@ -95,6 +96,7 @@ class ServerContext:
     start_bytes: int = 0
     """The resident memory of the process when it was ready, its locks included."""
     peers: Transport | None = None
+    paths: DataPaths = field(default_factory=lambda: DataPaths(Path()))
     rate: Rate = field(init=False)
     """The rate of commands of this node's clients."""
     topology: Topology = field(init=False)
@@ -112,7 +114,7 @@ class ServerContext:
     def _judge(self) -> Condition:
         node = self.engine.node
         awaits_users = bool(self.clients.starting) and not node.is_abreast
-        return judge(node, self.view(), self.link, awaits_users)
+        return judge(node, self.view(), self.link, self.paths, awaits_users)
 
     def run_in_background(self, work: Coroutine[Any, Any, None]) -> None:
         """Run the rest of a handler that waits for other nodes. It replies through its connection."""

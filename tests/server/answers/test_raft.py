@@ -387,9 +387,22 @@ class TestHealth:
 
     def test_a_node_whose_disk_is_an_old_copy(self) -> None:
         server = self.follower(None)
-        server.engine.node.core.has_forgotten = True
+        server.engine.node.core.stale_voters = lambda: ["n2"]
         status, message = self.health(server)
         assert (status, "n2 does not vote" in message) == ("NOT_SERVING", True)
+        assert ask(server, b"RAFT.HEALTH")["advice"].startswith(b"start and connect all other")
+
+    def test_a_restore_comes_first_only_if_all_nodes_are_connected(self) -> None:
+        server = self.follower(None)
+        server.engine.node.core.stale_voters = lambda: ["n1", "n2"]
+        condition, _ = server.context.condition.look()
+        assert condition.message.startswith("no leader can be elected: n1 and n2 do not vote")
+        assert condition.advice.startswith("stop all nodes")
+        server.context.peers = FakePeers(None)
+        condition, _ = server.context.condition.look()
+        assert "there is no connection to n3" in condition.message
+        assert condition.advice.startswith("start and connect all other nodes")
+        assert "resplock restore" in condition.advice
 
     def test_a_node_that_was_removed(self) -> None:
         server = self.follower(None)
