@@ -554,6 +554,11 @@ SNAPSHOT_ATTEMPTS_MAX = 4
 
 # --- the process ---------------------------------------------------------------------------------
 
+HOLDS_INDEXED_MIN = 32
+"""A lock with at least this many holds, or spent holds, keeps them in an index. No result depends on it."""
+HOLDS_PER_BLOCK = 64
+"""Holds in one block of that index. An update copies a block and the list of blocks, so the square root of
+HOLDERS_PER_LOCK is fastest."""
 ENDS_PREPARED = 4_000
 """Ends of the near future that one tick sorts, if there are more: 5 ms of work."""
 STALL_FATAL_MS = 20_000

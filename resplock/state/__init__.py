@@ -5,6 +5,7 @@ Pure. `table.LockTable.apply` is the only way to change it, and `queries` the on
     table.py          apply: operations in, answers out; operations on plain locks
     ledger.py         the contents of the table, and the changes that keep them consistent
     records.py        the frozen records that snapshots keep
+    hold_index.py     the holds of a lock that has many, indexed by owner and end time
     collections.py    the elements of hashes, sets, sorted sets and lists
 
     grants.py         whether a lock can be granted, why not, and the resulting hold

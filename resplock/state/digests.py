@@ -29,6 +29,7 @@ from resplock.operations import Advice
 from resplock.state.chunks import TITLES, AnswersChunk, MeansChunk, ScriptClockChunk, UsersChunk
 from resplock.state.collections import Collection
 from resplock.state.frozen_table import FrozenTable
+from resplock.state.hold_index import HoldIndex
 from resplock.state.records import Hold, Lock, Place
 from resplock.state.table import LockTable
 from resplock.types import LockName
@@ -70,9 +71,16 @@ class TableDigest:
 
     def _digested(self, content: FrozenTable) -> Iterator[bool]:
         while (locks := content.locks.next_slot()) is not None:
-            for count, (name, lock) in enumerate(locks, 1):
-                self._add(name, _of_lock(name, lock))
-                if count % _PIECE == 0:
+            count = 0
+            for name, lock in locks:
+                holds = 1 if lock.extra is None else max(len(lock.holds) + len(lock.spent), 1)
+                if holds > _PIECE:
+                    yield from self._add_in_pieces(name, lock)
+                else:
+                    self._add(name, _of_lock(name, lock))
+                count += holds
+                if count >= _PIECE:
+                    count = 0
                     yield True
             yield True
         while (collections := content.collections.next_slot()) is not None:
@@ -106,6 +114,15 @@ class TableDigest:
                 digest.update(_encode(meaning(answer)))
             yield True
         self.others[TITLES[AnswersChunk]] = digest.digest()
+
+    def _add_in_pieces(self, name: LockName, lock: Lock) -> Iterator[bool]:
+        """Add the digest that `_of_lock` would return, with pauses, for a lock with many holds."""
+        holds: list[msgspec.Raw] = []
+        spent: list[msgspec.Raw] = []
+        yield from _encode_in_pieces(lock.holds, holds)
+        yield from _encode_in_pieces(lock.spent, spent)
+        extra = lock.extra and replace(lock.extra, spent=_joined(spent))
+        self._add(name, _of_lock(name, replace(lock, holds=_joined(holds), extra=extra)))
 
     def _add(self, name: LockName, digest: bytes) -> None:
         """Add the digest of a key's lock, or of its elements."""
@@ -144,6 +161,19 @@ def _of_lock(name: LockName, lock: Lock) -> bytes:
     return blake2b(encoded, digest_size=DIGEST_BYTES).digest()
 
 
+def _encode_in_pieces(records: Iterable[Any], encoded: list[msgspec.Raw]) -> Iterator[bool]:
+    """Append the encoded `meaning` of each record to `encoded`, and pause after each piece."""
+    for record in records:
+        encoded.append(msgspec.Raw(_encode(meaning(record))))
+        if len(encoded) % _PIECE == 0:
+            yield True
+
+
+def _joined(encoded: list[msgspec.Raw]) -> Any:
+    """Return encoded records as one array that `meaning` leaves as it is. No records stay the default."""
+    return msgspec.Raw(_encode(encoded)) if encoded else ()
+
+
 def _pieces_of(collection: Collection) -> Iterator[Iterable[Any]]:
     """Yield the elements or items of a key, some at a time."""
     items, elements = collection.items, list(collection.elements.items())
@@ -169,6 +199,6 @@ def meaning(value: Any) -> Any:
         while len(values) > needed and values[-1] == defaults[len(values) - needed - 1]:
             values.pop()
         return [value.__struct_config__.tag, *map(meaning, values)]
-    if isinstance(value, tuple | list):
+    if isinstance(value, tuple | list) or type(value) is HoldIndex:
         return [*map(meaning, value)]
     return value

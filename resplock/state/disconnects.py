@@ -16,15 +16,15 @@ from resplock.operations import ClientId, Granted, NodeGone, Unblocked, Undelive
 from resplock.state import releases
 from resplock.state.handover import leave, promote
 from resplock.state.ledger import Ledger
+from resplock.state.queues import index_in, sort_key
 from resplock.state.records import Hold, Lock, Place
 from resplock.types import LockName
 
 
 def disconnect(ledger: Ledger, clients: Iterable[ClientId], index: int) -> None:
     """End what belongs to these connections: now, or partly in later entries if it is too much."""
-    for client in clients:
-        if ledger.queues.by_client.count(client) or ledger.tied.count(client):
-            ledger.departing[client] = None
+    waiting, tied = ledger.queues.by_client, ledger.tied
+    ledger.add_departing([each for each in clients if waiting.count(each) or tied.count(each)])
     end_departing(ledger, index)
 
 
@@ -50,10 +50,16 @@ def end_departing(ledger: Ledger, index: int) -> None:
     A client that has disconnected must not be granted what another one leaves. So first all their waits end,
     from the back of the queues, and then their holds.
     """
-    for place in places_of_departing(ledger):
+    keys = ledger.departing_places
+    # Stale keys differ between replicas, so they must not decide whether the budget was enough.
+    stale = 0
+    while stale < len(keys) and departing_place(ledger, keys[stale]) is None:
+        stale += 1
+    del keys[:stale]
+    while keys:
         if ledger.ends_left <= 0:
             return
-        if ledger.queues.places.get(place.index) is place:
+        if (place := departing_place(ledger, keys.pop())) is not None:
             ledger.ends_left -= limits.PLACE_END_COST
             lose_client(ledger, place, index)
     for client in list(ledger.departing):
@@ -67,15 +73,12 @@ def end_departing(ledger: Ledger, index: int) -> None:
         del ledger.departing[client]
 
 
-def places_of_departing(ledger: Ledger) -> list[Place]:
-    """Return the places of disconnected clients, from the back of the queues to the front."""
-    queues = ledger.queues
-    places = [
-        queues.places[number]
-        for client in ledger.departing
-        for number in queues.by_client.any_of(client)
-    ]
-    return sorted(places, key=lambda place: (place.options.priority, -place.index))
+def departing_place(ledger: Ledger, key: int) -> Place | None:
+    """Return the place for a key of `ledger.departing_places`, or None if the key is stale."""
+    place = ledger.queues.places.get(index_in(key))
+    if place is None or place.client not in ledger.departing:
+        return None
+    return place if sort_key(place.options.priority, place.index) == key else None
 
 
 def lose_client(ledger: Ledger, place: Place, index: int) -> None:

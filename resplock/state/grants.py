@@ -22,6 +22,7 @@ from resplock.operations import (
     Refused,
 )
 from resplock.state.backoff import FREE
+from resplock.state.hold_index import permits_by_kind
 from resplock.state.ledger import Ledger
 from resplock.state.records import (
     FREE_LOCK,
@@ -32,6 +33,7 @@ from resplock.state.records import (
     Lock,
     Mode,
     Place,
+    hold_kind,
     mode_of,
     new_hold,
     next_number,
@@ -94,11 +96,10 @@ def _fits_beside_spent(lock: Lock, extra: Extra, options: Options) -> bool:
     mode = mode_of(options)
     if mode is Mode.EXCLUSIVE or (lock.holds and mode is not lock.mode):
         return False
-    used = extra.used
-    for each in extra.spent:
-        if each.mode is not mode or (each.number is not None) is not options.numbered:
-            return False
-        used += each.permits
+    spent, kind = permits_by_kind(extra.spent), hold_kind(mode, numbered=options.numbered)
+    if len(spent) > 1 or kind not in spent:
+        return False
+    used = extra.used + spent[kind]
     if mode is Mode.SHARED:
         return True
     if lock.holds and is_numbered(lock) is not options.numbered:

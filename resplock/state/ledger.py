@@ -17,17 +17,19 @@ Invariants (`check` recomputes them; tests and the simulator call it):
 
 from __future__ import annotations
 
+from bisect import bisect_left
 from collections import OrderedDict
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 
 from resplock import levels, limits
 from resplock.operations import Answer, ClientId, Ended, Event, Offered, Published
 from resplock.state.backoff import HoldMeans
 from resplock.state.collections import Collections
 from resplock.state.groups import ClientGroups, Groups, Holding
+from resplock.state.hold_index import HoldIndex, earliest, unshared
 from resplock.state.item_waits import ItemWaits
 from resplock.state.libraries import Libraries
-from resplock.state.queues import Queues
+from resplock.state.queues import Queues, sort_key
 from resplock.state.rates import Rates
 from resplock.state.records import (
     FREE_LOCK,
@@ -41,9 +43,9 @@ from resplock.state.records import (
     Place,
     SpentHold,
     Totals,
-    earliest,
     sooner,
     with_changed,
+    with_indexes,
     with_queue,
     without_holds,
     without_repeatable_release,
@@ -109,6 +111,9 @@ class Ledger:
         """The holds that end together with each client's connection."""
         self.departing: dict[ClientId, None] = {}
         """Disconnected clients that still have places or holds, in the order in which they disconnected."""
+        self.departing_places: list[int] = []
+        """The `sort_key` of each place of these clients, ascending and unique. It may also have stale keys,
+        of places that have ended or have another client now."""
         self.skipped: set[int] = set()
         """The indexes of the commands that were left out and whose SKIP entries are not applied yet. The node
         maintains it (`resplock.node.taint`). No command depends on it, and digests ignore it."""
@@ -281,13 +286,13 @@ class Ledger:
         if lock is before:
             return
         if lock is not None:
-            for hold in lock.holds:
+            for hold in unshared(lock.holds, (before or FREE_LOCK).holds):
                 if lock.mode < Mode.HASH:
                     self.owners.remove(hold.owner, name)
                 self._untie(name, hold)
         self.put(name, lock, before or FREE_LOCK)
         if before is not None:
-            for hold in before.holds:
+            for hold in unshared(before.holds, (lock or FREE_LOCK).holds):
                 if before.mode < Mode.HASH:
                     self.owners.add(hold.owner, name)
                 self._tie(name, hold)
@@ -324,12 +329,16 @@ class Ledger:
                 lock = self.locks.get(name)
                 self.put(name, lock, with_queue(lock or FREE_LOCK, is_waited_for=True))
         self.queues.add(place)
+        if self.departing and place.client in self.departing:
+            self._add_departing_places([place])
         if self.undo is not None:
             self.undo.places.append((None, place))
 
     def replace_place(self, old: Place, new: Place) -> None:
         """Replace a place by one with the same index, priority, locks and owner."""
         self.queues.replace(old, new)
+        if self.departing and new.client in self.departing:
+            self._add_departing_places([new])
         if self.undo is not None:
             self.undo.places.append((old, new))
 
@@ -343,6 +352,30 @@ class Ledger:
                 lock = self.locks.get(name)
                 assert lock is not None, "a lock with a queue is not in the table"
                 self.put(name, lock, with_queue(lock, is_waited_for=False))
+
+    def add_departing(self, clients: Iterable[ClientId]) -> None:
+        """Mark clients as disconnected. Their places must be in the queues already."""
+        places: list[Place] = []
+        for client in clients:
+            if client not in self.departing:
+                self.departing[client] = None
+                indexes = self.queues.by_client.any_of(client)
+                places.extend([self.queues.places[index] for index in indexes])
+        self._add_departing_places(places)
+
+    def _add_departing_places(self, places: list[Place]) -> None:
+        keys = self.departing_places
+        added: list[int] = []
+        for place in places:
+            key = sort_key(place.options.priority, place.index)
+            position = bisect_left(keys, key)
+            if position == len(keys) or keys[position] != key:
+                added.append(key)
+        if len(added) == 1:
+            keys.insert(bisect_left(keys, added[0]), added[0])
+        elif added:
+            keys.extend(added)
+            keys.sort()
 
     def end_ticket(self, place: Place, outcome: Answer) -> None:
         """Answer the command that is blocked for a place, if there is one."""
@@ -427,7 +460,7 @@ class Ledger:
         if lock.extra is None:
             self.add_plain(self.locks.writable(name), name, lock)
             return
-        self.put(name, None, lock)
+        self.put(name, None, with_indexes(lock))
         for hold in lock.holds:
             if lock.mode < Mode.HASH:
                 self.owners.add(hold.owner, name)
@@ -466,7 +499,12 @@ class Ledger:
         for client, holdings in tied.items():
             assert self.tied.members_of(client) == sorted(holdings), "the ties are off"
         self.queues.check()
+        departing = set(self.departing_places)
+        assert self.departing_places == sorted(departing), "departing places are out of order"
         for place in self.queues.places.values():
+            if place.client in self.departing:
+                key = sort_key(place.options.priority, place.index)
+                assert key in departing, "a place of a disconnected client is not indexed"
             for name in place.names:
                 waited_for = self.locks.get(name)
                 assert waited_for is not None, "a lock with a queue is not in the table"
@@ -498,6 +536,11 @@ class Ledger:
 
     def _check_lock(self, name: LockName, lock: Lock) -> None:
         extra, holds = lock.extra or NO_EXTRA, lock.holds
+        for sequence in (holds, extra.spent):
+            if isinstance(sequence, HoldIndex):
+                sequence.check()
+        versions = [hold.version for hold in holds]
+        assert versions == sorted(set(versions)), "holds are not in the order of their versions"
         assert holds or extra.is_waited_for or extra.reopens_ms, "a free lock is kept"
         assert extra.is_waited_for == bool(self.queues.count(name)), "a queue that is not there"
         assert sooner(earliest(holds), extra.reopens_ms) == lock.next_deadline_ms, "the end"

@@ -41,6 +41,7 @@ from resplock.operations import (
     Stats,
 )
 from resplock.state import backoff
+from resplock.state.hold_index import find_version
 from resplock.state.records import Mode
 from resplock.state.redis import data_types, keyspace, lcs, scripts, strings
 from resplock.state.views import lock_list
@@ -118,7 +119,7 @@ def _is_current(table: LockTable, query: CheckVersion) -> bool:
         collection = table.collections.get(query.name)
         assert collection is not None, "a key without its elements"
         return collection.has_version(query.version)
-    return lock is not None and any(hold.version == query.version for hold in lock.holds)
+    return lock is not None and find_version(lock.holds, query.version) is not None
 
 
 def _advice(table: LockTable, name: LockName, now_ms: int) -> Advice:

@@ -101,6 +101,11 @@ def sort_key(priority: int, index: int) -> int:
     return (PRIORITY_MAX - priority) << _INDEX_BITS | index
 
 
+def index_in(key: int) -> int:
+    """Return the index of the place that has this `sort_key`."""
+    return key & _INDEX_MASK
+
+
 class Queues:
     """All places, and the queue of each lock that has one."""
 

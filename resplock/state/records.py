@@ -18,7 +18,7 @@ from __future__ import annotations
 
 import enum
 from collections.abc import Sequence
-from typing import Annotated, TypeAlias
+from typing import TYPE_CHECKING, Annotated, TypeAlias
 
 import msgspec
 from msgspec import Meta
@@ -26,6 +26,8 @@ from msgspec.structs import asdict, replace
 
 from resplock.limits import INTEGER_MAX, OWNER_BYTES_MAX, OWNER_QUOTED_BYTES_MAX
 from resplock.operations import Answer, ClientId, Metadata, Options
+from resplock.state import hold_index
+from resplock.state.hold_index import earliest
 from resplock.types import LockName, Natural, StampMs
 
 Moment: TypeAlias = Annotated[int, Meta(ge=-INTEGER_MAX, le=INTEGER_MAX)]
@@ -146,6 +148,16 @@ class Hold(msgspec.Struct, frozen=True, gc=False, array_like=True):
         """The number of the hold, or None if it has none."""
         return None if self.terms is None else self.terms.number
 
+    @property
+    def kind(self) -> int:
+        """Always 0: unlike its spent holds, the holds of a lock are all of one kind."""
+        return 0
+
+    @property
+    def lookup_key(self) -> bytes:
+        """The key under which `hold_index.lookup` finds the hold: its owner."""
+        return self.owner
+
 
 def new_hold(
     now: Now,
@@ -223,6 +235,34 @@ class SpentHold(msgspec.Struct, frozen=True, gc=False, array_like=True):
         """When the place is free."""
         return max(self.delayed_until_ms, self.closed_until_ms)
 
+    @property
+    def kind(self) -> int:
+        """The `hold_kind` of the hold that has ended."""
+        return hold_kind(self.mode, numbered=self.number is not None)
+
+    @property
+    def lookup_key(self) -> bytes:
+        """The key under which `hold_index.lookup` finds the spent hold."""
+        return _spent_key(self.owner, is_released=self.is_released)
+
+
+def _spent_key(owner: bytes, *, is_released: bool) -> bytes:
+    """Return a lookup key that separates an owner's released holds from its other spent holds."""
+    return (b"+" if is_released else b"-") + owner
+
+
+def hold_kind(mode: Mode, *, numbered: bool) -> int:
+    """Return a number that is equal for holds with the same mode and the same use of SLOT."""
+    return 2 * mode + numbered
+
+
+if TYPE_CHECKING:  # In the table, a long tuple is replaced by a `hold_index.HoldIndex`.
+    Holds: TypeAlias = Sequence[Hold]
+    SpentHolds: TypeAlias = Sequence[SpentHold]
+else:  # What msgspec decodes.
+    Holds = tuple[Hold, ...]
+    SpentHolds = tuple[SpentHold, ...]
+
 
 class Extra(msgspec.Struct, frozen=True, gc=False, array_like=True):
     """The rare properties of a lock.
@@ -240,21 +280,20 @@ class Extra(msgspec.Struct, frozen=True, gc=False, array_like=True):
     used: Natural = 0
     delayed_until_ms: Natural = 0
     is_waited_for: bool = False
-    spent: tuple[SpentHold, ...] = ()
+    spent: SpentHolds = ()
     numbers: Natural = 0
     free_numbers: tuple[Natural, ...] = ()
 
     @property
     def reopens_ms(self) -> int:
         """When the delay, or the first of the spent holds, ends; 0 without any."""
-        next_ms = self.delayed_until_ms
-        for each in self.spent:
-            next_ms = sooner(next_ms, each.ends_ms)
-        return next_ms
+        if not self.spent:
+            return self.delayed_until_ms
+        return sooner(self.delayed_until_ms, earliest(self.spent))
 
 
 class Lock(msgspec.Struct, frozen=True, gc=False, array_like=True):
-    """Everything about one lock except its queue. `holds` starts with the oldest.
+    """Everything about one lock except its queue. `holds` starts with the oldest, so versions increase.
 
     `next_deadline_ms` is the earliest end among the holds, the spent holds and the delay, 0 if none ends by
     time. It is stored because every command needs it.
@@ -263,17 +302,25 @@ class Lock(msgspec.Struct, frozen=True, gc=False, array_like=True):
     delay. Commands take a short path then.
     """
 
-    holds: tuple[Hold, ...]
+    holds: Holds
     next_deadline_ms: Natural
     mode: Mode = Mode.EXCLUSIVE
     extra: Extra | None = None
 
     def hold_of(self, owner: bytes) -> Hold | None:
         """Return the hold of this owner, or None."""
-        for hold in self.holds:
+        holds = self.holds
+        if type(holds) is hold_index.HoldIndex:
+            found: Hold | None = holds.first(owner)
+            return found
+        for hold in holds:
             if hold.owner == owner:
                 return hold
         return None
+
+    def spent_of(self, owner: bytes, *, is_released: bool) -> list[SpentHold]:
+        """Return this owner's spent holds that have this value of `is_released`, in order."""
+        return hold_index.lookup(self.spent, _spent_key(owner, is_released=is_released))
 
     @property
     def limit(self) -> int:
@@ -286,7 +333,7 @@ class Lock(msgspec.Struct, frozen=True, gc=False, array_like=True):
         return 0 if self.extra is None else self.extra.delayed_until_ms
 
     @property
-    def spent(self) -> tuple[SpentHold, ...]:
+    def spent(self) -> SpentHolds:
         """The holds that have ended, but keep others out."""
         return () if self.extra is None else self.extra.spent
 
@@ -311,6 +358,14 @@ FREE_LOCK = Lock((), 0, Mode.EXCLUSIVE, NO_EXTRA)
 """A free lock. It is never in the table: changes start from it."""
 
 
+def with_indexes(lock: Lock) -> Lock:
+    """Return a lock from a snapshot with its holds and spent holds indexed, if it has many."""
+    extra = lock.extra
+    if extra is not None and extra.spent:
+        extra = replace(extra, spent=hold_index.indexed(extra.spent))
+    return Lock(hold_index.indexed(lock.holds), lock.next_deadline_ms, lock.mode, extra)
+
+
 def with_hold(lock: Lock, hold: Hold, options: Options) -> Lock:
     """Return the lock with one more hold, which must fit. The first hold decides the mode."""
     extra = lock.extra or NO_EXTRA
@@ -323,7 +378,8 @@ def with_hold(lock: Lock, hold: Hold, options: Options) -> Lock:
     if (number := hold.number) is not None:
         extra = _with_number_taken(extra, number)
     next_ms = sooner(lock.next_deadline_ms, hold.ends_ms)
-    return _made((*lock.holds, hold), next_ms, mode, extra)
+    holds = hold_index.appended(lock.holds, (hold,)) if lock.holds else (hold,)
+    return _made(holds, next_ms, mode, extra)
 
 
 def next_number(lock: Lock | None, limit: int) -> int | None:
@@ -353,7 +409,7 @@ def _with_numbers_given_back(extra: Extra, numbers: Sequence[int | None]) -> Ext
     given_back = [number for number in numbers if number is not None]
     if not given_back:
         return extra
-    return replace(extra, free_numbers=(*extra.free_numbers, *given_back))
+    return replace(extra, free_numbers=extra.free_numbers + tuple(given_back))
 
 
 def without_holds(lock: Lock, gone: Sequence[Hold], spent: Sequence[SpentHold] = ()) -> Lock:
@@ -362,27 +418,19 @@ def without_holds(lock: Lock, gone: Sequence[Hold], spent: Sequence[SpentHold] =
     spent: what is left of those that are gone.
     """
     extra = lock.extra or NO_EXTRA
-    holds = lock.holds
-    if len(gone) == len(holds):
-        holds = ()
-    elif len(gone) == 1:
-        place = holds.index(gone[0])
-        holds = holds[:place] + holds[place + 1 :]
-    else:
-        versions = {hold.version for hold in gone}
-        holds = tuple(hold for hold in holds if hold.version not in versions)
+    holds = hold_index.removed(lock.holds, gone)
     if extra.numbers:
         kept = {each.number for each in spent}
         numbers = [hold.number for hold in gone]
         extra = _with_numbers_given_back(extra, [each for each in numbers if each not in kept])
     if spent:
-        extra = replace(extra, spent=(*extra.spent, *spent))
+        extra = replace(extra, spent=hold_index.appended(extra.spent, spent))
     if not holds:
         return _without_holder(extra)
     if lock.mode is Mode.SEMAPHORE:
-        extra = replace(extra, used=extra.used - sum(hold.permits for hold in gone))
+        extra = replace(extra, used=extra.used - sum([hold.permits for hold in gone]))
     next_ms = lock.next_deadline_ms
-    if spent or (next_ms and any(hold.ends_ms == next_ms for hold in gone)):
+    if spent or (next_ms and earliest(gone) == next_ms):
         next_ms = sooner(earliest(holds), extra.reopens_ms)
     return _made(holds, next_ms, lock.mode, extra)
 
@@ -401,10 +449,28 @@ def with_spent(lock: Lock, spent: Sequence[SpentHold]) -> Lock:
 
     The numbers of the others are free.
     """
-    extra = lock.extra or NO_EXTRA
     kept = {each.version for each in spent}
-    numbers = [each.number for each in extra.spent if each.version not in kept]
-    extra = _with_numbers_given_back(replace(extra, spent=tuple(spent)), numbers)
+    gone = [each for each in lock.spent if each.version not in kept]
+    return _with_spent_left(lock, hold_index.indexed(spent), gone)
+
+
+def without_due_spent(lock: Lock, moment_ms: int) -> Lock:
+    """Return the lock without the spent holds that end by `moment_ms`. Their numbers are free."""
+    gone, left = hold_index.split_due(lock.spent, moment_ms)
+    return _with_spent_left(lock, left, gone)
+
+
+def without_spent_delay(lock: Lock, spent: SpentHold, now_ms: int) -> Lock:
+    """Return the lock with the delay of one spent hold ended. Its minimum hold time still applies."""
+    if spent.closed_until_ms <= now_ms:
+        return _with_spent_left(lock, hold_index.removed(lock.spent, [spent]), [spent])
+    changed = replace(spent, delayed_until_ms=0)
+    return _with_spent_left(lock, hold_index.replaced(lock.spent, spent, changed), [])
+
+
+def _with_spent_left(lock: Lock, left: SpentHolds, gone: Sequence[SpentHold]) -> Lock:
+    extra = replace(lock.extra or NO_EXTRA, spent=left)
+    extra = _with_numbers_given_back(extra, [each.number for each in gone])
     if not lock.holds:
         return _without_holder(extra)
     return _made(lock.holds, sooner(earliest(lock.holds), extra.reopens_ms), lock.mode, extra)
@@ -412,11 +478,12 @@ def with_spent(lock: Lock, spent: Sequence[SpentHold]) -> Lock:
 
 def with_changed(lock: Lock, old: Hold, new: Hold) -> Lock:
     """Return the lock with `new` in the place of `old`, which must have the same owner and permits."""
-    place = lock.holds.index(old)
-    holds = (*lock.holds[:place], new, *lock.holds[place + 1 :])
-    next_ms = sooner(lock.next_deadline_ms, new.ends_ms)
-    if old.ends_ms and old.ends_ms == lock.next_deadline_ms:
+    holds = hold_index.replaced(lock.holds, old, new)
+    next_ms = lock.next_deadline_ms
+    if next_ms and old.ends_ms == next_ms:
         next_ms = sooner(earliest(holds), lock.reopens_ms)
+    else:
+        next_ms = sooner(next_ms, new.ends_ms)
     return _made(holds, next_ms, lock.mode, lock.extra or NO_EXTRA)
 
 
@@ -427,12 +494,21 @@ def without_repeatable_release(lock: Lock, owner: bytes) -> Lock:
     release of an earlier one, and a lost hold may leave no record to tell the two apart.
     """
     extra = lock.extra or NO_EXTRA
-    if not [each for each in extra.spent if each.owner == owner and each.is_released]:
+    released = lock.spent_of(owner, is_released=True)
+    if not released:
         return lock
-    spent = [
-        replace(each, is_released=False) if each.owner == owner else each for each in extra.spent
-    ]
-    return replace(lock, extra=replace(extra, spent=tuple(spent)))
+    if len(released) == 1:
+        spent = hold_index.replaced(
+            extra.spent, released[0], replace(released[0], is_released=False)
+        )
+    else:  # They were released below feature level RELEASE_0_5.
+        spent = hold_index.indexed(
+            [
+                replace(each, is_released=False) if each.owner == owner else each
+                for each in extra.spent
+            ]
+        )
+    return replace(lock, extra=replace(extra, spent=spent))
 
 
 def with_delay(lock: Lock, until_ms: int) -> Lock:
@@ -447,19 +523,14 @@ def with_queue(lock: Lock, *, is_waited_for: bool) -> Lock:
     return _made(lock.holds, lock.next_deadline_ms, lock.mode, extra)
 
 
-def _made(holds: tuple[Hold, ...], next_ms: int, mode: Mode, extra: Extra) -> Lock:
-    plain = len(holds) == 1 and mode is Mode.EXCLUSIVE and holds[0].terms is None
+def _made(holds: Holds, next_ms: int, mode: Mode, extra: Extra) -> Lock:
+    plain = mode is Mode.EXCLUSIVE and len(holds) == 1 and holds[0].terms is None
     return Lock(holds, next_ms, mode, None if plain and extra == NO_EXTRA else extra)
 
 
 def sooner(one_ms: int, other_ms: int) -> int:
     """Return the earlier of two moments, where 0 is never."""
     return min(one_ms, other_ms) if one_ms and other_ms else one_ms or other_ms
-
-
-def earliest(holds: tuple[Hold, ...]) -> int:
-    """Return when the first of these holds ends; 0 if none ends by time."""
-    return min((hold.ends_ms for hold in holds if hold.ends_ms), default=0)
 
 
 class Place(msgspec.Struct, frozen=True, gc=False, array_like=True):

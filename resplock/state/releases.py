@@ -18,6 +18,7 @@ from msgspec.structs import replace
 
 from resplock import levels, limits
 from resplock.operations import Answer, Break, Broken, NotHeld, Release, Released, Stale
+from resplock.state import hold_index
 from resplock.state.handover import end_by_time, promote
 from resplock.state.ledger import Ledger, Slot
 from resplock.state.records import (
@@ -29,6 +30,8 @@ from resplock.state.records import (
     confirmed,
     with_delay,
     with_spent,
+    without_due_spent,
+    without_spent_delay,
 )
 from resplock.types import LockName
 
@@ -105,7 +108,7 @@ def end_next(ledger: Ledger, name: LockName, lock: Lock, until_ms: int, index: i
     """
     extra = lock.extra or NO_EXTRA
     moment_ms = lock.next_deadline_ms if extra.is_waited_for or extra.numbers else until_ms
-    overdue = [hold for hold in lock.holds if 0 < hold.ends_ms <= moment_ms]
+    overdue = hold_index.due(lock.holds, moment_ms)
     left: Lock | None = lock
     if overdue:
         _expire(ledger, name, lock, overdue)
@@ -120,7 +123,7 @@ def _reopen(ledger: Ledger, name: LockName, lock: Lock, moment_ms: int) -> None:
     """End the delay and the spent holds that end by this moment."""
     after = with_delay(lock, 0) if 0 < lock.delayed_until_ms <= moment_ms else lock
     if after.spent:
-        after = with_spent(after, [each for each in after.spent if each.ends_ms > moment_ms])
+        after = without_due_spent(after, moment_ms)
     ledger.put(name, lock, after)
 
 
@@ -227,18 +230,16 @@ def release_spent(ledger: Ledger, operation: Release, refusal: Answer, index: in
     """
     name = operation.name
     lock = ledger.locks.get(name)
-    if lock is None:
+    if lock is None or not lock.spent:
         return refusal
-    for each in lock.spent:
-        if each.owner != operation.owner:
-            continue
-        if each.is_released and operation.version in (0, each.version):
+    for each in lock.spent_of(operation.owner, is_released=True):
+        if operation.version in (0, each.version):
             return Released()
+    if not operation.version:
+        return refusal
+    for each in lock.spent_of(operation.owner, is_released=False):
         if each.delayed_until_ms and operation.version == each.version:
-            changed = replace(each, delayed_until_ms=0)
-            spent = [changed if one is each else one for one in lock.spent]
-            left = [one for one in spent if one.ends_ms > ledger.clock_ms]
-            ledger.put(name, lock, with_spent(lock, left))
+            ledger.put(name, lock, without_spent_delay(lock, each, ledger.clock_ms))
             promote(ledger, (name,), index, ledger.clock_ms + 1)
             return refusal
     return refusal
@@ -287,11 +288,12 @@ def break_lock(ledger: Ledger, operation: Break, index: int) -> Broken | NotHeld
         return Broken(b"", 0)
     if lock is None or not lock.holds:
         return NotHeld(name)
-    gone = list(lock.holds)
-    if operation.version:
-        gone = [hold for hold in gone if hold.version == operation.version]
-        if not gone:
-            return Stale(name, operation.version, lock.holds[0].version)
+    if not operation.version:
+        gone = list(lock.holds)
+    elif (named := hold_index.find_version(lock.holds, operation.version)) is not None:
+        gone = [named]
+    else:
+        return Stale(name, operation.version, lock.holds[0].version)
     ledger.take_holds(name, lock, gone, left_by_lost(ledger, lock, gone))
     for hold in gone:
         ledger.totals.broken += 1

@@ -38,6 +38,7 @@ from resplock.state.chunks import (
 )
 from resplock.state.collections import Collection, record_of, restored
 from resplock.state.frozen_table import FrozenTable
+from resplock.state.hold_index import HoldIndex
 from resplock.state.records import CollectionRecord, Head, Hold, Lock, Remembered
 from resplock.state.sharing import Shared
 from resplock.state.slotmap import Frozen
@@ -61,7 +62,16 @@ _SHARED_MAX = 65_536
 
 
 Record = TypeVar("Record")
-_encoder = msgspec.msgpack.Encoder()
+
+
+def _as_tuple(value: object) -> object:
+    """Return the holds of an index as a tuple, which is how snapshots store them."""
+    if not isinstance(value, HoldIndex):
+        raise NotImplementedError(f"cannot encode {type(value).__name__}")
+    return tuple(value)
+
+
+_encoder = msgspec.msgpack.Encoder(enc_hook=_as_tuple)
 
 
 class TableSnapshot:
@@ -218,7 +228,7 @@ def _adopt_clients(
             for delivery in chunk.items:
                 table.item_waits.put_delivery(delivery)
         case DepartingChunk():
-            table.departing.update(dict.fromkeys(chunk.items))
+            table.add_departing(chunk.items)
 
 
 def sharing(lock: Any, shared: Shared) -> Lock:

@@ -49,6 +49,8 @@ SMALLER = {
     "ENDS_PER_ENTRY": (1, 3, 1_000),
     "OPERATIONS_PIECE": (1, 3, 100),
     "KEEPALIVE_PIECE": (1, 3, 100),
+    "HOLDS_INDEXED_MIN": (2, 32),
+    "HOLDS_PER_BLOCK": (1, 2),
 }
 """Limits that some seeds have smaller, to reach them."""
 

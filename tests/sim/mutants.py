@@ -65,6 +65,7 @@ from resplock.types import Index, LockName
 from tests.sim import (  # noqa: F401  (register their own)
     mutants_in_line,
     mutants_of_elements,
+    mutants_of_indexes,
     mutants_of_keys,
     mutants_of_leases,
     mutants_of_levels,

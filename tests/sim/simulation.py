@@ -153,7 +153,7 @@ class Simulation:
     def run(self, until_us: int = NEVER) -> Report:
         """All of it, or its faulty phase up to a moment. What is wrong is in the report."""
         violation = ""
-        with _constants(self.knobs):
+        with _constants(self.knobs, self.world):
             try:
                 self._begin()
                 self.world.run(min(until_us, self.knobs.faulty))
@@ -315,7 +315,7 @@ class Simulation:
 
 
 @contextmanager
-def _constants(knobs: Knobs) -> Iterator[None]:
+def _constants(knobs: Knobs, world: World) -> Iterator[None]:
     """Constants are smaller in some worlds, for all replicas alike."""
     wanted: list[tuple[Any, str, int]] = [
         (limits, "APPLIED_PER_TURN", knobs.applied_per_turn),
@@ -328,6 +328,8 @@ def _constants(knobs: Knobs) -> Iterator[None]:
         (limits, "WAITERS_PER_LOCK", knobs.waiters_per_lock),
         (limits, "WAITER_GRACE_MS", knobs.waiter_grace_ms),
         (limits, "NODE_GONE_MS", knobs.node_gone_ms),
+        (limits, "HOLDS_INDEXED_MIN", world.rng("hold index").choice((2, 2, 3, 32))),
+        (limits, "HOLDS_PER_BLOCK", world.rng("hold blocks").choice((1, 2))),
         (limits, "REPLACED_AGAIN_MS_MIN", 0),
         (limits, "COMPARED_AHEAD_MS", 200),
         (snapshot_transfer, "SNAPSHOT_CHUNK_BYTES_MAX", knobs.snapshot_chunk_bytes),

@@ -26,6 +26,7 @@ from resplock.resp.notation import Glossary
 _WATCH = (Flag.PUBSUB, Flag.NOSCRIPT, *ANYTIME)
 _KEYS_MAX = limits.ARGUMENTS_MAX // 2
 """The most keys that VERSIONS takes. The parser's limit on a command's arguments is reached first."""
+_ACQUIRE_COMPLEXITY = "O(sqrt(N) + log(M)) for a lock with N holders and M waiters; O(N) with SLOT"
 _QUEUE_ERRORS = ("QUEUEFULL", "DEADLOCK", "UNBLOCKED", "WRONGTYPE")
 _HOLD_ERRORS = ("NOTHELD", "NOTOWNER", "STALE", "WRONGTYPE")
 _CONFLICTS = (
@@ -149,6 +150,7 @@ COMMANDS = (
         Send the version with each write to the resource that the lock protects, and have the resource reject
         any version lower than one it has already seen. A client that was paused past its TTL then does no
         harm.
+        {_ACQUIRE_COMPLEXITY}
     """),
     _command(
         ops.AcquireAll,
@@ -182,11 +184,14 @@ COMMANDS = (
 
         While the ATLEAST time of a released hold lasts, repeating the release succeeds, unless the owner has
         been granted the lock again since.
+        O(sqrt(N)) where N is the number of holders, for this hold and for each waiter that is granted the
+          lock; O(N) with SLOT
     """),
     _command(ops.Renew, WRITE, shapes=(shapes.RENEWED,), errors=_HOLD_ERRORS)("""
         LOCK.RENEW key owner [VERSION version] [TTL ms]
         Renews a hold, which then expires exactly TTL milliseconds from now. Its version stays the same.
         * TTL (default the hold's current TTL)
+        O(sqrt(N)) where N is the number of holders
     """),
     _command(
         ops.KeepAlive,
@@ -212,6 +217,7 @@ COMMANDS = (
         LOCK.GET key [WAITERS]
         Returns the state of a lock: its holders, expiry, version and metadata.
         * WAITERS: Also return the waiters, in the order of the queue.
+        O(N) where N is the number of holders and waiters returned
     """),
     _command(ops.ListLocks, READ_SLOWLY, shapes=(shapes.LOCK_PAGE,))("""
         LOCK.LIST [CURSOR cursor] [MATCH glob] [OWNER glob] [HELD] [CONTESTED]
@@ -230,7 +236,7 @@ COMMANDS = (
         * EXPIRES (default any): Only holds that expire before or after this time. Both can be given.
         * META: Only locks with all these fields in their metadata.
         * COUNT: The most locks to return in one page.
-        O(N) where N is the number of locks on a page, which is limited
+        O(N) where N is the number of locks and holders examined for a page, which is limited
     """),
     _command(
         ops.Acquire,
@@ -260,6 +266,7 @@ COMMANDS = (
         A repeated REQUEST gets the outcome of its place in the queue: granted, `timeout` or UNBLOCKED.
         * WAIT (default {limits.WAIT_MS_MAX}): How long the place in the queue lasts unless the same owner
           asks again.
+        {_ACQUIRE_COMPLEXITY}
     """),
     _command(ops.Cancel, WRITE, shapes=(shapes.CANCELLED,), errors=("NOTWAITING",))("""
         LOCK.CANCEL key owner
@@ -267,6 +274,7 @@ COMMANDS = (
 
         A connection that is blocked on this place gets UNBLOCKED. A lock that was granted just before is not
         taken back: release it.
+        O(log(N) + M) where N is the number of waiters and M the number that are granted the lock as a result
     """),
     _command(ops.GetBackoff, READ, shapes=(shapes.ADVICE,))("""
         LOCK.BACKOFF key
@@ -279,6 +287,7 @@ COMMANDS = (
         The resource that the lock protects can use it to check that the client sending a write still holds
         the lock.
         * version: The fencing version to check.
+        O(log(N)) where N is the number of holders or elements
     """),
     _command(
         ops.Break,
@@ -292,6 +301,7 @@ COMMANDS = (
         If nobody holds the lock, this ends a DELAY and an ATLEAST, after which the lock is free. With VERSION
         it does not, so that it does no harm when it is repeated or comes late.
         * REASON: The reason, which the event and the log will show.
+        O(N + M) where N is the number of holds that end and M the number of waiters that are granted the lock
     """),
     _command(ops.GetStats, READ, shapes=(shapes.STATS,))("""
         LOCK.STATS

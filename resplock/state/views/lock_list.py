@@ -22,6 +22,8 @@ from resplock.types import DB_PREFIXES, LockName, hash_slot, key_of
 LAST_PAGE = b"0"
 """The cursor for the first page, and the one that the last page gives."""
 _FIRST = LockName(b"")
+_HOLD_STEPS = 12
+"""Filter steps charged for each hold of a lock after the first, which LIST_LOOKED_AT_MAX covers."""
 
 
 class _Cursor(msgspec.Struct):
@@ -154,6 +156,7 @@ class _Filter:
             return False
         if not self._is_about_holds:
             return True
+        self.steps += _HOLD_STEPS * max(len(lock.holds) - 1, 0)
         return any(self._is_wanted(hold) for hold in lock.holds)
 
     def _is_wanted(self, hold: Hold) -> bool:

@@ -1,0 +1,396 @@
+"""The holds or spent holds of one lock, as an immutable sequence that is cheap to search and to update.
+
+Pure. A few holds are a tuple. From limits.HOLDS_INDEXED_MIN on they are a `HoldIndex`. The functions below
+accept both, and choose the representation of their result. It is local to a node: snapshots, digests and
+comparisons see the same sequence in either.
+
+A `HoldIndex` is a persistent data structure. An update copies one block, at most one shard of the owner
+index, and the lists of blocks and shards, and shares the rest with the original. So snapshots, undo and dry
+runs can keep a lock record without copying it, as they do for a tuple.
+
+Invariants (`HoldIndex.check` recomputes them):
+
+- keys increase along the sequence, and no block is empty;
+- the end times, the owner index and the counts agree with the holds.
+"""
+
+from __future__ import annotations
+
+from binascii import crc32
+from bisect import bisect_left, bisect_right
+from collections.abc import Iterable, Iterator, Sequence
+from itertools import chain
+from operator import attrgetter
+from typing import Any, Final, Generic, Protocol, TypeVar, final
+
+import msgspec
+
+from resplock import limits
+
+_NEVER: Final = 1 << 64
+"""The end time of a hold that does not expire. It sorts after all others."""
+_REBUILD_SHARE: Final = 8
+"""Adding or removing more than 1/8 of the holds rebuilds the index, which is faster than single updates."""
+_version_of = attrgetter("version")
+
+
+class Indexable(Protocol):
+    """A `Hold` or a `SpentHold`."""
+
+    @property
+    def lookup_key(self) -> bytes: ...
+    @property
+    def version(self) -> int: ...
+    @property
+    def ends_ms(self) -> int: ...
+    @property
+    def permits(self) -> int: ...
+    @property
+    def kind(self) -> int: ...
+
+
+Item = TypeVar("Item", bound=Indexable)
+
+
+class _Block(msgspec.Struct, Generic[Item], frozen=True, gc=False):
+    """Consecutive holds, with the key and the end time of each. The lists are never modified."""
+
+    holds: list[Item]
+    keys: list[int]
+    ends_ms: list[int]
+
+
+@final
+class HoldIndex(Sequence[Item]):
+    """A sequence of holds, indexed by owner and by end time.
+
+    Each hold has a key, which it keeps while others come and go. Private methods that modify the index are
+    called only on a new copy, and replace what they change in a block or shard, because those are shared.
+    """
+
+    __slots__ = ("_blocks", "_count", "_ends_ms", "_shards", "_starts", "permits_by_kind")
+
+    _blocks: list[_Block[Item]]
+    _count: int
+    _starts: list[int]
+    """For each block, a lower bound of its keys that is above all keys of earlier blocks."""
+    _ends_ms: list[int]
+    """For each block, its earliest end time."""
+    _shards: list[dict[bytes, tuple[int, ...]]]
+    """The owner index: the keys for each `lookup_key`, sharded by checksum. Spent holds can share one."""
+    permits_by_kind: dict[int, int]
+    """The total permits of each `kind` of hold that is present."""
+
+    def __init__(self, holds: Iterable[Item]) -> None:
+        """holds: at least one."""
+        self._build(list(holds))
+
+    def _build(self, holds: list[Item]) -> None:
+        size = limits.HOLDS_PER_BLOCK
+        keys = list(range(len(holds)))
+        ends_ms = [hold.ends_ms or _NEVER for hold in holds]
+        self._count = len(holds)
+        self._starts = keys[::size]
+        self._blocks = [
+            _Block(holds[at : at + size], keys[at : at + size], ends_ms[at : at + size])
+            for at in self._starts
+        ]
+        self._ends_ms = [min(block.ends_ms) for block in self._blocks]
+        self.permits_by_kind = _sum_permits(holds)
+        by_owner: dict[bytes, list[int]] = {}
+        for key, hold in zip(keys, holds, strict=True):
+            by_owner.setdefault(hold.lookup_key, []).append(key)
+        self._shards = [{} for _ in self._blocks]
+        for owner, owned in by_owner.items():
+            self._shards[crc32(owner) % len(self._shards)][owner] = tuple(owned)
+
+    # --- reading ---------------------------------------------------------------------------------
+
+    def __len__(self) -> int:
+        return self._count
+
+    def __iter__(self) -> Iterator[Item]:
+        return chain.from_iterable([block.holds for block in self._blocks])
+
+    def __reversed__(self) -> Iterator[Item]:
+        return reversed(list(self))
+
+    def __getitem__(self, position: Any) -> Any:
+        """Return the hold at a position. Only position 0, the oldest hold, takes constant time."""
+        return self._blocks[0].holds[0] if position == 0 else tuple(self)[position]
+
+    def __eq__(self, other: object) -> bool:
+        if not isinstance(other, tuple | HoldIndex):
+            return NotImplemented
+        return self._count == len(other) and tuple(self) == tuple(other)
+
+    __hash__ = None  # type: ignore[assignment]
+
+    def __repr__(self) -> str:
+        return f"HoldIndex({tuple(self)!r})"
+
+    def first(self, lookup_key: bytes) -> Item | None:
+        """Return the first hold that has this `lookup_key`, or None."""
+        keys = self._keys_of(lookup_key)
+        return self._at(keys[0]) if keys else None
+
+    def _keys_of(self, lookup_key: bytes) -> tuple[int, ...]:
+        shards = self._shards
+        return shards[crc32(lookup_key) % len(shards)].get(lookup_key, ())
+
+    def _at(self, key: int) -> Item:
+        block = self._blocks[bisect_right(self._starts, key) - 1]
+        return block.holds[bisect_left(block.keys, key)]
+
+    def _key_of(self, hold: Item) -> int:
+        keys = self._keys_of(hold.lookup_key)
+        return keys[0] if len(keys) == 1 else next(key for key in keys if self._at(key) == hold)
+
+    def _keys_due(self, moment_ms: int) -> list[int]:
+        return [
+            key
+            for block, first_ms in zip(self._blocks, self._ends_ms, strict=True)
+            if first_ms <= moment_ms
+            for key, end_ms in zip(block.keys, block.ends_ms, strict=True)
+            if end_ms <= moment_ms
+        ]
+
+    # --- updating --------------------------------------------------------------------------------
+
+    def _copy(self) -> HoldIndex[Item]:
+        copy: HoldIndex[Item] = object.__new__(HoldIndex)
+        copy._blocks = self._blocks.copy()
+        copy._ends_ms = self._ends_ms.copy()
+        copy._count = self._count
+        copy._starts = self._starts
+        copy._shards = self._shards
+        copy.permits_by_kind = self.permits_by_kind
+        return copy
+
+    def _replace(self, key: int, hold: Item) -> None:
+        number = bisect_right(self._starts, key) - 1
+        block = self._blocks[number]
+        position = bisect_left(block.keys, key)
+        holds, ends_ms = block.holds.copy(), block.ends_ms.copy()
+        holds[position], ends_ms[position] = hold, hold.ends_ms or _NEVER
+        self._blocks[number] = _Block(holds, block.keys, ends_ms)
+        if (old := block.holds[position]).lookup_key != hold.lookup_key:
+            self._unregister(key, old)
+            self._register(key, hold)
+        if block.ends_ms[position] == self._ends_ms[number]:
+            self._ends_ms[number] = min(ends_ms)
+        elif ends_ms[position] < self._ends_ms[number]:
+            self._ends_ms[number] = ends_ms[position]
+
+    def _append(self, hold: Item) -> None:
+        last = self._blocks[-1]
+        key, end_ms = last.keys[-1] + 1, hold.ends_ms or _NEVER
+        if len(last.keys) < limits.HOLDS_PER_BLOCK:
+            self._blocks[-1] = _Block(
+                [*last.holds, hold], [*last.keys, key], [*last.ends_ms, end_ms]
+            )
+            self._ends_ms[-1] = min(self._ends_ms[-1], end_ms)
+        elif len(self._blocks) < 2 * len(self._shards):
+            self._blocks.append(_Block([hold], [key], [end_ms]))
+            self._ends_ms.append(end_ms)
+            self._starts = [*self._starts, key]
+        else:  # The number of blocks has doubled: the shards are too large, or the blocks sparse.
+            self._build([*self, hold])
+            return
+        self._register(key, hold)
+
+    def _remove(self, key: int) -> None:
+        number = bisect_right(self._starts, key) - 1
+        block = self._blocks[number]
+        position = bisect_left(block.keys, key)
+        holds, keys, ends_ms = block.holds.copy(), block.keys.copy(), block.ends_ms.copy()
+        hold = holds.pop(position)
+        del keys[position], ends_ms[position]
+        if holds:
+            self._blocks[number] = _Block(holds, keys, ends_ms)
+            if block.ends_ms[position] == self._ends_ms[number]:
+                self._ends_ms[number] = min(ends_ms)
+        else:
+            del self._blocks[number], self._ends_ms[number]
+            self._starts = self._starts[:number] + self._starts[number + 1 :]
+        self._unregister(key, hold)
+
+    def _register(self, key: int, hold: Item) -> None:
+        lookup_key = hold.lookup_key
+        shard = self._copy_shard(lookup_key)
+        keys = shard.get(lookup_key, ())
+        position = bisect_left(keys, key)
+        shard[lookup_key] = keys[:position] + (key,) + keys[position:]  # noqa: RUF005  (copies once)
+        self._add_to_totals(hold, 1)
+
+    def _unregister(self, key: int, hold: Item) -> None:
+        lookup_key = hold.lookup_key
+        shard = self._copy_shard(lookup_key)
+        keys = shard.pop(lookup_key)
+        if len(keys) > 1:
+            position = bisect_left(keys, key)
+            shard[lookup_key] = keys[:position] + keys[position + 1 :]
+        self._add_to_totals(hold, -1)
+
+    def _copy_shard(self, lookup_key: bytes) -> dict[bytes, tuple[int, ...]]:
+        """Replace the shard of a lookup key by a copy, and return that to be modified."""
+        shards = self._shards = self._shards.copy()
+        number = crc32(lookup_key) % len(shards)
+        shard = shards[number] = shards[number].copy()
+        return shard
+
+    def _add_to_totals(self, hold: Item, change: int) -> None:
+        self._count += change
+        totals = self.permits_by_kind = self.permits_by_kind.copy()
+        kind = hold.kind
+        if permits := totals.pop(kind, 0) + change * hold.permits:
+            totals[kind] = permits
+
+    def _without(self, keys: list[int]) -> Sequence[Item]:
+        left = self._count - len(keys)
+        if 2 * left >= limits.HOLDS_INDEXED_MIN and len(keys) <= 1 + left // _REBUILD_SHARE:
+            copy = self._copy()
+            for key in keys:
+                copy._remove(key)
+            return copy
+        gone = set(keys)
+        return indexed(
+            [
+                hold
+                for block in self._blocks
+                for key, hold in zip(block.keys, block.holds, strict=True)
+                if key not in gone
+            ]
+        )
+
+    def check(self) -> None:
+        """Recompute everything that is derived, and compare. Raises AssertionError. Slow: for tests."""
+        by_owner: dict[bytes, list[int]] = {}
+        previous = -1
+        for block, start, first_ms in zip(self._blocks, self._starts, self._ends_ms, strict=True):
+            assert block.keys, "an empty block of holds"
+            assert previous < start <= block.keys[0], "a block of holds has the wrong start"
+            ends_ms = [hold.ends_ms or _NEVER for hold in block.holds]
+            assert block.ends_ms == ends_ms, "the indexed end times of holds are wrong"
+            assert first_ms == min(ends_ms), "a block of holds has the wrong earliest end"
+            for key, hold in zip(block.keys, block.holds, strict=True):
+                assert previous < key, "the keys of holds are out of order"
+                by_owner.setdefault(hold.lookup_key, []).append(key)
+                previous = key
+        assert self._count == sum(map(len, by_owner.values())) > 0, "the count of holds is wrong"
+        assert sum(map(len, self._shards)) == len(by_owner), "the hold index has the wrong owners"
+        for owner, keys in by_owner.items():
+            assert self._keys_of(owner) == tuple(keys), "the hold index has the wrong keys"
+        assert self.permits_by_kind == _sum_permits(self), "the permits of holds are miscounted"
+
+
+def _sum_permits(holds: Iterable[Item]) -> dict[int, int]:
+    totals: dict[int, int] = {}
+    for hold in holds:
+        kind = hold.kind
+        totals[kind] = totals.get(kind, 0) + hold.permits
+    return totals
+
+
+# --- queries on either representation ------------------------------------------------------------
+
+
+def lookup(holds: Sequence[Item], lookup_key: bytes) -> list[Item]:
+    """Return the holds that have this `lookup_key`, in order."""
+    if type(holds) is HoldIndex:
+        keys = holds._keys_of(lookup_key)
+        if len(keys) <= 1 + len(holds) // _REBUILD_SHARE:
+            return [holds._at(key) for key in keys]
+    return [hold for hold in holds if hold.lookup_key == lookup_key]
+
+
+def find_version(holds: Sequence[Item], version: int) -> Item | None:
+    """Return the hold with this version, or None. Not for spent holds, which are not sorted by version."""
+    if type(holds) is HoldIndex:
+        number = bisect_right(holds._blocks, version, key=lambda block: block.holds[0].version)
+        holds = holds._blocks[max(number - 1, 0)].holds
+    position = bisect_left(holds, version, key=_version_of)
+    return holds[position] if position < len(holds) and holds[position].version == version else None
+
+
+def earliest(holds: Sequence[Item]) -> int:
+    """Return when the first of these holds ends; 0 if none ends by time."""
+    first_ms = _NEVER
+    if type(holds) is HoldIndex:
+        first_ms = min(holds._ends_ms)
+    else:
+        for hold in holds:
+            if 0 < (end_ms := hold.ends_ms) < first_ms:
+                first_ms = end_ms
+    return 0 if first_ms == _NEVER else first_ms
+
+
+def due(holds: Sequence[Item], moment_ms: int) -> list[Item]:
+    """Return the holds that end by `moment_ms`, in order."""
+    if type(holds) is HoldIndex:
+        return [holds._at(key) for key in holds._keys_due(moment_ms)]
+    return [hold for hold in holds if 0 < hold.ends_ms <= moment_ms]
+
+
+def permits_by_kind(holds: Sequence[Item]) -> dict[int, int]:
+    """Return the total permits of each `kind` of hold that is present. The caller must not modify it."""
+    return holds.permits_by_kind if type(holds) is HoldIndex else _sum_permits(holds)
+
+
+def unshared(holds: Sequence[Item], others: Sequence[Item]) -> Sequence[Item]:
+    """Return `holds` without the blocks that it shares with `others`, an earlier or later state of it."""
+    if type(holds) is not HoldIndex or type(others) is not HoldIndex:
+        return holds
+    shared = {block.keys[0]: block for block in others._blocks}
+    blocks = [block for block in holds._blocks if shared.get(block.keys[0]) is not block]
+    return [hold for block in blocks for hold in block.holds]
+
+
+# --- updates of either representation ------------------------------------------------------------
+
+
+def indexed(holds: Sequence[Item]) -> Sequence[Item]:
+    """Return the same holds in the representation that suits their number."""
+    return tuple(holds) if len(holds) < limits.HOLDS_INDEXED_MIN else HoldIndex(holds)
+
+
+def appended(holds: Sequence[Item], added: Sequence[Item]) -> Sequence[Item]:
+    """Return the holds followed by `added`."""
+    if type(holds) is not HoldIndex or len(added) > 1 + len(holds) // _REBUILD_SHARE:
+        return indexed((*holds, *added))
+    copy = holds._copy()
+    for hold in added:
+        copy._append(hold)
+    return copy
+
+
+def replaced(holds: Sequence[Item], old: Item, new: Item) -> Sequence[Item]:
+    """Return the holds with `new` in place of `old`. Both must have the same permits and kind."""
+    if type(holds) is HoldIndex:
+        copy = holds._copy()
+        copy._replace(holds._key_of(old), new)
+        return copy
+    position = holds.index(old)
+    return (*holds[:position], new, *holds[position + 1 :])
+
+
+def removed(holds: Sequence[Item], gone: Sequence[Item]) -> Sequence[Item]:
+    """Return the holds without those in `gone`. If there are several, versions must be unique."""
+    if len(gone) == len(holds):
+        return ()
+    if type(holds) is HoldIndex:
+        return holds._without([holds._key_of(hold) for hold in gone])
+    if len(gone) == 1:
+        position = holds.index(gone[0])
+        return (*holds[:position], *holds[position + 1 :])
+    versions = {hold.version for hold in gone}
+    return tuple([hold for hold in holds if hold.version not in versions])
+
+
+def split_due(holds: Sequence[Item], moment_ms: int) -> tuple[list[Item], Sequence[Item]]:
+    """Return the holds that end by `moment_ms`, and the others."""
+    if type(holds) is HoldIndex:
+        keys = holds._keys_due(moment_ms)
+        return [holds._at(key) for key in keys], holds._without(keys)
+    later = [hold for hold in holds if not 0 < hold.ends_ms <= moment_ms]
+    return due(holds, moment_ms), tuple(later)
