@@ -16,6 +16,7 @@ restored from a snapshot or not.
 
 from __future__ import annotations
 
+from array import array
 from binascii import crc32
 from collections.abc import Iterable, Iterator, Sequence
 from hashlib import blake2b
@@ -201,4 +202,6 @@ def meaning(value: Any) -> Any:
         return [value.__struct_config__.tag, *map(meaning, values)]
     if isinstance(value, tuple | list) or type(value) is HoldIndex:
         return [*map(meaning, value)]
+    if type(value) is array:
+        return list(value)
     return value

@@ -17,6 +17,7 @@ because no record can be part of a reference cycle. Equal integers are one objec
 from __future__ import annotations
 
 import enum
+from array import array
 from collections.abc import Sequence
 from typing import TYPE_CHECKING, Annotated, TypeAlias
 
@@ -24,6 +25,7 @@ import msgspec
 from msgspec import Meta
 from msgspec.structs import asdict, replace
 
+from resplock import limits
 from resplock.limits import INTEGER_MAX, OWNER_BYTES_MAX, OWNER_QUOTED_BYTES_MAX
 from resplock.operations import Answer, ClientId, Metadata, Options
 from resplock.state import hold_index
@@ -256,12 +258,14 @@ def hold_kind(mode: Mode, *, numbered: bool) -> int:
     return 2 * mode + numbered
 
 
-if TYPE_CHECKING:  # In the table, a long tuple is replaced by a `hold_index.HoldIndex`.
+if TYPE_CHECKING:  # In the table, a long tuple is replaced by a `hold_index.HoldIndex` or an array.
     Holds: TypeAlias = Sequence[Hold]
     SpentHolds: TypeAlias = Sequence[SpentHold]
+    Numbers: TypeAlias = Sequence[int]
 else:  # What msgspec decodes.
     Holds = tuple[Hold, ...]
     SpentHolds = tuple[SpentHold, ...]
+    Numbers = tuple[Natural, ...]
 
 
 class Extra(msgspec.Struct, frozen=True, gc=False, array_like=True):
@@ -282,7 +286,7 @@ class Extra(msgspec.Struct, frozen=True, gc=False, array_like=True):
     is_waited_for: bool = False
     spent: SpentHolds = ()
     numbers: Natural = 0
-    free_numbers: tuple[Natural, ...] = ()
+    free_numbers: Numbers = ()
 
     @property
     def reopens_ms(self) -> int:
@@ -359,10 +363,11 @@ FREE_LOCK = Lock((), 0, Mode.EXCLUSIVE, NO_EXTRA)
 
 
 def with_indexes(lock: Lock) -> Lock:
-    """Return a lock from a snapshot with its holds and spent holds indexed, if it has many."""
+    """Return a lock from a snapshot with its long tuples replaced, as they are in the table."""
     extra = lock.extra
-    if extra is not None and extra.spent:
-        extra = replace(extra, spent=hold_index.indexed(extra.spent))
+    if extra is not None and (extra.spent or extra.free_numbers):
+        spent, free = hold_index.indexed(extra.spent), _packed(array("q", extra.free_numbers))
+        extra = replace(extra, spent=spent, free_numbers=free)
     return Lock(hold_index.indexed(lock.holds), lock.next_deadline_ms, lock.mode, extra)
 
 
@@ -399,9 +404,9 @@ def next_number(lock: Lock | None, limit: int) -> int | None:
 def _with_number_taken(extra: Extra, number: int) -> Extra:
     if number == extra.numbers:
         return replace(extra, numbers=number + 1)
-    free = extra.free_numbers
-    place = free.index(number)
-    return replace(extra, free_numbers=free[:place] + free[place + 1 :])
+    free = array("q", extra.free_numbers)
+    free.remove(number)
+    return replace(extra, free_numbers=_packed(free))
 
 
 def _with_numbers_given_back(extra: Extra, numbers: Sequence[int | None]) -> Extra:
@@ -409,7 +414,17 @@ def _with_numbers_given_back(extra: Extra, numbers: Sequence[int | None]) -> Ext
     given_back = [number for number in numbers if number is not None]
     if not given_back:
         return extra
-    return replace(extra, free_numbers=extra.free_numbers + tuple(given_back))
+    free = array("q", extra.free_numbers)
+    free.extend(given_back)
+    return replace(extra, free_numbers=_packed(free))
+
+
+def _packed(numbers: array[int]) -> Numbers:
+    """Return free numbers as the table keeps them: many stay an array, which is copied with one memcpy.
+
+    The choice depends only on their count, so that equal locks compare equal. The array is never modified.
+    """
+    return tuple(numbers) if len(numbers) < limits.HOLDS_INDEXED_MIN else numbers
 
 
 def without_holds(lock: Lock, gone: Sequence[Hold], spent: Sequence[SpentHold] = ()) -> Lock:

@@ -8,6 +8,7 @@ have the bytes that release 0.3 writes, and at that level those that release 0.4
 
 from __future__ import annotations
 
+from array import array
 from collections.abc import Callable, Iterable, Iterator
 from typing import Any, TypeVar
 
@@ -64,9 +65,9 @@ _SHARED_MAX = 65_536
 Record = TypeVar("Record")
 
 
-def _as_tuple(value: object) -> object:
-    """Return the holds of an index as a tuple, which is how snapshots store them."""
-    if not isinstance(value, HoldIndex):
+def _as_tuple(value: Any) -> object:
+    """Return indexed holds or an array of free numbers as a tuple, which is how snapshots store them."""
+    if type(value) is not HoldIndex and type(value) is not array:
         raise NotImplementedError(f"cannot encode {type(value).__name__}")
     return tuple(value)
 

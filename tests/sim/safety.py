@@ -75,7 +75,7 @@ _TOLD = 3 * S
 _ENDS = ("released", "expired", "broken", "deleted")
 """The events that end a hold."""
 Results = tuple[Sequence[Answer], Sequence[Ended], Sequence[Event]]
-_encoder = msgspec.msgpack.Encoder(enc_hook=tuple)  # for a HoldIndex
+_encoder = msgspec.msgpack.Encoder(enc_hook=tuple)  # for indexed holds and arrays
 
 
 class Safety:

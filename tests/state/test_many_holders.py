@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import sys
 import tracemalloc
+from array import array
 from hashlib import sha256
 from typing import Any
 
@@ -77,6 +78,20 @@ def test_a_command_does_not_copy_all_holds(operation: Any) -> None:
     finally:
         tracemalloc.stop()
     assert peak_bytes < 4001 * 8 / 2
+
+
+def test_many_free_slots_are_not_a_tuple() -> None:
+    """Copying a tuple touches each element, which no count of lines shows."""
+    run = Run()
+    run.hold(100, limit=100, numbered=True)
+    run.each(Release(KEY, owner(number)) for number in range(99, 0, -1))
+    before = run.table.locks.get(KEY)
+    run.restore()
+    lock = run.table.locks.get(KEY)
+    assert lock == before
+    assert lock is not None
+    assert lock.extra is not None
+    assert lock.extra.free_numbers == array("q", range(99, 0, -1))
 
 
 def test_a_rollback_does_not_visit_all_holds() -> None:

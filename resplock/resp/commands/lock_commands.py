@@ -26,7 +26,7 @@ from resplock.resp.notation import Glossary
 _WATCH = (Flag.PUBSUB, Flag.NOSCRIPT, *ANYTIME)
 _KEYS_MAX = limits.ARGUMENTS_MAX // 2
 """The most keys that VERSIONS takes. The parser's limit on a command's arguments is reached first."""
-_ACQUIRE_COMPLEXITY = "O(sqrt(N) + log(M)) for a lock with N holders and M waiters; O(N) with SLOT"
+_ACQUIRE_COMPLEXITY = "O(sqrt(N) + log(M)) for a lock with N holders and M waiters"
 _QUEUE_ERRORS = ("QUEUEFULL", "DEADLOCK", "UNBLOCKED", "WRONGTYPE")
 _HOLD_ERRORS = ("NOTHELD", "NOTOWNER", "STALE", "WRONGTYPE")
 _CONFLICTS = (
@@ -184,8 +184,7 @@ COMMANDS = (
 
         While the ATLEAST time of a released hold lasts, repeating the release succeeds, unless the owner has
         been granted the lock again since.
-        O(sqrt(N)) where N is the number of holders, for this hold and for each waiter that is granted the
-          lock; O(N) with SLOT
+        O(sqrt(N)) where N is the number of holders, for this hold and each waiter that is granted the lock
     """),
     _command(ops.Renew, WRITE, shapes=(shapes.RENEWED,), errors=_HOLD_ERRORS)("""
         LOCK.RENEW key owner [VERSION version] [TTL ms]
