@@ -7,6 +7,7 @@ all replicas hold the same.
 from __future__ import annotations
 
 import random
+import re
 import subprocess
 from collections.abc import Iterator
 
@@ -29,6 +30,8 @@ LEVELS = {"0.3.0": levels.RELEASE_0_3, "0.4.0": levels.RELEASE_0_4}
 FIRST = "0.1.0"
 """Its data can be opened, but its nodes are refused."""
 WARM_UP = 100
+NEEDS_LEVEL = re.compile(r"needs feature level 1[34]")
+"""Not 15: every command that scripts cannot call gets a hint about that level."""
 UNTOLD = {"INDOUBT", "CLUSTERDOWN"}
 _EXAMPLES = pages.read((pages.ROOT / "docs" / "upgrading.md").read_text()).examples
 LOOK, UPGRADE = [each for each in _EXAMPLES if "7502" in each.command]
@@ -247,7 +250,7 @@ def test_no_call_ends_a_node_that_is_not_updated(from_the_first: Cluster) -> Non
                     for requests in ways_to_call(words, f"k{number}"):
                         wire.send_bytes(b"".join(requests))
                         replies = [wire.receive() for _ in requests]
-                        if any("needs feature level" in str(reply) for reply in replies):
+                        if any(NEEDS_LEVEL.search(str(reply)) for reply in replies):
                             needs_level.add(each.name)
         assert {"SET", "HSET", "BLPOP", "SORT", "LOCK.ACQUIRE"} <= needs_level
         assert not needs_level & {"GET", "LOCK.RELEASE", "DEL"}

@@ -70,7 +70,7 @@ def explain(engine: Engine, error: bytes) -> bytes:
     elif present < levels.RELEASE_0_5 and NOT_ALLOWED_IN_SCRIPTS in error:
         # This error does not name the command, so list all that the level allows.
         *others, last = [name.decode() for name in IN_SCRIPTS_SINCE_0_5]
-        what = f"{', '.join(others)} or {last} in a script"
+        what = f"if it is {', '.join(others)} or {last}, it"
         why = engine.node.upgrade.needed(what, levels.RELEASE_0_5).encode()
         return error.replace(NOT_ALLOWED_IN_SCRIPTS, NOT_ALLOWED_IN_SCRIPTS + b"; " + why, 1)
     return error

@@ -224,4 +224,4 @@ def test_below_level_15_only_the_client_is_told_the_level(name: str, level: int)
     for error in (str(alone), str(in_transaction)):
         assert error.startswith("ERR This Redis command is not allowed from script; ")
         assert name in error
-        assert "in a script needs feature level 15: " in error
+        assert "or PING, it needs feature level 15: " in error
