@@ -247,7 +247,7 @@ COMMANDS = (
         LCS key1 key2 [LEN] [IDX] [MINMATCHLEN min-match-len] [WITHMATCHLEN]
         Finds the longest common subsequence of two string values.
 
-        The product of the two lengths can be at most {COMPARED_MAX}. Scripts cannot call it.
+        The product of the two lengths can be at most {COMPARED_MAX}. In scripts, it needs feature level 15.
         * LEN: Return only the length of the subsequence.
         * IDX: Return the positions of the subsequence in both values.
         * MINMATCHLEN (default 0): With IDX, leave out matches that are shorter than this.
@@ -363,7 +363,7 @@ COMMANDS = (
 
         {_OTHER_KEY}
 
-        Scripts cannot call it.
+        In scripts, it needs feature level 15.
         * db: The database to move the key to.
         -> integer: 1, or 0 if the key doesn't exist, or if the other key exists or has waiters.
         O(1) for a string; O(N) for a hash, set, sorted set or list, where N is the number of elements
