@@ -172,13 +172,21 @@ class Server:
         node = engine.node
         recollection = Recollection(self._directory.path, node.core, peers, self._fail)
         recollection.recall()
+        if node.core.is_sole_voter and node.core.has_forgotten:
+            # Such a copy elects itself before it hears from a peer. Its entries can then have the same terms
+            # and indexes as different entries in the cluster, which log matching cannot tell apart.
+            raise StorageError(
+                f"{self._directory.path}: this is a stale copy from a time when {node.core.id} was the only "
+                "voter, so it cannot rejoin the cluster. Start the node with an empty directory and --join, "
+                "or run `resplock restore` if the other nodes are lost."
+            )
         engine.on_log_report = recollection.store_staleness
         if cluster is not None:
             self._check_settings(cluster, node.core.configuration)
             if self._is_new(cluster):
                 node.upgrade.hurry()
             peers.open(self._identity, engine)
-        if node.core.is_sole_voter and not node.core.has_forgotten:
+        if node.core.is_sole_voter:
             node.member_seen(self._identity.member)
             await engine.lead()
             await self._check_claims(node, peers)

@@ -117,6 +117,35 @@ def test_all_nodes_restart_from_images_of_different_ages(make_cluster: MakeClust
     assert acquire(n1, "lost/0") > highest
 
 
+def test_a_copy_from_before_the_cluster_grew_does_not_rejoin(make_cluster: MakeCluster) -> None:
+    """The copy elects itself in a term that the cluster has used, so its log looks like a prefix."""
+    cluster = make_cluster(1).start()
+    n1 = cluster["n1"]
+    image = take_image(cluster, n1)
+    for id in ("n2", "n3"):
+        joined = cluster.join(id)
+        assert n1.call("RAFT.ADD", id, joined.address) == "OK"
+        eventually(lambda node=joined: node.status()["role"] == "follower", "a new voter")
+    highest = grant(cluster, "later")
+    for node in cluster.followers():  # reconnecting tells it what n1 has acknowledged
+        node.terminate()
+        cluster.start()
+    n1.terminate()
+    n1.wipe()
+    image.rename(n1.data_dir)
+    n1.begin()
+    assert n1.wait() == 1
+    n1.begin()
+    assert n1.wait() == 1
+    assert "stale copy from a time when n1 was the only voter" in n1.log()
+
+    n1.wipe()
+    n1.options = ("--node-id=n1", *cluster.options, f"--join={cluster['n2'].address}")
+    n1.options += (f"--host={n1.host}", f"--peer-port={n1.peer_port}")
+    n1.start()
+    eventually(lambda: n1.call("LOCK.CHECK", "later/19", highest) == 1, "n1 has rejoined")
+
+
 @pytest.mark.parametrize("count", [2, 3])
 def test_a_majority_loses_its_last_log_entries(make_cluster: MakeCluster, count: int) -> None:
     cluster = make_cluster().start()
