@@ -4,17 +4,16 @@ from __future__ import annotations
 
 import re
 import shlex
-from textwrap import dedent
 
 from tests.e2e.pages import ROOT
 
 _PAGE = (ROOT / "docs" / "recipes.md").read_text()
-_BLOCK = re.compile(r"(?:^ {4}.*\n|^\n(?= {4}))+", re.MULTILINE)
+_BLOCK = re.compile(r"^```\w+\n((?:.*\n)*?)```$", re.MULTILINE)
 
 
 def block(part: str) -> str:
     """Return the only block of the page that has `part` in it."""
-    found = [text for text in map(dedent, _BLOCK.findall(_PAGE)) if part in text]
+    found = [text for text in _BLOCK.findall(_PAGE) if part in text]
     (only,) = found
     return only.strip()
 
