@@ -20,10 +20,8 @@ HAPROXY = shutil.which("haproxy", path="/usr/sbin:/usr/local/sbin:/usr/bin:/usr/
 
 def settings(bind: int, servers: dict[str, tuple[int, int]]) -> str:
     """The settings on the page, with the ports of this test."""
-    [shown] = re.findall(r"^    defaults\n(?:(?:    .*)?\n)+", PAGE.read_text(), re.MULTILINE)
-    text = re.sub(r"^    ", "", shown, flags=re.MULTILINE).replace(
-        "bind :7379", f"bind 127.0.0.1:{bind}"
-    )
+    [shown] = re.findall(r"^```haproxy\n(.*?)^```$", PAGE.read_text(), re.MULTILINE | re.DOTALL)
+    text = shown.replace("bind :7379", f"bind 127.0.0.1:{bind}")
     for id, (port, metrics) in servers.items():
         text, count = re.subn(
             rf"server {id} .*",
