@@ -45,6 +45,7 @@ ELSEWHERE = {
     r"^defaults\n": "test_load_balancer.py runs HAProxy with it",
     r"RAFT\.(COMPARE TRUST|SKIP) ": "test_compare.py and test_stuck.py do this",
     r" audit ": "a line of the log, which tests/server/clients/test_users.py reads",
+    r"^(flowchart \w+|sequenceDiagram)\n": "Mermaid diagrams, which contain nothing to run",
 }
 """What is shown on the pages and not run here, and why."""
 
