@@ -1,1 +1,2 @@
-"""Measurements: `compare` (speed, beside Redis), `locks` (cost for programs), `scale` (memory, restart)."""
+"""Benchmarks. The main ones are `compare` (throughput versus Redis), `locks` (client CPU cost) and `scale`
+(memory and restart time)."""

@@ -1,4 +1,4 @@
-"""A blocking connection that speaks RESP2, for the measurements. Needs hiredis."""
+"""A blocking RESP2 client for the benchmarks. Requires hiredis."""
 
 from __future__ import annotations
 
@@ -12,11 +12,11 @@ import hiredis
 from bench.servers import BenchError
 
 HOLD_BATCH = 500
-"""Acquires that are sent together."""
+"""The number of acquires that `Client.hold` sends per batch."""
 
 
 class ErrorReply(BenchError):
-    """The server answered a command with an error."""
+    """The server replied to a command with an error."""
 
 
 class Client:
@@ -26,7 +26,7 @@ class Client:
         self.connection = connection
         self.reader = hiredis.Reader()
         self.received = 0
-        """How many bytes the server has sent."""
+        """The total number of bytes received from the server."""
 
     def __enter__(self) -> Client:
         return self
@@ -35,7 +35,7 @@ class Client:
         self.connection.close()
 
     def read(self) -> Any:
-        """The next reply; an error reply is returned, not raised."""
+        """Return the next reply. Error replies are returned, not raised."""
         while (reply := self.reader.gets()) is False:
             data = self.connection.recv(1 << 16)
             if not data:
@@ -50,14 +50,14 @@ class Client:
         return checked(self.read(), argv[0])
 
     def call_map(self, *argv: str) -> dict[str, Any]:
-        """As `call`, for a reply of fields and values."""
+        """Send one command and return its field-value reply as a dict. Raises ErrorReply."""
         reply = self.call(*argv)
         if not isinstance(reply, list):
             raise BenchError(f"{' '.join(argv)} answered {reply!r}, which is not a map")
         return dict(zip((field.decode() for field in reply[::2]), reply[1::2], strict=True))
 
     def pipeline(self, batches: Iterable[list[bytes]]) -> Iterator[Any]:
-        """Send batches of commands, the next one while the last one's replies are read."""
+        """Yield all replies, sending each batch before reading the replies to the previous one."""
         waiting = 0
         for batch in batches:
             self.connection.sendall(b"".join(batch))
@@ -68,7 +68,7 @@ class Client:
             yield checked(self.read(), "a pipelined command")
 
     def hold(self, locks: Iterable[tuple[str, str]], ttl_ms: int) -> Iterator[int]:
-        """Acquire these locks, each a name and an owner, pipelined. Yields how many are held."""
+        """Acquire the (name, owner) locks in a pipeline, and yield the running count of grants."""
         commands = (encode("LOCK.ACQUIRE", *lock, "TTL", str(ttl_ms)) for lock in locks)
         batches = iter(lambda: list(islice(commands, HOLD_BATCH)), [])
         for done, reply in enumerate(self.pipeline(batches), 1):
@@ -78,7 +78,7 @@ class Client:
 
 
 def encode(*argv: str) -> bytes:
-    """One command as an array of bulk strings."""
+    """Encode a command as a RESP array of bulk strings."""
     parts = [b"*%d\r\n" % len(argv)]
     for argument in argv:
         raw = argument.encode()
@@ -87,7 +87,7 @@ def encode(*argv: str) -> bytes:
 
 
 def checked(reply: Any, command: str) -> Any:
-    """The reply. Raises ErrorReply when it is an error."""
+    """Return the reply, or raise ErrorReply if it is an error."""
     if isinstance(reply, hiredis.HiredisError):
         raise ErrorReply(f"{command} answered: {reply}")
     return reply

@@ -1,4 +1,4 @@
-"""Nodes of one cluster on this machine, each a process with a data directory of its own."""
+"""A local cluster for the benchmarks. Each node is a process with its own data directory."""
 
 from __future__ import annotations
 
@@ -14,12 +14,12 @@ from bench.servers import BenchError, Resplock, Server, free_port
 
 STATUS_TIMEOUT_S = 2.0
 WHOLE_DEADLINE_S = 60.0
-"""Until all nodes agree on a leader and have the same log."""
+"""How long to wait for all nodes to agree on a leader and apply the same log."""
 POLL_S = 0.01
 
 
 class Status(NamedTuple):
-    """RAFT.STATUS of one node, as far as it is needed here."""
+    """The fields of a node's RAFT.STATUS that the benchmarks use."""
 
     id: str
     role: str
@@ -30,7 +30,7 @@ class Status(NamedTuple):
 
 
 class Node(Resplock):
-    """One node of a cluster."""
+    """A server process that is a member of a `Cluster`."""
 
     def __init__(self, parent: Path, node_id: str) -> None:
         super().__init__(parent)
@@ -39,13 +39,13 @@ class Node(Resplock):
         self.port = free_port()
         self.peer_port = free_port()
         self.options: list[str] = []
-        """Further flags of `resplock serve`."""
+        """Additional flags for `resplock serve`."""
 
     def command(self) -> list[str]:
         return [*super().command(), "--node-id", self.id, *self.options]
 
     def status(self) -> Status | None:
-        """What it says of itself; None when it does not answer."""
+        """Return the node's RAFT.STATUS, or None if the node does not reply."""
         try:
             with Client(self.connect(STATUS_TIMEOUT_S)) as client:
                 return status_of(client.call_map("RAFT.STATUS"))
@@ -54,7 +54,7 @@ class Node(Resplock):
 
 
 class Cluster:
-    """So many nodes, from `with` to the end of its block. All run, and one leads, when it begins."""
+    """A context manager that starts the nodes, waits for a leader, and stops the nodes on exit."""
 
     mode = label = "resplock"
 
@@ -65,7 +65,7 @@ class Cluster:
         *options: str,
         kind: Callable[[Path, str], Node] = Node,
     ) -> None:
-        """options: further flags of `resplock serve`, for each node. kind: makes a node."""
+        """`options` are additional `resplock serve` flags for every node; `kind` is the node factory."""
         self.name = f"resplock, {nodes} nodes"
         self.nodes = [kind(parent, f"n{number + 1}") for number in range(nodes)]
         members = ",".join(
@@ -99,24 +99,27 @@ class Cluster:
             node.remove_directory()
 
     def version(self) -> str:
-        """One line about the program."""
+        """Return the server version and the number of nodes, for the report header."""
         return f"{self.nodes[0].version()}, {len(self.nodes)} nodes"
 
     def processes(self) -> list[Server]:
-        """The nodes, the leader first."""
+        """Return the nodes, with the leader first."""
         leader = self.leader()
         return [leader, *(node for node in self.nodes if node is not leader)]
 
     def leader(self) -> Node:
-        """The node that leads, once all of them say so."""
+        """Wait until all nodes agree on a leader, and return it."""
         return self._wait(agreed_leader, "the nodes do not agree on a leader")
 
     def wait_until_whole(self) -> Node:
-        """The leader, once every node has applied the leader's whole log. Nobody may write."""
+        """Wait until every node has applied the leader's whole log, and return the leader.
+
+        No client may write in the meantime.
+        """
         return self._wait(leader_of_whole, "the nodes do not have the same log")
 
     def terms(self) -> dict[str, int]:
-        """Each node's term, of those that answer."""
+        """Return the term of each node that replies, by node ID."""
         return {status.id: status.term for status in self._statuses() if status is not None}
 
     def _statuses(self) -> list[Status | None]:
@@ -135,7 +138,7 @@ class Cluster:
 
 
 def status_of(reply: dict[str, Any]) -> Status:
-    """RAFT.STATUS from its RESP2 reply."""
+    """Convert a RAFT.STATUS reply to a `Status`."""
     leader_id = reply["leader_id"]
     return Status(
         id=reply["id"].decode(),
@@ -148,7 +151,7 @@ def status_of(reply: dict[str, Any]) -> Status:
 
 
 def agreed_leader(statuses: list[Status | None]) -> str | None:
-    """The leader, when every node answers, names it in the same term, and it leads."""
+    """Return the leader's ID if all nodes replied and agree on the leader and term, otherwise None."""
     found = [status for status in statuses if status is not None]
     if len(found) < len(statuses):
         return None
@@ -158,6 +161,6 @@ def agreed_leader(statuses: list[Status | None]) -> str | None:
 
 
 def leader_of_whole(statuses: list[Status | None]) -> str | None:
-    """The agreed leader, when every node has applied the same log to its end."""
+    """Return the agreed leader's ID if all nodes have applied equally long logs in full, else None."""
     ends = {index for status in statuses if status for index in status[-2:]}
     return agreed_leader(statuses) if len(ends) == 1 else None

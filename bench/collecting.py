@@ -1,6 +1,6 @@
-"""`resplock`, which also does a full garbage collection when it gets SIGUSR1.
+"""Run `resplock` with a SIGUSR1 handler that forces a full garbage collection.
 
-By itself the collector may not come round in hours; bench.scale asks what clients notice when it does.
+A full collection may not occur naturally for hours, so bench.scale forces one to measure the pause.
 
 usage: python -m bench.collecting serve ...
 """

@@ -1,12 +1,11 @@
-"""Speed beside Redis: this server and `redis-server --appendfsync always`, in one run.
+"""Compare the throughput of resplock and `redis-server --appendfsync always` in one run.
 
-Needs the clone's .venv, redis-server and gcc. `make bench` fetches them and runs this; `make
-bench-cluster` does so with three nodes, of which the leader takes the load.
+Requires the repository's .venv, redis-server and gcc. `make bench` installs them and runs this
+benchmark. `make bench-cluster` runs it against the leader of a three-node cluster.
 
-For each number of connections both servers take the same closed loop of acquire and release from
-lockbench.c, by turns and in alternating order, while the other server is idle. Absolute figures
-depend on the machine and the moment; the ratio within one pair is what counts, and its median over
-the pairs is what is reported.
+For each connection count, lockbench.c runs the same closed loop of acquire and release against each
+server while the other is idle. The two runs form a pair, and their order alternates. Absolute
+figures vary with the machine and its load, so the report shows the median of the per-pair ratios.
 """
 
 from __future__ import annotations
@@ -41,7 +40,7 @@ Measured: TypeAlias = Server | Cluster | Peer
 def measure(
     lockbench: Lockbench, server: Measured, point: Point, options: argparse.Namespace
 ) -> Run:
-    """Run lockbench once against one server, or against the leader of a cluster."""
+    """Run lockbench once against a single server or a cluster's leader."""
     processes: Sequence[Server | Peer] = server.processes()
     cpu_s = [-process.cpu_s() for process in processes]
     done = subprocess.run(
@@ -69,7 +68,7 @@ def measure(
 def measure_point(
     lockbench: Lockbench, servers: list[Measured], point: Point, options: argparse.Namespace
 ) -> list[Run]:
-    """One point, `pairs` times, the order of the servers alternating."""
+    """Measure one load point `options.pairs` times, alternating the order of the servers."""
     runs = []
     for pair in range(options.pairs):
         for server in servers if pair % 2 == 0 else reversed(servers):

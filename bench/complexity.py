@@ -31,15 +31,15 @@ from resplock.state.frozen_table import FrozenTable
 
 DIRECT, COPY, ROLLBACK = "direct", "copy", "rollback"
 MODES = (DIRECT, "script", "multi", "snapshot", COPY, ROLLBACK)
-"""COPY is the first run after a snapshot has begun, and `snapshot` is a later one."""
+"""The measurement modes. COPY is the first run after a snapshot starts; `snapshot` is a later run."""
 RATIO_MAX = (2.0, 30.0, 300.0)
-"""The largest ratio for 10 times the size, by the degree of the complexity. The margins allow for
-logarithms and CPU caches."""
+"""The maximum slowdown at 10 times the size, indexed by the degree of the complexity. The margins allow for
+logarithmic factors and CPU caches."""
 RUNS = 5
 SLOW_NS = 5_000_000
-"""A case that takes longer runs only twice."""
+"""A case that takes longer than this runs only twice instead of RUNS times."""
 RETRIES = 2
-"""How often a mismatch is measured again, because other processes distort even CPU time."""
+"""How many times a mismatch is remeasured, because other processes distort even CPU time."""
 
 _CALL = b"redis.call(unpack(ARGV)) "
 _EXCEED_LIMIT = b"string.rep('x', 1e7)"
@@ -66,7 +66,6 @@ class Case(NamedTuple):
 
 
 def cases(workload: Workload) -> list[Case]:
-    """Return the cases of a workload."""
     return [Case.parse(line.strip()) for line in workload.cases.splitlines() if line.strip()]
 
 
@@ -79,7 +78,7 @@ def degree(complexity: str, variable: str) -> int:
 
 
 def coverage_errors() -> list[str]:
-    """Return a message for each command that is not either measured or listed as having no size."""
+    """Return an error for each command that is not in exactly one of WORKLOADS and FIXED_SIZE."""
     commands = [each for top in COMMANDS.values() for each in top.walk()]
     known = {each.name for each in commands if each.bare or not each.subcommands}
     measured = {case.command.name for workload in WORKLOADS for case in cases(workload)}
@@ -116,7 +115,7 @@ def measure_us(server: Server, case: Case, mode: str) -> float | None:
             if mode == ROLLBACK:
                 error = b"" if b"makes a string of more than" in error else error
             if error or mode == ROLLBACK:
-                server.run(case.measured)  # `after` expects its effect; raises in direct mode
+                server.run(case.measured)  # `after` needs its effect; raises in direct mode
             server.run(*case.after)
             server.reconnect_if_unusable()
             if error:
@@ -156,7 +155,7 @@ class Row(NamedTuple):
 
 
 def measure(workload: Workload, wanted: list[Case]) -> Iterator[Row]:
-    """Yield the results of some cases of a workload."""
+    """Measure the `wanted` cases of a workload at both sizes, and yield a row per case and mode."""
     small, large = Server(workload.limit // 10), Server(workload.limit)
     workload.build(small)
     workload.build(large)
@@ -177,7 +176,7 @@ def main() -> int:
     parser.add_argument("--all", action="store_true", help="show all modes, not only mismatches")
     arguments = parser.parse_args()
     structlog.configure(logger_factory=structlog.ReturnLoggerFactory())
-    gc.disable()  # the server keeps the collector away from its state, too
+    gc.disable()  # the real server also keeps its state out of garbage collections
     errors = coverage_errors()
     print(f"{'':44} {'mode':8} {'documented':18} varied {'10% (us)':>9} {'100% (us)':>9}  ratio")
     for workload in WORKLOADS:

@@ -21,7 +21,7 @@ from resplock.types import NodeId, lock_name
 
 
 class Workload(NamedTuple):
-    """State of some size, and the cases to measure on it."""
+    """Server state of a variable size, and the cases to measure on it."""
 
     name: str
     limit: int
@@ -31,7 +31,7 @@ class Workload(NamedTuple):
     """Whether the cases also run in scripts, in transactions, and with a snapshot open."""
 
 
-# --- building the state --------------------------------------------------------------------------
+# --- state builders ------------------------------------------------------------------------------
 
 
 def _collections(server: Server) -> None:
@@ -43,7 +43,7 @@ def _collections(server: Server) -> None:
 
 
 def _drained(server: Server) -> None:
-    """Leave only the two newest elements: a dict keeps the slots of the others until it is resized."""
+    """Remove all but the two newest elements. A dict keeps the freed slots until it is resized."""
     _collections(server)
     for line in ("HDEL h []", "SREM s []", "ZREM z []"):
         server.fill(line, server.size - 3)
@@ -162,7 +162,7 @@ def _run(*lines: str) -> Callable[[Server], None]:
     return lambda server: server.run(*lines)
 
 
-# --- the cases -----------------------------------------------------------------------------------
+# --- cases ---------------------------------------------------------------------------------------
 
 _ELEMENTS = """
     - HSET h 0 1
@@ -694,4 +694,4 @@ FIXED_SIZE = {
     """,
     "stops the node on purpose": "SHUTDOWN, DEBUG SLEEP",
 }
-"""The commands that have no size to vary, by reason. Every HELP is one, too."""
+"""The commands that have no size to vary, grouped by reason. HELP commands are included implicitly."""

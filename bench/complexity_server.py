@@ -21,12 +21,12 @@ _COMPUTED = re.compile(r"\$\(n(?:([-/])(\d+))?\)")
 
 
 class Server:
-    """A server of the tests' fakes with one main client. `size` is the `n` of its workload."""
+    """The tests' `FakeServer` with one main client. `size` is the workload's `n`."""
 
     def __init__(self, size: int) -> None:
         self.size = size
         self.values: dict[str, bytes] = {}
-        """The replacements of words like `@name`."""
+        """The values of `@name` placeholders."""
         self.fake: Any = FakeServer(maxclients=2 * size + 100)
         self.fake.engine.raise_level(levels.NEWEST)
         self.fake.engine.node.script_time_offset_ms = None
@@ -40,7 +40,7 @@ class Server:
         return client
 
     def reconnect_if_unusable(self) -> None:
-        """Replace the main client if its last command has closed or blocked it."""
+        """Reconnect the main client if its last command closed or blocked the connection."""
         if not self._client.open or self._client.connection.blocked:
             self.fake.engine.blocked.clear()
             self._client.transport.lose()
@@ -68,7 +68,7 @@ class Server:
                 raise RuntimeError(f"{line}: {error.decode()}")
 
     def fill(self, line: str, count: int) -> None:
-        """Run a command for the numbers below `count`, 500 at a time. `[]` stands for their range."""
+        """Run a command for the numbers below `count`, 500 at a time. `[]` stands for each range."""
         for begin in range(0, count, 500):
             self.run(line.replace("[]", f"[{begin}..{min(begin + 500, count)}]"))
 
@@ -78,7 +78,7 @@ class Server:
         return self._client.take()[0]
 
     def apply(self, operations: Iterable[Operation]) -> None:
-        """Apply operations of clients that are connected to another node."""
+        """Apply operations as if they came from clients of another node."""
         engine = self.fake.engine
         engine.submit(self, list(operations))
         engine.answer()
@@ -88,7 +88,7 @@ class Server:
         """Ignore the results of `apply`."""
 
     def timed(self, commands: list[Words], client: Any = None) -> tuple[int, bytes]:
-        """Run commands. Return their CPU time in ns, and the first error reply or b""."""
+        """Run commands, and return their CPU time in ns and the first error reply (b"" if none)."""
         client = client or self._client
         request = b"".join(array(*words) for words in commands)
         client.transport.sent.clear()

@@ -1,7 +1,6 @@
-"""What a node costs: processor time while it is idle and while it renews locks, and what it writes
-to its files.
+"""Measure a node's CPU time when idle and when renewing locks, and the bytes it writes to files.
 
-`bench.scale` runs it. These figures depend little on what else the machine does.
+`bench.scale` runs these measurements. They are mostly independent of other load on the machine.
 """
 
 from __future__ import annotations
@@ -21,21 +20,22 @@ HOLDS = 10_000
 CYCLES = 2_000
 TTL_MS = 3_600_000
 TOGETHER = 64
-"""Commands in flight, as of so many clients with one each. The node logs and syncs them together."""
+"""The number of commands in flight, simulating that many clients. The node syncs them as one batch."""
 
 
 class Cost(NamedTuple):
-    """What a node has used so far, or for some work."""
+    """The resources that a node has used, in total or for one piece of work."""
 
     cpu_ms: float
-    """Of all threads, user and system."""
+    """User and system CPU time of all threads."""
     written_kb: float
-    """To files and sockets, in units of 1,000 bytes: wchar in /proc/PID/io, see proc(5). Its write_bytes
-    are many times too high where Linux keeps files in large folios, each of which counts as a whole."""
+    """Kilobytes (1,000 bytes) written to files and sockets: `wchar` in /proc/PID/io, see proc(5).
+    `write_bytes` would be many times too high on systems where Linux caches files in large folios, because
+    each folio counts in full."""
 
 
 def used(server: Server) -> Cost:
-    """Return what the node has used since it was started."""
+    """Return the resources that the node has used since it started."""
     threads = Path(f"/proc/{server.pid}/task").glob("*/schedstat")
     ran_ns = sum(int(each.read_text().split()[0]) for each in threads)
     counters = dict(
@@ -45,7 +45,7 @@ def used(server: Server) -> Cost:
 
 
 def cost_of(server: Server, work: Callable[[], object]) -> Cost:
-    """Return what the node uses while some work is done."""
+    """Run `work`, and return the resources that the node used in the meantime."""
     before = used(server)
     work()
     after = used(server)
@@ -53,7 +53,7 @@ def cost_of(server: Server, work: Callable[[], object]) -> Cost:
 
 
 def send(client: Client, commands: list[bytes], together: int) -> None:
-    """Send the commands, so many at a time."""
+    """Send the commands in batches of `together`, waiting for the replies to each batch."""
     batches = (commands[at : at + together] for at in range(0, len(commands), together))
     for batch in batches:
         for _ in client.pipeline([batch]):
@@ -61,7 +61,7 @@ def send(client: Client, commands: list[bytes], together: int) -> None:
 
 
 def cycles(together: int) -> list[bytes]:
-    """Return the commands that take and release `CYCLES` locks, so many at a time."""
+    """Return the commands that acquire and release `CYCLES` locks in groups of `together`."""
     commands: list[bytes] = []
     for first in range(0, CYCLES, together):
         names = [f"cost:{number}" for number in range(first, min(first + together, CYCLES))]
@@ -71,7 +71,7 @@ def cycles(together: int) -> list[bytes]:
 
 
 def measure_costs(server: Server) -> Iterator[Line]:
-    """Measure a node that holds no locks yet. bench.compare measures the processor time of cycles."""
+    """Measure the costs of an empty node. The CPU time per lock cycle is measured by bench.compare."""
     idle = cost_of(server, lambda: time.sleep(IDLE_S))
     yield Line("processor time of an idle node, of one core", idle.cpu_ms / IDLE_S / 10, "%")
     with Client(server.connect()) as client:

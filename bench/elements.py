@@ -1,6 +1,7 @@
-"""Commands, scripts and transactions on keys with 10,000 elements, and how long a PING waits meanwhile.
+"""Measure PING latency during commands, scripts and transactions on keys with 10,000 elements.
 
-Some of the work is refused as too much. That takes time, too.
+The server rejects some of these workloads for exceeding a limit. They are included because reaching
+the limit also takes time.
 """
 
 from __future__ import annotations
@@ -42,7 +43,7 @@ _WORK: dict[str, Commands] = {
 
 
 def measure_elements(cluster: Cluster) -> Iterator[Line]:
-    """Measure each kind of work once, with a probe on the leader."""
+    """Run each workload once while probing the leader."""
     with Client(cluster.leader().connect()) as client:
         for what, commands in _WORK.items():
             _fill(client)
@@ -51,7 +52,7 @@ def measure_elements(cluster: Cluster) -> Iterator[Line]:
 
 
 def _fill(client: Client) -> None:
-    """Give all keys their elements, as far as they have lost them."""
+    """Fill every key to 10,000 elements, restoring those that earlier workloads removed."""
     members = [str(number) for number in range(_ELEMENTS)]
     for begin in range(0, _ELEMENTS, _AT_ONCE):
         some = members[begin : begin + _AT_ONCE]
@@ -61,7 +62,7 @@ def _fill(client: Client) -> None:
 
 
 def _send(client: Client, commands: Commands) -> None:
-    """Send commands together, and read their replies. An error is as good as any other."""
+    """Send commands as one pipeline and discard the replies, including errors."""
     client.connection.sendall(b"".join([encode(*command) for command in commands]))
     for _ in commands:
         client.read()

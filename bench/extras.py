@@ -1,14 +1,15 @@
-"""What TLS, users and monitoring cost: the speed with each of them, beside the same server without.
+"""Measure the overhead of TLS, ACL users and monitoring, by comparing throughput with and without each.
 
-Needs the clone's .venv and redis-benchmark. `make bench-extras` fetches them and runs this.
+Requires the repository's .venv and redis-benchmark. `make bench-extras` installs them and runs this
+benchmark.
 
-    tls         the clients use the port for TLS; their handshakes are part of the run
-    users       there are ten users with patterns of keys, and the clients log in as one of them
-    monitoring  /metrics is read once a second, and a page of the console is open
+    tls         clients connect to the TLS port; the measurement includes their handshakes
+    users       ten users with key patterns exist, and clients authenticate as one of them
+    monitoring  /metrics is scraped once a second, and a console page is open
 
-redis-benchmark takes locks with and without by turns. The ratio within one pair counts; the median over the
-pairs is reported, with the interval that holds the true one with 95 % confidence or more. *CPU* is the
-server's, in milliseconds for 1,000 locks.
+redis-benchmark acquires locks in pairs of runs, with and without the feature. The report shows the
+median of the per-pair ratios, with a confidence interval of at least 95%. The CPU columns show the
+server's CPU time in milliseconds per 1,000 locks.
 """
 
 from __future__ import annotations
@@ -44,11 +45,11 @@ from resplock.cli.trial_certificates import make_certificates
 
 SCRAPE_EVERY_S = 1.0
 PAGE_ASKS_EVERY_S = 1.5
-"""As the page of the console does."""
+"""The polling interval of the console's web page."""
 
 
 class Server(Resplock):
-    """The server with a second port, for TLS, and one for monitoring."""
+    """A resplock server with a TLS port and a metrics port."""
 
     def __init__(self, parent: Path) -> None:
         super().__init__(parent)
@@ -64,31 +65,31 @@ class Server(Resplock):
 
 
 class Run(NamedTuple):
-    """One run of redis-benchmark."""
+    """The result of one redis-benchmark run."""
 
     locks_per_s: float
     cpu_ms_per_1000: float
 
 
 Extra = Callable[[Server], AbstractContextManager[list[str]]]
-"""Turns something on for a while. Gives how redis-benchmark connects meanwhile."""
+"""A context manager that enables a feature and yields the connection flags for redis-benchmark."""
 
 
 @contextmanager
 def nothing(server: Server) -> Iterator[list[str]]:
-    """Leave the server as it is."""
+    """Enable no feature: the baseline."""
     yield ["-p", str(server.port)]
 
 
 @contextmanager
 def tls(server: Server) -> Iterator[list[str]]:
-    """Let the clients use TLS."""
+    """Connect clients over TLS."""
     yield ["-p", str(server.tls_port), *server.certificates.client_flags.split()]
 
 
 @contextmanager
 def users(server: Server) -> Iterator[list[str]]:
-    """Make ten users, and let the clients be one of them."""
+    """Create ten users, and authenticate clients as one of them."""
     names = [f"team-{number}" for number in range(10)]
     with redis.Redis(port=server.port) as client:
         for name in names:
@@ -100,7 +101,7 @@ def users(server: Server) -> Iterator[list[str]]:
 
 @contextmanager
 def monitoring(server: Server) -> Iterator[list[str]]:
-    """Read the metrics, and keep a page of the console open."""
+    """Scrape the metrics, and poll the console as an open browser page would."""
     is_over = threading.Event()
     port = free_port()
     console = subprocess.Popen(
@@ -112,7 +113,7 @@ def monitoring(server: Server) -> Iterator[list[str]]:
         stderr=subprocess.DEVNULL,
     )
     assert console.stdout is not None
-    console.stdout.readline()  # it is ready
+    console.stdout.readline()  # wait until the console is ready
     browser = urllib.request.build_opener(
         urllib.request.HTTPCookieProcessor(http.cookiejar.CookieJar())
     )
@@ -149,7 +150,7 @@ EXTRAS: dict[str, Extra] = {"tls": tls, "users": users, "monitoring": monitoring
 
 
 def measure(server: Server, options: argparse.Namespace, extra: Extra) -> Run:
-    """Take locks for a while, each with a key of its own out of a million."""
+    """Run redis-benchmark once with `extra` enabled, acquiring random keys out of a million."""
     program = find_program("redis-benchmark", "run `make bench-extras`, or scripts/fetch-redis")
     with extra(server) as where:
         before_s = server.cpu_s()
@@ -171,9 +172,9 @@ def measure(server: Server, options: argparse.Namespace, extra: Extra) -> Run:
 
 
 def interval(ratios: list[float]) -> tuple[float, float]:
-    """Return the smallest interval of these ratios that holds their median with at least 95 % confidence.
+    """Return the narrowest sign-test interval that contains the true median with at least 95% confidence.
 
-    It is that of the sign test. With fewer than six ratios there is none, and all of them are returned.
+    Fewer than six ratios cannot reach that confidence, so their full range is returned.
     """
     ordered, count, outside = sorted(ratios), len(ratios), 0.0
     for left_out in range(count // 2):
@@ -184,7 +185,7 @@ def interval(ratios: list[float]) -> tuple[float, float]:
 
 
 def compare(server: Server, options: argparse.Namespace, name: str) -> str:
-    """Measure with and without by turns, and return a line about it."""
+    """Alternate runs with and without a feature, and return the feature's line of the report."""
     without: list[Run] = []
     with_it: list[Run] = []
     for pair in range(options.pairs):

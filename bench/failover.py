@@ -1,15 +1,15 @@
-"""How long nobody gets a lock when the leader is killed, stops, or hands over.
+"""Measure how long no locks are granted when the leader is killed, is paused, or transfers leadership.
 
-Needs the clone's .venv. `make bench-failover` runs it.
+Requires the repository's .venv. `make bench-failover` runs this benchmark.
 
-    kill      kill -9 of the leader, to the first grant that was asked for after it
-    pause     SIGSTOP of the leader, as in a silent partition, to the same
-    transfer  RAFT.TRANSFER: the longest time without a grant
+    kill      time from kill -9 of the leader to the first grant of a request sent after it
+    pause     the same for SIGSTOP of the leader, which resembles a silent partition
+    transfer  the longest gap between grants during RAFT.TRANSFER
 
-Three nodes on this machine, with some clients on each that take and release locks without a pause,
-before, during and after. The time begins right before the signal is sent, and only clients of the
-other nodes count. After each round the node is started again on its directory (or continued), and
-the next round begins when all nodes have the same log.
+Three nodes run on this machine, and clients on each node acquire and release locks continuously.
+Timing starts just before the signal is sent, and only clients of the other nodes count. After each
+round, the former leader is restarted on its data directory (or resumed), and the next round starts
+when all nodes have the same log.
 """
 
 from __future__ import annotations
@@ -35,17 +35,18 @@ from bench.servers import BenchError, data_parent, setting, stop_on_sigterm
 from bench.terminal import bar, failed, percentile, progress
 
 LOADED_S = (0.2, 0.7)
-"""Under load before the event, at random, so that it comes at any moment between two heartbeats."""
+"""The range of the load duration before the fault. It is random so that the fault can occur at any point
+between two heartbeats."""
 AFTER_S = 0.2
-"""Under load after the first grant."""
+"""How long the load continues after the first grant."""
 ROUND_DEADLINE_S = 30.0
 DRAIN_S = 10.0
 TIMEOUTS_MAX = 3
-"""Election timeouts in which a leader that fell silent must be replaced."""
+"""The number of election timeouts within which a silent leader must be replaced."""
 
 
 class Limit(NamedTuple):
-    """The bound of one percentile for `--check`."""
+    """The upper limit of one latency percentile, for `--check`."""
 
     percent: float
     at_most_ms: float
@@ -56,17 +57,17 @@ class Limit(NamedTuple):
 
 
 class Result(NamedTuple):
-    """The rounds of one kind."""
+    """The results of all rounds of one scenario."""
 
     what: str
     times_ms: list[float]
     limits: list[Limit]
     outcomes: dict[str, int]
-    """How many acquires ended how, from the first round's load to the last's."""
+    """The number of acquires by outcome, over all rounds."""
 
     @property
     def missed(self) -> list[str]:
-        """The limits that were exceeded."""
+        """Descriptions of the limits that were exceeded."""
         return [
             f"{self.what}: {limit}"
             for limit in self.limits
@@ -75,7 +76,7 @@ class Result(NamedTuple):
 
 
 class Rounds:
-    """One cluster, its load, and one function for each kind of round, which returns seconds."""
+    """Runs failover rounds on a cluster under load. Each public method returns the outage in seconds."""
 
     def __init__(self, cluster: Cluster, load: Load, rng: random.Random) -> None:
         self.cluster = cluster
@@ -83,7 +84,7 @@ class Rounds:
         self.rng = rng
 
     def kill(self) -> float:
-        """`kill -9` of the leader."""
+        """Kill the leader with SIGKILL, and restart it after the failover."""
         leader = self._leader_under_load()
         took_s = self._until_grant(leader, signal.SIGKILL)
         self.load.run(AFTER_S)
@@ -93,7 +94,7 @@ class Rounds:
         return took_s
 
     def pause(self) -> float:
-        """SIGSTOP of the leader."""
+        """Pause the leader with SIGSTOP, and resume it after the failover."""
         leader = self._leader_under_load()
         try:
             took_s = self._until_grant(leader, signal.SIGSTOP)
@@ -104,7 +105,7 @@ class Rounds:
         return took_s
 
     def transfer(self) -> float:
-        """RAFT.TRANSFER to whom the leader chooses."""
+        """Send RAFT.TRANSFER, letting the leader choose its successor."""
         leader = self._leader_under_load()
         with Client(leader.connect()) as admin:
             began_s = time.perf_counter()
@@ -119,7 +120,7 @@ class Rounds:
         return gap_s
 
     def _leader_under_load(self) -> Node:
-        """The leader of a whole cluster, after some time under load."""
+        """Wait until all nodes have caught up, run the load for a random time, and return the leader."""
         leader = self.cluster.wait_until_whole()
         self.load.connect()
         self.load.forget()
@@ -129,7 +130,7 @@ class Rounds:
         return leader
 
     def _until_grant(self, leader: Node, number: signal.Signals) -> float:
-        """Send the leader a signal; how long it took until another node's client got a lock."""
+        """Signal the leader, and return the seconds until a client of another node is granted a lock."""
         self.load.forget()
         began_s = time.perf_counter()
         os.kill(leader.pid, number)
@@ -149,7 +150,7 @@ class Rounds:
 
 
 class Kind(NamedTuple):
-    """One kind of round."""
+    """A failover scenario and its limits."""
 
     what: str
     run: Callable[[Rounds], float]
@@ -157,7 +158,7 @@ class Kind(NamedTuple):
 
 
 def kinds(election_timeout_ms: int) -> dict[str, Kind]:
-    """All kinds, by the name that --only takes."""
+    """Return the scenarios, keyed by their name for --only."""
     return {
         "kill": Kind(
             "kill -9 of the leader, to the first grant",
@@ -178,7 +179,7 @@ def kinds(election_timeout_ms: int) -> dict[str, Kind]:
 
 
 def measure(kind: Kind, rounds: Rounds, number: int) -> Result:
-    """So many rounds of one kind."""
+    """Run `number` rounds of one scenario."""
     load = rounds.load
     load.outcomes.clear()
     times_ms: list[float] = []
@@ -195,12 +196,12 @@ def _readable(client: Client) -> bool:
 
 
 def times_header() -> str:
-    """The header of the lines of `times`."""
+    """Return the table header for the rows that `times` formats."""
     return f"{'':54} {'rounds':>6} {'p50':>9} {'p99':>9} {'max':>9}"
 
 
 def times(result: Result) -> str:
-    """One kind's line, with its percentiles."""
+    """Return the table row with the outage percentiles of one scenario."""
     shown = " ".join(
         f"{percentile(result.times_ms, percent):6,.0f} ms" for percent in (50, 99, 100)
     )
@@ -208,7 +209,7 @@ def times(result: Result) -> str:
 
 
 def replies(results: list[Result]) -> list[str]:
-    """A table of how the acquires ended, those that were granted first."""
+    """Return a table of acquire outcomes per scenario, with grants in the first column."""
     total: Counter[str] = Counter()
     for result in results:
         total.update(result.outcomes)
@@ -245,7 +246,7 @@ def parse_options() -> argparse.Namespace:
 
 
 def measure_all(options: argparse.Namespace) -> list[Result]:
-    """Every kind that is asked for, on one cluster."""
+    """Run all selected scenarios on one cluster."""
     parent = data_parent()
     timeout_ms = options.election_timeout_ms
     cluster = Cluster(parent, options.nodes, "--election-timeout-ms", str(timeout_ms))
@@ -267,7 +268,7 @@ def measure_all(options: argparse.Namespace) -> list[Result]:
 def main() -> int:
     options = parse_options()
     stop_on_sigterm()
-    gc.disable()  # a collection here would look like an outage there
+    gc.disable()  # a collection in this process would look like a server outage
     try:
         results = measure_all(options)
     except (BenchError, OSError) as error:

@@ -1,9 +1,10 @@
-"""Nodes that are far apart: cycles a second and latency when the links between them are slow.
+"""Measure throughput and latency when the network links between the nodes have a delay.
 
-Three nodes, each in a network namespace of its own, and the load generator beside the leader. A command
-takes one round trip between the nodes and one sync, whatever the number of connections.
+Each of three nodes runs in its own network namespace, and the load generator runs in the leader's.
+A command costs one round trip between nodes and one sync, regardless of the number of connections.
 
-Needs the clone's .venv, gcc, root, and Linux with TUN devices. `make bench-far` runs it.
+Requires the repository's .venv, gcc, root, and Linux with TUN devices. `make bench-far` runs this
+benchmark.
 """
 
 from __future__ import annotations
@@ -25,7 +26,7 @@ NODES = 3
 
 
 class FarNode(Node):
-    """One node in a namespace."""
+    """A node that runs in its own network namespace."""
 
     def __init__(self, parent: Path, node_id: str, links: SlowLinks) -> None:
         super().__init__(parent, node_id)
@@ -38,7 +39,7 @@ class FarNode(Node):
 
     @property
     def inside(self) -> tuple[str, ...]:
-        """The words before a command that runs it beside this node."""
+        """The command prefix that runs a program in this node's namespace."""
         return self._links.inside(self._number)
 
     def connect(self, timeout_s: float = 60) -> socket.socket:
@@ -68,7 +69,7 @@ def parse_options() -> argparse.Namespace:
 
 
 def measure(cluster: Cluster, options: argparse.Namespace) -> None:
-    """Print a line for each number of connections."""
+    """Run lockbench at each load point and print one row per point."""
     lockbench = Lockbench()
     print(f"{'connections':>11} {'cycles/s':>9} {'acquire p50':>12} {'p99':>9}")
     for point in options.points:

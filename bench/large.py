@@ -1,8 +1,8 @@
-"""Large work for one client, or for many at once, and how long a PING waits meanwhile.
+"""Measure PING latency while the server processes one large piece of work.
 
-KEEPALIVE    one owner renews all its holds with one command
-a pipeline   places in queues, all asked for before the first reply is read
-subscribers  who all hear of every lock that is taken
+KEEPALIVE    one owner renews all of its locks with a single command
+pipeline     one client sends many LOCK.ENQUEUE commands before it reads a reply
+subscribers  many subscribers are notified of every acquire
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ _TOLD = 1_000
 
 
 def measure_large(cluster: Cluster, holds: int, places: int, subscribers: int) -> Iterator[Line]:
-    """Measure each kind of work once, with a probe on the leader."""
+    """Run each workload once while probing the leader."""
     leader = cluster.leader()
     with Client(leader.connect()) as client:
         for held in client.hold(((f"large:{number}", "me") for number in range(holds)), _TTL_MS):
@@ -54,7 +54,7 @@ def measure_large(cluster: Cluster, holds: int, places: int, subscribers: int) -
 
 
 def beside(cluster: Cluster, what: str, work: Callable[[], object]) -> Iterator[Line]:
-    """Do the work beside a probe."""
+    """Run `work`, and report its duration, the longest PING on the leader, and the number of elections."""
     progress(what)
     terms = cluster.terms()
     with Probe(cluster.leader()) as probe:

@@ -1,4 +1,4 @@
-"""Results that are shown one a line, some with bounds for `--check`."""
+"""Print benchmark results, one per line, and compare them with their bounds for `--check`."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from bench.terminal import failed
 
 
 class Line(NamedTuple):
-    """One result, and the most or the least that passes `--check`."""
+    """One result, with optional upper and lower bounds for `--check`."""
 
     what: str
     value: float
@@ -23,7 +23,7 @@ class Line(NamedTuple):
 
     @property
     def bound(self) -> str:
-        """The bound in words; empty where there is none."""
+        """The bound as text, such as "at most 50 ms"; empty if there is none."""
         if self.at_most is not None and self.at_most == self.at_least:
             words = f"exactly {figure(self.at_most)}"
         elif self.at_most is not None:
@@ -36,28 +36,29 @@ class Line(NamedTuple):
 
     @property
     def missed(self) -> bool:
-        """Whether it is out of bounds."""
+        """Whether the value is out of bounds."""
         return (self.at_most is not None and self.value > self.at_most) or (
             self.at_least is not None and self.value < self.at_least
         )
 
 
 def text(line: Line) -> str:
-    """The line that is printed."""
+    """Format a result for printing."""
     is_short = isinstance(line.value, int) or abs(line.value) >= 1000
     value = f"{line.value:,.0f}" if is_short else f"{line.value:,.2f}"
     return f"{line.what:62} {value:>10} {line.unit:2}".rstrip()
 
 
 def figure(value: float) -> str:
-    """A bound: with no more digits than it needs."""
+    """Format a bound without trailing zeros."""
     return f"{value:,.0f}" if value >= 1000 else f"{value:.3g}"
 
 
 def run(program: str, results: Iterable[Line], options: argparse.Namespace) -> int:
-    """Show each result as it comes, write them to `options.json`; the program's exit status.
+    """Print results as they arrive, write them to `options.json` if set, and return the exit status.
 
-    0; 1 when one is out of bounds and `options.check` is set; 2 when they cannot be had.
+    The status is 0 on success, 1 if `options.check` is set and a result is out of bounds, 2 if the
+    measurement failed, and 130 after Ctrl-C.
     """
     stop_on_sigterm()
     lines: list[Line] = []

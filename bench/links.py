@@ -1,7 +1,7 @@
-"""Network namespaces whose links are slow, as between machines that are far apart.
+"""Network namespaces connected by delayed links, to simulate distant machines.
 
-Each namespace has one TUN device. A thread of this process takes the packets that come out of one, and puts
-them into the other after the delay. It needs root, Linux and `ip`.
+Each namespace has one TUN device. A thread in this process reads packets from each device and
+writes them to the destination's device after the delay. Requires Linux, root and `ip`.
 """
 
 from __future__ import annotations
@@ -25,20 +25,20 @@ from typing import Self
 from bench.servers import BenchError
 
 _NETWORK = "198.18.0"
-"""Of the range that RFC 2544 keeps for measurements. Only the namespaces know it."""
+"""A subnet of the range that RFC 2544 reserves for benchmarks. It exists only inside the namespaces."""
 _PACKET_BYTES_MAX = 65_536
 _TUNSETIFF = 0x400454CA
 _IFF_TUN, _IFF_NO_PI = 0x0001, 0x1000
 _CLONE_NEWNET = 0x40000000
 _LAST_OF_DESTINATION = 19
-"""The position of the last byte of the destination in an IPv4 header."""
+"""The offset of the last byte of the destination address in an IPv4 header."""
 
 
 class SlowLinks:
-    """So many namespaces, numbered from 1, from `with` to the end of its block."""
+    """A context manager that creates `count` namespaces, numbered from 1, and deletes them on exit."""
 
     def __init__(self, count: int, delay_s: float) -> None:
-        """delay_s: how long each packet takes from one namespace to another."""
+        """`delay_s` is the one-way delay between any two namespaces."""
         self._delay_s = delay_s
         self._names = [f"bench{os.getpid()}n{number}" for number in range(1, count + 1)]
         self._devices: dict[int, int] = {}
@@ -46,7 +46,7 @@ class SlowLinks:
         self._relay = threading.Thread(target=self._carry, daemon=True)
 
     def __enter__(self) -> Self:
-        """Make the namespaces. Raises BenchError where that is not possible."""
+        """Create the namespaces. Raises BenchError if the system does not allow it."""
         if sys.platform != "linux" or os.geteuid() != 0:
             raise BenchError("slow links need network namespaces: run this on Linux, as root")
         try:
@@ -70,16 +70,16 @@ class SlowLinks:
         self._remove()
 
     def address(self, number: int) -> str:
-        """Return the address of a namespace."""
+        """Return the IP address of a namespace."""
         return f"{_NETWORK}.{number}"
 
     def inside(self, number: int) -> tuple[str, ...]:
-        """Return the words before a command that runs it in a namespace."""
+        """Return the command prefix that runs a program in a namespace."""
         return ("ip", "netns", "exec", self._names[number - 1])
 
     @contextmanager
     def entered(self, number: int) -> Iterator[None]:
-        """Let this thread make its sockets in a namespace."""
+        """Move the calling thread into a namespace for the block, so that new sockets belong to it."""
         here = os.open("/proc/thread-self/ns/net", os.O_RDONLY)
         there = os.open(f"/run/netns/{self._names[number - 1]}", os.O_RDONLY)
         try:
@@ -113,7 +113,7 @@ class SlowLinks:
                 _ip("netns", "delete", name)
 
     def _carry(self) -> None:
-        """Carry packets until the end. All take the same time, so they arrive in their order."""
+        """Relay packets until exit. The delay is constant, so packets stay in order."""
         under_way: deque[tuple[float, int, bytes]] = deque()
         devices = list(self._devices.values())
         while not self._is_over.is_set():

@@ -1,8 +1,8 @@
-"""Clients that take locks without a pause and count what becomes of each request.
+"""Clients that acquire and release locks continuously and count the outcomes of their acquires.
 
-One thread and one selector for all of them, so that the moment at which a request was sent and the
-moment at which its reply was read are on one clock. Each connection has one request under way:
-LOCK.ACQUIRE of a name of its own, then LOCK.RELEASE when it was granted.
+All clients share one thread and one selector, so send and receive times come from the same clock.
+Each connection has one request in flight: LOCK.ACQUIRE on a unique name, then LOCK.RELEASE if it
+was granted.
 """
 
 from __future__ import annotations
@@ -21,23 +21,23 @@ from bench.cluster import Node
 
 TTL_MS = 30_000
 RETRY_S = 0.002
-"""After an error: an outage must not become a flood."""
+"""The delay after an error reply, so that clients do not flood the cluster during an outage."""
 GRANTED = "granted"
 LOST = "connection lost"
 UNANSWERED = "unanswered"
 
 
 class Grant(NamedTuple):
-    """One lock that was granted; times are those of time.perf_counter."""
+    """A successful acquire. Times are from time.perf_counter."""
 
     node: Node
-    """Whom the client asked."""
+    """The node that received the request."""
     asked_s: float
     granted_s: float
 
 
 class _Asker:
-    """One connection and its request."""
+    """One client connection and the state of its current request."""
 
     def __init__(self, node: Node, number: int) -> None:
         self.node = node
@@ -51,11 +51,11 @@ class _Asker:
         self.acquiring = False
         """Whether the last request was an acquire."""
         self.waiting = False
-        """Whether its reply is still to come."""
+        """Whether the last request still awaits its reply."""
         self.asked_s = 0.0
 
     def ask(self) -> None:
-        """Send the next request: release what is held, or acquire."""
+        """Send the next request: a release if the client holds a lock, otherwise an acquire."""
         self.acquiring = not self.holding
         if self.acquiring:
             self.name = f"{self.owner}:{next(self.names)}"
@@ -65,10 +65,10 @@ class _Asker:
         self.holding = False
         self.waiting = True
         self.asked_s = time.perf_counter()
-        self.connection.sendall(request)  # it is small and the only one: it fits into the buffer
+        self.connection.sendall(request)  # a single small request always fits the send buffer
 
     def take_reply(self) -> Any:
-        """The reply, or False while it is incomplete. Raises OSError when the connection is lost."""
+        """Return the reply, or False if it is incomplete. Raises OSError if the connection is lost."""
         data = self.connection.recv(1 << 16)
         if not data:
             raise ConnectionResetError
@@ -77,13 +77,13 @@ class _Asker:
 
 
 class Load:
-    """So many clients on each node, from `with` to the end of its block."""
+    """A context manager that connects `clients_per_node` clients to each node."""
 
     def __init__(self, nodes: list[Node], clients_per_node: int) -> None:
         self.outcomes: Counter[str] = Counter()
-        """How many acquires were granted, refused (by the error's code), lost and unanswered."""
+        """The number of acquires by outcome: a reply status, an error code, LOST or UNANSWERED."""
         self.grants: list[Grant] = []
-        """Since `forget`, in the order of their replies."""
+        """The grants since the last call to `forget`, in reply order."""
         self._nodes = nodes
         self._clients_per_node = clients_per_node
         self._numbers = itertools.count()
@@ -102,7 +102,7 @@ class Load:
         self._selector.close()
 
     def connect(self) -> None:
-        """Connect the clients whose connections were lost."""
+        """Open connections until each node has `clients_per_node` of them, replacing lost ones."""
         for node in self._nodes:
             there = sum(asker.node is node for asker in self._askers)
             for _ in range(self._clients_per_node - there):
@@ -111,15 +111,15 @@ class Load:
                 self._selector.register(asker.connection, selectors.EVENT_READ, asker)
 
     def forget(self) -> None:
-        """Forget the grants so far."""
+        """Clear the recorded grants."""
         self.grants.clear()
 
     def run(self, seconds: float) -> None:
-        """Ask for so long."""
+        """Generate load for `seconds`."""
         self.run_until(lambda: False, seconds)
 
     def run_until(self, done: Callable[[], bool], seconds_max: float) -> bool:
-        """Ask until it is done; False when that takes longer than `seconds_max`."""
+        """Generate load until `done()` is true. Return False if `seconds_max` elapses first."""
         self._stopping = False
         self._retries.clear()
         for asker in list(self._askers):
@@ -134,7 +134,7 @@ class Load:
         return True
 
     def drain(self, seconds_max: float) -> None:
-        """Ask nothing new, and wait for the replies; what stays unanswered is given up."""
+        """Stop sending and wait for pending replies. Drop the connections that get none in time."""
         self._stopping = True
         deadline = time.perf_counter() + seconds_max
         while any(asker.waiting for asker in self._askers):
@@ -196,7 +196,7 @@ class Load:
 
 
 def outcome_of(reply: Any) -> str:
-    """What became of an acquire: `granted`, another status, or the code of the error."""
+    """Return the outcome of an acquire: its status, such as `granted`, or its error code."""
     if isinstance(reply, hiredis.HiredisError):
         return str(reply).split(" ", 1)[0]
     status: bytes = reply[1]
@@ -204,7 +204,7 @@ def outcome_of(reply: Any) -> str:
 
 
 def longest_gap(grants: list[Grant], began_s: float, ended_s: float) -> float:
-    """The longest time without a grant between two moments, each of which counts as one."""
+    """Return the longest interval without a grant between `began_s` and `ended_s`."""
     inside = [grant.granted_s for grant in grants if began_s < grant.granted_s < ended_s]
     moments = [began_s, *inside, ended_s]
     return max(later - earlier for earlier, later in itertools.pairwise(moments))

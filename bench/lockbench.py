@@ -1,4 +1,4 @@
-"""The load generator, lockbench.c: built when needed, and what it prints."""
+"""Build the load generator, lockbench.c, construct its command lines, and parse its output."""
 
 from __future__ import annotations
 
@@ -16,18 +16,18 @@ from bench.servers import ROOT, BenchError, Server, find_program
 from resplock.state.redis import native_hashes
 
 SHARED_NAMES = 8
-"""How many locks all connections share when they are to be in each other's way."""
+"""The number of locks that all connections compete for in contended runs."""
 
 
 REDIS_PY = ("script", "-S", Lock.LUA_RELEASE_SCRIPT)
-"""Options of the program for locks as redis-py takes them: SET NX PX, and a script that releases."""
+"""The lockbench options that imitate redis-py's locks: SET NX PX to acquire, and a script to release."""
 REDISSON = ("hash", "-T", native_hashes.TAKE, "-S", native_hashes.RELEASE)
-"""The same for Redisson: a script that counts the holder in a hash, one that counts it down and publishes a
-message, and DEL."""
+"""The lockbench options that imitate Redisson's locks: a script that increments the holder's count in a
+hash, a script that decrements it and publishes a message, and DEL."""
 
 
 class Lockbench:
-    """The program, compiled when it is missing or older than its source."""
+    """The lockbench binary, which is compiled if it is missing or older than its source."""
 
     def __init__(self) -> None:
         self._binary = ROOT / "bench" / "lockbench"
@@ -56,12 +56,12 @@ class Lockbench:
         scripts: tuple[str, ...] = (),
         held: str = "",
     ) -> list[str]:
-        """The command line of one run against a server.
+        """Return the command line for one run against a server.
 
-        scripts: REDIS_PY or REDISSON; empty for the fastest commands of the server.
-        held: try for the locks HELD:0 to HELD:7 alone, which somebody holds (see `SHARED_NAMES`).
+        scripts: REDIS_PY or REDISSON, or empty to use the server's fastest commands.
+        held: if set, compete only for the locks `<held>:0` to `<held>:7`, which another client holds.
         """
-        # Names of its own: the last run has left the locks held that it was about to release.
+        # Use new lock names: the previous run exited with some of its locks still held.
         prefix = held or f"bench-{next(self._numbers)}"
         mode = scripts or (server.mode,)
         return [
@@ -73,7 +73,7 @@ class Lockbench:
 
 
 def parse_result(output: str, errors: str) -> dict[str, Any]:
-    """The JSON that one run printed. Raises BenchError when it printed none."""
+    """Parse the JSON output of one run. Raises BenchError if there is no output."""
     if not output:
         raise BenchError(f"lockbench failed: {errors.strip()}")
     found: dict[str, Any] = json.loads(output)
@@ -81,12 +81,12 @@ def parse_result(output: str, errors: str) -> dict[str, Any]:
 
 
 def parse_points(text: str) -> list[Point]:
-    """`1,64,16x16` as points. Raises ValueError, which argparse reports."""
+    """Parse a list of load points, such as `1,64,16x16`. Raises ValueError, which argparse reports."""
     return [parse_point(word) for word in text.split(",")]
 
 
 def parse_point(text: str) -> Point:
-    """`64`, or `16x16` with a pipeline. Raises ValueError, which argparse reports."""
+    """Parse `CONNECTIONS` or `CONNECTIONSxPIPELINE`. Raises ValueError, which argparse reports."""
     connections, _, pipeline = text.strip().partition("x")
     point = Point(int(connections), int(pipeline or 1))
     if not (1 <= point.connections <= 10_000 and 1 <= point.pipeline <= 1024):

@@ -1,10 +1,10 @@
-"""What a lock costs the program that takes it: resplock's own classes beside redis-py's, on the same server.
+"""Compare the client-side CPU cost of resplock's lock classes and redis-py's, against the same server.
 
-Needs the clone's .venv. `make bench-client` runs it.
+Requires the repository's .venv. `make bench-client` runs this benchmark.
 
-Both take and release one lock after another over one connection, by turns and in alternating order.
-What is measured is the processor time of this process, in the kernel too, without the server's. The ratio
-within one pair counts; the median over the pairs is reported.
+Each class acquires and releases locks sequentially over one connection, in pairs of runs whose
+order alternates. The benchmark measures the user and system CPU time of this process, excluding the
+server, and reports the median of the per-pair ratios.
 """
 
 from __future__ import annotations
@@ -29,11 +29,11 @@ from bench.terminal import progress
 
 TTL_S = 30.0
 LOCKS_BEFORE = 100
-"""Taken before the first measurement: connections are made, and Python knows the types in its loops."""
+"""The number of warm-up locks, which open the connections and let Python specialize its bytecode."""
 
 
 class Kind(NamedTuple):
-    """Two classes that do the same, and how they are used."""
+    """A resplock lock class, its redis-py counterpart, and the client and loop that exercise both."""
 
     ours: type
     theirs: type
@@ -42,14 +42,14 @@ class Kind(NamedTuple):
 
 
 async def take_blocking(client: Any, lock: type, count: int) -> None:
-    """Take and release so many locks, each by an object of its own."""
+    """Acquire and release `count` locks, creating a new lock object for each."""
     for number in range(count):
         with lock(client, f"lock:{number}", TTL_S):
             pass
 
 
 async def take_awaited(client: Any, lock: type, count: int) -> None:
-    """Do the same with asyncio."""
+    """Acquire and release `count` asyncio locks, creating a new lock object for each."""
     for number in range(count):
         async with lock(client, f"lock:{number}", TTL_S):
             pass
@@ -62,7 +62,7 @@ KINDS = (
 
 
 async def measure_kind(kind: Kind, port: int, options: argparse.Namespace) -> list[Line]:
-    """Measure both classes by turns."""
+    """Measure the CPU time per lock of both classes in alternating runs."""
     client = kind.client(port=port)
     name = f"resplock.{kind.ours.__name__}"
     costs_ms: dict[type, list[float]] = {kind.ours: [], kind.theirs: []}

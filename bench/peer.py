@@ -1,7 +1,7 @@
-"""A running server of another kind that is measured beside this one, such as RedisRaft.
+"""An external server, such as RedisRaft, to include in bench.compare.
 
-It has to answer SET with NX and PX, and DEL, as Redis does. Who starts it sees to its settings: only what
-syncs its log before it answers can be compared.
+The server must already be running, and must support Redis's SET NX PX and DEL. For a fair
+comparison, configure it to sync its log before it replies.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ CONNECT_TIMEOUT_S = 5.0
 
 
 class Peer:
-    """The node of another server that takes the load."""
+    """The node of an external server that receives the load."""
 
     mode = "redis"
 
@@ -27,7 +27,7 @@ class Peer:
         self._pid = 0
 
     def __enter__(self) -> Self:
-        """Look for the server. Raises BenchError if it does not answer."""
+        """Check that the server is reachable. Raises BenchError if it is not."""
         try:
             self._info = self._ask()
         except OSError as error:
@@ -37,30 +37,30 @@ class Peer:
         return self
 
     def __exit__(self, *_: object) -> None:
-        """Leave it running."""
+        """Leave the server running: the benchmark did not start it."""
 
     def _ask(self) -> dict[str, str]:
-        """Return INFO server."""
+        """Return the fields of INFO server."""
         connection = socket.create_connection((self.host, self.port), timeout=CONNECT_TIMEOUT_S)
         with Client(connection) as client:
             lines = client.call("INFO", "server").decode(errors="replace").splitlines()
         return dict(line.split(":", 1) for line in lines if ":" in line)
 
     def version(self) -> str:
-        """Return one line about the server."""
+        """Return the server's name and Redis version, for the report header."""
         return f"{self.name} (Redis {self._info.get('redis_version', 'unknown')})"
 
     def processes(self) -> list[Self]:
-        """Return the servers whose processor time is known: this one."""
+        """Return the processes whose CPU time is measured: only this node."""
         return [self]
 
     def cpu_s(self) -> float:
-        """Return its processor time so far; 0 if it runs on another machine."""
+        """Return the server's total CPU time, or 0 if it runs on another machine."""
         return cpu_s_of(self._pid) if self._pid else 0.0
 
 
 def parse_peer(text: str) -> Peer:
-    """Return the peer that NAME=HOST:PORT describes. Raises argparse.ArgumentTypeError."""
+    """Parse NAME=HOST:PORT. Raises argparse.ArgumentTypeError."""
     name, _, address = text.partition("=")
     host, _, port = address.rpartition(":")
     try:

@@ -1,9 +1,10 @@
-"""How long the server's event loop stands still: a PING every millisecond, until stdin closes.
+"""Measure stalls of the server's event loop by sending a PING every millisecond until stdin closes.
 
-A process of its own, so that the load generator's work does not delay it. Prints `ready`, begins when a
-line comes in, and prints one line of JSON at the end.
-A PING that was due while an earlier one was unanswered counts with the time since it was due:
-otherwise a stall of 50 ms would be one slow PING among thousands of quick ones.
+The probe is a separate process, so that the load generator cannot delay it. It prints `ready`,
+starts when it reads a line from stdin, and prints one line of JSON at the end.
+
+To avoid coordinated omission, a PING that was due while an earlier one was pending counts from its
+due time. Otherwise, a 50 ms stall would appear as a single slow PING among thousands of fast ones.
 
 usage: python -m bench.probe PORT
 """
@@ -22,7 +23,7 @@ PING = b"*1\r\n$4\r\nPING\r\n"
 
 
 def probe(port: int) -> list[float]:
-    """The latency of each PING, in seconds, in ascending order. There is one at least."""
+    """Return the PING latencies in seconds, in ascending order. The list is never empty."""
     gc.disable()
     latencies: list[float] = []
     with socket.create_connection(("127.0.0.1", port), timeout=60) as connection:
@@ -45,7 +46,7 @@ def probe(port: int) -> list[float]:
 
 
 def _ended_by(due: float) -> bool:
-    """Wait until a PING is due; whether stdin was closed meanwhile."""
+    """Wait until the next PING is due, and return whether stdin was closed in the meantime."""
     return bool(select.select([sys.stdin], [], [], max(0.0, due - time.perf_counter()))[0])
 
 

@@ -1,4 +1,4 @@
-"""Probes that run beside a measurement: see `bench.probe`."""
+"""Run the latency probe, `bench.probe`, as a subprocess during a measurement."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from bench.servers import ROOT, BenchError, Server
 
 
 class Pings(NamedTuple):
-    """How long the PINGs of one probe waited."""
+    """The PING count and latency percentiles that one probe measured."""
 
     pings: int
     p50_ms: float
@@ -21,7 +21,7 @@ class Pings(NamedTuple):
 
 
 class Probe:
-    """One probe: ready with its `with` block, under way from `begin` on, and done at the block's end."""
+    """A context manager that starts a probe process. It sends PINGs from `begin` until the block exits."""
 
     def __init__(self, server: Server) -> None:
         self._server = server
@@ -30,7 +30,7 @@ class Probe:
 
     @property
     def found(self) -> Pings:
-        """After the block."""
+        """The probe's result, available after the `with` block has exited."""
         assert self._found is not None, "the probe is not done"
         return self._found
 
@@ -49,7 +49,7 @@ class Probe:
         return self
 
     def begin(self) -> None:
-        """Send PINGs from now on."""
+        """Start sending PINGs."""
         assert self._process is not None, "the probe is not ready"
         assert self._process.stdin is not None
         self._process.stdin.write("begin\n")

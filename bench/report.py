@@ -1,6 +1,6 @@
-"""The table of bench.compare: medians, and ratios to Redis.
+"""Print the result table of bench.compare: medians, and throughput ratios relative to Redis.
 
-Pure, but for printing.
+This module does no I/O other than printing.
 """
 
 from __future__ import annotations
@@ -9,11 +9,11 @@ import statistics
 from typing import NamedTuple
 
 NOISE = 0.9
-"""A point may fall this far below its bound; the geometric mean may not."""
+"""A single load point passes at this fraction of its bound. The geometric mean must reach the full bound."""
 
 
 class Point(NamedTuple):
-    """One load: so many connections with so many cycles in flight on each."""
+    """A load point: the number of connections, and the number of lock cycles in flight on each."""
 
     connections: int
     pipeline: int = 1
@@ -23,7 +23,7 @@ class Point(NamedTuple):
 
 
 class Run(NamedTuple):
-    """What one run of lockbench against one server showed."""
+    """The result of one lockbench run against one server."""
 
     server: str
     point: str
@@ -31,15 +31,15 @@ class Run(NamedTuple):
     acquire_p50_ms: float
     acquire_p99_ms: float
     cpu_ms_per_1000: list[float]
-    """Of each process, user and system, for 1,000 cycles; of a cluster the leader's first."""
+    """User and system CPU time per 1,000 cycles, for each process. In a cluster, the leader is first."""
 
 
 class Bounds(NamedTuple):
-    """The least ratios to Redis that pass `--check`, and the ratios of other servers."""
+    """The minimum throughput ratios to Redis for `--check`, and reference ratios of other servers."""
 
     least: dict[Point, float]
     others: dict[str, dict[Point, float]]
-    """Measured under the same load on such a machine, not in this run."""
+    """Ratios of other servers, measured earlier with the same load on a similar machine."""
 
 
 def _per_point(*values: float) -> dict[Point, float]:
@@ -58,14 +58,14 @@ BOUNDS = {
         },
     ),
 }
-"""By the number of nodes."""
+"""The bounds for each cluster size."""
 
 
 class Report:
-    """The table as it grows, and the ratios that are too low."""
+    """Prints the table incrementally, and collects the ratios that are below their bounds."""
 
     def __init__(self, bounds: Bounds | None) -> None:
-        """bounds: None for a number of nodes that has none."""
+        """`bounds` is None if no bounds are defined for this run."""
         self.bounds = bounds or Bounds({}, {})
         self.medians: dict[Point, float] = {}
         self.missed: list[str] = []
@@ -76,7 +76,7 @@ class Report:
         print(header + "".join(f"  {other}" for other in self.bounds.others))
 
     def add(self, point: Point, runs: list[Run]) -> None:
-        """Print the lines of one point."""
+        """Print the rows of one load point."""
         by_server: dict[str, list[Run]] = {}
         for run in runs:
             by_server.setdefault(run.server, []).append(run)
@@ -98,7 +98,7 @@ class Report:
             print(f"{f'resplock / {name}':>70}{spread(ours, peer)}", flush=True)
 
     def finish(self) -> None:
-        """Print the geometric mean, when every point that has a bound was measured."""
+        """Print the geometric mean, if every load point with a bound was measured, and the footnotes."""
         points = list(self.bounds.least)
         if points and set(points) <= set(self.medians):
             mean = geometric_mean(self.medians, points)
@@ -114,7 +114,7 @@ class Report:
             )
 
     def _others(self, points: list[Point]) -> str:
-        """The columns of other servers, at one point or as a mean over some."""
+        """Format the reference columns of other servers, as the geometric mean over `points`."""
         return "".join(
             f"  {geometric_mean(table, points):{len(other)}.2f}"
             if set(points) <= set(table)
@@ -131,12 +131,12 @@ class Report:
 
 
 def ratios_of(ours: list[Run], theirs: list[Run]) -> list[float]:
-    """Return the ratio of each pair of runs."""
+    """Return the throughput ratio of each pair of runs."""
     return [a.cycles_per_s / b.cycles_per_s for a, b in zip(ours, theirs, strict=True)]
 
 
 def spread(ours: list[Run], theirs: list[Run]) -> str:
-    """Return the columns of the ratios: the median, and from where to where they go. Empty without others."""
+    """Format the median, minimum and maximum of the ratios. Return "" if `theirs` is empty."""
     if not theirs:
         return ""
     ratios = ratios_of(ours, theirs)
@@ -144,12 +144,12 @@ def spread(ours: list[Run], theirs: list[Run]) -> str:
 
 
 def geometric_mean(table: dict[Point, float], points: list[Point]) -> float:
-    """Of the table's values at these points."""
+    """Return the geometric mean of the table's values at `points`."""
     return statistics.geometric_mean(table[point] for point in points)
 
 
 def figures(point: Point, runs: list[Run]) -> str:
-    """One server's medians at one point."""
+    """Format one server's median results at one load point."""
     cpu = [
         statistics.median(process)
         for process in zip(*(run.cpu_ms_per_1000 for run in runs), strict=True)

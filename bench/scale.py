@@ -1,13 +1,12 @@
-"""At scale: memory of a million held locks, stalls of the event loop, restart, idle connections, and costs.
+"""Measure memory use, event loop stalls and restart time with a million locks, and other resource costs.
 
-    memory       loads the locks and reports the server's resident memory; then how long a PING
-                 waits: at rest, under light traffic, while a snapshot is taken, during further
-                 commands, and while a full garbage collection is forced
-    restart      kill -9 after that, then how long a start takes until PING and LOCK.GET are right
-    connections  memory of idle connections, in a server of their own
-    costs        processor time and bytes written: see bench.costs
+    memory       resident memory after loading the locks, then PING latency when idle, under light
+                 traffic, during a snapshot, during more commands, and during full garbage collections
+    restart      time from restarting the killed server until PING and LOCK.GET reply correctly
+    connections  memory per idle connection, on a separate server
+    costs        CPU time and bytes written; see bench.costs
 
-Needs the clone's .venv. `make scale` runs it.
+Requires the repository's .venv. `make scale` runs this benchmark.
 """
 
 from __future__ import annotations
@@ -40,26 +39,26 @@ from bench.terminal import progress
 
 LOCKS = 1_000_000
 MEMORY_MB_MAX = 500.0
-"""With `LOCKS` locks, as `RESTART_S_MAX`; both grow with more."""
+"""The memory bound for `LOCKS` locks. With more locks, this bound and `RESTART_S_MAX` scale linearly."""
 RESTART_S_MAX = 5.0
 STALL_MS_MAX = 50.0
 CONNECTIONS_MB_MAX = 150.0
 TTL_MS = 3_600_000
 FURTHER_BATCH = 50
-"""Small, so that a PING between two batches shows a stall and not the batch."""
+"""Lock cycles per batch. Batches are small so that PING latency reflects stalls, not the batch size."""
 COLLECTIONS = 5
 SAMPLES = 1000
 SNAPSHOT_DEADLINE_S = 120.0
 
 
 class Collecting(Resplock):
-    """This project's server, which can be told to collect garbage."""
+    """A resplock server that runs a full garbage collection on SIGUSR1."""
 
     module = "bench.collecting"
 
 
 def growth(options: argparse.Namespace) -> float:
-    """How many times `LOCKS` are asked for, at least 1: what memory and a start may cost more."""
+    """Return the factor for the memory and restart bounds: --locks divided by `LOCKS`, and at least 1."""
     return max(1.0, float(options.locks) / LOCKS)
 
 
@@ -68,7 +67,7 @@ def owner_of(number: int) -> str:
 
 
 def load(client: Client, locks: int) -> float:
-    """Hold so many locks; commands per second."""
+    """Acquire `locks` locks, and return the throughput in commands per second."""
     began = time.monotonic()
     wanted = ((f"lk:{number}", owner_of(number)) for number in range(locks))
     for done in client.hold(wanted, TTL_MS):
@@ -79,7 +78,7 @@ def load(client: Client, locks: int) -> float:
 
 
 def run_further(client: Client, commands: int) -> None:
-    """Acquire and release other locks, `commands` commands in all."""
+    """Acquire and release additional locks, using `commands` commands in total."""
     batches = (
         [
             encode(*argv)
@@ -97,7 +96,7 @@ def run_further(client: Client, commands: int) -> None:
 
 @contextmanager
 def light_traffic(server: Server) -> Iterator[None]:
-    """Acquire and release one lock after another, about 500 a second, until the block ends."""
+    """Acquire and release about 500 locks per second in a background thread while the block runs."""
     stopped = threading.Event()
     failures: list[BaseException] = []
 
@@ -125,7 +124,7 @@ def light_traffic(server: Server) -> Iterator[None]:
 
 @contextmanager
 def probed(server: Server, lines: list[Line], when: str, limit: float | None) -> Iterator[None]:
-    """Report how long PINGs waited while the block ran."""
+    """Probe the server while the block runs, and append the PING latencies to `lines`."""
     probe = Probe(server)
     with probe:
         probe.begin()
@@ -139,7 +138,7 @@ def probed(server: Server, lines: list[Line], when: str, limit: float | None) ->
 
 
 def take_snapshot(client: Client) -> dict[str, Any]:
-    """RAFT.SNAPSHOT, again while the server is busy with one of its own."""
+    """Call RAFT.SNAPSHOT, retrying after errors because the server may be taking its own snapshot."""
     deadline = time.monotonic() + SNAPSHOT_DEADLINE_S
     while True:
         try:
@@ -151,7 +150,7 @@ def take_snapshot(client: Client) -> dict[str, Any]:
 
 
 def measure_memory(server: Server, options: argparse.Namespace) -> Iterator[Line]:
-    """Load the locks; memory, then stalls."""
+    """Load the locks, then measure memory use and event loop stalls."""
     stalls: list[Line] = []
     yield Line("resident memory, empty", server.memory_mb(), "MB")
     with Client(server.connect()) as client:
@@ -191,7 +190,7 @@ def measure_memory(server: Server, options: argparse.Namespace) -> Iterator[Line
 
 
 def measure_restart(server: Server, options: argparse.Namespace) -> Iterator[Line]:
-    """kill -9, start again; when it answers, and that the locks are what they were."""
+    """Kill and restart the server, measure the startup time, and verify a sample of the locks."""
     step = max(1, options.locks // SAMPLES)
     names = [f"lk:{number}" for number in range(0, options.locks, step)]
     with Client(server.connect()) as client:
@@ -224,7 +223,7 @@ def measure_restart(server: Server, options: argparse.Namespace) -> Iterator[Lin
 
 
 def measure_connections(server: Server, options: argparse.Namespace) -> Iterator[Line]:
-    """Memory of connections that do nothing after one PING."""
+    """Measure the memory use of connections that stay idle after one PING."""
     before = server.memory_mb()
     with ExitStack() as stack:
         for number in range(options.connections):
@@ -270,7 +269,7 @@ def measure(options: argparse.Namespace) -> Iterator[Line]:
         with Collecting(parent) as server:
             print(setting(parent, server.version()))
             server.start_deadline_s *= growth(options)
-            # restart needs what memory has loaded
+            # The restart measurement needs the locks that `measure_memory` loads.
             yield from measure_memory(server, options)
             if options.only != "memory":
                 yield from measure_restart(server, options)

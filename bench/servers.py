@@ -1,6 +1,6 @@
-"""The servers that are measured: started on a free loopback port with a data directory of their own.
+"""Start and stop the servers under test, each on a free loopback port with its own data directory.
 
-Servers are ended by their process id, also when a measurement fails.
+Servers are stopped by process ID, even if a measurement fails.
 """
 
 from __future__ import annotations
@@ -25,21 +25,21 @@ from resplock import compiled
 
 ROOT = Path(__file__).parent.parent
 PORTS = range(20_000, 22_700)
-"""With their peer ports (10,000 above) below those that the kernel gives to outgoing connections, one of
-which could otherwise take the port of a server before that listens."""
+"""The client ports. They and the peer ports (10,000 higher) are below the kernel's ephemeral range, so an
+outgoing connection cannot take a server's port before the server listens on it."""
 START_DEADLINE_S = 60.0
 STOP_DEADLINE_S = 20.0
 SPARE_FILES = 200
-"""File descriptors that a server needs beside its connections."""
+"""The number of file descriptors that a server needs in addition to its connections."""
 TICKS_PER_S = os.sysconf("SC_CLK_TCK")
 
 
 class BenchError(Exception):
-    """A measurement that cannot be made; the text says why and what to do."""
+    """A measurement failed or cannot run. The message says why and what to do."""
 
 
 def find_program(name: str, advice: str) -> str:
-    """A program from PATH, or from where scripts/fetch-redis puts what the system lacks."""
+    """Return a program's path, searching PATH and then .tools/bin, which scripts/fetch-redis fills."""
     path = os.pathsep.join([os.environ.get("PATH", os.defpath), str(ROOT / ".tools" / "bin")])
     found = shutil.which(name, path=path)
     if found is None:
@@ -48,14 +48,14 @@ def find_program(name: str, advice: str) -> str:
 
 
 def data_parent() -> Path:
-    """Where data directories are made: inside the clone, because /tmp is memory on many machines."""
+    """Return the parent of all data directories. It is in the repository because /tmp is often a tmpfs."""
     parent = ROOT / "build" / "bench"
     parent.mkdir(parents=True, exist_ok=True)
     return parent
 
 
 def free_port() -> int:
-    """A port of 127.0.0.1 that nobody listens on now, and that was not given lately."""
+    """Return a free port on 127.0.0.1 that this function has not returned recently."""
     for port in random.Random().sample(PORTS, len(PORTS)):
         if port in _given_lately:
             continue
@@ -69,15 +69,15 @@ def free_port() -> int:
 
 
 _given_lately: deque[int] = deque(maxlen=100)
-"""The servers of a cluster are named before the first of them listens."""
+"""Recently assigned ports, which may still look free: a cluster picks all ports before any node listens."""
 
 
 class Server:
-    """One server process, from `with` to the end of its block."""
+    """A context manager that runs one server process in a temporary data directory."""
 
     name = ""
     mode = ""
-    """What lockbench calls this kind of server."""
+    """The lockbench mode (-m) for this kind of server."""
     host = "127.0.0.1"
 
     def __init__(self, parent: Path) -> None:
@@ -88,11 +88,11 @@ class Server:
         self.start_deadline_s = START_DEADLINE_S
 
     def command(self) -> list[str]:
-        """What to run, on `self.port` with the data in `self.directory`."""
+        """Return the command line that serves `self.port` from `self.directory`."""
         raise NotImplementedError
 
     def version(self) -> str:
-        """One line about the program."""
+        """Return the server's name and version, for the report header."""
         raise NotImplementedError
 
     def __enter__(self) -> Self:
@@ -115,17 +115,17 @@ class Server:
         self.remove_directory()
 
     def make_directory(self) -> None:
-        """An empty directory for its data."""
+        """Create an empty data directory."""
         self.directory = Path(tempfile.mkdtemp(prefix=f"{self.mode}-", dir=self.parent))
 
     def remove_directory(self) -> None:
-        """Leave nothing of it behind."""
+        """Delete the data directory and the output file."""
         shutil.rmtree(self.directory, ignore_errors=True)
         self._output().unlink(missing_ok=True)
 
     @property
     def label(self) -> str:
-        """What tables call it."""
+        """The server's name in result tables."""
         return self.mode
 
     @property
@@ -134,14 +134,14 @@ class Server:
         return self.process.pid
 
     def start(self) -> float:
-        """Start the process; how many seconds it took until it answered PING."""
+        """Start the process, and return the seconds until it replied to PING."""
         began = time.monotonic()
         self.begin()
         self.wait_until_it_answers()
         return time.monotonic() - began
 
     def begin(self) -> None:
-        """Start the process, and wait for nothing."""
+        """Start the process without waiting for it to be ready."""
         environment = {k: v for k, v in os.environ.items() if not k.startswith("RESPLOCK_")}
         with self._output().open("ab") as log:
             self.process = subprocess.Popen(
@@ -154,7 +154,7 @@ class Server:
             )
 
     def wait_until_it_answers(self) -> None:
-        """Return once it answers PING."""
+        """Wait until the server replies to PING. Raises BenchError if it exits or times out."""
         assert self.process is not None, "the server has not been started"
         output = self._output()
         deadline = time.monotonic() + self.start_deadline_s
@@ -170,7 +170,7 @@ class Server:
         )
 
     def end(self, signum: signal.Signals) -> None:
-        """End the process, harder when it does not go."""
+        """Send `signum` and wait for the process to exit. Kill it after STOP_DEADLINE_S."""
         if self.process is None:
             return
         if self.process.poll() is None:
@@ -183,21 +183,21 @@ class Server:
         self.process = None
 
     def connect(self, timeout_s: float = 60) -> socket.socket:
-        """A blocking connection to the server."""
+        """Open a blocking connection to the server."""
         connection = socket.create_connection((self.host, self.port), timeout=timeout_s)
         connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         return connection
 
     def cpu_s(self) -> float:
-        """CPU time so far, user and system, of all threads. See proc(5), /proc/PID/stat."""
+        """Return the server's total user and system CPU time."""
         return cpu_s_of(self.pid)
 
     def processes(self) -> list[Server]:
-        """The servers that do the work, the one that clients connect to first."""
+        """Return the processes whose CPU time is measured. Clients connect to the first one."""
         return [self]
 
     def memory_mb(self, field: str = "VmRSS") -> float:
-        """Resident memory now, or its highest value so far with `VmHWM`, in units of 10^6 bytes."""
+        """Return the resident memory in MB (10^6 bytes), or its peak if `field` is `VmHWM`."""
         for line in Path(f"/proc/{self.pid}/status").read_text().splitlines():
             if line.startswith(f"{field}:"):
                 return int(line.split()[1]) * 1024 / 1e6
@@ -216,7 +216,7 @@ class Server:
 
 
 class Redis(Server):
-    """The yardstick: Redis that syncs its append-only file before it answers."""
+    """The baseline: Redis, configured to sync its append-only file before it replies."""
 
     name = "Redis, appendfsync always"
     mode = "redis"
@@ -226,11 +226,11 @@ class Redis(Server):
             self._program(),
             *("--port", str(self.port), "--bind", "127.0.0.1", "--dir", str(self.directory)),
             *("--appendonly", "yes", "--appendfsync", "always", "--save", ""),
-            *("--auto-aof-rewrite-percentage", "0"),  # no rewrite in the middle of a measurement
+            *("--auto-aof-rewrite-percentage", "0"),  # no AOF rewrite during a measurement
         ]
 
     def version(self) -> str:
-        # "Redis server v=7.0.15 sha=00000000:0 malloc=..."
+        # The output looks like "Redis server v=7.0.15 sha=00000000:0 malloc=...".
         return "redis-server " + output_of([self._program(), "--version"]).split()[2][2:]
 
     def _program(self) -> str:
@@ -238,12 +238,12 @@ class Redis(Server):
 
 
 class Resplock(Server):
-    """This project's server, with its default settings."""
+    """A resplock server with default settings."""
 
     name = "resplock"
     mode = "resplock"
     module = "resplock"
-    """What python runs: the clone's code, wherever another one is installed."""
+    """The module for `python -m`. It runs from the repository, even if another version is installed."""
 
     def command(self) -> list[str]:
         return [
@@ -258,13 +258,13 @@ class Resplock(Server):
 
 
 def cpu_s_of(pid: int) -> float:
-    """Return the processor time of a process so far, user and system, of all threads. See proc(5)."""
+    """Return the total user and system CPU time of all threads of a process. See proc(5)."""
     fields = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()
     return (int(fields[11]) + int(fields[12])) / TICKS_PER_S
 
 
 def output_of(command: list[str]) -> str:
-    """What a command prints. Raises BenchError when it fails."""
+    """Run a command and return its standard output. Raises BenchError if it fails."""
     done = subprocess.run(command, capture_output=True, text=True, check=False, cwd=ROOT)
     if done.returncode:
         raise BenchError(f"{' '.join(command)} failed:\n{done.stderr.strip()}")
@@ -272,12 +272,12 @@ def output_of(command: list[str]) -> str:
 
 
 def tail(path: Path, lines: int = 20) -> str:
-    """The last lines of a file."""
+    """Return the last lines of a file."""
     return "\n".join(path.read_text(errors="replace").splitlines()[-lines:])
 
 
 def file_system(path: Path) -> str:
-    """The type of the file system that holds `path`, such as ext4. Raises BenchError for memory."""
+    """Return the file system type of `path`, such as ext4. Raises BenchError for tmpfs and ramfs."""
     best, kind = "", "unknown"
     for line in Path("/proc/mounts").read_text().splitlines():
         point, found = line.split()[1:3]
@@ -289,7 +289,7 @@ def file_system(path: Path) -> str:
 
 
 def setting(parent: Path, *programs: str) -> str:
-    """One line: what is measured, and on what."""
+    """Return the report header: the programs, Python version, core count and file system."""
     return (
         f"{', '.join(programs)}; Python {platform.python_version()}; {os.cpu_count()} cores; "
         f"{file_system(parent)}"
@@ -297,9 +297,9 @@ def setting(parent: Path, *programs: str) -> str:
 
 
 def raise_file_limit(files: int, option: str) -> None:
-    """Let this process, and the servers that it starts, open so many files each.
+    """Raise the open file limit to `files` for this process and the servers that it starts.
 
-    option: which of the command's is to be smaller when they may not.
+    If the hard limit is too low, raise BenchError with the advice to reduce the flag named by `option`.
     """
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     if hard != resource.RLIM_INFINITY and hard < files:
@@ -312,5 +312,5 @@ def raise_file_limit(files: int, option: str) -> None:
 
 
 def stop_on_sigterm() -> None:
-    """Let SIGTERM unwind the stack as Ctrl-C does, so that the servers are ended too."""
+    """Make SIGTERM unwind the stack like Ctrl-C, so that the servers are stopped too."""
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))

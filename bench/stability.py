@@ -1,9 +1,11 @@
-"""No election without a reason: the term of every node while the leader is under full load.
+"""Check that a leader under full load causes no spurious elections.
 
-Needs the clone's .venv and gcc. `make bench-stability` fetches them and runs this.
+Requires the repository's .venv and gcc. `make bench-stability` installs them and runs this
+benchmark.
 
-Three nodes on this machine; lockbench.c keeps the leader busy, and with it both cores. A leader
-whose heartbeats come too late is replaced, which raises the term: it must not happen.
+Three nodes run on this machine while lockbench.c saturates the leader. If the load delays
+heartbeats too long, the followers elect a new leader and the term increases, which counts as a
+failure.
 """
 
 from __future__ import annotations
@@ -27,31 +29,31 @@ WARMUP_S = 1.0
 
 
 class Result(NamedTuple):
-    """One run."""
+    """The result of one stability run."""
 
     minutes: float
     leaders: tuple[str, str]
-    """Before and after."""
+    """The leader's ID before and after the run."""
     terms: tuple[int, int]
-    """The highest of any node, before and after."""
+    """The highest term of any node before and after the run."""
     changes: list[str]
-    """Each rise of the term that was seen, with the time since the beginning."""
+    """A description of each observed term increase, with the time since the start."""
     load: dict[str, Any]
-    """What lockbench printed."""
+    """The parsed output of lockbench."""
 
     @property
     def elections(self) -> int:
-        """How often the term rose."""
+        """The number of elections, measured as the increase of the term."""
         return self.terms[1] - self.terms[0]
 
     @property
     def is_clean(self) -> bool:
-        """Whether there was no election and no error."""
+        """Whether the run had no elections and no errors."""
         return not self.elections and not self.load["errors"]
 
 
 def measure(cluster: Cluster, lockbench: Lockbench, point: Point, minutes: float) -> Result:
-    """Load the leader for so long and watch the terms."""
+    """Put the leader under load for `minutes`, and record every term increase."""
     leader = cluster.wait_until_whole()
     term = first_term = max(cluster.terms().values())
     changes: list[str] = []
@@ -88,7 +90,7 @@ def measure(cluster: Cluster, lockbench: Lockbench, point: Point, minutes: float
 
 
 def show(point: Point, result: Result) -> None:
-    """The table."""
+    """Print the result as a table."""
     load = result.load
     cycles = load["all_cycles"]
     lines = [

@@ -1,4 +1,4 @@
-"""Subscribers that read everything that they are sent, in a thread of their own."""
+"""Pub/Sub subscribers that read and discard all of their messages in a background thread."""
 
 from __future__ import annotations
 
@@ -16,9 +16,9 @@ READ_BYTES = 1 << 18
 
 @contextmanager
 def listening(server: Server, commands: list[tuple[str, str]]) -> Iterator[None]:
-    """One subscriber for each command, such as `SUBSCRIBE channel`, while the block runs.
+    """Keep one subscriber connected for each command, such as `SUBSCRIBE channel`, while the block runs.
 
-    Raises BenchError when one of them was cut off.
+    Raises BenchError if a subscriber was disconnected.
     """
     failures: list[BaseException] = []
     with ExitStack() as stack, selectors.DefaultSelector() as selector:
@@ -45,7 +45,7 @@ def listening(server: Server, commands: list[tuple[str, str]]) -> Iterator[None]
 def _drain(
     selector: selectors.BaseSelector, clients: list[Client], failures: list[BaseException]
 ) -> None:
-    """Read and forget, until the pipe that is registered beside the clients is closed."""
+    """Read and discard messages until the stop pipe, which is also registered in `selector`, is closed."""
     connections = {client.connection.fileno(): client.connection for client in clients}
     while True:
         for key, _ in selector.select():

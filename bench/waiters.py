@@ -1,9 +1,8 @@
-"""Clients that wait in line for one lock, blocked in LOCK.ACQUIRE ... WAIT, and release it at once.
+"""Clients that queue for one lock with LOCK.ACQUIRE ... WAIT and release it as soon as it is granted.
 
-One thread and one selector for all of them, so that the moments at which a release was sent, was
-acknowledged, and at which the next owner was told, are on one clock. The first client holds the lock
-and the others wait: a release tells the next one, who releases, and so on: one hand-over after
-another, never two at a time.
+The first client holds the lock and the others wait. Each release grants the lock to the next
+waiter, so handovers happen one at a time. All clients share one thread and one selector, so the
+times of a release, its reply and the next grant come from the same clock.
 """
 
 from __future__ import annotations
@@ -22,25 +21,25 @@ from bench.servers import BenchError
 TTL_MS = 3_600_000
 WAIT_MS = 600_000
 DEADLINE_S = 60.0
-"""For anything that is waited for here."""
+"""The timeout for every wait in this module."""
 QUEUED_AT_ONCE = 500
-"""So that the lock is asked for by many, and not all of their requests wait at one time."""
+"""The number of waiters that join the queue per batch, which limits the requests in flight."""
 POLL_S = 0.002
 
 
 class HandOver(NamedTuple):
-    """One hand-over; times are those of time.perf_counter."""
+    """The timestamps of one handover, from time.perf_counter."""
 
     sent_s: float
-    """The release was sent."""
+    """When the holder sent its release."""
     acknowledged_s: float
-    """Its reply was read."""
+    """When the holder read the reply to its release."""
     told_s: float
-    """The next owner read that the lock is granted."""
+    """When the next owner read its grant."""
 
 
 class Waiter:
-    """One connection, and what it has asked for."""
+    """One client connection that waits for the lock and then releases it."""
 
     __slots__ = ("acknowledged_s", "connection", "node", "owner", "reader", "release", "sent_s")
 
@@ -51,17 +50,17 @@ class Waiter:
         self.reader = hiredis.Reader()
         self.release = encode("LOCK.RELEASE", name, self.owner)
         self.sent_s = 0.0
-        """When it sent its release; 0 before."""
+        """When this client sent its release; 0 until then."""
         self.acknowledged_s = 0.0
 
     def ask(self, name: str) -> None:
-        """Ask for the lock, and wait in line for it."""
+        """Send a blocking LOCK.ACQUIRE without reading the reply."""
         self.sent_s = self.acknowledged_s = 0.0
         times = ("TTL", str(TTL_MS), "WAIT", str(WAIT_MS))
         self.connection.sendall(encode("LOCK.ACQUIRE", name, self.owner, *times))
 
     def replies(self) -> Iterator[dict[str, Any]]:
-        """The replies that have come, each a map. Raises ErrorReply."""
+        """Read from the socket once, and yield each complete reply as a dict. Raises ErrorReply."""
         data = self.connection.recv(1 << 16)
         if not data:
             raise BenchError(f"{self.node.id} closed the connection of {self.owner}")
@@ -72,10 +71,10 @@ class Waiter:
 
 
 class Waiters:
-    """Waiters and the holder before them, on these nodes by turns, from `with` to its block's end."""
+    """A context manager that connects one holder and `count` waiters, round-robin across `nodes`."""
 
     def __init__(self, nodes: list[Node], count: int, name: str) -> None:
-        """name: of the lock that they wait for, which nobody else uses."""
+        """`name` is the lock to wait for. No other client may use it."""
         self.count = count
         self._nodes = nodes
         self._name = name
@@ -83,13 +82,13 @@ class Waiters:
         self._selector = selectors.DefaultSelector()
         self._holder: Waiter | None = None
         self._releasing: Waiter | None = None
-        """Who has released last."""
+        """The client that sent the most recent release."""
         self._handed_over: list[tuple[Waiter, float]] = []
-        """Who has released, and when the next one was told."""
+        """For each handover, the releasing client and the time at which the next owner read its grant."""
         self._promised: set[bytes] = set()
-        """Whom the replies to releases have named as the next owner."""
+        """The owners that release replies have reported as `promoted`."""
         self._is_over = False
-        """Whether one of them has named nobody."""
+        """Whether a release has promoted no waiter, which means that the queue is empty."""
         self._told: set[bytes] = set()
 
     def __enter__(self) -> Waiters:
@@ -109,7 +108,7 @@ class Waiters:
         self._selector.close()
 
     def line_up(self) -> None:
-        """The first one takes the lock, and the others wait for it; on every node, when this ends."""
+        """Let the first client acquire the lock, queue the others, and wait until every node sees them."""
         first, *others = self._all
         first.ask(self._name)
         (granted,) = first.replies()
@@ -125,7 +124,7 @@ class Waiters:
             self._wait_until_they_are(begin + len(part))
 
     def hand_over_once(self, listen_s: float) -> int:
-        """The holder releases; how many are told anything until `listen_s` after the first is."""
+        """Release the lock once, and count the grants that arrive up to `listen_s` after the first one."""
         self._release()
         told = 0
         until_s = time.perf_counter() + DEADLINE_S
@@ -139,7 +138,7 @@ class Waiters:
         return told
 
     def hand_over_all(self) -> list[HandOver]:
-        """Whoever holds releases, until the last one in line has. The hand-overs of this call."""
+        """Pass the lock through the rest of the queue, and return those handovers."""
         done = len(self._handed_over)
         self._release()
         deadline_s = time.perf_counter() + DEADLINE_S
@@ -164,7 +163,7 @@ class Waiters:
         waiter.connection.sendall(waiter.release)
 
     def _receive(self, waiter: Waiter) -> int:
-        """Take what has come for one waiter; how many times it was told that it has the lock."""
+        """Process one client's pending replies, and return how many of them were grants."""
         told = 0
         for reply in waiter.replies():
             if waiter.sent_s:

@@ -1,28 +1,25 @@
-"""Waiting in line, refused tries, ends in masses, and subscribers: what they cost a cluster.
+"""Measure the cost of wait queues, rejected acquires, mass expiry and subscribers in a cluster.
 
-Needs the clone's .venv, and gcc for `subscribers`. `make bench-waiting` fetches it and runs this.
+Requires the repository's .venv and gcc. `make bench-waiting` installs them and runs this benchmark.
 
-    chain        clients that are blocked in LOCK.ACQUIRE ... WAIT for one lock, and release it as
-                 soon as they are told that it is theirs: hand-overs a second, beside the cycles of
-                 acquire and release of one connection to the leader; whom a release wakes; memory
-    latency      how long a hand-over takes, with few in line, beside twice the median of that
-                 connection's acquires, each of which is one round trip and one entry that a quorum
-                 has on disk
-    refusals     `SET NX PX` that finds the lock held, beside locks that are granted and released by the
-                 script of redis-py, by turns: how many a second
-    expiry       locks that end in the same millisecond: PING meanwhile, elections, and how long it
-                 takes until every node has ended them
-    subscribers  the rate without contention, with and without subscribers to keys outside the load,
-                 by turns, and with subscribers to a pattern that matches every key
+    chain        many clients block in LOCK.ACQUIRE ... WAIT on one lock and release it when granted:
+                 handovers per second versus the lock cycles of one uncontended connection, the
+                 number of clients that a release wakes, and memory per waiter
+    latency      handover latency with a short queue, versus twice the median uncontended acquire
+                 (one round trip and one entry synced on a quorum)
+    refusals     throughput of `SET NX PX` on held locks, versus redis-py lock cycles on free locks
+    expiry       many locks expire in the same millisecond: PING latency, elections, and the time
+                 until every node has removed the locks
+    subscribers  uncontended throughput with no subscribers, with subscribers to unrelated keys, and
+                 with subscribers to a pattern that matches every key
+    large        PING latency while one owner renews 200,000 locks, during a pipeline of 10,000
+                 commands, and with 1,000 subscribers
+    elements     PING latency while commands and scripts modify keys with 10,000 elements
 
-    large        one owner that renews 200,000 holds, 10,000 commands in one pipeline, 1,000 subscribers:
-                 how long a PING waits meanwhile
-    elements     the same while commands and scripts change keys with 10,000 elements
-
-Three nodes on this machine, with default settings, and a new cluster for each measurement. The clients
-in line are connected to the leader, or to all nodes by turns: `chain` and `latency` show both. Absolute
-figures depend on the machine and the moment; each is compared with others of the same run, taken right
-before and after it.
+Each measurement uses a new three-node cluster on this machine, with default settings. `chain` and
+`latency` run twice: with all waiters on the leader, and with the waiters spread across all nodes.
+Absolute figures vary with the machine and its load, so they are compared with baselines measured
+just before and after.
 """
 
 from __future__ import annotations
@@ -58,20 +55,19 @@ from bench.terminal import bar, percentile, progress
 from bench.waiters import HandOver, Waiters
 
 WAITERS_MAX = 10_000
-"""As many as one lock's queue takes."""
+"""The maximum length of a lock's queue."""
 ALONE_S = 1.5
-"""How long the one connection is measured, before and after."""
+"""The duration of the single-connection baseline, which runs before and after a measurement."""
 SINGLE_HANDOVERS = 20
 LISTEN_S = 0.05
-"""After each of them, to hear whom it has woken."""
+"""How long to listen for additional wakeups after each of the SINGLE_HANDOVERS."""
 UNITS_MAX = 2
-"""How many times as long as an uncontended acquire a hand-over may take."""
+"""The maximum handover latency, as a multiple of the latency of an uncontended acquire."""
 REFUSED_TO_GRANTED_MIN = 3.0
 OWNERS = 10
 TTL_MS = 3_600_000
 EXPIRY_AHEAD_MS = 5_000
-"""When the locks end, from when that is set: time enough to set it for all owners, and to start the
-probes."""
+"""The TTL for the mass expiry. It leaves time to align the deadlines of all owners and start the probes."""
 PROBED_BEFORE_S = 0.1
 PING_MS_MAX = 50.0
 EXPIRED_S_MAX = 10.0
@@ -84,19 +80,19 @@ _names = itertools.count(1)
 
 
 Start: TypeAlias = Callable[[], Cluster]
-"""Makes a cluster, for the `with` that starts it."""
+"""A factory for a cluster that is not yet started; `with` starts it."""
 
 
 class Alone(NamedTuple):
-    """What one connection to the leader does, that nobody is in the way of."""
+    """The baseline: the performance of one uncontended connection to the leader."""
 
     cycles_per_s: float
     acquire_ms: float
-    """The median: a round trip, and an entry that a quorum has on disk."""
+    """The median acquire latency: one round trip and one entry synced on a quorum."""
 
 
 def measure_alone(leader: Node, seconds: float) -> Alone:
-    """Acquire and release one lock after another, each of its own name."""
+    """Measure the baseline by acquiring and releasing uniquely named locks sequentially."""
     prefix = f"alone-{next(_names)}"
     acquires_ms: list[float] = []
     with Client(leader.connect()) as client:
@@ -111,7 +107,7 @@ def measure_alone(leader: Node, seconds: float) -> Alone:
 
 
 def mean_of(before: Alone, after: Alone) -> Alone:
-    """The two measurements that enclose another."""
+    """Return the mean of the baselines taken before and after a measurement."""
     return Alone(*(statistics.mean(pair) for pair in zip(before, after, strict=True)))
 
 
@@ -119,11 +115,14 @@ WHERE: dict[str, Callable[[Cluster], list[Node]]] = {
     "on the leader": lambda cluster: [cluster.leader()],
     "on all nodes": lambda cluster: cluster.nodes,
 }
-"""Where the clients in line are connected."""
+"""The nodes that the waiters connect to, by the label in the report."""
 
 
 def found_by(command: list[str], refused: bool = False) -> dict[str, Any]:
-    """What one run of lockbench found. Raises BenchError unless every try was granted, or refused."""
+    """Run lockbench and return its parsed output.
+
+    Raises BenchError unless all acquires were granted or, if `refused` is set, all were rejected.
+    """
     done = subprocess.run(command, capture_output=True, text=True, check=False)
     found = parse_result(done.stdout, done.stderr)
     wanted, unwanted = ("refusals", "all_cycles") if refused else ("all_cycles", "refusals")
@@ -136,7 +135,7 @@ def found_by(command: list[str], refused: bool = False) -> dict[str, Any]:
 
 
 def measure_chain(start: Start, options: argparse.Namespace) -> Iterator[Line]:
-    """Many in line: hand-overs a second, whom each wakes, memory of nodes that did nothing else."""
+    """Measure handover throughput, wakeups per release and memory for a long queue, on fresh clusters."""
     for where, nodes_of in WHERE.items():
         with start() as cluster:
             yield from measure_chain_on(cluster, nodes_of(cluster), where, options)
@@ -178,7 +177,7 @@ def measure_chain_on(
 
 
 def memory_mb(cluster: Cluster) -> dict[str, float]:
-    """The resident memory of each node, by its id, once all have applied everything."""
+    """Wait until all nodes have caught up, and return their resident memory by node ID."""
     cluster.wait_until_whole()
     return {node.id: node.memory_mb() for node in cluster.nodes}
 
@@ -191,7 +190,7 @@ def role_of(node: Node, leader: Node) -> str:
 
 
 def measure_latency(start: Start, options: argparse.Namespace) -> Iterator[Line]:
-    """Few in line, again and again: how long each hand-over takes."""
+    """Measure handover latency over repeated rounds with a short queue."""
     count = options.line
     for where, nodes_of in WHERE.items():
         who = f"{count} waiters {where}"
@@ -210,7 +209,7 @@ def measure_latency(start: Start, options: argparse.Namespace) -> Iterator[Line]
 
 
 def latency_lines(who: str, unit_ms: float, handovers: list[HandOver]) -> Iterator[Line]:
-    """The lines of one place; unit_ms: an uncontended acquire."""
+    """Yield the latency results for one waiter placement. `unit_ms` is the uncontended acquire latency."""
     acknowledged_ms = [(each.told_s - each.acknowledged_s) * 1000 for each in handovers]
     sent_ms = [(each.told_s - each.sent_s) * 1000 for each in handovers]
     most_ms = UNITS_MAX * unit_ms
@@ -225,7 +224,7 @@ def latency_lines(who: str, unit_ms: float, handovers: list[HandOver]) -> Iterat
 
 
 def measure_refusals(start: Start, options: argparse.Namespace) -> Iterator[Line]:
-    """Tries for locks that somebody holds, and for free ones, from as many connections."""
+    """Compare the throughput of acquires on held locks and on free locks, at the same connection count."""
     lockbench = Lockbench()
     point = Point(options.connections)
     granted: list[float] = []
@@ -255,7 +254,7 @@ def measure_refusals(start: Start, options: argparse.Namespace) -> Iterator[Line
 
 
 def measure_expiry(start: Start, options: argparse.Namespace) -> Iterator[Line]:
-    """Many locks that end at one moment: what it does to PING, and to the term."""
+    """Measure PING latency and elections while many locks expire simultaneously."""
     with start() as cluster:
         yield from measure_expiry_on(cluster, options)
 
@@ -296,10 +295,11 @@ def owner_of(number: int) -> str:
 
 
 def end_together(client: Client, owners: int) -> float:
-    """Have all locks of these owners end in one millisecond; when, on time.perf_counter.
+    """Make all locks of the first `owners` owners expire in the same millisecond.
 
-    One command renews all that an owner holds, to one moment. For the others it is repeated until
-    it has met the first one's, which is a matter of few attempts.
+    LOCK.KEEPALIVE gives all locks of one owner the same deadline. For each additional owner, it is repeated
+    with an adjusted TTL until the deadline matches the first owner's, which takes a few attempts. Returns
+    the deadline as a time.perf_counter value.
     """
     client.call("LOCK.KEEPALIVE", owner_of(0), "TTL", str(EXPIRY_AHEAD_MS))
     first = client.call_map("LOCK.GET", "end:0")
@@ -320,7 +320,7 @@ def end_together(client: Client, owners: int) -> float:
 
 
 def wait_until_empty(cluster: Cluster, end_s: float) -> float:
-    """How long after `end_s` no node holds a lock any more."""
+    """Wait until no node has any locks, and return the seconds elapsed since `end_s`."""
     deadline_s = end_s + EXPIRY_DEADLINE_S
     with ExitStack() as stack:
         clients = [stack.enter_context(Client(node.connect())) for node in cluster.nodes]
@@ -335,7 +335,7 @@ def wait_until_empty(cluster: Cluster, end_s: float) -> float:
 
 
 def measure_subscribers(start: Start, options: argparse.Namespace) -> Iterator[Line]:
-    """What those who listen cost those who lock: by turns, so that both have the same machine."""
+    """Measure how much subscribers reduce throughput. Runs alternate to cancel out changes in load."""
     lockbench = Lockbench()
     with start() as cluster:
         yield from measure_subscribers_on(cluster, lockbench, options)
@@ -372,7 +372,7 @@ def measure_subscribers_on(
 
 
 def cost_percent(without: list[float], with_them: list[float]) -> float:
-    """By how much the rate is lower with them: the median over the turns."""
+    """Return the median throughput loss, in percent, over the pairs of runs."""
     ratios = [b / a for a, b in zip(without, with_them, strict=True)]
     return (1 - statistics.median(ratios)) * 100
 
@@ -381,7 +381,7 @@ def cost_percent(without: list[float], with_them: list[float]) -> float:
 
 
 def measure_large_work(start: Start, options: argparse.Namespace) -> Iterator[Line]:
-    """Ten times what is usual: holds of one owner, commands in one pipeline, subscribers."""
+    """Measure PING latency during a very large KEEPALIVE, a long pipeline, and a wide fan-out."""
     with start() as cluster:
         yield from measure_large(
             cluster, 2 * options.locks, options.waiters, 10 * options.subscribers
@@ -389,12 +389,12 @@ def measure_large_work(start: Start, options: argparse.Namespace) -> Iterator[Li
 
 
 def measure_keys_with_elements(start: Start, _: argparse.Namespace) -> Iterator[Line]:
-    """Commands, scripts and transactions on keys with 10,000 elements."""
+    """Measure PING latency during commands, scripts and transactions on keys with 10,000 elements."""
     with start() as cluster:
         yield from measure_elements(cluster)
 
 
-# --- the command ---------------------------------------------------------------------------------
+# --- command line --------------------------------------------------------------------------------
 
 MEASURES: dict[str, Callable[[Start, argparse.Namespace], Iterator[Line]]] = {
     "chain": measure_chain,
@@ -442,9 +442,9 @@ def parse_options() -> argparse.Namespace:
 
 
 def measure(options: argparse.Namespace) -> Iterator[Line]:
-    """Everything that is asked for."""
+    """Run the selected measurements."""
     parent = data_parent()
-    # All who wait may be connected to one node, and this process has their other ends.
+    # This process, and possibly a single node, needs a file descriptor for every waiter.
     raise_file_limit(options.waiters + 2 * SPARE_FILES, "--waiters")
 
     def start() -> Cluster:
