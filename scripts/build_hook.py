@@ -1,7 +1,8 @@
-"""Adds to the packages what a clone does not have: the commit, and machine code if it is given.
+"""A hatchling build hook that adds the commit ID and, optionally, the compiled modules to a package.
 
-hatchling runs it. `scripts/make-packages` sets RESPLOCK_MACHINE_CODE to the directory of a compilation. Such
-a wheel is for one version of Python and one platform; others are for all.
+`scripts/make-packages` sets RESPLOCK_MACHINE_CODE to the directory of a compiled build. The
+resulting wheel is specific to one Python version and platform. Without the variable, the wheel is
+pure Python.
 """
 
 from __future__ import annotations
@@ -15,14 +16,12 @@ from hatchling.builders.hooks.plugin.interface import BuildHookInterface
 
 
 class BuildHook(BuildHookInterface):  # type: ignore[type-arg]
-    """See hatchling's documentation of build hooks."""
-
     def initialize(self, version: str, build_data: dict[str, Any]) -> None:
-        """Add the files."""
+        """Add build.txt and the compiled modules, unless this is an editable install."""
         if version == "editable":
             return
         root = Path(self.root)
-        if not (root / "resplock" / "build.txt").exists():  # an unpacked sdist has it
+        if not (root / "resplock" / "build.txt").exists():  # an unpacked sdist already has it
             add_commit(root, build_data)
         machine_code = os.environ.get("RESPLOCK_MACHINE_CODE")
         if machine_code and self.target_name == "wheel":
@@ -32,7 +31,7 @@ class BuildHook(BuildHookInterface):  # type: ignore[type-arg]
 
 
 def add_commit(root: Path, build_data: dict[str, Any]) -> None:
-    """Add a file with the commit of the repository `root`."""
+    """Add resplock/build.txt, which contains the commit ID of the repository at `root`."""
     file = root / "build" / "build.txt"
     file.parent.mkdir(parents=True, exist_ok=True)
     file.write_text(_commit(root) + "\n")
@@ -40,9 +39,9 @@ def add_commit(root: Path, build_data: dict[str, Any]) -> None:
 
 
 def _commit(root: Path) -> str:
-    """Return the short name of the present commit, or "unknown" without git or its history."""
+    """Return the short ID of the current commit, or "unknown" if git or the history is missing."""
     if not (root / ".git").exists():
-        return "unknown"  # and not the commit of a repository around this directory
+        return "unknown"  # git would report the commit of an enclosing repository
     command = ["git", "-C", str(root), "describe", "--always", "--dirty", "--exclude=*"]
     try:
         return subprocess.run(command, capture_output=True, text=True, check=True).stdout.strip()

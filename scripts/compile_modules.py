@@ -1,13 +1,14 @@
-"""Makes machine code of the modules on the path of every command.
+"""Compile the server's hot-path modules with mypyc.
 
 usage: .venv/bin/python scripts/compile_modules.py
 
-mypyc makes C of them, as mypy and black do of theirs, and a C compiler does the rest. `resplock.compiled`
-says when the result is used, and where it is. It takes two to three minutes. Servers that run go on with what
-they have.
+mypyc translates the modules to C, and a C compiler builds them, which takes two to three minutes.
+`resplock.compiled` defines where the result is stored and when it is used. Running servers keep
+their current build until they restart.
 
-Where mypyc warns that its code will do something else than the source, there is no machine code, and the exit
-status is REFUSED. `machine_code.h` mends what it does not warn of, and `inline_caches.h` makes it faster.
+If mypyc warns that its output would behave differently from the source, nothing is built and the
+exit status is REFUSED. `machine_code.h` fixes a difference that mypyc does not warn about, and
+`inline_caches.h` speeds up name lookups.
 """
 
 from __future__ import annotations
@@ -33,7 +34,7 @@ from resplock.compiled import CURRENT, MADE
 ROOT = Path(__file__).parent.parent
 BUILD = "build/compiled"
 NO_WARNINGS = Path(BUILD, "no-warnings")
-"""mypyc warns only of what it compiles anew. This file is there if it had nothing to say of the rest."""
+"""A marker that the cached mypyc output had no warnings. mypyc warns only about what it recompiles."""
 HEADER = Path("scripts/machine_code.h")
 CACHES = Path("scripts/inline_caches.h")
 LOOK_EVERY_S = 10.0
@@ -50,13 +51,13 @@ FLAGS = (
     "-fipa-ra",
     "-fipa-sra",
 )
-"""What of -O2 makes the server faster. With all of it, compiling takes twice as long."""
+"""C compiler flags, mostly the parts of -O2 that speed up the server. Full -O2 doubles the build time."""
 _NAME = r"(cpy_r_r\d+) = CPyStatics\[\d+\]; /\* .* \*/\n +cpy_r_r\d+ = "
 _LOOKUPS = {
     "GLOBAL_OF": re.compile(rf"(_globals;\n +{_NAME})CPyDict_GetItem(?=\(cpy_r_r\d+, \2\))"),
     "ATTRIBUTE_OF": re.compile(rf"({_NAME})CPyObject_GetAttr(?=\(\w+, \2\))"),
 }
-"""How mypyc writes the lookup of a name that it knows, in its module or in any object."""
+"""Patterns for the C code that mypyc emits to look up a global or an attribute by a constant name."""
 
 GROUPS = {
     "consensus": ("raft/*.py", "node/*.py", "operations/encoding.py"),
@@ -96,14 +97,13 @@ GROUPS = {
         "server/peers/stream.py",
     ),
 }
-"""Each becomes one file of C. They are compiled side by side."""
+"""The modules to compile. Each group becomes one C file, and the groups are compiled in parallel."""
 
 
 def modules(patterns: tuple[str, ...]) -> list[str]:
-    """The sources of a group, but for those that define a struct.
+    """Return the source files that match `patterns`, except those that define a msgspec struct.
 
-    mypyc keeps neither the settings of a class (`frozen`, `array_like`) nor the annotations of its fields,
-    and msgspec needs both.
+    mypyc drops class keywords (`frozen`, `array_like`) and field annotations, and msgspec needs both.
     """
     found = {path for pattern in patterns for path in Path("resplock").glob(pattern)}
     return sorted(
@@ -114,7 +114,7 @@ def modules(patterns: tuple[str, ...]) -> list[str]:
 
 
 class Progress:
-    """Says every ten seconds how far it is."""
+    """Prints the current build step to stderr every ten seconds."""
 
     def __init__(self) -> None:
         self._began = time.monotonic()
@@ -123,11 +123,11 @@ class Progress:
         threading.Thread(target=self._tell, daemon=True).start()
 
     def say(self, text: str) -> None:
-        """Say something now."""
+        """Print a message immediately, with the elapsed time."""
         sys.stderr.write(f"compile: {time.monotonic() - self._began:3.0f} s: {text}\n")
 
     def end(self) -> None:
-        """Say no more."""
+        """Stop the periodic messages."""
         self._is_over.set()
 
     def _tell(self) -> None:
@@ -136,13 +136,13 @@ class Progress:
 
 
 class Build(build_ext):
-    """Compiles the C files, and counts them."""
+    """A `build_ext` command that reports how many extensions have been compiled."""
 
     progress: Progress
     done = 0
 
     def build_extension(self, ext: Extension) -> None:
-        """Compile one; several threads do so."""
+        """Compile one extension. Called from several threads."""
         super().build_extension(ext)
         self.done += 1
         self.progress.step = f"{self.done} of {len(self.extensions)} modules compiled"
@@ -152,7 +152,7 @@ def main() -> None:
     os.chdir(ROOT)
     MADE.mkdir(parents=True, exist_ok=True)
     with (MADE / "lock").open("w") as lock:
-        fcntl.flock(lock, fcntl.LOCK_EX)  # another one at the same time would share BUILD
+        fcntl.flock(lock, fcntl.LOCK_EX)  # concurrent builds would share the BUILD directory
         progress = Progress()
         directory = Path(tempfile.mkdtemp(dir=MADE, prefix="made-"))
         directory.chmod(0o755)  # servers may run as another user
@@ -165,14 +165,14 @@ def main() -> None:
             raise
         finally:
             progress.end()
-        progress.say("done; servers use it when they are started again")
+        progress.say("done; restart running servers to use the new build")
 
 
 def compile_into(directory: Path, progress: Progress) -> None:
-    """Make the machine code of all groups."""
+    """Compile all groups, and write the extension modules to `directory`."""
     groups = [(modules(patterns), f"resplock_{name}") for name, patterns in GROUPS.items()]
     remarks = io.StringIO()
-    progress.step = "checking types and writing C"
+    progress.step = "checking types and generating C"
     if not NO_WARNINGS.exists():
         shutil.rmtree(BUILD, ignore_errors=True)
     NO_WARNINGS.unlink(missing_ok=True)
@@ -195,7 +195,7 @@ def compile_into(directory: Path, progress: Progress) -> None:
         extension.sources = sources
         flags = [f"-include{header}" for header in headers]
         extension.extra_compile_args = [*extension.extra_compile_args, *FLAGS, *flags]
-    extensions.sort(key=lambda each: -Path(each.sources[0]).stat().st_size)  # the longest first
+    extensions.sort(key=lambda each: -Path(each.sources[0]).stat().st_size)  # largest file first
     command = Build(Distribution({"ext_modules": extensions}))
     command.progress = progress
     progress.step = "compiling C"
@@ -207,10 +207,10 @@ def compile_into(directory: Path, progress: Progress) -> None:
 
 
 def remember_names(source: Path) -> str:
-    """Return the path of a copy of this C that looks up names as `inline_caches.h` does.
+    """Write a copy of a C file that uses the cached lookups of `inline_caches.h`, and return its path.
 
-    Small files, which only import a group, have nothing to look up: the result is their own path. The copy is
-    another file, because mypyc begins anew if its own are changed.
+    A file without lookups, such as a stub that only imports its group, is not copied, and its own path is
+    returned. The original stays unchanged, because mypyc rebuilds everything if its output is modified.
     """
     text = source.read_text()
     count = 0
@@ -225,27 +225,27 @@ def remember_names(source: Path) -> str:
 
 
 def refuse_warnings(remarks: str) -> None:
-    """End the program if mypyc has said anything."""
+    """Exit with status REFUSED if mypyc printed any warnings."""
     if remarks:
         sys.stderr.write(
-            f"{remarks}compile: refused, because the machine code would do something else than these lines "
-            "say. A list, or a function with `yield`, means the same in both.\n"
+            f"{remarks}compile: aborted, because the compiled code would behave differently from the lines "
+            "above. Use a list or a function with `yield`, which behave the same in both builds.\n"
         )
         sys.exit(REFUSED)
 
 
 def put_into_use(directory: Path, began: float) -> None:
-    """Have it imported from now on. Those that were in use before the last one are removed."""
+    """Make `directory` the current build, and delete all older builds except the previous one."""
     last = CURRENT.read_text() if CURRENT.exists() else ""
     new = MADE / "new"
     new.write_text(directory.name)
-    os.utime(new, (began, began))  # a source that was changed meanwhile is newer
+    os.utime(new, (began, began))  # a source edited during the build must count as newer
     new.replace(CURRENT)
     for former in MADE.glob("made-*"):
         if former.name not in (directory.name, last):
             shutil.rmtree(former)
     for former in (*Path("resplock").rglob("*.so"), *Path().glob("resplock_*.so")):
-        former.unlink()  # where release 0.1 had it
+        former.unlink()  # release 0.1 put compiled modules next to the sources
 
 
 if __name__ == "__main__":

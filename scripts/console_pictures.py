@@ -1,8 +1,9 @@
-"""Takes the pictures of the console for the documentation, in docs/images.
+"""Take the console screenshots for the documentation, and save them in docs/images.
 
-usage: .venv/bin/python -m scripts.console_pictures        needs Chromium, see tests/browser.py
+usage: .venv/bin/python -m scripts.console_pictures
 
-It starts three nodes and a console, with clients that wait for each other's locks.
+The script starts three nodes, a console, and clients that contend for locks. It requires Chromium;
+see tests/browser.py.
 """
 
 from __future__ import annotations
@@ -29,14 +30,14 @@ QUEUES = {
     "stock/warehouse-2": ("stock", 3),
     "reports/daily": ("report", 2),
 }
-"""The clients that take each of these locks in turn, and their number."""
+"""The contended locks, each with the owner prefix and the number of its clients."""
 HOLD_MOST_S = 1.5
 BUSY_S = 40
-"""How long the clients work before the pictures, so that the charts have something to show."""
+"""How long the clients run before the screenshots, so that the charts have data."""
 
 
 def take_orders(port: int, rng: random.Random) -> None:
-    """Take some locks that stay."""
+    """Acquire locks that stay held during the screenshots."""
     client = redis.Redis(port=port)
     for number in range(18):
         words = ("LOCK.ACQUIRE", f"orders/{1042 + 7 * number}", f"worker-{number % 5}")
@@ -45,7 +46,7 @@ def take_orders(port: int, rng: random.Random) -> None:
 
 
 def work(port: int, name: str, owner: str, ended: threading.Event, rng: random.Random) -> None:
-    """Take a lock again and again, and wait for it in the queue."""
+    """Repeatedly wait for a lock, hold it for a random time, and release it, until `ended` is set."""
     client = redis.Redis(port=port, socket_timeout=None)
     while not ended.is_set():
         client.execute_command("LOCK.ACQUIRE", name, owner, "WAIT", 60_000)
@@ -54,7 +55,7 @@ def work(port: int, name: str, owner: str, ended: threading.Event, rng: random.R
 
 
 def take_pictures(browser: Browser, address: str) -> None:
-    """Save the pictures."""
+    """Save the light, dark and phone screenshots."""
     for name, view, color_scheme, size in (
         ("console-light", "#/locks", "light", DESKTOP),
         ("console-dark", "#/cluster", "dark", DESKTOP),
@@ -69,7 +70,6 @@ def take_pictures(browser: Browser, address: str) -> None:
 
 
 def main() -> None:
-    """Start everything, take the pictures, and end it."""
     rng = random.Random(1)
     ended = threading.Event()
     IMAGES.mkdir(exist_ok=True)

@@ -1,10 +1,10 @@
-"""Follows a Containerfile in directories, for machines that cannot run containers.
+"""Execute a Containerfile in chroot directories, on machines that cannot run containers. Requires root.
 
 usage: follow_containerfile.py CONTAINERFILE CONTEXT BASE PLACE
 
-CONTEXT is the directory that COPY takes files from, and BASE has the system that every FROM begins with. Each
-stage becomes a directory in PLACE, numbered from 0. In the last one, the program /start does what the
-container does, with the arguments that it is given. Needs root.
+CONTEXT is the build context for COPY, and BASE is the root file system that every FROM starts from.
+Each stage becomes a directory in PLACE, numbered from 0. In the last stage, /start runs the image's
+entry point with the arguments that it is given.
 """
 
 from __future__ import annotations
@@ -19,12 +19,12 @@ from pathlib import Path
 from string import Template
 
 DESCRIPTIONS = {"CMD", "EXPOSE", "HEALTHCHECK", "STOPSIGNAL", "VOLUME"}
-"""Instructions that only say something to whoever runs the container."""
+"""Instructions that only provide metadata for the container runtime, and are ignored."""
 
 
 @dataclass
 class Stage:
-    """What one FROM begins."""
+    """A build stage, which starts at a FROM instruction."""
 
     tree: Path
     directory: str = "/"
@@ -36,7 +36,7 @@ class Stage:
     user: str = "0"
 
     def run(self, command: str) -> None:
-        """Run a command of the shell in the tree."""
+        """Run a shell command in a chroot of the stage's root file system."""
         settings = [f"{name}={value}" for name, value in self.settings.items()]
         inside = ["chroot", self.tree, "env", "-C", self.directory, *settings, "sh", "-c", command]
         mount = 'mount -t proc proc "$1/proc" && shift && exec "$@"'
@@ -45,13 +45,13 @@ class Stage:
         )
 
     def copy(self, source: Path, target: str) -> None:
-        """Copy the content of a directory."""
+        """Copy the contents of the directory `source` to `target` in the stage."""
         into = self.tree / target.lstrip("/")
         into.mkdir(parents=True, exist_ok=True)
         subprocess.run(["cp", "-a", f"{source}/.", into], check=True)
 
     def write_start(self, program: list[str]) -> None:
-        """Write /start for the program of ENTRYPOINT."""
+        """Write /start, which runs the ENTRYPOINT with the stage's environment and user."""
         exports = "".join(
             f"export {name}={shlex.quote(it)}\n" for name, it in self.settings.items()
         )
@@ -62,7 +62,7 @@ class Stage:
 
 
 def follow(text: str, context: Path, base: Path, place: Path) -> None:
-    """Follow the instructions of a Containerfile."""
+    """Execute the instructions of a Containerfile."""
     stages: dict[str, Stage] = {}
     for line in re.sub(r"\\\n|^#.*\n", "", text, flags=re.MULTILINE).splitlines():
         name, _, rest = line.partition(" ")
@@ -90,7 +90,7 @@ def follow(text: str, context: Path, base: Path, place: Path) -> None:
             case "ENTRYPOINT":
                 stage.write_start(json.loads(rest))
             case _:
-                assert not name or name in DESCRIPTIONS, f"not followed: {line}"
+                assert not name or name in DESCRIPTIONS, f"unsupported instruction: {line}"
 
 
 if __name__ == "__main__":

@@ -1,7 +1,8 @@
-/* Mends mypyc's C library; scripts/compile_modules.py has it included in each file of C.
+/* Works around a bug in mypyc's C runtime. scripts/compile_modules.py includes this header in every C file.
 
-A slice of bytes that ends before it begins is empty in Python. mypyc asks CPython for bytes of a negative length
-instead, which is a SystemError. Only slices do: where from is NULL, a negative size remains an error. */
+In Python, a bytes slice that ends before it starts is empty. mypyc instead asks CPython for a bytes object of
+negative length, which raises SystemError. These wrappers clamp the length to 0, but only for slices: if `from`
+is NULL, a negative size is still an error. */
 
 #ifndef RESPLOCK_MACHINE_CODE_H
 #define RESPLOCK_MACHINE_CODE_H
