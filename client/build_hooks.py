@@ -1,6 +1,6 @@
-"""Gives the client's package the version and the commit of the repository around it.
+"""Hatchling hooks that give the client package the version and commit ID of the enclosing repository.
 
-hatchling runs it. The version ends with `+client`, so that pip tells the two packages apart.
+The version ends in `+client`, so that pip can distinguish the client package from the full package.
 """
 
 from __future__ import annotations
@@ -17,10 +17,9 @@ _REPOSITORY = Path(__file__).resolve().parent.parent
 
 
 class Version(MetadataHookInterface):
-    """See hatchling's documentation of metadata hooks."""
+    """A metadata hook that sets the version from resplock/__init__.py."""
 
     def update(self, metadata: dict[str, Any]) -> None:
-        """Add the version."""
         source = (_REPOSITORY / "resplock" / "__init__.py").read_text()
         found = re.search(r'^__version__ = "(.+)"$', source, re.MULTILINE)
         assert found is not None
@@ -28,10 +27,9 @@ class Version(MetadataHookInterface):
 
 
 class Commit(BuildHookInterface):  # type: ignore[type-arg]
-    """See hatchling's documentation of build hooks."""
+    """A build hook that adds resplock/build.txt, which contains the commit ID."""
 
     def initialize(self, version: str, build_data: dict[str, Any]) -> None:
-        """Add the file with the commit."""
         sys.path.insert(0, str(_REPOSITORY / "scripts"))
         from build_hook import add_commit
 

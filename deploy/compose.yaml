@@ -1,6 +1,6 @@
-# Three nodes and the console on one machine:
+# Runs a three-node cluster and the console on one machine. Start it with:
 # RESPLOCK_REQUIREPASS=secret docker compose -f deploy/compose.yaml up --build
-# Clients outside of the containers reach the nodes at 127.0.0.1:7501 to 7503, and browsers http://127.0.0.1:7400.
+# From the host, the nodes are at 127.0.0.1:7501 to 7503, and the console is at http://127.0.0.1:7400.
 name: resplock
 
 x-node: &node
@@ -30,10 +30,10 @@ services:
   console:
     image: resplock
     command: [console, --url=redis://n1:7379, --url=redis://n2:7379, --url=redis://n3:7379]
-    depends_on: [n1] # which builds the image
+    depends_on: [n1] # n1 builds the image
     restart: unless-stopped
     environment: { RESPLOCK_CONSOLE_HOST: 0.0.0.0 }
     ports: ["127.0.0.1:7400:7400"]
-    healthcheck: { disable: true } # that of the image asks a node
+    healthcheck: { disable: true } # the image's health check only works for nodes
 
 volumes: { n1: {}, n2: {}, n3: {} }

@@ -1,8 +1,8 @@
-# TLS for the nodes of kubernetes.yaml, for clients and between the nodes. Apply this file first.
-# The secret resplock-tls has their certificate, its key and the authority, under the names that cert-manager uses.
-# The certificate names the host of clients (resplock) and the nodes, as they are called in RESPLOCK_CLUSTER: clients
-# are sent from one to another.
-# With certificates for a trial:
+# Enables TLS for client and peer connections of the nodes in kubernetes.yaml. Apply this file before kubernetes.yaml.
+# The secret resplock-tls must contain the certificate, private key and CA certificate, under cert-manager's key names.
+# The certificate must cover the service name (resplock) and each node's host name in RESPLOCK_CLUSTER, because clients
+# can be redirected from one node to another.
+# To create the secret with test certificates, run:
 # resplock certs certs --host resplock --host resplock-0.resplock-nodes --host resplock-1.resplock-nodes \
 #     --host resplock-2.resplock-nodes
 # kubectl create secret generic resplock-tls --from-file=tls.crt=certs/server.crt \
@@ -17,5 +17,5 @@ data:
   RESPLOCK_TLS_CERT_FILE: /tls/tls.crt
   RESPLOCK_TLS_KEY_FILE: /tls/tls.key
   RESPLOCK_TLS_CA_CERT_FILE: /tls/ca.crt
-  RESPLOCK_TLS_AUTH_CLIENTS: "no" # they have a password; "yes" also wants a certificate
+  RESPLOCK_TLS_AUTH_CLIENTS: "no" # clients use a password; "yes" also requires a client certificate
   RESPLOCK_TLS_CLUSTER: "yes"

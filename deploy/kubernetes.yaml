@@ -1,6 +1,7 @@
-# Three nodes that survive the loss of one. Before: push the image of deploy/Containerfile, name it below, and
+# A three-node cluster, which tolerates the loss of one node. Before you apply this file, push the image built from
+# deploy/Containerfile, set `image` below, and create the password secret:
 # kubectl create secret generic resplock --from-literal=password=...
-# Clients in the cluster connect to resplock:7379. For TLS, see kubernetes-tls.yaml.
+# Clients inside the Kubernetes cluster connect to resplock:7379. For TLS, see kubernetes-tls.yaml.
 apiVersion: v1
 kind: Service
 metadata:
@@ -12,7 +13,7 @@ spec:
     - { name: redis, port: 7379 }
     - { name: redis-tls, port: 7380 }
 ---
-# The names of the nodes. They find each other before they are ready.
+# A headless service that gives each node a DNS name. Nodes must be able to resolve each other before they are ready.
 apiVersion: v1
 kind: Service
 metadata:
@@ -27,7 +28,7 @@ spec:
     - { name: peers, port: 17379 }
     - { name: metrics, port: 9379 }
 ---
-# The port between the nodes has no password: only the nodes reach it, also with TLS.
+# The peer port has no password, so only the nodes may connect to it. This policy also applies when TLS is enabled.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
@@ -56,7 +57,7 @@ metadata:
 spec:
   serviceName: resplock-nodes
   replicas: 3
-  podManagementPolicy: Parallel # a new cluster begins once all nodes answer
+  podManagementPolicy: Parallel # a new cluster bootstraps only when all nodes are reachable
   selector: { matchLabels: { app: resplock } }
   template:
     metadata:
@@ -96,9 +97,9 @@ spec:
             - { name: redis-tls, containerPort: 7380 }
             - { name: peers, containerPort: 17379 }
             - { name: metrics, containerPort: 9379 }
-          lifecycle: # new clients come until all machines know that the pod has left the service
+          lifecycle: # keep accepting clients until the pod's removal from the service has propagated
             preStop: { exec: { command: [sleep, "5"] } }
-          startupProbe: # a node with millions of locks does not answer while it reads them
+          startupProbe: # a node does not respond while it loads its data, which is slow with millions of locks
             httpGet: { path: /livez, port: metrics }
             failureThreshold: 60
           livenessProbe:

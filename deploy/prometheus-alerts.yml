@@ -1,5 +1,5 @@
-# Alerts for Prometheus, for nodes whose job is called resplock, or as the Prometheus Operator calls that of
-# kubernetes.yaml. Each links to its section in docs/runbooks.md.
+# Prometheus alerting rules. They match the job name resplock, and the job name that the Prometheus Operator generates
+# for kubernetes.yaml. Each alert links to its section in docs/runbooks.md.
 groups:
   - name: resplock
     rules:
@@ -43,7 +43,7 @@ groups:
           runbook: docs/runbooks.md#resplockdirectorydeleted
 
       - alert: ResplockRestarts
-        # Prometheus may miss most of the starts. Then it sees a node that is down, up and down again, for over a minute.
+        # Scrapes can miss most restarts, so also match a node that went down repeatedly, for over a minute in total.
         expr: changes(process_start_time_seconds{job=~"(.+/)?resplock(-nodes)?"}[15m]) > 2 or resets(up{job=~"(.+/)?resplock(-nodes)?"}[15m]) > 1 and avg_over_time(up{job=~"(.+/)?resplock(-nodes)?"}[15m]) < 0.93
         labels: {severity: warning}
         annotations:
