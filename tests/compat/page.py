@@ -75,7 +75,7 @@ def _table(every: Sequence[Result]) -> str:
         column = REDIS if each.mode == REDIS else _way(each)
         rows.setdefault((each.library, each.version), {}).setdefault(column, []).append(each)
     lines = [
-        f"| library | version | {' | '.join(WAYS)} | on redis-server | tested with |",
+        f"| Library | Version | {' | '.join(WAYS)} | On redis-server | Tested with |",
         "| --- " * (len(WAYS) + 4) + "|",
     ]
     for (library, version), groups in rows.items():

@@ -39,24 +39,24 @@ SUITE_S_MAX = 1800
 SUITES_AT_ONCE = 3
 
 INAPPLICABLE = {
-    r"SWAPDB": "there is no SWAPDB",
-    r"various encodings|value encoding and backlink": "an argument has 64 KiB at most",
+    r"SWAPDB": "SWAPDB is not supported",
+    r"various encodings|value encoding and backlink": "arguments are limited to 64 KiB",
     r"timeout value out of range": "the timeout is a hexadecimal number",
-    r"should increase dirty": "snapshots are not Redis's",
-    r"accounted only once in commandstats": "INFO commandstats counts no commands of the log",
+    r"should increase dirty": "snapshots are not RDB files",
+    r"accounted only once in commandstats": "INFO commandstats omits replicated commands",
     r"BITFIELD|ACLs including of a type|odd commands for key|ardinal\w+ commands": (
-        "it also calls commands that are unsupported"
+        "the test also calls unsupported commands"
     ),
-    r"^Existence test commands|^Test general keyspace commands": "a skipped one makes their user",
-    r"DEBUG subcommands except one": "there is no DEBUG OBJECT",
-    r"prefixed with resetchannels": "RESTORE always checks its input, so users have no flag for that",
+    r"^Existence test commands|^Test general keyspace commands": "a skipped test creates their user",
+    r"DEBUG subcommands except one": "DEBUG OBJECT is not supported",
+    r"prefixed with resetchannels": "RESTORE always validates, so users have no sanitize-payload flag",
     r"reprocessed after permission change": "the connection is closed instead",
-    r"transaction context \(2\)": "EXEC is refused if the user has changed since MULTI",
-    r"in the context of Lua scripting": "denials in scripts are in their replies only",
-    r"used in the HELLO cmd, the last": "HELLO takes each option once",
-    r"configured ACL file": "there is no ACL file",
-    r"still present on update of max len": "a log with a lower limit is cut at once",
-    r"empty and omitted pattern": "a permission for keys names a pattern",
+    r"transaction context \(2\)": "EXEC is rejected if the user changed after MULTI",
+    r"in the context of Lua scripting": "denials in scripts appear only in the reply",
+    r"used in the HELLO cmd, the last": "HELLO accepts each option only once",
+    r"configured ACL file": "ACL files are not supported",
+    r"still present on update of max len": "a lower limit truncates the ACL log immediately",
+    r"empty and omitted pattern": "key permissions require a pattern",
 }
 """Reasons by a regular expression of Tcl's for the names of tests."""
 
@@ -64,11 +64,11 @@ OF_7_0 = {r"^ZM?SCORE - ": "Redis 7.0 writes 17 digits of a score, and 7.2 as fe
 """The same, for the tests of that release alone."""
 
 TAGS = {
-    "needs:debug": "DEBUG shows Redis's own structures",
-    "needs:repl": "replication is Raft's",
+    "needs:debug": "DEBUG exposes Redis internals",
+    "needs:repl": "replication uses Raft",
     "needs:save": "there are no RDB files",
     "needs:reset": "it is about RESET",
-    "external:skip": "it needs a server of its own",
+    "external:skip": "the test needs a dedicated server",
 }
 """Reasons by the tags that Redis gives its tests."""
 
@@ -221,16 +221,16 @@ def section(results: Mapping[str, Sequence[Outcome]]) -> str:
 
 
 _SECTION = """
-`make redis-suites` runs the tests that Redis 7.2 has for hashes, lists, sets, sorted sets, `SORT` and users
-against one node, and writes this section. They are taken from Redict 7.3, which continues Redis 7.2.
+`make redis-suites` runs Redis 7.2's tests of hashes, lists, sets, sorted sets, `SORT` and ACLs against a
+single node, and generates this section. The tests come from Redict 7.3, a fork of Redis 7.2.
 
-| suite | passed | failed | left out |
+| Suite | Passed | Failed | Skipped |
 | --- | --- | --- | --- |
 {rows}
 
-Left out are:
+These tests are skipped:
 
-| because | tests |
+| Reason | Tests |
 | --- | --- |
 {reasons}
 """

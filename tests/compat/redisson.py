@@ -113,9 +113,9 @@ REDISSON_TESTS = Suite(
     prepare=_compile,
     known={
         # The threads ask for the count when they hear that it may be 0, and the test asks at the same moment.
-        "testMultiAwait": "a test that looks a moment too early",
-        "testTokenIncrease": "tokens of `RFencedLock` begin above 1",
-        "testRateValue": "`RRateLimiter` gives fewer permits a second",
+        "testMultiAwait": "one test has a race condition",
+        "testTokenIncrease": "`RFencedLock` tokens start above 1",
+        "testRateValue": "`RRateLimiter` grants fewer permits per second",
     },
     deadline_s=3600.0,
 )

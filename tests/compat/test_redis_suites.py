@@ -27,8 +27,8 @@ def test_outcomes_are_read_from_what_is_printed() -> None:
 
 
 def test_each_skipped_test_has_a_reason() -> None:
-    assert reason_of("SWAPDB awakes blocked client").startswith("there is no SWAPDB")
-    assert reason_of("x: Tag: needs:debug denied") == "DEBUG shows Redis's own structures"
+    assert reason_of("SWAPDB awakes blocked client").startswith("SWAPDB is not supported")
+    assert reason_of("x: Tag: needs:debug denied") == "DEBUG exposes Redis internals"
 
 
 def test_the_page_counts_the_tests_and_says_why_some_are_left_out() -> None:
@@ -39,5 +39,5 @@ def test_the_page_counts_the_tests_and_says_why_some_are_left_out() -> None:
     ]
     shown = section({"list": outcomes, "acl": outcomes[:1]})
     assert "\n| `unit/type/list` | 1 | 1 | 2 |\n| `unit/acl` | 1 | 0 | 0 |\n" in shown
-    assert "\n| there is no SWAPDB | SWAPDB awakes blocked client |\n" in shown
-    assert "\n| it needs a server of its own | a group of tests |\n" in shown
+    assert "\n| SWAPDB is not supported | SWAPDB awakes blocked client |\n" in shown
+    assert "\n| the test needs a dedicated server | a group of tests |\n" in shown
