@@ -1,41 +1,50 @@
-# make run     a durable server on 127.0.0.1:7379, its data in ./data
-# make console a web page for that server, on http://127.0.0.1:7400
-# make compile machine code of the hot modules: two to three minutes, and servers do half as much again
-# make test    the tests; fetches what they need
-# make test-rare   tests that `make test` leaves out: those of the sources on machine code, and others that seldom fail
-# make test-checkers  what judges the others: every planted bug of the simulator, and porcupine beside our own checker
-# make test-update   updates nodes of 0.3.0 by the steps of docs/upgrading.md; first compiles that release, once
-# make drills  nodes are killed while clients change data, and operators type the steps of the pages; needs root
-# make check   formatting, lint, types, layers, and whether the reference page is up to date
-# make format  puts the code into shape
-# make fuzz    the property tests, with many more examples
-# make sim     200 seeds of the simulator: whole clusters in virtual time, with faults
-# make compat  Redis clients and lock libraries from their package indexes; writes docs/compatibility.md
-# make recipes  the recipes of docs/recipes.md with the programs that they name, while hosts die; also part of `make compat`
-# make redis-suites  Redis's own tests of hashes, lists, sets, sorted sets and users
-# make packages       sdist, wheels and a Debian package, in dist/
-# make test-packages  tries them, the last one in a bare Debian tree
-# make bench   this server beside Redis with appendfsync always
-# make bench-cluster    the same with three nodes, the leader under load
-# make bench-far        three nodes whose links are slow, each in a network namespace; needs root
-# make bench-failover   how long nobody gets a lock: leader killed, stopped, handing over
-# make bench-stability  no election without a reason under full load
-# make bench-waiting    clients in line, locks that end at once, subscribers: what they cost
-# make bench-extras     what TLS, users and monitoring cost
-# make bench-client     what a lock costs the program: resplock.Lock beside redis-py's own
-# make bench-complexity each command's CPU time at its limit and at 10% of it, against the documented complexity
-# make scale   memory, stalls, restart and idle connections at scale, and what a node costs
+# Run
+#   make run               Start a single node on 127.0.0.1:7379, with its data in ./data.
+#   make console           Start the web console for that node on http://127.0.0.1:7400.
+#   make compile           Build the mypyc extensions (two to three minutes, about 50% faster).
 #
-# ARGS="..." is passed on, as in: make test ARGS="tests/resp -k inline"
-# Each makes .venv when it is missing and updates it when pyproject.toml has changed. `make test` without ARGS and the
-# benchmarks first compile what has changed of the hot modules, if there is a C compiler; `make run` serves at once.
+# Check
+#   make check             Check formatting, lint, types, import layers and the generated reference.
+#   make format            Format the code and apply safe lint fixes.
+#   make test              Run the fast tests. Needs no compiler, root or system packages.
+#   make test-all          Run the full suite on the compiled build.
+#   make test-rare         Run the tests that repeat others or seldom fail.
+#   make test-checkers     Test the checkers: every simulator mutant, and a cross-check with porcupine.
+#   make test-update       Upgrade compiled 0.3.0 nodes as docs/upgrading.md describes.
+#   make sim               Run 200 simulator seeds, starting at a random seed.
+#   make fuzz              Run the property tests with many more examples.
+#   make drills            Run the documented operator procedures and crash drills. Needs root.
+#   make compat            Test Redis clients and lock libraries, and write docs/compatibility.md.
+#   make recipes           Run the recipes of docs/recipes.md under host failures. Part of `make compat`.
+#   make redis-suites      Run Redis's own tests of hashes, lists, sets, sorted sets and ACLs.
+#
+# Package
+#   make packages          Build the sdist, wheels and a Debian package in dist/.
+#   make test-packages     Install and test them, the Debian package in a minimal Debian system.
+#
+# Measure
+#   make bench             Throughput of one node, compared with Redis with `appendfsync always`.
+#   make bench-cluster     The same with three nodes.
+#   make bench-far         Three nodes with high-latency links, in network namespaces. Needs root.
+#   make bench-failover    Downtime when the leader is killed, is paused or transfers leadership.
+#   make bench-stability   Spurious elections under full load.
+#   make bench-waiting     Cost of waiters, mass expiry and subscribers.
+#   make bench-extras      Cost of TLS, users and monitoring.
+#   make bench-client      Client-side cost of resplock.Lock, compared with redis-py's Lock.
+#   make bench-complexity  Each command's cost, compared with its documented complexity.
+#   make scale             Memory, pauses, restart time and idle connections at scale.
+#
+# ARGS is passed to the underlying command, as in: make test ARGS="tests/resp -k inline"
+# Every target creates .venv if it is missing, and updates it when pyproject.toml changes. Targets that need the
+# compiled build recompile first, if a source has changed and a C compiler is available.
 
-.PHONY: run console compile test test-rare test-checkers test-update drills check format fuzz sim compat recipes redis-suites packages test-packages bench bench-cluster bench-far bench-failover bench-stability bench-waiting bench-extras bench-client bench-complexity scale
+.PHONY: run console compile test test-all test-tools test-rare test-checkers test-update drills check format fuzz sim compat recipes redis-suites packages test-packages bench bench-cluster bench-far bench-failover bench-stability bench-waiting bench-extras bench-client bench-complexity scale
 .DEFAULT_GOAL := run
 
 BIN := .venv/bin
 RUN_READY := .venv/.ready-to-run
 CONSOLE_READY := .venv/.ready-for-console
+TEST_READY := .venv/.ready-to-test
 DEV_READY := .venv/.ready-to-develop
 COMPILED := build/.compiled
 
@@ -47,30 +56,42 @@ $(CONSOLE_READY): pyproject.toml
 	@scripts/make-venv compile,console
 	@touch $@ $(RUN_READY)
 
+$(TEST_READY): pyproject.toml
+	@scripts/make-venv test
+	@touch $@
+
 $(DEV_READY): pyproject.toml
 	@scripts/make-venv dev
-	@touch $@ $(RUN_READY) $(CONSOLE_READY)
+	@touch $@ $(TEST_READY) $(RUN_READY) $(CONSOLE_READY)
 
 $(COMPILED): scripts/compile_modules.py scripts/machine_code.h $(shell find resplock -name '*.py') | $(RUN_READY)
 	@mkdir -p build && touch build/.begun
 	@scripts/compile
-	@touch -r build/.begun $@ # what has changed meanwhile is compiled the next time
+	@touch -r build/.begun $@ # a source that changed during the build triggers the next one
 
 compile: $(COMPILED)
 
 run: $(RUN_READY)
 	@$(MAKE) --question --no-print-directory $(COMPILED) 2>/dev/null || \
-		echo "make: this server runs its sources. After \`make compile\` (two to three minutes) it does half as much again." >&2
+		echo "make: running the pure-Python build. \`make compile\` (two to three minutes) makes the server about 50% faster." >&2
 	@exec $(BIN)/resplock serve --host 127.0.0.1 --port 7379 --data-dir data $(ARGS)
 
 console: $(CONSOLE_READY)
 	@exec $(BIN)/resplock console $(ARGS)
 
-# Tests start hundreds of processes, so Python keeps what it has compiled, whatever the environment says.
-test: $(DEV_READY) $(if $(ARGS),,$(COMPILED))
-	@scripts/fetch-redis || echo "make: the tests that need these tools will fail and say so"
+# Tests start hundreds of processes, so enable the bytecode cache even if the environment disables it.
+PYTEST := PYTHONDONTWRITEBYTECODE= $(BIN)/python -m pytest -n auto --dist worksteal
+FAST_TESTS = -m "not rare and not needs_redis" $(shell grep '^[a-z-]' tests/fast.txt)
+
+test: $(if $(ARGS),test-tools,$(TEST_READY))
+	@$(PYTEST) $(or $(ARGS),$(FAST_TESTS))
+
+test-all: test-tools $(COMPILED)
+	$(PYTEST) -m "not rare" $(ARGS)
+
+test-tools: $(DEV_READY)
+	@scripts/fetch-redis || echo "make: the tests that need these tools will fail"
 	@{ command -v strace && command -v ip; } >/dev/null || scripts/apt-install strace iproute2 || true
-	PYTHONDONTWRITEBYTECODE= $(BIN)/python -m pytest -n auto --dist worksteal $(if $(ARGS),,-m "not rare") $(ARGS)
 
 test-rare: $(DEV_READY) $(COMPILED)
 	@scripts/fetch-redis

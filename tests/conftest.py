@@ -21,6 +21,14 @@ def pytest_xdist_auto_num_workers(config: pytest.Config) -> int:
     return len(os.sched_getaffinity(0)) + 1
 
 
+@pytest.hookimpl(tryfirst=True)
+def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
+    """Mark the tests that use a fixture which starts redis-server."""
+    for item in items:
+        if {"redis", "real_redis", "redis_with_keys"} & set(getattr(item, "fixturenames", ())):
+            item.add_marker(pytest.mark.needs_redis)
+
+
 def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption(
         "--rewrite", action="store_true", help="rewrite the expected output of golden scripts"

@@ -9,5 +9,5 @@ machines.py boots machines, each with systemd, files and an address of its own. 
 that has users and TLS only, and types the steps. programs.py has the programs, which notice a lock that is
 granted twice or lost, and any error.
 
-`make drills` runs all, and `make test` those in test_*.py. Those of operators need Linux, root and systemd.
+`make drills` runs all drills, and `make test-all` those in test_*.py. Operator drills need root and systemd.
 """

@@ -1,8 +1,8 @@
 """Two checkers of histories, ours and porcupine, come to the same judgement: on what clients saw of a
 cluster, and on histories that were made up or forged.
 
-`make test` asks only ours, and `make test-checkers` both. RESPLOCK_PORCUPINE=1 has both judge every test with
-faults, see `cluster_load`.
+`make test-all` runs only our checker, and `make test-checkers` both. With RESPLOCK_PORCUPINE=1, both check
+every test with faults; see `cluster_load`.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """Updating nodes of 0.3.0 that run machine code, by the steps of docs/upgrading.md, while lists change.
 
-`make test-update` runs this; `make test` does not, because it needs machine code of 0.3.0. That release takes
-snapshots that are not of one moment, which the page explains.
+Only `make test-update` runs this, because it needs the compiled build of 0.3.0. That build takes inconsistent
+snapshots, as the page explains.
 """
 
 from __future__ import annotations
