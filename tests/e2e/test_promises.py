@@ -852,6 +852,7 @@ def test_every_promise_of_the_command_table_is_kept(make_server: MakeServer, pro
         call_with_payloads(ledger, wire)
         ledger.call(wire, "HELLO", protocol)
     call_while_waiting(ledger, server, protocol)
+    call_at_the_holder_limit(ledger, server, protocol)
     call_wrongly(ledger, server, protocol)
     call_what_closes_or_silences(ledger, server, protocol)
     guarded = make_server(f"--requirepass={PASSWORD}").start()
@@ -923,6 +924,18 @@ def call_while_waiting(ledger: Ledger, server: ServerProcess, protocol: int) -> 
             assert ledger.call(you, *ask, "he", *wait).code == "QUEUEFULL"
         # The place that was given a millisecond has timed out long ago.
         ledger.call(you, "LOCK.ENQUEUE", "c", "you", "REQUEST", "late")
+
+
+def call_at_the_holder_limit(ledger: Ledger, server: ServerProcess, protocol: int) -> None:
+    with server.wire(protocol=protocol) as wire:
+        wire.pipeline(
+            *[("LOCK.ACQUIRE", "full", n, "SHARED") for n in range(limits.HOLDERS_PER_LOCK)]
+        )
+        ledger.call(wire, "LOCK.ACQUIRE", "full", "me", "SHARED")
+        wait = ("full", "me", "SHARED", "WAIT", 1, "REQUEST", "at-limit")
+        ledger.call(wire, "LOCK.ACQUIRE", *wait)
+        ledger.call(wire, "LOCK.ENQUEUE", "full", "me", "SHARED", "REQUEST", "at-limit")
+        wire.call("LOCK.BREAK", "full")
 
 
 def waiters(wire: Wire, key: str) -> int:

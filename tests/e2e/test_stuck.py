@@ -41,11 +41,11 @@ SKIPPED = (
 
 
 @contextmanager
-def with_tracebacks(*nodes: ServerProcess) -> Iterator[None]:
-    """They log the planted error, as they should."""
+def with_tracebacks(*nodes: ServerProcess, error: str = "KeyError: 'planted'") -> Iterator[None]:
+    """Expect these nodes to log an error with its traceback."""
     yield
     for node in nodes:
-        assert "KeyError: 'planted'" in node.log()
+        assert error in node.log()
         node.log_file.write_text(node.log().replace("Traceback", "traceback"))
 
 
@@ -176,7 +176,7 @@ def test_a_skipped_command_does_not_survive_in_a_snapshot(make_cluster: MakeClus
     assert not isinstance(n3.call("RAFT.SNAPSHOT"), Failure)
     for node in (n3, n1, n2):
         node.kill9()
-    with with_tracebacks(n1, n2):
+    with with_tracebacks(n1, n2), with_tracebacks(n3, error="it has applied the command"):
         for node in (n1, n2):
             node.through = THROUGH
             node.start()
