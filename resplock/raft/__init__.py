@@ -1,44 +1,45 @@
-"""Consensus: one log that a majority of the servers agree on.
+"""Raft consensus: a log that is replicated to a quorum of servers.
 
-Pure. The runtime has the bytes, sockets, disks and clocks. There may be other runtimes: the simulator and the
-tests drive the same core in memory. The core does not know what the commands in the log mean.
+Pure. The *runtime* (the server, the simulator or a test) owns the sockets, disks and clocks, and drives the
+core. Commands are opaque bytes to the core.
 
-The interface:
+Interface:
 
-    core                 RaftCore, with tick, step, propose, ready, advance
-    ready                what the runtime must do, and in which order
-    storage              what the core reads back from the runtime
-    entries              the parts of the log
-    messages             the messages between servers
-    log_reports          what they tell each other when they connect
+    core                 RaftCore: tick, step, propose, ready, advance
+    ready                the work that the runtime must do, and its order
+    storage              the core's read-only view of stable storage
+    entries              log entries, hard state, configurations, snapshot metadata
+    messages             Raft messages and their encoding
+    log_reports          the log positions that servers exchange when they connect
     events               state transitions for the runtime to log
 
-The rules, one module for each topic:
+Implementation:
 
-    roles                follower, pre-candidate, candidate, leader, learner, and the steps between them
-    replica              the state of one server; roles, terms and the configuration change only here
-    elections            campaigning and voting                     thesis 3.4, 3.6, 4.2.3, 9.6
-    replication          the leader: appends, acknowledgements, commit    thesis 3.5, 3.6.2, 6.2, 10.2.1
-    follower             the follower: appends, commit              thesis 3.5
-    progress             what the leader knows of one follower
-    proposals            what a leader appends
-    reads                reads without a log entry                  thesis 6.4
-    lease                reads without a round                      thesis 6.4.1
-    leadership_transfer  transferring the leadership                thesis 3.10
-    recollection         an old copy of the disk            marks that others remember
-    links                reactions to broken links                  early pre-vote
-    membership           the configuration in effect                thesis 4.1
-    configurations       which configuration may follow which       thesis 4.1, 4.2
-    skips                commands that are left out
-    snapshots            adopting a snapshot, compacting the log    thesis 5
-    snapshot_transfer    sending the file of a snapshot in chunks
-    log                  the newest entries in memory, the older ones on disk
-    config               settings and bounds
-    status               the state for RAFT.STATUS
+    roles                server roles and their legal transitions
+    replica              one server's state; term, role and configuration changes
+    elections            campaigning and voting                        thesis 3.4, 3.6, 4.2.3, 9.6
+    replication          leader side: appends, replies, commit         thesis 3.5, 3.6.2, 6.2, 10.2.1
+    follower             follower side: appends, commit                thesis 3.5
+    progress             per-follower progress and flow control
+    proposals            appending new entries on the leader
+    reads                linearizable reads with ReadIndex             thesis 6.4
+    lease                lease-based reads                             thesis 6.4.1
+    leadership_transfer  leadership transfer                           thesis 3.10
+    recollection         stale disk detection
+    links                connection changes and early elections
+    membership           the active configuration                      thesis 4.1
+    configurations       building and validating membership changes    thesis 4.1, 4.2
+    skips                commands that are skipped because no node could apply them
+    snapshots            snapshot installation and log compaction      thesis 5
+    snapshot_transfer    chunked, resumable transfer of snapshot files
+    log                  the log: recent entries in memory, older entries on disk
+    config               settings and limits
+    status               the data for RAFT.STATUS
 
-"The thesis" is Ongaro, Consensus: Bridging Theory and Practice (2014); "the paper" is Ongaro and
-Ousterhout, In Search of an Understandable Consensus Algorithm, extended version.
+"Thesis" cites Ongaro, Consensus: Bridging Theory and Practice (2014). "Raft paper" cites Ongaro and
+Ousterhout, In Search of an Understandable Consensus Algorithm (extended version).
 
-Every entry is a batch of commands, and the index counts commands. An entry is never split or merged, so every
-index that matters is the last one of an entry, and the proofs hold if "entry" is read for "index".
+Unlike in the paper, an entry is a batch of commands, and log indexes count commands. Entries are never split
+or merged, so every index that the protocol compares is the last index of an entry, and Raft's proofs still
+hold with "entry" in place of "index".
 """

@@ -1,6 +1,6 @@
-"""The settings of one server's consensus core, and the bounds that only the core needs.
+"""Settings and limits of the Raft core.
 
-Pure. Time is counted in ticks, whose length the runtime decides.
+Pure. Time is counted in ticks; the runtime chooses their length.
 """
 
 from __future__ import annotations
@@ -17,41 +17,43 @@ from resplock.limits import (
 from resplock.types import NodeId
 
 UNCOMMITTED_BYTES_MAX = 64 << 20
-"""A leader refuses proposals while so many bytes of its own term are proposed and not yet handed out to be
-applied."""
+"""A leader rejects proposals while at least this many bytes of its own term's entries are unapplied."""
 TAIL_BYTES_MAX = 8 << 20
-"""The size of the newest entries that are kept in memory. There may be more while entries are not yet
-durable and applied."""
+"""Size limit of the in-memory log tail. Entries that are not yet written and applied may exceed it."""
 COMMITTED_BYTES_MAX = 16 * 1024
-"""The size of the committed entries in one Ready; a larger entry is handed out alone. That is some hundred
-commands, so that a server with a long log to apply attends to heartbeats and elections between two Readys."""
+"""Size limit of the committed entries in one `Ready`; a larger entry is delivered alone. This is a few
+hundred commands, so a server with a long apply backlog still handles heartbeats and elections between Readys.
+"""
 READS_PENDING_MAX = 65_536
-"""The number of reads that may wait for a quorum before new ones are refused."""
+"""Maximum number of pending linearizable reads. Further reads are rejected."""
 
 
 class RaftConfig(msgspec.Struct, frozen=True):
-    """The settings of one server. Raises ConfigError if they contradict each other."""
+    """One server's Raft settings. Raises ConfigError if they are inconsistent."""
 
     id: NodeId
     uuid: str = ""
-    """The uuid of this server's data directory, as in `Member.uuid`. A wiped directory makes another
-    server, which is not the member that its id names. If empty, the id alone decides."""
+    """The UUID of this server's data directory, as in `Member.uuid`. A server with a wiped directory gets a
+    new UUID, and is no longer the member with its ID. If empty, members are matched by ID alone.
+    """
     election_ticks: int = 10
     """Election timeouts are drawn from [election_ticks, 2 * election_ticks) (thesis 3.4)."""
     heartbeat_ticks: int = 1
     pre_vote: bool = True
-    """Whether to ask if an election could be won before starting one (thesis 9.6)."""
+    """Whether to run a pre-vote before each election (thesis 9.6)."""
     check_quorum: bool = True
-    """Whether a leader steps down if a quorum has not answered it for an election timeout (thesis 6.2), and
-    voters that hear a leader ignore candidates (thesis 4.2.3). Neither rule is good for liveness without
-    the other: a voter would stay loyal to a leader that cannot commit."""
+    """Whether a leader steps down after an election timeout without replies from a quorum (thesis 6.2), and
+    voters in contact with a leader ignore candidates (thesis 4.2.3). Liveness needs both rules together:
+    otherwise a voter could stay loyal to a leader that cannot commit.
+    """
     lease: bool = False
-    """Whether a leader answers reads without a round while no other server can lead (see `lease`), and a
-    voter promises leaders not to vote for another. The lease needs the promises of a quorum."""
+    """Whether to use leader leases (see `lease`): as a leader, serve reads without a ReadIndex round; as a
+    voter, promise not to vote for another server. A lease needs promises from a quorum.
+    """
     tick_ms: int = 50
-    """The length of a tick. Only the lease is computed from it."""
+    """The tick length. Used only for lease calculations."""
     kept_promise_ms: int = 0
-    """What this server has promised before it was started: its `promise_ms` at that time, or 0."""
+    """The `promise_ms` of this server's previous run, which it must honor after a restart; 0 if none."""
     append_bytes_max: int = APPEND_BYTES_MAX
     inflight_bytes_max: int = INFLIGHT_BYTES_MAX
     inflight_messages_max: int = INFLIGHT_MESSAGES_MAX
@@ -77,16 +79,15 @@ class RaftConfig(msgspec.Struct, frozen=True):
 
     @property
     def promise_ms(self) -> int:
-        """How long a voter with these settings ignores candidates at least after a heartbeat, by its own
-        clock."""
+        """The minimum time, on its own clock, for which a voter ignores candidates after a heartbeat."""
         return (self.election_ticks - 2) * self.tick_ms
 
     @property
     def lease_ms(self) -> int:
-        """The length of a lease on the leader's clock, from when its heartbeats were sent."""
+        """The lease duration on the leader's clock, counted from when the heartbeats were sent."""
         return self.promise_ms * 100 // (100 + CLOCK_DRIFT_PERCENT)
 
     @property
     def kept_promise_ticks(self) -> int:
-        """For how many ticks after its start the server keeps its earlier promise; 0 if there is none."""
+        """The number of ticks after startup during which `kept_promise_ms` applies; 0 if none."""
         return -(-self.kept_promise_ms // self.tick_ms) + 2 if self.kept_promise_ms else 0

@@ -1,9 +1,9 @@
-"""The rules for configurations: which are usable, and which may follow which.
+"""Build and validate cluster configurations and membership changes.
 
-Pure. A change concerns one server, so that any majority of the old configuration and any majority of the
-new one have a server in common (thesis 4.1). A server is an id with a uuid. A wiped data directory makes
-another server with the same id, so the old server is removed and the new one is added, in two changes.
-Raising the feature level is a separate change.
+Pure. Each change affects a single server, so every quorum of the old configuration overlaps every quorum of
+the new one (thesis 4.1). A server is identified by its ID and UUID. Wiping a data directory creates a
+different server with the same ID, which replaces the old one as a learner (`with_replacement`). Raising the
+feature level is a separate change.
 """
 
 from __future__ import annotations
@@ -19,8 +19,7 @@ from resplock.types import NodeId
 
 
 class ChangeRefusal(enum.Enum):
-    """The reasons why a leader did not propose a change of membership. The change will certainly not be
-    made."""
+    """Why a membership change was rejected. A rejected change was not appended to the log."""
 
     NOT_LEADER = "this node does not lead"
     TRANSFERRING = "the leader is handing leadership over"
@@ -39,8 +38,9 @@ class ChangeRefusal(enum.Enum):
 
 
 def is_well_formed(configuration: Configuration) -> bool:
-    """Return whether there is a voter, no server appears twice, members are sorted, and every member has an
-    id."""
+    """Return whether there is a voter, members are sorted and have unique, non-empty IDs, and tombstones are
+    unique and within their limit.
+    """
     voters, learners = ids(configuration.voters), ids(configuration.learners)
     return (
         bool(voters)
@@ -53,17 +53,16 @@ def is_well_formed(configuration: Configuration) -> bool:
 
 
 def ids(members: tuple[Member, ...]) -> tuple[NodeId, ...]:
-    """Return the ids of the members, in the same order."""
     return tuple(member.id for member in members)
 
 
 def is_of(member: Member, id: NodeId, uuid: str) -> bool:
-    """Return whether `member` is the server (id, uuid). If either has no uuid, the id decides."""
+    """Return whether `member` is the server (id, uuid). If either UUID is empty, compare only the IDs."""
     return member.id == id and (uuid == member.uuid or not (uuid and member.uuid))
 
 
 def tombstone(member: Member) -> str:
-    """Return the text by which a removed server is remembered."""
+    """Return the `id/uuid` string that records the member's removal."""
     return f"{member.id}/{member.uuid}"
 
 
@@ -71,12 +70,12 @@ def tombstone(member: Member) -> str:
 
 
 def with_learner(configuration: Configuration, member: Member) -> Configuration:
-    """Return the next configuration when `member` is added, which is first a learner (thesis 4.2.1)."""
+    """Return the configuration with `member` added as a learner (thesis 4.2.1)."""
     return replace(configuration, learners=_put(configuration.learners, member))
 
 
 def with_voter(configuration: Configuration, id: NodeId) -> Configuration:
-    """Return the next configuration when the learner `id` is promoted. Raises KeyError."""
+    """Return the configuration with the learner `id` promoted to voter. Raises KeyError."""
     member = _find(configuration.learners, id)
     return replace(
         configuration,
@@ -86,16 +85,16 @@ def with_voter(configuration: Configuration, id: NodeId) -> Configuration:
 
 
 def with_replacement(configuration: Configuration, member: Member) -> Configuration:
-    """Return the next configuration when a server with another uuid replaces the one with the same id. The
-    old server is removed for good, and the new one is first a learner. Raises KeyError.
+    """Return the configuration with `member` replacing the server that has the same ID and another UUID.
 
-    One change is enough, because at most one voter is lost, and a learner does not count.
+    The old server is removed permanently, and the new one joins as a learner. A single change is safe because
+    the voter set loses at most one server. Raises KeyError.
     """
     return with_learner(without(configuration, member.id), member)
 
 
 def with_addresses(configuration: Configuration, member: Member) -> Configuration:
-    """Return the next configuration when the server's addresses change. Raises KeyError."""
+    """Return the configuration with the member's addresses updated. Raises KeyError."""
     if member.id in ids(configuration.voters):
         return replace(configuration, voters=_put(configuration.voters, member))
     _find(configuration.learners, member.id)
@@ -103,7 +102,7 @@ def with_addresses(configuration: Configuration, member: Member) -> Configuratio
 
 
 def without(configuration: Configuration, id: NodeId) -> Configuration:
-    """Return the next configuration when `id` is removed for good. Raises KeyError."""
+    """Return the configuration with `id` removed permanently. Raises KeyError."""
     member = _find(configuration.voters + configuration.learners, id)
     return replace(
         configuration,
@@ -114,18 +113,17 @@ def without(configuration: Configuration, id: NodeId) -> Configuration:
 
 
 def with_level(configuration: Configuration, level: int) -> Configuration:
-    """Return the next configuration when the feature level rises to `level`."""
+    """Return the configuration with the feature level set to `level`."""
     return replace(configuration, level=level)
 
 
 def with_tombstones(removed: tuple[str, ...], *gone: str) -> tuple[str, ...]:
-    """Add tombstones, and drop the oldest if there are too many.
+    """Append tombstones, keeping only the newest `TOMBSTONES_MAX`.
 
-    Dropping them is safe. Once a removal is committed, no majority needs the removed server. If an operator
-    adds it again, it is a learner whose own log and votes are still true, because a directory that has lost
-    them has another uuid. Tombstones serve people and the automatic changes of membership: a server that
-    comes back after its removal is told so instead of being added again. That works until
-    limits.TOMBSTONES_MAX more servers are removed.
+    Dropping old tombstones is safe: once a removal is committed, no quorum needs the removed server. If an
+    operator adds it again, it joins as a learner with a valid log and vote, because a directory that lost
+    them would have a different UUID. Tombstones only help operators and automatic membership changes: a
+    removed server that returns is notified of its removal instead of being added again.
     """
     return (*removed, *gone)[-TOMBSTONES_MAX:]
 
@@ -134,8 +132,7 @@ def with_tombstones(removed: tuple[str, ...], *gone: str) -> tuple[str, ...]:
 
 
 def refusal_of_change(old: Configuration, new: Configuration) -> ChangeRefusal | None:
-    """Return what is wrong with changing `old` to `new`, regardless of the leader's state; None if nothing
-    is."""
+    """Return why changing `old` to `new` is invalid, or None if it is valid. Ignores the leader's state."""
     if not new.voters:
         return ChangeRefusal.NO_VOTER
     if not is_well_formed(new):
@@ -174,7 +171,7 @@ def new_voter(old: Configuration, new: Configuration) -> NodeId | None:
 
 
 def _servers(configuration: Configuration) -> dict[str, tuple[bool, Member]]:
-    """Return every server by its tombstone, with whether it votes."""
+    """Map each member's `id/uuid` to (is voter, member)."""
     return {tombstone(member): (True, member) for member in configuration.voters} | {
         tombstone(member): (False, member) for member in configuration.learners
     }

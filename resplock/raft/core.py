@@ -1,18 +1,17 @@
-"""The consensus core: messages, ticks and proposals go in, and `Ready` comes out.
+"""The interface of the Raft core: it takes messages, ticks and proposals, and produces `Ready` batches.
 
-Pure: no socket, disk, clock or thread, and no randomness but the injected generator. The same sequence of
-calls always has the same results.
+Pure and deterministic: no sockets, disks, clocks or threads, and no randomness except the injected generator.
 
-    core.tick()                        at a fixed pace
+    core.tick()                        at a fixed interval
     core.step(message)                 for each message from a peer
-    core.propose(payload, 3, stamp)    while leading
+    core.propose(payload, 3, stamp)    on the leader
 
     while core.has_ready():
-        ready = core.ready()           what to do, in the order that `Ready` prescribes
-        ...                            other calls may be made meanwhile
-        core.advance()                 all of it was done
+        ready = core.ready()           process in the order that `Ready` specifies
+        ...                            other calls are allowed in between
+        core.advance()                 report that the Ready was processed
 
-This module is the interface. The package's docstring lists the modules with the rules.
+The package docstring lists the modules that implement the protocol.
 """
 
 from __future__ import annotations
@@ -63,25 +62,26 @@ _NO_MARK = (Term(0), Index(0))
 
 @final
 class RaftCore(Replica):
-    """One server of a cluster, which may have only this server.
+    """One Raft server. A cluster may consist of this server alone.
 
-    Besides the properties below, these attributes may be read: `id`, `term`, `vote`, `role`, `leader_id`,
-    `is_voter`, `progress` (by id, while leading), `has_forgotten` (see `recollection`), `events` (a queue
-    that the runtime drains) and
+    Besides the properties below, callers may read `id`, `term`, `vote`, `role`, `leader_id`, `is_voter`,
+    `progress` (by ID, on the leader), `has_forgotten` (see `recollection`), `events` (a queue that the
+    runtime drains), and:
 
-    - `clock_ms`: the replicated clock. The core sets it when this server is elected. From then on the node
-      advances it, before `tick`, `propose` and `ready`.
-    - `quorum_first`: whether entries are sent at once only to as many followers as make a majority with the
-      leader, and to the others in larger pieces, with each tick. It may be set at any time. Each entry
-      costs every server that receives it a turn and a sync, so this is fastest under a light load. A
-      follower that has become slow is replaced by another one. Under a heavy load it is better to send to
-      all followers at once, while the leader syncs its own log (see `Ready.sync`).
-    - `is_unfit`: whether others should lead, because the state machine cannot be used. The server still votes
-      and acknowledges. It campaigns only if nobody else is elected for a while, because it may have entries
-      that the others lack. The node then transfers the leadership. It may be set at any time.
-    - `is_suspended`: whether no entries are applied, likewise.
-    - `heard_clock_ms`, `heard_clock_term`: the last known clock of the leader with the highest term, which
+    - `clock_ms`: the replicated clock. The core sets it when this server is elected. After that, `Node`
+      advances it before `tick`, `propose` and `ready`.
+    - `quorum_first`: whether new entries go immediately only to enough followers to form a quorum with the
+      leader, and to the others in bulk on each tick. A slow follower is swapped for another one. Each append
+      costs its receiver a turn and a sync, so this mode is fastest under light load. Under heavy load, it is
+      better to send to all followers and defer the leader's own sync (see `Ready.sync`).
+    - `is_unfit`: whether the local state machine is unusable, so another server should lead. The server still
+      votes and acknowledges entries. It campaigns only after a long time without a leader, because it may
+      have entries that the others lack; `Node` then transfers leadership.
+    - `is_suspended`: whether applying entries is paused.
+    - `heard_clock_ms`, `heard_clock_term`: the last known clock and the term of the most recent leader, which
       may have been this server.
+
+    `quorum_first`, `is_unfit` and `is_suspended` may be set at any time.
     """
 
     __slots__ = ()
@@ -95,19 +95,21 @@ class RaftCore(Replica):
         configuration: Configuration | None = None,
         voting_mark: tuple[Term, Index] = _NO_MARK,
     ) -> None:
-        """Start from the durable state.
+        """Initialize the core from durable state.
 
-        applied: the last index that the state machine holds, which is the end of an entry.
-        configuration: the bootstrap configuration, in effect until the log has one. Pass it at every start,
-            or keep it as the configuration of `log.snapshot` at index 0.
-        voting_mark: the last (term, index) that this server is known to have made durable. If the log ends
-            before it, the server has forgotten something: see `recollection`.
+        applied: the last index applied to the state machine; must be the last index of an entry.
+        configuration: the bootstrap configuration, used until the log contains one. Pass it at every start,
+        or store it as the configuration of `log.snapshot` at index 0.
+        voting_mark: the last (term, index) that this server is known to have made durable. A log that ends
+        earlier is stale; see `recollection`.
         """
         super().__init__(config, log, rng, applied, configuration, voting_mark)
 
     def begin(self, configuration: Configuration) -> None:
-        """Become a member of a new cluster, as if the bootstrap configuration had been there at the start.
-        Until then this server was passive, and nothing has happened to it."""
+        """Bootstrap a new cluster, as if `configuration` had been passed at startup.
+
+        The server must have an empty log, term 0, and no configuration.
+        """
         assert self.last_index == 0
         assert self.term == 0
         assert not self.configuration.voters
@@ -123,19 +125,19 @@ class RaftCore(Replica):
 
     @property
     def is_sole_voter(self) -> bool:
-        """Whether this server leads and commits without asking any other."""
+        """Whether this server is the only voter, and so forms a quorum by itself."""
         return self.is_voter and len(self.membership.voter_ids) == 1
 
     @property
     def is_busy(self) -> bool:
-        """Whether a leader takes no proposals because too many bytes are uncommitted."""
+        """Whether the leader rejects proposals because too many bytes are uncommitted."""
         return proposals.is_busy(self)
 
     @property
     def is_transferring(self) -> bool:
-        """Whether a leader takes no proposals because it transfers the leadership to another server.
+        """Whether the leader rejects proposals because a leadership transfer is in progress.
 
-        Commands should wait a little longer for the new leader, or for this one if the transfer fails.
+        Callers should hold commands for the new leader, or for this one if the transfer fails.
         """
         return self.transferee is not None
 
@@ -157,37 +159,37 @@ class RaftCore(Replica):
 
     @property
     def configuration(self) -> Configuration:
-        """The configuration in effect: the log's newest, committed or not."""
+        """The active configuration: the latest one in the log, committed or not."""
         return self.membership.configuration
 
     @property
     def has_applied_all(self) -> bool:
-        """Whether a leader has applied every entry whose outcome any client may know, if it still leads.
+        """Whether the leader has applied every entry whose result a client may have seen.
 
-        Those are all entries that it knows to be committed, once it has committed an entry of its own term.
+        This holds once it has committed an entry of its own term and applied up to its commit index, provided
+        that it has not been deposed.
         """
         log = self.log
         return self.term_start <= log.commit_index == log.applied_index
 
     @property
     def behind(self) -> int:
-        """The number of commands that this server must apply before its state is up to date; never below 0.
+        """The apply lag: how many commands this server must apply to be up to date. Never negative.
 
-        For a leader, these are the commands that its log held when it was elected, though not all of them
-        may be known to be committed. Commands that it has proposed since are answered when they are
-        applied.
+        A leader counts the commands that were in its log when it was elected, even if they are not known to
+        be committed. It does not count its own proposals, which get no reply until they are applied.
         """
         known = self.term_start - 1 if self.role is Role.LEADER else self.log.commit_index
         return max(known - self.log.applied_index, 0)
 
     def status(self) -> RaftStatus:
-        """Return the state for RAFT.STATUS."""
+        """Return the data for RAFT.STATUS."""
         return status_of(self)
 
     # --- time ------------------------------------------------------------------------------------
 
     def tick(self) -> None:
-        """Let one tick pass."""
+        """Advance the election and heartbeat timers by one tick."""
         self.now += 1
         if self.role is Role.LEADER:
             replication.tick(self)
@@ -199,27 +201,27 @@ class RaftCore(Replica):
         elections.campaign(self)
 
     def transfer(self, id: NodeId | None) -> TransferRefusal | None:
-        """Transfer the leadership to `id`, or to the voter that has most of the log (thesis 3.10).
+        """Start a leadership transfer to `id`, or to the most up-to-date voter if None (thesis 3.10).
 
-        Return None if the transfer has begun, or if `id` leads already. It is done when `is_leader` is
-        false. It has failed when `is_transferring` is false and this server still leads, which takes an
-        election timeout at most.
+        Return None if the transfer has started or `id` is already the leader. The transfer is complete when
+        `is_leader` turns false. It has failed if `is_transferring` turns false while this server still leads,
+        which takes at most one election timeout.
         """
         return leadership_transfer.transfer(self, id)
 
     def give_up_transfer(self) -> None:
-        """Take proposals again, because the other server will not take the leadership over."""
+        """Abort the leadership transfer and accept proposals again."""
         self.transferee = None
 
     def step_down(self) -> None:
-        """Stop leading, in the same term, without naming a successor."""
+        """Become a follower in the same term, without choosing a successor."""
         if self.role is Role.LEADER:
             self.become_follower(self.term, None)
 
     # --- messages --------------------------------------------------------------------------------
 
     def step(self, message: Message) -> None:
-        """Take a message from a peer. This never raises, whatever the message says."""
+        """Process a message from a peer. Never raises, regardless of the message's content."""
         if message.to_id != self.id or message.from_id == self.id:
             return
         if message.term > self.term + TERM_JUMP_MAX:
@@ -232,8 +234,7 @@ class RaftCore(Replica):
             self.step_earlier_term(message)
 
     def _step_later_term(self, message: Message) -> None:
-        """Go to the sender's term (Raft paper, 5.1), unless it is a candidate that would only disturb the
-        leader."""
+        """Adopt the message's higher term (Raft paper, 5.1), unless the sender is a disruptive candidate."""
         if isinstance(message, VoteRequest):
             if elections.hears_leader(self) and not message.transfer:
                 return
@@ -241,7 +242,9 @@ class RaftCore(Replica):
         self._handle(message)
 
     def step_earlier_term(self, message: Message) -> None:
-        """Refuse, and name the later term. Without that the sender might never get there."""
+        """Reject a request from an earlier term. The reply carries the current term, which the sender might
+        otherwise never learn.
+        """
         match message:
             case AppendRequest():
                 index = message.prev_index
@@ -251,7 +254,7 @@ class RaftCore(Replica):
             case VoteRequest():
                 self.send(VoteReply(self.term, self.id, message.from_id, False))
             case PreVoteReply():
-                elections.on_pre_vote_reply(self, message)  # the voter is in an earlier term
+                elections.on_pre_vote_reply(self, message)  # its term is the voter's own
             case PreVoteRequest() | VoteReply() | AppendReply() | HeartbeatReply() | TimeoutNow():
                 pass
             case _:
@@ -283,38 +286,39 @@ class RaftCore(Replica):
     # --- proposals and reads ---------------------------------------------------------------------
 
     def propose(self, payload: bytes, commands: int, stamp_ms: StampMs) -> Entry | None:
-        """Append a batch of `commands` commands, which takes one index for each.
+        """Append a batch of `commands` commands, each of which takes one log index.
 
-        stamp_ms: the replicated clock, not before the last entry's. Return None if nothing was appended.
-        This is so if the server does not lead, is busy (`is_busy`), or transfers the leadership
-        (`is_transferring`), and for a payload that is too large for a message (`PAYLOAD_BYTES_MAX`).
+        stamp_ms: the replicated clock; at least the last entry's timestamp.
+
+        Return None and append nothing if this server is not the leader, `is_busy` or `is_transferring` is
+        true, or the payload exceeds `PAYLOAD_BYTES_MAX`.
         """
         return proposals.propose_batch(self, payload, commands, stamp_ms)
 
     def propose_clock(self, stamp_ms: StampMs) -> Entry | None:
-        """Append an entry that only carries the clock. Return None as `propose` does."""
+        """Append an entry that only advances the replicated clock. Return None if rejected, as in
+        `propose`."""
         return proposals.propose_clock(self, stamp_ms)
 
     def propose_skip(self, skipped: Skipped) -> Entry | None:
-        """Append an entry that leaves out commands which are committed, and which no server has applied.
+        """Append a SKIP entry for committed commands that no server has applied.
 
-        Return None if this server does not lead, or transfers the leadership.
+        Return None if this server is not the leader or is transferring leadership.
         """
         return proposals.propose_skip(self, skipped)
 
     def propose_configuration(self, configuration: Configuration) -> Entry | ChangeRefusal:
-        """Append a change of membership by one server. `configurations` has functions that make the next
-        ones.
+        """Append a single-server membership change, built with the helpers in `configurations`.
 
-        The change takes effect at once. It is committed when its entry is in `Ready.committed`.
+        The change takes effect immediately. It is committed when its entry appears in `Ready.committed`.
         """
         return proposals.propose_configuration(self, configuration)
 
     def read_index(self, read_id: int) -> bool:
-        """Request a linearizable read. A later Ready has its ReadState, or reports that it was lost.
+        """Request a linearizable read. A later `Ready` lists it in `reads` or `reads_lost`.
 
-        Return False if no read can be had now: this server does not lead, or has committed nothing in its
-        term yet (thesis 6.4, step 1), or too many reads wait.
+        Return False if this server is not the leader, has not yet committed an entry in its term (thesis 6.4,
+        step 1), or has too many pending reads.
         """
         if self.role is not Role.LEADER or self.log.commit_index < self.term_start:
             return False
@@ -324,9 +328,9 @@ class RaftCore(Replica):
         return True
 
     def announce_commit(self) -> None:
-        """Send the commit index to the followers with the next Ready, not with the next entries.
+        """Send the commit index to the followers in the next `Ready`, instead of with the next entries.
 
-        Followers whose entries were to wait for the next tick (`quorum_first`) get them along with it.
+        Entries that `quorum_first` deferred to the next tick are sent too.
         """
         if self.role is Role.LEADER:
             self.heartbeat_due = self.appends_due = self.lazy_appends_due = True
@@ -334,67 +338,66 @@ class RaftCore(Replica):
     # --- snapshots and links ---------------------------------------------------------------------
 
     def compacted(self, meta: SnapshotMeta) -> None:
-        """Note that a snapshot of the applied state is durable, so that the log up to `meta.index` may be
-        dropped."""
+        """Report that a local snapshot is durable, so the log may be compacted up to `meta.index`."""
         snapshots.compacted(self, meta)
 
     def restore(self, meta: SnapshotMeta) -> bool:
-        """Adopt a snapshot that was received, verified and made durable. Return False if it is ignored."""
+        """Install a snapshot that was received, verified and synced. Return False if it is not needed."""
         return snapshots.restore(self, meta)
 
     def resume(self, meta: SnapshotMeta) -> bool:
-        """Continue with a state machine that has everything up to `meta`, which is committed.
+        """Resume applying entries after a diverged or suspended state machine was replaced.
 
-        It has replaced one that was wrong or suspended. Log and votes stay. Return False if it is not as new
-        as the one before, or if this server's log does not contain its end yet. There must be no open Ready.
+        The new state machine is at the committed position `meta`. The log and the vote are kept. Return False
+        if `meta` is before the applied index, or is not yet in the committed part of the local log. No
+        `Ready` may be outstanding.
         """
         return snapshots.resume(self, meta)
 
     def report_snapshot(self, id: NodeId, index: Index, ok: bool) -> None:
-        """Report that a snapshot from `Ready.snapshots_wanted` has arrived, or could not be sent."""
+        """Report whether a snapshot requested in `Ready.snapshots_wanted` was delivered."""
         snapshots.report(self, id, index, ok)
 
     def report_link_up(self, id: NodeId, same_incarnation: bool) -> None:
-        """Report that there is a link to a peer.
+        """Report that a connection to a peer was established.
 
-        If `same_incarnation` is false, the peer has restarted. It may have lost some of its log, and does
-        not lead any more. The same restart may be reported twice, at the cost of a message.
+        If `same_incarnation` is false, the peer has restarted: it may have lost log entries, and is no longer
+        the leader. Reporting a restart twice only costs an extra message.
         """
         links.up(self, id, same_incarnation)
 
     def report_link_down(self, id: NodeId) -> None:
-        """Report that the link to a peer has broken. Messages on it may be lost, and if the peer led, it
-        may be gone.
+        """Report that the connection to a peer broke. Messages may be lost, and the peer may have crashed.
 
-        Call `take_early_campaign_ms` afterwards.
+        Call `take_early_campaign_ms` afterward.
         """
         links.down(self, id)
 
     def take_early_campaign_ms(self) -> int | None:
-        """Return in how many milliseconds to call `campaign_early`, if that has changed; otherwise None.
+        """Return the delay after which to call `campaign_early`, or None if no new delay was set.
 
-        Call this once a turn. A later result replaces an earlier one. There is no need to cancel anything:
-        `campaign_early` does nothing if there is no reason for it any more (see `links`).
+        Call this once per turn. A new delay replaces the previous one. Timers need not be canceled:
+        `campaign_early` does nothing once the election is unnecessary (see `links`).
         """
         early_campaign_ms, self.early_campaign_ms = self.early_campaign_ms, None
         return early_campaign_ms
 
     def campaign_early(self) -> None:
-        """Start an early election, now that the time from `take_early_campaign_ms` has passed."""
+        """Start an early election after the delay from `take_early_campaign_ms` has elapsed."""
         elections.campaign_early(self)
 
-    # --- what others remember of this server -----------------------------------------------------
+    # --- stale disk detection --------------------------------------------------------------------
 
     def report_log(self) -> LogReport:
-        """Return what to tell other servers when a link to them begins, and what to keep on disk."""
+        """Return the log position and marks to send to a peer on connecting, and to persist."""
         return recollection.report(self)
 
     def take_log_report(self, uuid: str, told: LogReport) -> None:
-        """Take what another server has told when a link to it began. Call this before `report_link_up`."""
+        """Process the report that a peer sent on connecting. Call this before `report_link_up`."""
         recollection.take_report(self, uuid, told)
 
     def remember(self, marks: Iterable[Mark]) -> None:
-        """Take the marks that were kept on disk, or that another server has told since."""
+        """Merge marks that were loaded from disk or received from a peer."""
         recollection.remember(self, marks)
 
     def mark_stale(self) -> None:
@@ -413,7 +416,7 @@ class RaftCore(Replica):
     # --- work ------------------------------------------------------------------------------------
 
     def has_ready(self) -> bool:
-        """Return whether `ready` has any work. It never has between `ready` and `advance`."""
+        """Return whether `ready` has work. Always false between `ready` and `advance`."""
         log = self.log
         return self.outstanding is None and bool(
             log.has_unwritten
@@ -431,7 +434,7 @@ class RaftCore(Replica):
         )
 
     def ready(self) -> Ready:
-        """Return the next work to be done. Call `advance` before calling this again."""
+        """Return the next batch of work. Call `advance` before calling this again."""
         assert self.outstanding is None, "advance() first"
         if self.role is Role.LEADER:
             replication.flush(self)
@@ -460,10 +463,10 @@ class RaftCore(Replica):
         return self.outstanding
 
     def advance(self, applied: int | None = None) -> None:
-        """Report that all work of the last Ready was done.
+        """Report that the last `Ready` was processed.
 
-        applied: how many of its committed entries were applied, if not all. The next Ready has the others,
-        and the reads that depend on them.
+        applied: how many of its committed entries were applied; None means all. The next `Ready` repeats the
+        remaining entries and the reads that depend on them.
         """
         ready = self.outstanding
         assert ready is not None, "ready() first"
@@ -486,12 +489,11 @@ class RaftCore(Replica):
 
     @property
     def has_unsynced(self) -> bool:
-        """Whether any entries were written that are not known to be durable. See `Ready.sync`."""
+        """Whether any written entries are not yet known to be durable. See `Ready.sync`."""
         return self.log.stable_index < self.log.written_index
 
     def synced(self) -> None:
-        """Report that all entries of the Readys until now are durable, even if these did not ask for a
-        sync."""
+        """Report that all entries written so far are durable, including those of Readys without `sync`."""
         if self.log.stable_index == self.log.written_index:
             return
         self.log.synced()
@@ -501,10 +503,10 @@ class RaftCore(Replica):
     def must_sync(
         self, hard_state: HardState | None, send_after_persist: tuple[Message, ...]
     ) -> bool:
-        """Return whether the Ready promises anything, or a commit needs this server's own disk.
+        """Return whether the Ready's hard state or messages need a sync, or a commit needs the local disk.
 
-        A leader does not count towards the majority for entries that it has not synced. If enough followers
-        are reachable, they are the majority, and nothing waits for the leader's sync.
+        A leader does not count toward the quorum for entries that it has not synced. If the reachable
+        followers form a quorum by themselves, nothing waits for the leader's sync.
         """
         if hard_state is not None or send_after_persist:
             return True
@@ -522,10 +524,11 @@ class RaftCore(Replica):
     def take_messages(
         self, hard_state: HardState | None
     ) -> tuple[tuple[Message, ...], tuple[Message, ...]]:
-        """Return the messages to send now, and those to send after the batch is durable.
+        """Return the messages to send now, and the messages to send after the batch is durable.
 
-        If the batch has a new term, a leader's messages wait for it. This happens only to a sole voter with
-        learners. Otherwise it could forget that it led this term, and lead it again with other entries.
+        If the hard state changed, even a leader's messages wait for the sync. Otherwise the leader could
+        crash, forget its term, and lead the same term again with different entries. This only arises for a
+        sole voter with learners.
         """
         if not (self.to_send_now or self.to_send_after_persist):
             return (), ()
@@ -535,7 +538,7 @@ class RaftCore(Replica):
         return (now, after) if hard_state is None else ((), now + after)
 
     def _count_out(self, committed: tuple[Entry, ...]) -> None:
-        """Subtract the committed entries of this term from the uncommitted bytes."""
+        """Subtract this term's applied entries from `uncommitted_bytes`."""
         if self.role is Role.LEADER:
             for entry in committed:
                 if entry.first >= self.term_start:

@@ -1,24 +1,24 @@
-"""Elections: campaigning, voting, and becoming the leader.
+"""Leader election: campaigning, voting and counting votes.
 
-Pure. Time is counted in ticks. The timeout is drawn anew each time from the injected generator.
+Pure. Time is counted in ticks. Each election timeout is drawn from the injected random generator.
 
 Invariants:
 
-- A server votes once in a term, and only for a candidate whose log is at least as new as its own (Raft
-  paper, 5.2, 5.4.1).
-- A vote is sent only once it is durable, because it is in `Ready.send_after_persist`. So is the request of
-  a candidate, which has voted for itself.
-- A pre-vote changes no server's term or vote (thesis 9.6).
+- A server votes at most once per term, and only for a candidate whose log is at least as up to date as its
+  own (Raft paper, 5.2, 5.4.1).
+- A vote is durable before it is sent (`Ready.send_after_persist`). The same holds for a vote request, since
+  the candidate votes for itself.
+- A pre-vote never changes a server's term or vote (thesis 9.6).
 
-The candidate's configuration decides whose votes count, so a server answers every candidate, even as a
-learner. The entry that made it a voter may not have reached it yet, and its vote may be the missing one
-(thesis 4.1; etcd's raft discovered this). A learner never campaigns. The candidate counts the votes of ids
-with uuids. A wiped directory has another uuid, so it cannot vote a second time.
+The candidate's configuration determines which votes count, so even a learner replies to vote requests: it may
+not have received its promotion yet, and its vote may be needed (thesis 4.1; discovered in etcd's raft). A
+learner never campaigns. Voters are identified by ID and UUID. A wiped data directory gets a new UUID, so a
+server cannot vote twice by losing its state.
 
-A server that no configuration names is passive. It does not campaign, and accepts what a leader sends until
-a configuration names it. This is how a new server joins.
+A server that is in no configuration is passive: it does not campaign, but accepts entries from a leader. This
+is how a new server joins.
 
-A removed server may have missed its removal. It asks for pre-votes, and is then told.
+A server that missed its own removal learns of it from the replies to its pre-vote requests.
 """
 
 from __future__ import annotations
@@ -36,7 +36,7 @@ from resplock.types import Index, NodeId, StampMs, Term
 
 
 def tick(replica: Replica) -> None:
-    """Advance the election timer of a server that does not lead."""
+    """Advance the election timer on a server that is not the leader."""
     replica.election_elapsed += 1
     if replica.election_elapsed >= replica.election_timeout:
         replica.restart_election_timer()
@@ -58,8 +58,10 @@ def campaign(replica: Replica) -> None:
 
 
 def may_campaign(replica: Replica) -> bool:
-    """Return whether this server could lead: it does not lead yet, is no learner, may elect itself, and is
-    fit or needed.
+    """Return whether this server may start an election.
+
+    It must be a member in a role other than leader or learner, and its log must not be stale. If its state
+    machine is unusable, it campaigns only as a last resort.
     """
     return (
         replica.role not in (Role.LEADER, Role.LEARNER)
@@ -70,9 +72,9 @@ def may_campaign(replica: Replica) -> bool:
 
 
 def _is_needed(replica: Replica) -> bool:
-    """Return whether there has been no leader for so long that only an unfit server may be left.
+    """Return whether the cluster has been leaderless for so long that an unfit server should campaign.
 
-    The others may lack entries that this one has acknowledged. Then it leads, until they have them.
+    The other servers may lack entries that this one acknowledged. It then leads until they have caught up.
     """
     patience = UNFIT_TIMEOUTS * replica.config.election_ticks
     return replica.now - max(replica.leader_heard_at, replica.led_until) >= patience
@@ -104,16 +106,15 @@ def _ask_for_pre_votes(replica: Replica) -> None:
 
 
 def _ask_whether_removed(replica: Replica) -> None:
-    """Ask for pre-votes as a learner that hears no leader, to be told if it was removed. The votes do not
-    count."""
+    """Send pre-vote requests from a learner without a leader, only to find out whether it was removed."""
     if replica.membership.has_learner(replica.id, replica.config.uuid):
         _ask_for_pre_votes(replica)
 
 
 def become_candidate(replica: Replica, transfer: bool = False) -> None:
-    """Become a candidate in a new term, and vote for this server itself (Raft paper, 5.2).
+    """Start a new term as a candidate, and vote for this server (Raft paper, 5.2).
 
-    transfer: whether the leader has asked for this (thesis 3.10).
+    transfer: whether the leader requested this election with TimeoutNow (thesis 3.10).
     """
     replica.term = Term(replica.term + 1)
     replica.vote = replica.id
@@ -153,8 +154,7 @@ def _other_voters(replica: Replica) -> list[Member]:
 
 
 def plan_early_campaign(replica: Replica, not_before_ms: int = 0) -> None:
-    """Have the runtime call `campaign_early` after a short random time, because the link to the leader is
-    gone."""
+    """Schedule `campaign_early` after a short random delay, because the connection to the leader broke."""
     config = replica.config
     if not config.pre_vote or config.lease or not may_campaign(replica):
         return
@@ -167,7 +167,7 @@ def plan_early_campaign(replica: Replica, not_before_ms: int = 0) -> None:
 
 
 def campaign_early(replica: Replica) -> None:
-    """Start the planned early election, unless it was cancelled."""
+    """Start the scheduled early election, unless it was canceled."""
     if replica.plans_early_campaign:
         replica.plans_early_campaign = False
         replica.early_votes += 1
@@ -178,10 +178,10 @@ def campaign_early(replica: Replica) -> None:
 
 
 def hears_leader(replica: Replica) -> bool:
-    """Return whether to ignore candidates, because a leader was heard within the shortest election timeout
-    and its link is up.
+    """Return whether to ignore candidates because this server is in contact with a leader.
 
-    Otherwise a server that was removed or cut off could depose a leader that serves all other servers
+    Contact means a message within the minimum election timeout over a connection that is still up, or an
+    unexpired lease promise. Without this rule, a removed or partitioned server could depose a healthy leader
     (thesis 4.2.3).
     """
     if not replica.config.check_quorum:
@@ -198,7 +198,7 @@ def hears_leader(replica: Replica) -> bool:
 
 
 def is_in_lease(replica: Replica) -> bool:
-    """Return whether some leader may rely on this voter, whatever has happened to the voter since."""
+    """Return whether a leader's lease may rely on this voter, even across a term change or restart."""
     config = replica.config
     if config.lease and replica.now - replica.leader_heard_at < config.election_ticks:
         return True
@@ -206,17 +206,17 @@ def is_in_lease(replica: Replica) -> bool:
 
 
 def keeps_lease(replica: Replica) -> bool:
-    """Return whether this server must not vote, not even for itself. A sole voter has only its own lease to
-    keep."""
+    """Return whether a lease promise forbids voting, even for itself. A sole voter is exempt, because the
+    lease can only be its own.
+    """
     return is_in_lease(replica) and len(replica.membership.voter_ids) > 1
 
 
 def may_vote(replica: Replica, voter_uuid: str = "") -> bool:
-    """Return whether this server is the one whose vote is asked for.
+    """Return whether this server is the member whose vote is requested.
 
-    voter_uuid: the uuid of the server whose vote the candidate asks for. If that or this server's own uuid
-    is not known, a configuration in its log must name this server. Otherwise it is new, or its directory
-    was wiped together with its vote.
+    voter_uuid: the UUID that the candidate expects. If either UUID is unknown, a configuration in the local
+    log must list this server. An unlisted server is new, or lost its vote when its directory was wiped.
     """
     uuid = replica.config.uuid
     if uuid and voter_uuid:
@@ -225,16 +225,16 @@ def may_vote(replica: Replica, voter_uuid: str = "") -> bool:
 
 
 def is_up_to_date(replica: Replica, last_term: int, last_index: int) -> bool:
-    """Return whether a candidate's log is at least as new as this server's (Raft paper, 5.4.1).
+    """Return whether a candidate's log is at least as up to date as this server's (Raft paper, 5.4.1).
 
-    A server that has lost part of its log cannot tell, and rejects every candidate.
+    A server with a stale log cannot tell, and rejects every candidate.
     """
     own = (replica.log.last_term, replica.log.last_index)
     return (last_term, last_index) >= own and recollection.may_elect(replica)
 
 
 def on_pre_vote_request(replica: Replica, message: PreVoteRequest) -> None:
-    """Answer whether the sender would get a vote in the term after its own, or that it was removed."""
+    """Reply whether the sender would get a vote in its next term, or notify it of its removal."""
     if _was_removed(replica, message):
         replica.send(
             PreVoteReply(
@@ -256,9 +256,9 @@ def on_pre_vote_request(replica: Replica, message: PreVoteRequest) -> None:
         and may_vote(replica, message.voter_uuid)
     )
     if granted and replica.plans_early_campaign:
-        plan_early_campaign(replica, EARLY_VOTE_JITTER_MS)  # after the other server
+        plan_early_campaign(replica, EARLY_VOTE_JITTER_MS)  # let the sender go first
     elif not granted and replica.early_votes:
-        plan_early_campaign(replica)  # the sender lacks entries, but it has lost the leader too
+        plan_early_campaign(replica)  # the sender is behind, but has lost the leader too
     replica.send(PreVoteReply(replica.term, replica.id, message.from_id, message.term, granted))
 
 
@@ -269,7 +269,7 @@ def _was_removed(replica: Replica, message: PreVoteRequest) -> bool:
 
 
 def on_vote_request(replica: Replica, message: VoteRequest) -> None:
-    """Grant or refuse a vote to a candidate of this server's term."""
+    """Grant or deny a vote to a candidate in the current term."""
     granted = (
         replica.vote in ("", message.from_id)
         and is_up_to_date(replica, message.last_term, message.last_index)
@@ -289,7 +289,7 @@ def on_vote_request(replica: Replica, message: VoteRequest) -> None:
 
 
 def on_pre_vote_reply(replica: Replica, message: PreVoteReply) -> None:
-    """Count a pre-vote, if this server still asks for pre-votes in the same term."""
+    """Count a pre-vote if this server is still a pre-candidate in that term; handle a removal notice."""
     if message.removed and replica.role is not Role.LEADER:
         if message.uuid in ("", replica.config.uuid):
             replica.learn_of_removal()
@@ -321,23 +321,23 @@ def is_won(replica: Replica) -> bool:
 
 
 def is_lost(replica: Replica) -> bool:
-    """Return whether too many voters have refused, or cannot answer, for a majority to remain."""
+    """Return whether too many voters have denied their vote or are disconnected to reach a quorum."""
     votes_received, voters = replica.votes_received, replica.membership.voter_ids
     left = [id for id in voters if votes_received.get(id, id not in replica.links_down)]
     return len(left) < replica.membership.quorum
 
 
 def _votes(replica: Replica) -> list[bool]:
-    """Return the answers of the voters in the configuration."""
+    """Return the votes received from voters in the active configuration."""
     votes_received = replica.votes_received
     return [votes_received[id] for id in replica.membership.voter_ids if id in votes_received]
 
 
 def become_leader(replica: Replica) -> None:
-    """Lead this term, and begin it with a no-op that commits the entries of earlier terms (paper, 8).
+    """Become the leader, and append a no-op to commit the entries of earlier terms (Raft paper, 8).
 
-    The clock continues from the last entry's stamp or from the last clock that the former leader sent,
-    whichever is later. So time without a leader shortens no hold.
+    The replicated clock resumes from the last entry's timestamp or the previous leader's last known clock,
+    whichever is later. Time without a leader therefore never counts against a TTL.
     """
     assert replica.vote == replica.id
     replica.set_role(Role.LEADER)

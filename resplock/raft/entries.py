@@ -1,11 +1,11 @@
-"""The parts of the log: entries, the hard state, the cluster's configuration, and snapshot metadata.
+"""Log entries, the hard state, cluster configurations and snapshot metadata.
 
-Pure. These are durable formats and wire formats: msgspec structs encoded as msgpack arrays, with
-constrained integers. Fields are only added at the end, with a default that means "as before".
+Pure. These types are both on-disk and wire formats: msgspec structs with range-checked integers, encoded as
+msgpack arrays. Add new fields only at the end, with a default that preserves the old behavior.
 
-An entry is a batch of commands that were proposed together. The log index counts commands, so an entry
-covers the indexes `first..last`, both included. Entries are never split or merged, so every prev_index,
-commit_index and snapshot index is the last index of an entry.
+An entry is a batch of commands that were proposed together. Log indexes count commands, so an entry covers
+`first..last`, inclusive. Entries are never split or merged, so every prev_index, commit_index and snapshot
+index is the last index of an entry.
 """
 
 from __future__ import annotations
@@ -19,25 +19,27 @@ from resplock.types import Index, Natural, NodeId, StampMs, Term
 
 
 class EntryKind(enum.IntEnum):
-    """The kind of an entry. All kinds but BATCH take exactly one index."""
+    """The type of a log entry. Every kind except BATCH takes exactly one index."""
 
     BATCH = 0
-    """Commands of the lock table."""
+    """State machine commands."""
     NOOP = 1
     """The first entry of a leader's term, which commits the entries of earlier terms (Raft paper, section
     8)."""
     CLOCK = 2
-    """Only a stamp, which carries the clock to a deadline if no command does."""
+    """Only a timestamp, which advances the replicated clock when no commands arrive."""
     CONFIG = 3
-    """A new configuration of the cluster, in effect as soon as it is appended (thesis, section 4.1). Its
-    feature level applies to the lock table once the entry is applied."""
+    """A new cluster configuration, active as soon as it is appended (thesis 4.1). Its feature level takes
+    effect in the state machine when the entry is applied.
+    """
     SKIP = 4
-    """Commands that are left out, because no node could apply them; see `skips`. From feature level
-    levels.RELEASE_0_4 on."""
+    """Marks earlier commands as skipped because no node could apply them; see `skips`. Requires feature level
+    `levels.RELEASE_0_4`.
+    """
 
 
 class Entry(msgspec.Struct, frozen=True, gc=False, array_like=True):
-    """A batch of commands. `stamp_ms` is the leader's replicated clock at the time of the proposal."""
+    """A log entry covering `first..last`. `stamp_ms` is the replicated clock when it was proposed."""
 
     term: Natural
     first: Natural
@@ -48,16 +50,17 @@ class Entry(msgspec.Struct, frozen=True, gc=False, array_like=True):
 
 
 class HardState(msgspec.Struct, frozen=True, gc=False, array_like=True):
-    """The term and vote. They are durable before any message that depends on them is sent (Raft paper,
-    figure 2)."""
+    """The term and vote, which must be durable before any message that depends on them is sent (Raft paper,
+    figure 2).
+    """
 
     term: Natural = 0
     vote: str = ""
-    """The server that this node has voted for in `term`; empty if none."""
+    """The ID of the server voted for in `term`; empty if none."""
 
 
 class Member(msgspec.Struct, frozen=True, gc=False, array_like=True):
-    """One server. `uuid` is written into its data directory when that is created (hex, 32 digits)."""
+    """A cluster member. `uuid` (32 hex digits) is assigned when its data directory is created."""
 
     id: NodeId
     uuid: str = ""
@@ -71,14 +74,13 @@ class Configuration(msgspec.Struct, frozen=True, gc=False, array_like=True):
     voters: tuple[Member, ...] = ()
     learners: tuple[Member, ...] = ()
     removed: tuple[str, ...] = ()
-    """The tombstones, `id/uuid`, of the servers that were removed last, oldest first. They may not come
-    back."""
+    """Tombstones (`id/uuid`) of the most recently removed servers, oldest first. They cannot rejoin."""
     level: Natural = 1
-    """The feature level. A server that does not know it cannot apply the entries after this configuration."""
+    """The feature level. A server that does not support it cannot apply later entries."""
 
 
 class SnapshotMeta(msgspec.Struct, frozen=True, gc=False, array_like=True):
-    """The place of a snapshot in the log. The snapshot is the state after every command up to `index`."""
+    """A snapshot's log position and configuration. The snapshot includes every command up to `index`."""
 
     index: Natural = 0
     term: Natural = 0
@@ -87,17 +89,17 @@ class SnapshotMeta(msgspec.Struct, frozen=True, gc=False, array_like=True):
 
 
 def noop(term: Term, index: Index, stamp_ms: StampMs) -> Entry:
-    """Return the entry with which a new leader begins its term."""
+    """Return the no-op entry that a new leader appends."""
     return Entry(term, index, index, EntryKind.NOOP, stamp_ms)
 
 
 def clock(term: Term, index: Index, stamp_ms: StampMs) -> Entry:
-    """Return an entry that only carries the clock."""
+    """Return an entry that only advances the replicated clock."""
     return Entry(term, index, index, EntryKind.CLOCK, stamp_ms)
 
 
 def config(term: Term, index: Index, stamp_ms: StampMs, configuration: Configuration) -> Entry:
-    """Return an entry that puts `configuration` into effect."""
+    """Return a CONFIG entry for `configuration`."""
     payload = _encoder.encode(configuration)
     if configuration.level > 1:
         payload = _LEVELED + payload
@@ -105,35 +107,35 @@ def config(term: Term, index: Index, stamp_ms: StampMs, configuration: Configura
 
 
 def configuration_of(entry: Entry) -> Configuration:
-    """Return the configuration that a CONFIG entry puts into effect. Raises msgspec.MsgspecError if it has
-    none."""
+    """Decode a CONFIG entry. Raises msgspec.MsgspecError if the payload is invalid."""
     assert entry.kind is EntryKind.CONFIG
     return _decoder.decode(entry.payload.removeprefix(_LEVELED))
 
 
 class Skipped(NamedTuple):
-    """The indexes of commands that are left out, both included."""
+    """An inclusive range of log indexes whose commands are skipped."""
 
     first: int
     last: int
 
 
 def skip(term: Term, index: Index, stamp_ms: StampMs, skipped: Skipped) -> Entry:
-    """Return an entry that leaves out commands before it."""
+    """Return a SKIP entry for the earlier commands in `skipped`."""
     payload = _encoder.encode(skipped)
     return Entry(term, index, index, EntryKind.SKIP, stamp_ms, payload)
 
 
 def skipped_by(entry: Entry) -> Skipped:
-    """Return what a SKIP entry leaves out. Raises msgspec.MsgspecError if it does not say so."""
+    """Decode a SKIP entry. Raises msgspec.MsgspecError if the payload is invalid."""
     assert entry.kind is EntryKind.SKIP
     return _skipped_decoder.decode(entry.payload)
 
 
 _LEVELED = b"\xc0"
-"""The beginning of the payload of a configuration above level 1: msgpack's nil, where release 0.1 expects
-an array. So that release refuses the entry, instead of overlooking the level and applying the following
-entries by its own rules."""
+"""The payload prefix of a configuration above feature level 1: msgpack nil, where release 0.1 expects an
+array. That release then rejects the entry, instead of ignoring the level and applying later entries under its
+old rules.
+"""
 _encoder = msgspec.msgpack.Encoder()
 _decoder = msgspec.msgpack.Decoder(Configuration)
 _skipped_decoder = msgspec.msgpack.Decoder(Skipped)

@@ -17,7 +17,7 @@ EVENTS_MAX = 256
 
 
 class MemberKind(enum.Enum):
-    """This server's place in the configuration in effect."""
+    """This server's membership in the active configuration."""
 
     VOTER = "voter"
     LEARNER = "learner"
@@ -25,10 +25,10 @@ class MemberKind(enum.Enum):
 
 
 class MembershipChanged(msgspec.Struct, frozen=True):
-    """This server has started, or its place in the configuration has changed."""
+    """This server has started, or its `MemberKind` has changed."""
 
     before: MemberKind | None
-    """None at startup."""
+    """The previous kind; None at startup."""
     after: MemberKind
     last_index: Index
 

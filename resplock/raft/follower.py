@@ -1,12 +1,12 @@
-"""The follower's side of replication: entries and heartbeats from the leader.
+"""The follower's side of log replication: handle appends and heartbeats from the leader.
 
 Pure. Invariants:
 
-- The log is truncated only where it has an entry of another term, never because a message was short or
-  late, and never at or below the commit index (Raft paper, 5.3).
-- The part of the log that an answer reports as matching was compared with this term's leader, and is
-  durable when the answer is sent.
-- The commit index never passes the part that was compared.
+- The log is truncated only at an entry with a conflicting term, never because of a short or delayed message,
+  and never at or below the commit index (Raft paper, 5.3).
+- The match index in a reply was verified against the current leader's log, and is durable before the reply is
+  sent.
+- The commit index never advances beyond the verified prefix.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ from resplock.types import Index, StampMs, Term
 
 
 def on_heartbeat(replica: Replica, message: Heartbeat) -> None:
-    """Handle a heartbeat from the leader."""
+    """Advance the commit index from a heartbeat, and reply with the match index and lease promise."""
     if not _hear_leader(replica, message):
         return
     end, term = Index(message.commit_index), Term(message.commit_term)
@@ -43,7 +43,7 @@ def on_heartbeat(replica: Replica, message: Heartbeat) -> None:
 
 
 def on_append(replica: Replica, message: AppendRequest) -> None:
-    """Append entries, if the log has the entry before them."""
+    """Handle AppendEntries: append the entries if the log matches at `prev_index`, or reject them."""
     if not _hear_leader(replica, message):
         return
     log = replica.log
@@ -51,7 +51,7 @@ def on_append(replica: Replica, message: AppendRequest) -> None:
     if prev_index == log.last_index and message.prev_term == log.last_term:
         _extend(replica, message)
         return
-    # Committed entries match every leader's log, so a late message is used from the commit index on.
+    # Committed entries match every leader's log, so skip the committed part of a delayed message.
     agreed = max(prev_index, log.commit_index)
     if agreed == prev_index and not log.has(prev_index, Term(message.prev_term)):
         _reject(replica, message)
@@ -68,7 +68,7 @@ def on_append(replica: Replica, message: AppendRequest) -> None:
 
 
 def _extend(replica: Replica, message: AppendRequest) -> None:
-    """Handle the usual case: the entries continue the log at its end."""
+    """Handle the common case, in which the new entries start right after the end of the log."""
     for entry in message.entries:
         if not _may_follow(replica, replica.log.last_index, entry):
             return
@@ -80,16 +80,14 @@ def _extend(replica: Replica, message: AppendRequest) -> None:
 
 
 def _may_follow(replica: Replica, agreed: Index, entry: Entry) -> bool:
-    """Return whether the entry fits behind the index `agreed`. It always does if the sender is a correct
-    leader."""
+    """Return whether `entry` can directly follow the index `agreed`. Always true for a correct leader."""
     term = replica.log.term_at(agreed)
     assert term is not None, "what is behind the commit index is not compacted"
     return entry.first == agreed + 1 and entry.term >= term
 
 
 def _hear_leader(replica: Replica, message: AppendRequest | Heartbeat) -> bool:
-    """Follow the sender, which claims to lead this term. Return False if another server does: then the
-    claim is wrong."""
+    """Accept the sender as this term's leader. Return False if the term already has a different leader."""
     if replica.leader_id is None or replica.role is not replica.passive_role:
         if replica.role is Role.LEADER:
             return False
@@ -103,7 +101,7 @@ def _hear_leader(replica: Replica, message: AppendRequest | Heartbeat) -> bool:
 
 
 def _hear_clock(replica: Replica, term: Term, clock_ms: StampMs) -> None:
-    """Keep the newest clock of the newest leader. The clock of a later term counts even if it is behind."""
+    """Record the latest clock of the latest leader. A higher term wins even if its clock is behind."""
     if term > replica.heard_clock_term:
         replica.heard_clock_term, replica.heard_clock_ms = term, clock_ms
     elif term == replica.heard_clock_term:
@@ -111,7 +109,7 @@ def _hear_clock(replica: Replica, term: Term, clock_ms: StampMs) -> None:
 
 
 def _take(replica: Replica, entries: Sequence[Entry]) -> None:
-    """Append the entries that are missing, after dropping entries that conflict with them."""
+    """Truncate any conflicting entries, then append the missing ones."""
     position = first_missing(replica, entries)
     if position == len(entries):
         return
@@ -123,7 +121,7 @@ def _take(replica: Replica, entries: Sequence[Entry]) -> None:
 
 
 def first_missing(replica: Replica, entries: Sequence[Entry]) -> int:
-    """Return the position of the first entry that is not in the log; their number if all are."""
+    """Return the position of the first entry that is not in the log, or `len(entries)` if all are."""
     log = replica.log
     for position, entry in enumerate(entries):
         if not log.has(Index(entry.last), Term(entry.term)):
@@ -132,8 +130,7 @@ def first_missing(replica: Replica, entries: Sequence[Entry]) -> int:
 
 
 def commit(replica: Replica, leader_commit: Index, verified: Index) -> None:
-    """Commit what the leader has committed, up to `verified`, where the log is known to match the
-    leader's."""
+    """Advance the commit index to `leader_commit`, capped at `verified`, the end of the matching prefix."""
     log = replica.log
     replica.verified_index = Index(max(replica.verified_index, verified))
     end = Index(min(leader_commit, verified))
@@ -142,10 +139,10 @@ def commit(replica: Replica, leader_commit: Index, verified: Index) -> None:
 
 
 def _reject(replica: Replica, message: AppendRequest) -> None:
-    """Tell the leader how far to go back (Raft paper, end of 5.3).
+    """Reject an append, with a hint of how far the leader should back up (Raft paper, end of 5.3).
 
-    That is the first index of the conflicting entry's term, or of the entry itself if the leader has asked
-    for an index inside it. It is never below the commit index, because committed entries cannot conflict.
+    The hint is the first index of the conflicting term, or the index after the log's end if the log is too
+    short. It is always above the commit index, because committed entries cannot conflict.
     """
     log = replica.log
     prev_index = Index(message.prev_index)

@@ -1,17 +1,16 @@
-"""Transfers the leadership to another voter (thesis 3.10).
+"""Leadership transfer to another voter (thesis 3.10).
 
-Pure. This is also done before a graceful shutdown, so that the other servers need not wait for an election
-timeout.
+Pure. A leader also transfers before a graceful shutdown, which saves the cluster an election timeout.
 
-1. The leader takes no more proposals, and goes on replicating.
-2. Once the transferee has the whole log, it is told to become a candidate at once (TimeoutNow), without a
-   pre-vote. Voters that hear the leader vote all the same, because the request says that the leader asked
-   for it. If the transferee is up to date, this takes one round trip, and the votes take another.
-3. Its later term makes the old leader a follower. If that has not happened within an election timeout, the
-   old leader takes proposals again.
+- The leader stops accepting proposals, but keeps replicating.
+- Once the transferee has the whole log, the leader sends it TimeoutNow, and it campaigns without a pre-vote.
+  Its vote requests are flagged as a transfer, so voters grant them despite being in contact with the leader.
+  For an up-to-date transferee, this takes one round trip, plus one for the votes.
+- The transferee's higher term makes the old leader step down. If that does not happen within an election
+  timeout, the old leader accepts proposals again.
 
-The transferee may become a candidate even later, if TimeoutNow was delayed. That costs an election, but
-never safety. The lease must not be relied on for the rest of the term, because voters would disregard it.
+A delayed TimeoutNow can trigger an election after that, which is safe. However, voters ignore their lease
+promise in such an election, so the lease is disabled for the rest of the term.
 """
 
 from __future__ import annotations
@@ -27,7 +26,7 @@ from resplock.types import NodeId
 
 
 class TransferRefusal(enum.Enum):
-    """The reasons why leadership is not transferred. This server certainly goes on as before."""
+    """Why a leadership transfer was rejected. A rejected transfer changes nothing."""
 
     NOT_LEADER = "this node does not lead"
     UNDER_WAY = "leadership is already being handed over to another node"
@@ -38,11 +37,9 @@ class TransferRefusal(enum.Enum):
 
 
 def transfer(replica: Replica, id: NodeId | None) -> TransferRefusal | None:
-    """Begin to transfer the leadership to `id`, or to the voter that has most of the log. Return None if it
-    has begun.
+    """Start a transfer to `id`, or to the most up-to-date voter if None. Return None if it has started.
 
-    The transfer is over when this server does not lead any more, or `RaftCore.is_transferring` is false
-    again.
+    The transfer ends when this server steps down or `RaftCore.is_transferring` turns false.
     """
     if replica.role is not Role.LEADER:
         return TransferRefusal.NOT_LEADER
@@ -75,6 +72,6 @@ def begin(replica: Replica, progress: Progress) -> None:
 
 
 def on_timeout_now(replica: Replica, message: TimeoutNow) -> None:
-    """Become a candidate, because the leader of this term transfers the leadership to this server."""
+    """Start an election at the request of the current leader, which is transferring leadership."""
     if replica.leader_id == message.from_id and elections.may_campaign(replica):
         elections.become_candidate(replica, transfer=True)

@@ -1,20 +1,18 @@
-"""Reacts to links: a broken link may have lost messages, and its peer may have restarted or be a dead
-leader.
+"""React to changes of peer connections (links): lost messages, restarted peers and crashed leaders.
 
-Pure. The runtime reports links. A peer without any report counts as linked.
+Pure. The runtime reports each change. A peer counts as connected until reported otherwise.
 
-**Early pre-vote.** The connections of a leader close when its process dies. A follower that notices this
-does not wait for its election timeout. Instead `early_campaign_ms` tells the runtime in how many
-milliseconds to call `campaign_early`. That time is short and random, so that the followers, which all
-notice the same, do not campaign at once. None of them "hears a leader" any more, so they grant the pre-vote
-and the vote. The early campaign is cancelled by a link to the same incarnation of the leader, by another
-leader, and by a vote for another server. A pre-vote for another server postpones it. A split election is
-repeated in the same way, up to limits.EARLY_VOTES_MAX times before a leader is heard. The election timeout
-still applies behind all this.
+**Early elections.** When a leader's process dies, its connections close. A follower that notices this does
+not wait for its election timeout: `early_campaign_ms` tells the runtime when to call `campaign_early`. The
+delay is short and random, to avoid split votes. No follower is in contact with a leader anymore, so they all
+grant pre-votes and votes. An early election is canceled by reconnecting to the same incarnation of the
+leader, by finding a new leader, or by voting for another server. Granting a pre-vote postpones it. A split
+vote is retried in the same way, up to `limits.EARLY_VOTES_MAX` times until a leader is found. The regular
+election timeout remains as a fallback.
 
-Early campaigns change which server campaigns when, and no rule of safety. If only the one link is broken,
-the other servers hear the leader and ignore the pre-vote request. There are no early campaigns with a
-lease, because the lease lasts an election timeout.
+Early elections affect only timing, never safety. If just one link is broken, the other servers still hear
+from the leader and ignore the pre-vote request. Leases disable early elections, because a lease lasts an
+election timeout.
 """
 
 from __future__ import annotations
@@ -26,8 +24,7 @@ from resplock.types import NodeId
 
 
 def down(replica: Replica, id: NodeId) -> None:
-    """Note that the link to a peer has broken. Messages on it may be lost, and if the peer led, it may be
-    gone."""
+    """Handle a broken connection: messages may have been lost, and the peer may have crashed."""
     replica.links_down.add(id)
     if replica.role is Role.LEADER:
         replication.lost_link(replica, id)
@@ -37,9 +34,9 @@ def down(replica: Replica, id: NodeId) -> None:
 
 
 def up(replica: Replica, id: NodeId, same_incarnation: bool) -> None:
-    """Note that there is a link to a peer.
+    """Handle a newly established connection to a peer.
 
-    same_incarnation: whether the peer's process has been running since the last link.
+    same_incarnation: whether the peer is the same process as on the previous connection.
     """
     replica.links_down.discard(id)
     if not same_incarnation:
@@ -51,7 +48,7 @@ def up(replica: Replica, id: NodeId, same_incarnation: bool) -> None:
 
 
 def _restarted(replica: Replica, id: NodeId) -> None:
-    """Handle a peer that has restarted: it may have lost some of its log, and it does not lead any more."""
+    """Handle a restarted peer, which may have lost log entries and is no longer the leader."""
     if replica.role is Role.LEADER:
         replication.peer_restarted(replica, id)
     elif id == replica.leader_id:

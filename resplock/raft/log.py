@@ -1,25 +1,25 @@
-"""The log of one server: the newest entries are in memory, the older ones are read through a LogReader.
+"""One server's Raft log: recent entries are in memory, and older ones are read through a `LogReader`.
 
-Pure. Nothing is written here: `unwritten` returns what the runtime must write next.
+Pure. This module never writes to disk: `unwritten` returns the entries that the runtime must write next.
 
         base             applied            commit             last
     ------|-----------------|------------------|-----------------|
           .                 .     stable       .   written
     ------------------------------|            .     .              durable
-    -------------------------------------------------|              written, the reader has it
+    -------------------------------------------------|              written, visible to the reader
                      [=========== tail ==========================]  in memory
 
 Invariants:
 
-- `base <= applied_index <= commit_index <= last_index`, `stable_index <= written_index <=
-  last_index`; these are ends of entries.
-- `tail` is the contiguous end of the log from `tail_first` on. It has every entry that is not written or not
-  applied yet, except for those that a restart found on disk, or that came while nothing was applied. The
-  reader's entries from `tail_first` on are copies, or were overwritten, and are never read.
+- `base <= applied_index <= commit_index <= last_index` and `stable_index <= written_index <= last_index`.
+  Each of these is the last index of an entry.
+- `tail` is the contiguous suffix of the log that starts at `tail_first`. It holds every unwritten entry. It
+  also holds every unapplied entry, except for entries found on disk at startup or evicted while applying was
+  suspended. The reader's entries from `tail_first` on are duplicates or obsolete, and are never read.
 - Committed entries are never truncated (leader completeness, Raft paper, figure 3).
 
-So a server that keeps up never reads its log back. Entries are replicated, committed and applied from the
-tail, which is bounded in bytes.
+A server that keeps up therefore never reads from disk: it replicates, commits and applies from the tail,
+whose size in bytes is bounded.
 """
 
 from __future__ import annotations
@@ -34,19 +34,18 @@ from resplock.types import Index, StampMs, Term
 
 _last_of = attrgetter("last")
 _EVICT_SHARE = 16
-"""The share of a tail over its bound that is dropped at once, a sixteenth: cheap per entry, without a long
+"""An oversized tail is evicted down to 1/16 below its limit, which amortizes the cost without a long
 pause."""
 
 
 def entry_bytes(entry: Entry) -> int:
-    """Return the size of an entry, for bounds in bytes."""
+    """Return an entry's approximate size, as counted against byte limits."""
     return len(entry.payload) + 32
 
 
 @final
 class RaftLog:
-    """The log of one server; see the module. An index that is called an end must be the last index of an
-    entry."""
+    """One server's Raft log. An argument named `end` must be the last index of an entry."""
 
     __slots__ = (
         "_apply_at",
@@ -70,7 +69,7 @@ class RaftLog:
     def __init__(self, reader: LogReader, applied: Index, tail_bytes_max: int) -> None:
         self._reader = reader
         self.base = reader.snapshot
-        """The place of the newest snapshot. The log is complete from there on."""
+        """The metadata of the latest snapshot. The log holds every entry after it."""
         self.last_index = self.stable_index = self.written_index = reader.last_index
         self.applied_index = self.commit_index = Index(max(applied, self.base.index))
         assert self.commit_index <= self.last_index, "applied entries are not in the log"
@@ -80,7 +79,7 @@ class RaftLog:
         self._tail_bytes_max = tail_bytes_max
         self._unwritten_at = 0  # position in the tail of the first unwritten entry
         self._apply_at = 0  # position in the tail of the first entry to apply
-        self._replaced = False  # whether the reader still has a log that a snapshot replaced
+        self._replaced = False  # whether a snapshot has made the reader's log obsolete
         self._read_end()
 
     # --- reading ---------------------------------------------------------------------------------
@@ -103,12 +102,11 @@ class RaftLog:
         return self._reader.entry_at(index) if not self._replaced else None
 
     def has(self, end: Index, term: Term) -> bool:
-        """Return whether an entry of `term` ends at `end`. All logs that have this entry are the same up to
-        it."""
+        """Return whether an entry of `term` ends at `end`. Logs that share this entry match up to it."""
         return self.term_at(end) == term and self.is_end(end)
 
     def is_end(self, index: Index) -> bool:
-        """Return whether `index` is the last one of the snapshot or of an entry that is kept."""
+        """Return whether `index` is the last index of the snapshot or of a retained entry."""
         if index == self.last_index or index == self.base.index:
             return True
         entry = self.entry_at(index)
@@ -116,7 +114,7 @@ class RaftLog:
 
     @property
     def first_index(self) -> Index:
-        """The first index of the oldest entry that is kept; the index after the end if none is."""
+        """The first index of the oldest retained entry; `last_index + 1` if there is none."""
         return self.tail_first if self._replaced else min(self._reader.first_index, self.tail_first)
 
     def start_of(self, index: Index) -> Index:
@@ -125,9 +123,9 @@ class RaftLog:
         return Index(entry.first) if entry is not None else index
 
     def entries_from(self, first: Index, bytes_max: int) -> tuple[Entry, ...] | None:
-        """Return the entries from the one that begins at `first` on: at least one, about `bytes_max`.
+        """Return about `bytes_max` bytes of entries, at least one, starting with the entry at `first`.
 
-        The result is empty after the log's end, and None if the entries were compacted.
+        Return an empty tuple past the end of the log, and None if the entries were compacted.
         """
         if first > self.last_index:
             assert first == self.last_index + 1
@@ -141,7 +139,7 @@ class RaftLog:
     def last_of_terms_up_to(self, term: Term, low: Index, high: Index) -> Index:
         """Return the largest index in [low, high] whose term is at most `term`; `low` if there is none.
 
-        Terms never fall along a log, so this is a binary search. Compacted entries count as old.
+        Terms never decrease along the log, which allows a binary search. Compacted entries count as older.
         """
         while low < high:
             middle = Index((low + high + 1) // 2)
@@ -155,7 +153,6 @@ class RaftLog:
     # --- appending and truncating -----------------------------------------------------------------
 
     def append(self, entry: Entry) -> None:
-        """Append an entry."""
         assert entry.first == self.last_index + 1, "a gap in the log"
         assert entry.term >= self.last_term, "terms never fall along a log"
         self.tail.append(entry)
@@ -163,7 +160,7 @@ class RaftLog:
         self._end_at(entry)
 
     def truncate(self, first: Index) -> None:
-        """Drop the entry that begins at `first` and all after it, because the leader has others there."""
+        """Drop the entry that starts at `first` and all later entries, which conflict with the leader's."""
         assert self.commit_index < first <= self.last_index, "committed entries never change"
         position = 0
         if first >= self.tail_first:
@@ -180,7 +177,7 @@ class RaftLog:
         self._read_end()
 
     def replace_by(self, meta: SnapshotMeta) -> None:
-        """Drop all entries: the log now begins after a snapshot that is newer than the commit index."""
+        """Discard all entries, and restart the log after a snapshot that is beyond the commit index."""
         assert meta.index > self.commit_index
         self.tail.clear()
         self._tail_bytes = self._unwritten_at = self._apply_at = 0
@@ -192,12 +189,11 @@ class RaftLog:
         self._read_end()
 
     def reader_was_replaced(self) -> None:
-        """Note that the reader has the log that `replace_by` has made."""
+        """Record that the runtime has applied `replace_by` to storage, so the reader is valid again."""
         self._replaced = False
 
     def compact(self, meta: SnapshotMeta) -> None:
-        """Note that a newer snapshot is durable, so that the reader may drop the entries before its end at
-        any time."""
+        """Record a newer durable snapshot. From now on, the reader may drop the entries that it covers."""
         assert self.base.index <= meta.index <= self.applied_index
         self.base = meta
 
@@ -205,20 +201,18 @@ class RaftLog:
 
     @property
     def has_unwritten(self) -> bool:
-        """Whether any entries are still to be written."""
         return self._unwritten_at < len(self.tail)
 
     def unwritten(self) -> tuple[Entry, ...]:
-        """Return all entries that are not written. They may overwrite an older end of the durable log."""
+        """Return the entries that are not yet written. They may overwrite a suffix of the log on disk."""
         return tuple(self.tail[self._unwritten_at :])
 
     def written(self, entries: tuple[Entry, ...]) -> None:
-        """Note that `entries`, which `unwritten` returned, are written. They are durable only after
-        `synced`.
+        """Mark `entries`, as returned by `unwritten`, as written. They are durable only after `synced`.
 
-        The log may have changed meanwhile. If the last of them is still in its place, by term and index,
-        then so are all before it (log matching, Raft paper, section 5.3). If not, nothing is concluded,
-        even where the same indexes exist again, and `unwritten` returns all of these entries anew.
+        The log may have been truncated in the meantime. If the last entry still has the same position, term
+        and index, all earlier entries are unchanged too (log matching, Raft paper, 5.3). Otherwise nothing is
+        marked, and the next `unwritten` starts at the same point or earlier.
         """
         last = entries[-1]
         position = self._unwritten_at + len(entries) - 1
@@ -230,13 +224,13 @@ class RaftLog:
             self.written_index = Index(last.last)
 
     def synced(self) -> None:
-        """Note that everything that was written is durable."""
+        """Mark all written entries as durable."""
         self.stable_index = self.written_index
 
     # --- commit and apply ------------------------------------------------------------------------
 
     def commit_to(self, end: Index) -> None:
-        """Advance the commit index, which never goes back, to `end`."""
+        """Advance the commit index to `end`. The commit index never decreases."""
         assert self.commit_index <= end <= self.last_index
         self.commit_index = end
 
@@ -251,7 +245,7 @@ class RaftLog:
         return self._from_reader(first, commit_index, bytes_max)
 
     def applied(self, entries: tuple[Entry, ...]) -> None:
-        """Note that `entries`, which `to_apply` returned, are applied."""
+        """Mark `entries`, as returned by `to_apply`, as applied."""
         last = Index(entries[-1].last)
         if last <= self.applied_index:
             return  # a snapshot replaced the log meanwhile
@@ -263,7 +257,7 @@ class RaftLog:
             self._evict(min(self._apply_at, self._unwritten_at, len(self.tail) - 1))
 
     def skip_to(self, index: Index) -> None:
-        """Continue to apply behind `index`, which another state machine has reached."""
+        """Move the applied index to `index`, after the state machine was replaced by one at that index."""
         assert self.applied_index <= index <= self.commit_index
         assert self.is_end(index)
         self.applied_index = index
@@ -271,12 +265,12 @@ class RaftLog:
         self._apply_at = self._position(first) if first >= self.tail_first else 0
 
     def shrink(self) -> None:
-        """Keep the tail within its bound while nothing is applied. The reader has what is dropped."""
+        """Enforce the tail's size limit while applying is suspended. Evicts only written entries."""
         if self._tail_bytes > self._tail_bytes_max:
             self._evict(min(self._unwritten_at, len(self.tail) - 1))
 
     def _evict(self, evictable: int) -> None:
-        """Drop up to so many of the oldest entries of the tail, but never the last entry."""
+        """Drop up to `evictable` of the oldest entries from the tail. Callers must keep the last entry."""
         bytes_wanted = self._tail_bytes_max - self._tail_bytes_max // _EVICT_SHARE
         count = 0
         while count < evictable and self._tail_bytes > bytes_wanted:
@@ -304,7 +298,7 @@ class RaftLog:
         return tuple(tail[position:end])
 
     def _from_reader(self, first: Index, up_to: Index, bytes_max: int) -> tuple[Entry, ...]:
-        """Return entries from the reader, without those that the tail has or has replaced."""
+        """Return entries from the reader, stopping where the tail starts."""
         up_to = Index(min(up_to, self.tail_first - 1))
         read = self._reader.entries(first, bytes_max)
         return tuple(entry for entry in read if entry.last <= up_to)
@@ -315,7 +309,7 @@ class RaftLog:
         self.last_stamp_ms = StampMs(entry.stamp_ms)
 
     def _read_end(self) -> None:
-        """Read the last term and stamp again, because `last_index` was set or went back."""
+        """Reload `last_term` and `last_stamp_ms` after `last_index` was reset or decreased."""
         if self.last_index == self.base.index:
             self.last_term = Term(self.base.term)
             self.last_stamp_ms = StampMs(self.base.stamp_ms)

@@ -1,6 +1,6 @@
-"""What servers tell each other about their logs when they connect. `recollection` says what for.
+"""The log positions that servers exchange when they connect, to detect stale disks (see `recollection`).
 
-Pure. This is a wire format: fields are only added at the end, with a default that means "as before".
+Pure. This is a wire format: add new fields only at the end, with a default that preserves the old behavior.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ MARKS_MAX = 64
 
 
 class Mark(msgspec.Struct, frozen=True, array_like=True):
-    """The newest committed entry that a server is known to have acknowledged."""
+    """The latest committed entry that the server `uuid` is known to have acknowledged."""
 
     uuid: Uuid
     term: Natural = 0
@@ -25,17 +25,17 @@ class Mark(msgspec.Struct, frozen=True, array_like=True):
 
 
 class LogReport(msgspec.Struct, frozen=True, array_like=True):
-    """What a server knows of its own log, and of those of others."""
+    """A server's last log position, and the marks that it knows."""
 
     term: Natural
     """The sender's current term."""
     last_term: Natural
     last_index: Natural
-    """The end of the sender's log."""
+    """The last index in the sender's log."""
     marks: Annotated[tuple[Mark, ...], Meta(max_length=MARKS_MAX)] = ()
-    """One for each voter, by the sender's log; with term 0 if its mark is not known."""
+    """One mark per voter in the sender's configuration; term 0 means unknown."""
 
     @property
     def end(self) -> tuple[int, int]:
-        """The place of the last entry, to compare with others."""
+        """The (term, index) of the sender's last entry."""
         return self.last_term, self.last_index

@@ -1,10 +1,10 @@
-"""The configuration in effect, and the earlier ones that may come back into effect.
+"""Track the active cluster configuration, and the earlier ones that a truncation could restore.
 
-Pure. A configuration is in effect on a server as soon as it is in the server's log, committed or not. If
-its entry is truncated, the one before is in effect again (thesis 4.1).
+Pure. A configuration becomes active as soon as it is in the server's log, committed or not. If its entry is
+truncated, the previous configuration becomes active again (thesis 4.1).
 
-Invariant of `Membership`: `steps` has the configurations of the snapshot and of the CONFIG entries in the
-log, oldest first. The last one is in effect.
+Invariant: `Membership.steps` holds the configurations of the snapshot and of the log's CONFIG entries, oldest
+first. The last one is active.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ class Membership:
     configuration: Configuration
     voter_ids: tuple[NodeId, ...]
     quorum: int
-    """The number of voters that are a majority."""
+    """The number of voters that form a majority."""
 
     def __init__(self, index: Index, configuration: Configuration) -> None:
         self.steps: list[tuple[Index, Configuration]] = []
@@ -38,26 +38,24 @@ class Membership:
 
     @property
     def index(self) -> Index:
-        """The index of the configuration in effect."""
+        """The log index of the active configuration."""
         return self.steps[-1][0]
 
     def has_voter(self, id: NodeId, uuid: str) -> bool:
-        """Return whether the server is a voter."""
         return any(is_of(member, id, uuid) for member in self.configuration.voters)
 
     def has_learner(self, id: NodeId, uuid: str) -> bool:
-        """Return whether the server is a learner."""
         return any(is_of(member, id, uuid) for member in self.configuration.learners)
 
     def committed(self, commit_index: Index) -> Configuration:
-        """Return the newest configuration that is committed."""
+        """Return the latest committed configuration."""
         *_, configuration = self._possible(commit_index)
         return configuration
 
     def may_need(self, id: NodeId, uuid: str, commit_index: Index) -> bool:
-        """Return whether the server is a voter, or was one until a change that may not be committed yet.
+        """Return whether the server is a voter, or was one before a change that may be uncommitted.
 
-        Such a removed server may be the only one whose log lets it win, so it still campaigns until it
+        A removed server may be the only one whose log can win an election, so it keeps campaigning until it
         learns that its removal is committed (thesis 4.2.2, figure 4.6).
         """
         return any(
@@ -67,10 +65,10 @@ class Membership:
         )
 
     def may_count(self, id: NodeId, uuid: str, commit_index: Index) -> bool:
-        """Return whether any configuration may count the server's vote, as far as this log can tell.
+        """Return whether the server is a member of any configuration that could still become active.
 
-        No configuration counts the vote of a server that none contains. Such a server is new, or its data
-        directory was wiped, together with the votes that the member with the same id has given.
+        If not, its vote must not count: the server is new, or its data directory was wiped along with the
+        votes cast under the same ID.
         """
         return any(
             is_of(member, id, uuid)
@@ -79,8 +77,7 @@ class Membership:
         )
 
     def _possible(self, commit_index: Index) -> Iterator[Configuration]:
-        """Yield the configurations that may turn out to be in effect, back to the last one that is
-        committed."""
+        """Yield the configurations that could become active, from the latest to the last committed one."""
         for index, configuration in reversed(self.steps):
             yield configuration
             if index <= commit_index:
@@ -93,7 +90,7 @@ class Membership:
         self.take_effect()
 
     def truncate(self, first: Index) -> None:
-        """Remove the configurations from index `first` on, because the log was truncated there."""
+        """Remove the configurations at or after index `first`, where the log was truncated."""
         if self.index < first:
             return
         while self.index >= first:
@@ -102,24 +99,27 @@ class Membership:
         self.take_effect()
 
     def compact(self, index: Index) -> None:
-        """Drop older steps, because the log can no longer be truncated up to `index`."""
+        """Drop the configurations that were superseded at or before the snapshot index `index`."""
         while len(self.steps) > 1 and self.steps[1][0] <= index:
             del self.steps[0]
 
     def restart(self, index: Index, configuration: Configuration) -> None:
-        """Start again with the configuration of a snapshot that has replaced the log."""
+        """Reset to the configuration of a snapshot that has replaced the log."""
         self.steps.clear()
         self.put(index, configuration)
 
     def take_effect(self) -> None:
-        """Put the last configuration into effect."""
+        """Activate the latest configuration."""
         self.configuration = self.steps[-1][1]
         self.voter_ids = ids(self.configuration.voters)
         self.quorum = len(self.voter_ids) // 2 + 1
 
 
 def read_membership(log: LogReader, bootstrap: Configuration | None, skips: Skips) -> Membership:
-    """Read the configurations of a log on disk, and its `skips`. `bootstrap` is used if the log has none."""
+    """Scan the stored log for configurations, and add its SKIP entries to `skips`.
+
+    `bootstrap` is the initial configuration if the snapshot has none.
+    """
     snapshot = log.snapshot
     base = snapshot.configuration
     membership = Membership(Index(snapshot.index), base if base.voters else bootstrap or base)

@@ -1,14 +1,14 @@
-"""The messages between servers, one struct for each kind, and their encoding.
+"""Raft messages and their wire encoding.
 
-Pure. Every message names its sender, its receiver and the sender's current term. So does a pre-vote
-request, which asks about the next term without beginning it.
+Pure. Every message carries its sender, its receiver and the sender's current term. This includes a pre-vote
+request, which asks about the next term without starting it.
 
-`decode` turns a peer's bytes into a message whose integers are in range and whose entries are in sequence,
-or raises PeerError. So the core relies on the form of a message, but never on its claims: a peer may be
-behind, partitioned, restarted or wrong.
+`decode` returns a message whose integers are in range and whose entries are contiguous, or raises PeerError.
+The core can therefore rely on a message's structure, but never on its content: a peer may be lagging,
+partitioned, restarted or faulty.
 
-The tags and the order of the fields are the wire format. Fields are only added at the end, with a default
-that means "as before".
+The tags and the field order define the wire format. Add new fields only at the end, with a default that
+preserves the old behavior.
 """
 
 from __future__ import annotations
@@ -25,14 +25,14 @@ from resplock.raft.entries import Entry, EntryKind, configuration_of, skipped_by
 from resplock.types import Natural, NodeId
 
 MESSAGE_BYTES_MAX = 2 * max(APPEND_BYTES_MAX, BATCH_BYTES_MAX)
-"""The length of the longest message: as many entries as are sent together, or the largest entry, with room
-to spare."""
+"""Maximum size of an encoded message: a full append or the largest entry, plus headroom."""
 PAYLOAD_BYTES_MAX = MESSAGE_BYTES_MAX - 4096
-"""The length of the largest entry's payload. The rest of its message has the remaining room."""
+"""Maximum payload size of an entry, which leaves room for the rest of its message."""
 NODE_ID_CHARACTERS_MAX = 255
 TERM_JUMP_MAX = 1 << 32
-"""How far ahead of its own term a server accepts a term. Terms rise about once in an election timeout, so a
-correct term is never so far ahead. A damaged one must not use up the 63 bits for all servers."""
+"""Messages whose term is further ahead than this are ignored. Terms grow by about one per election timeout at
+most, so only a corrupt term is that far ahead, and it must not exhaust the cluster's 63-bit term space.
+"""
 
 UUID_CHARACTERS_MAX = 64
 
@@ -42,8 +42,7 @@ Uuid = Annotated[str, Meta(max_length=UUID_CHARACTERS_MAX)]
 
 
 class PeerError(ResplockError):
-    """Raised for bytes from a peer that are not a message: too long, not msgpack, out of range or out of
-    sequence."""
+    """A peer sent an invalid message: too long, not msgpack, out of range or out of sequence."""
 
 
 class _Message(msgspec.Struct, frozen=True, gc=False, array_like=True):
@@ -58,21 +57,22 @@ class PreVoteRequest(_Message, frozen=True, gc=False, array_like=True, tag=1):
     last_index: Natural
     last_term: Natural
     voter_uuid: Uuid = ""
-    """As in VoteRequest."""
+    """See `VoteRequest.voter_uuid`."""
     uuid: Uuid = ""
-    """The uuid of the sender, which is told if it was removed from the cluster."""
+    """The sender's UUID, which lets the receiver detect that the sender was removed from the cluster."""
 
 
 class PreVoteReply(_Message, frozen=True, gc=False, array_like=True, tag=2):
-    """Answers a pre-vote request of `asked_term`; `term` is the voter's own."""
+    """The reply to a pre-vote request sent in `asked_term`. `term` is the voter's own term."""
 
     asked_term: Natural
     granted: bool
     removed: bool = False
-    """Whether the server `uuid` was removed from the cluster for good, which is committed. The leader that
-    commits the removal sends this unasked."""
+    """Whether the removal of the server `uuid` is committed. The leader also sends such a reply unsolicited
+    when it commits the removal.
+    """
     uuid: Uuid = ""
-    """The uuid of the removed server, if known. Another server may have its id by now."""
+    """The removed server's UUID, if known. Its ID may have been reused by now."""
 
 
 class VoteRequest(_Message, frozen=True, gc=False, array_like=True, tag=3):
@@ -81,12 +81,13 @@ class VoteRequest(_Message, frozen=True, gc=False, array_like=True, tag=3):
     last_index: Natural
     last_term: Natural
     transfer: bool = False
-    """Whether the leader itself asked the sender to become a candidate. Then hearing a leader is no reason
-    to refuse (thesis 4.2.3)."""
+    """Whether the leader requested this election. If so, voters do not ignore the request even while they are
+    in contact with the leader (thesis 4.2.3).
+    """
     voter_uuid: Uuid = ""
-    """The uuid of the server with the id `to_id` whose vote counts in the sender's configuration. A server
-    with a new data directory has another uuid, because it has lost the votes and entries of its
-    predecessor."""
+    """The UUID of `to_id` in the sender's configuration. A receiver with a different UUID denies the vote,
+    because its new data directory lacks its predecessor's votes and entries.
+    """
 
 
 class VoteReply(_Message, frozen=True, gc=False, array_like=True, tag=4):
@@ -94,7 +95,7 @@ class VoteReply(_Message, frozen=True, gc=False, array_like=True, tag=4):
 
 
 class AppendRequest(_Message, frozen=True, gc=False, array_like=True, tag=5):
-    """Sends entries that follow the entry which ends at `prev_index` (AppendEntries, figure 2)."""
+    """Carries the entries that follow `prev_index` (AppendEntries, Raft paper, figure 2)."""
 
     prev_index: Natural
     prev_term: Natural
@@ -105,12 +106,12 @@ class AppendRequest(_Message, frozen=True, gc=False, array_like=True, tag=5):
 
 
 class AppendReply(_Message, frozen=True, gc=False, array_like=True, tag=6):
-    """Says up to where the sender's log durably agrees with the leader's, or hints where it may.
+    """The reply to an `AppendRequest`: the follower's durable match index, or a conflict hint.
 
-    If accepted, the logs agree up to `match_index`. If rejected, they disagree at `prev_index`, which is
-    the request's. The conflicting entry has the term `conflict_term`, whose entries begin at
-    `conflict_index`. A log that is too short gives term 0 and the index after its end (Raft paper, section
-    5.3, the optimisation at its end).
+    If accepted, the logs match up to `match_index`. If rejected, they differ at the request's `prev_index`;
+    `conflict_term` is the term of the conflicting entry, and `conflict_index` is where that term starts. A
+    log that is too short reports term 0 and the index after its end (Raft paper, the optimization at the end
+    of 5.3).
     """
 
     accepted: bool
@@ -121,33 +122,30 @@ class AppendReply(_Message, frozen=True, gc=False, array_like=True, tag=6):
 
 
 class Heartbeat(_Message, frozen=True, gc=False, array_like=True, tag=7):
-    """Says that the sender leads, and that the entry which ends at `commit_index`, of `commit_term`, is
-    committed.
+    """Asserts leadership, and announces the last committed entry.
 
-    The two name one entry of all logs. So a follower that has this entry has everything before it too, and
-    need not rely on what the leader believes about the follower's log.
+    `commit_index` and `commit_term` identify that entry uniquely. A follower that has it also has all earlier
+    entries, so it can commit without trusting the leader's view of its log.
     """
 
     commit_index: Natural
     commit_term: Natural
     clock_ms: Natural
     round: Natural
-    """The leader's newest ReadIndex round, which the reply repeats (thesis 6.4)."""
+    """The leader's latest ReadIndex round, which the reply echoes (thesis 6.4)."""
 
 
 class HeartbeatReply(_Message, frozen=True, gc=False, array_like=True, tag=8):
-    """Answers a heartbeat. It repeats `match_index` of the last AppendReply, which may have been lost; 0 if
-    nothing is known yet."""
+    """The reply to a heartbeat. Repeats `match_index` (0 if unknown) in case an `AppendReply` was lost."""
 
     match_index: Natural
     round: Natural
     promise_ms: Natural = 0
-    """How long the sender ignores candidates from now on at least, see `lease`."""
+    """The minimum time from now for which the sender will ignore candidates; see `lease`."""
 
 
 class TimeoutNow(_Message, frozen=True, gc=False, array_like=True, tag=9):
-    """Asks the receiver to become a candidate at once, because the leader transfers the leadership to it
-    (thesis 3.10)."""
+    """Tells the target of a leadership transfer to start an election immediately (thesis 3.10)."""
 
 
 Message = (
@@ -185,8 +183,7 @@ def decode(data: bytes | bytearray | memoryview) -> Message:
 
 
 def _check_sequence(message: AppendRequest) -> None:
-    """Check that indexes have no gaps, that terms and stamps never fall, and that configurations are
-    usable."""
+    """Raise PeerError if indexes have gaps, terms or timestamps decrease, or an entry is malformed."""
     last, term, stamp_ms = message.prev_index, message.prev_term, 0
     for entry in message.entries:
         if entry.first != last + 1 or entry.last < entry.first:

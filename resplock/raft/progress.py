@@ -1,17 +1,17 @@
-"""The leader's knowledge of each other server, and the flow control of entries to it.
+"""The leader's view of each follower's replication progress, and flow control for appends.
 
 Pure. A follower is in one of three states:
 
-- PROBE: the leader does not know where the follower's log agrees with its own. It sends one AppendRequest
-  at a time, and the next one only after an answer to it or to a heartbeat.
-- REPLICATE: the logs agree so far. AppendRequests are pipelined (thesis 10.2.1) until the window is full:
-  `next_index` advances as soon as one is sent.
-- SNAPSHOT: the entries that the follower needs next were compacted. Nothing is sent until the runtime has
-  sent a snapshot.
+- PROBE: the leader does not know where the follower's log matches its own. It sends one AppendRequest, then
+  waits for its reply or for a heartbeat reply.
+- REPLICATE: the logs match. AppendRequests are pipelined (thesis 10.2.1) until the in-flight window is full,
+  and `next_index` advances as each one is sent.
+- SNAPSHOT: the entries that the follower needs were compacted. Replication pauses until the runtime has sent
+  a snapshot.
 
-Invariants: `match_index < next_index`. Both `match_index` and `next_index - 1` are ends of entries in the
-leader's log. `match_index` never goes back, except for a peer that has restarted, or that has forgotten what
-it had acknowledged.
+Invariants: `match_index < next_index`. Both `match_index` and `next_index - 1` are the last index of an entry
+in the leader's log. `match_index` never decreases, unless the peer has restarted or lost entries that it had
+acknowledged.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ from resplock.types import Index, NodeId
 
 
 class PeerState(enum.Enum):
-    """The state of replication to a follower; see the module."""
+    """A follower's replication state; see the module docstring."""
 
     PROBE = "probe"
     REPLICATE = "replicate"
@@ -31,10 +31,9 @@ class PeerState(enum.Enum):
 
 
 class Window:
-    """The unanswered AppendRequests to one follower, oldest first, bounded in number and in bytes.
+    """The in-flight AppendRequests to one follower, oldest first, limited in count and in bytes.
 
-    A message may be sent whenever the window is not full, so the window may exceed its bytes by one
-    message.
+    A message may be sent whenever the window is not full, so one message can overshoot the byte limit.
     """
 
     __slots__ = ("_bytes_max", "_messages", "_messages_max", "bytes")
@@ -60,7 +59,7 @@ class Window:
         self.bytes += size
 
     def free(self, match_index: Index) -> None:
-        """Remove the messages with entries up to `match_index`, which have arrived."""
+        """Remove the messages that are acknowledged by `match_index`."""
         messages = self._messages
         while messages and messages[0][0] <= match_index:
             self.bytes -= messages.popleft()[1]
@@ -71,7 +70,7 @@ class Window:
 
 
 class Progress:
-    """The progress of one follower or learner, as its leader sees it."""
+    """The leader's view of one follower or learner."""
 
     __slots__ = (
         "acked_round",
@@ -95,30 +94,29 @@ class Progress:
         self.id = id
         self.uuid = uuid
         self.match_index = Index(0)
-        """The index up to which the follower's log is known to be durable and to match the
-        leader's."""
+        """The highest index known to match the leader's log and to be durable on the follower."""
         self.seen_match_index = Index(0)
-        """The value of `match_index` when the follower last answered a heartbeat."""
+        """The value of `match_index` at the follower's last heartbeat reply."""
         self.next_index = next_index
         """The first index of the next entry to send."""
         self.state = PeerState.PROBE
         self.window = window
         self.probe_sent = False
-        """In PROBE, whether the follower must answer before it is sent more."""
+        """Whether a probe is awaiting its reply. Used only in PROBE."""
         self.last_active = now
         """The leader's tick at which it last heard from the follower."""
         self.is_doubted = False
-        """Whether the follower has said once that it does not have what it has acknowledged."""
+        """Whether the follower has rejected an append at `match_index` once, and is being rechecked."""
         self.unanswered = 0
         """The number of heartbeats sent since the leader last heard from the follower."""
         self.acked_round = 0
-        """The newest ReadIndex round that the follower has answered."""
+        """The latest ReadIndex round that the follower has acknowledged."""
         self.leased_round = 0
-        """The newest round that it has answered with a promise which covers the leader's lease."""
+        """The latest round that the follower has acknowledged with a promise long enough for the lease."""
 
     @property
     def is_paused(self) -> bool:
-        """Whether sending entries to this server is paused until it answers."""
+        """Whether appends to this follower are paused until it replies."""
         match self.state:
             case PeerState.REPLICATE:
                 return self.window.is_full
@@ -128,23 +126,24 @@ class Progress:
                 return True
 
     def has_to_send(self, last_index: Index) -> bool:
-        """Return whether there are entries to send to the server, or its log's agreement is still to be
-        found."""
+        """Return whether the follower lacks entries, or its match index must still be found by probing."""
         if self.next_index <= last_index:
             return True
         return self.state is PeerState.PROBE and self.match_index + 1 < self.next_index
 
     def heard(self, now: int) -> None:
-        """Note that the server has sent a message of the leader's term."""
+        """Record that the follower sent a message in the leader's term."""
         self.last_active = now
         self.unanswered = 0
 
     def answered_heartbeat(self, match_index: Index) -> bool:
-        """Note the answer to a heartbeat. Return whether the follower must be asked how far it has come.
+        """Record a heartbeat reply. Return whether to check the follower's log with an empty append.
 
-        match_index: up to where it says that its log agrees. While `self.match_index` advances, the pipeline
-        needs no help. If it has stood still since the answer before, and the follower lacks something, a
-        message was probably lost. If it says less than it has acknowledged, it may have gone back in time.
+        match_index: the match index in the reply.
+
+        No check is needed while `self.match_index` advances. If it has stalled since the previous reply with
+        entries outstanding, a message was probably lost. If the follower reports less than it has
+        acknowledged, it may have been rolled back to an older image.
         """
         has_moved = self.match_index != self.seen_match_index
         self.seen_match_index = self.match_index
@@ -152,7 +151,7 @@ class Progress:
         return not (has_moved or is_even)
 
     def sent(self, last: Index, size: int) -> None:
-        """Note that an AppendRequest from `next_index` up to `last` was sent. A probe may have no entries."""
+        """Record an AppendRequest sent for `next_index` through `last`. A probe may have no entries."""
         assert not self.is_paused
         if self.state is PeerState.PROBE:
             self.probe_sent = True
@@ -161,7 +160,7 @@ class Progress:
         self.next_index = Index(last + 1)
 
     def accepted(self, match_index: Index) -> bool:
-        """Note that the server's log agrees up to `match_index`. Return whether that was not known yet."""
+        """Record that the follower's log matches up to `match_index`. Return whether that is progress."""
         is_news = match_index > self.match_index
         if is_news:
             self.match_index = match_index
@@ -173,26 +172,26 @@ class Progress:
         return is_news
 
     def probe_from(self, next_index: Index) -> None:
-        """Look for the point up to which the logs agree, beginning before `next_index`."""
+        """Enter PROBE at `next_index`, but no earlier than `match_index + 1`."""
         self._become(PeerState.PROBE)
         self.next_index = Index(max(next_index, self.match_index + 1))
 
     def pause(self) -> None:
-        """Send nothing until the server answers a heartbeat."""
+        """Pause appends until the follower replies to a heartbeat."""
         self._become(PeerState.PROBE)
         self.probe_sent = True
 
     def doubt(self) -> None:
-        """Wait until the server says again whether it has everything up to `match_index`."""
+        """Pause appends until the follower confirms or denies that it still has `match_index`."""
         self.probe_from(Index(self.match_index + 1))
         self.is_doubted = self.probe_sent = True
 
     def await_snapshot(self) -> None:
-        """Send no entries until the server has a snapshot."""
+        """Pause appends until the follower has received a snapshot."""
         self._become(PeerState.SNAPSHOT)
 
     def restarted(self, next_index: Index) -> None:
-        """Forget what is known of the server's log, because it has restarted and may have lost some of it."""
+        """Reset the progress of a follower that has restarted and may have lost entries."""
         self.match_index = Index(0)
         self.acked_round = self.leased_round = 0
         self.probe_from(next_index)

@@ -1,6 +1,6 @@
-"""Proposals: the leader appends batches of commands, the clock, and changes of membership.
+"""Leader-side proposals: command batches, clock entries, skips and membership changes.
 
-Pure. A proposal that is refused was certainly not appended.
+Pure. A rejected proposal is never appended to the log.
 """
 
 from __future__ import annotations
@@ -24,20 +24,20 @@ from resplock.raft.replica import Replica
 from resplock.raft.roles import Role
 from resplock.types import Index, StampMs
 
-_BATCH: Final = EntryKind.BATCH  # each command needs it, and to look it up takes long
+_BATCH: Final = EntryKind.BATCH  # cached: enum lookups are slow on the hot path
 
 
 def is_busy(replica: Replica) -> bool:
-    """Return whether too many bytes of this term's log are still to be committed and applied."""
+    """Return whether too many bytes of this term's entries are not yet committed and applied."""
     return replica.uncommitted_bytes >= replica.config.uncommitted_bytes_max
 
 
 def propose_batch(
     replica: Replica, payload: bytes, commands: int, stamp_ms: StampMs
 ) -> Entry | None:
-    """Append one entry for a batch of commands, and return it; None if it is refused.
+    """Append and return one entry for a batch of commands. Return None if the proposal is rejected.
 
-    An entry that is too large for a message must never be in the log: no leader could replicate it.
+    An entry that does not fit in a message must never enter the log, because no leader could replicate it.
     """
     assert 1 <= commands <= BATCH_COMMANDS_MAX
     if len(payload) > PAYLOAD_BYTES_MAX:
@@ -51,7 +51,7 @@ def propose_batch(
 
 
 def propose_clock(replica: Replica, stamp_ms: StampMs) -> Entry | None:
-    """Append an entry that only carries the clock, and return it; None if it is refused."""
+    """Append and return an entry that only advances the replicated clock. Return None if rejected."""
     if replica.role is not Role.LEADER or replica.transferee is not None or is_busy(replica):
         return None
     entry = clock(replica.term, Index(replica.log.last_index + 1), stamp_ms)
@@ -60,9 +60,9 @@ def propose_clock(replica: Replica, stamp_ms: StampMs) -> Entry | None:
 
 
 def propose_skip(replica: Replica, skipped: Skipped) -> Entry | None:
-    """Append an entry that leaves out commands, and return it; None if it is refused.
+    """Append and return a SKIP entry. Return None if the proposal is rejected.
 
-    A busy leader may do so: it may be busy because these commands cannot be applied.
+    This is allowed while `is_busy`, because the commands to skip may be the cause of the backlog.
     """
     if replica.role is not Role.LEADER or replica.transferee is not None:
         return None
@@ -73,7 +73,7 @@ def propose_skip(replica: Replica, skipped: Skipped) -> Entry | None:
 
 
 def propose_configuration(replica: Replica, configuration: Configuration) -> Entry | ChangeRefusal:
-    """Append a change of membership, which takes effect at once."""
+    """Append a membership change, which takes effect immediately, or return why it is rejected."""
     refusal = refusal_of(replica, configuration)
     if refusal is not None:
         return refusal
@@ -84,10 +84,10 @@ def propose_configuration(replica: Replica, configuration: Configuration) -> Ent
 
 
 def refusal_of(replica: Replica, configuration: Configuration) -> ChangeRefusal | None:
-    """Return the reason why the change cannot be made now; None if it can.
+    """Return why the membership change cannot be proposed now, or None if it can.
 
-    Without the rule about TERM_NOT_COMMITTED, two leaders that each change the membership once could commit
-    with majorities that have no server in common (the bug in chapter 4 of the thesis, and its correction).
+    The TERM_NOT_COMMITTED check is the fix for the known bug in chapter 4 of the thesis: without it, two
+    leaders that each make one change could commit with disjoint quorums.
     """
     if replica.role is not Role.LEADER:
         return ChangeRefusal.NOT_LEADER
@@ -105,10 +105,10 @@ def refusal_of(replica: Replica, configuration: Configuration) -> ChangeRefusal 
 
 
 def refusal_of_new_voter(replica: Replica, configuration: Configuration) -> ChangeRefusal | None:
-    """Refuse a new voter that has not caught up, so that commits go on without a pause (thesis 4.2.1).
+    """Reject a new voter that has not caught up, because it could stall commits (thesis 4.2.1).
 
-    A server has caught up when it answers, and its log agrees with the leader's up to this term and up to
-    the configuration that made it a learner. Without any configuration in its log it would not vote.
+    A server has caught up if it is active and its log includes both the leader's no-op and the active
+    configuration, which lists it as a learner. It would not vote without a configuration in its log.
     """
     id = new_voter(replica.membership.configuration, configuration)
     if id is None:
@@ -124,11 +124,10 @@ def refusal_of_new_voter(replica: Replica, configuration: Configuration) -> Chan
 
 
 def refusal_of_new_majority(replica: Replica, configuration: Configuration) -> ChangeRefusal | None:
-    """Refuse a change after which too few voters answer to commit it, or to undo it.
+    """Reject a change that would leave too few live voters to commit or revert it.
 
-    A change takes effect at once, so one that leaves a majority of dead voters would stop the cluster for
-    good. Only voters that have answered the last heartbeat but one count, so that a server that has just
-    died is soon noticed.
+    A change takes effect immediately, so losing the quorum would halt the cluster permanently. To notice a
+    recent crash quickly, a voter counts as live only if it has at most one unanswered heartbeat.
     """
     voters = ids(configuration.voters)
     if voters == ids(replica.membership.configuration.voters):

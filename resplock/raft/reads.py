@@ -1,13 +1,12 @@
-"""Linearizable reads without a log entry: ReadIndex rounds (thesis 6.4).
+"""Linearizable reads without a log entry, using ReadIndex rounds (thesis 6.4).
 
-Pure. For a read, the leader notes its commit index, confirms that it still leads by hearing from a quorum,
-and answers once that index is applied.
+Pure. The leader records its commit index, confirms its leadership with a quorum, and serves the read once
+that index is applied.
 
-- A read waits for the next round to begin. One round serves all reads that wait.
-- A round is a number in the heartbeats that are sent after it has begun. Only answers to these count for
-  the round, so an answer to an older heartbeat, however late, proves nothing for a newer read. If a
-  heartbeat is lost, the next one makes up for it, because it carries the number of the newest round.
-- A read is answered or lost, once. Nothing carries over: a repeated read is in a newer round.
+- A read waits for the next round to start. One round serves all waiting reads.
+- Each heartbeat carries the latest round number, and its reply echoes it. A delayed reply to an older
+  heartbeat therefore cannot confirm a newer read, and the next heartbeat makes up for a lost one.
+- Each read is either served or reported as lost, exactly once. A retried read joins a new round.
 """
 
 from __future__ import annotations
@@ -22,23 +21,23 @@ from resplock.types import Index
 
 @final
 class ReadQueue:
-    """The unanswered reads of a leader, in order."""
+    """A leader's pending reads, in submission order."""
 
     __slots__ = ("_answerable", "_asked", "_lost", "_rounds", "pending", "round")
 
     def __init__(self) -> None:
         self.round = 0
-        """The number of the newest round. It never goes back, so that no two rounds have the same number."""
+        """The latest round number. It only increases, so numbers are never reused."""
         self.pending = 0
-        """The number of reads that are neither answered nor lost."""
+        """The number of reads that have not been handed out as confirmed or lost."""
         self._asked: list[int] = []
         self._rounds: deque[tuple[int, Index, list[int]]] = deque()  # round, read index, read ids
-        self._answerable: deque[ReadState] = deque()  # confirmed, until their index is applied
+        self._answerable: deque[ReadState] = deque()  # confirmed, awaiting apply
         self._lost: list[int] = []
 
     @property
     def is_asked(self) -> bool:
-        """Whether reads wait for a round to begin."""
+        """Whether any reads are waiting for a round to start."""
         return bool(self._asked)
 
     def ask(self, read_id: int) -> None:
@@ -47,30 +46,30 @@ class ReadQueue:
         self.pending += 1
 
     def answer_asked(self, commit_index: Index) -> None:
-        """Answer the waiting reads without a round, because no other server can lead now.
+        """Confirm the waiting reads without a round, because the leader's lease is valid.
 
-        Reads of unfinished rounds need no more confirmation either. They are answered first, because a
-        client that has submitted two reads takes the answers in that order.
+        The lease also confirms the reads of unfinished rounds. Those go first, because a client expects
+        replies in submission order.
         """
         self.confirm(self.round)
         self._answerable.extend([ReadState(read_id, commit_index) for read_id in self._asked])
         self._asked = []
 
     def begin_round(self, commit_index: Index) -> None:
-        """Begin a round for the waiting reads. Heartbeats that are sent from now on confirm it."""
+        """Start a round for the waiting reads. Replies to heartbeats sent from now on confirm it."""
         self.round += 1
         self._rounds.append((self.round, commit_index, self._asked))
         self._asked = []
 
     def confirm(self, round: int) -> None:
-        """Confirm the rounds up to `round`: a quorum has answered heartbeats of this round or later ones."""
+        """Confirm all rounds up to `round`, which a quorum has acknowledged."""
         assert round <= self.round
         while self._rounds and self._rounds[0][0] <= round:
             _, index, read_ids = self._rounds.popleft()
             self._answerable.extend([ReadState(read_id, index) for read_id in read_ids])
 
     def can_answer(self, applied: Index) -> bool:
-        """Return whether `take_answered` or `take_lost` has anything."""
+        """Return whether `take` would return any reads."""
         return bool(self._lost or (self._answerable and self._answerable[0].index <= applied))
 
     def take(self, applied: Index) -> tuple[tuple[ReadState, ...], tuple[int, ...]]:
@@ -78,7 +77,7 @@ class ReadQueue:
         return self.take_answered(applied), self.take_lost()
 
     def take_answered(self, applied: Index) -> tuple[ReadState, ...]:
-        """Remove and return the confirmed reads that can be answered once `applied` is applied."""
+        """Remove and return the confirmed reads whose read index is at most `applied`."""
         answerable = self._answerable
         taken: list[ReadState] = []
         while answerable and answerable[0].index <= applied:
@@ -87,13 +86,12 @@ class ReadQueue:
         return tuple(taken)
 
     def give_back(self, reads: Sequence[ReadState]) -> None:
-        """Put reads from `take_answered` back to the front, because their index was not applied after all."""
+        """Requeue reads from `take_answered` at the front, because their index was not applied after all."""
         self._answerable.extendleft(reversed(reads))
         self.pending += len(reads)
 
     def lose(self) -> None:
-        """Give up the unconfirmed reads, because the leadership is lost. Confirmed reads are still
-        answered."""
+        """Fail the unconfirmed reads after losing leadership. Confirmed reads are still served."""
         for _, _, read_ids in self._rounds:
             self._lost.extend(read_ids)
         self._lost.extend(self._asked)
@@ -101,7 +99,7 @@ class ReadQueue:
         self._asked = []
 
     def take_lost(self) -> tuple[int, ...]:
-        """Return the ids of the reads that were lost since the last call."""
+        """Return the IDs of the reads that were lost since the last call."""
         lost, self._lost = self._lost, []
         self.pending -= len(lost)
         return tuple(lost)

@@ -1,24 +1,23 @@
-"""The work that the core hands out, in the order in which it must be done.
+"""`Ready`: a batch of work that the core hands to the runtime.
 
-Pure. The order of the fields is the rule (Raft paper, figure 2: durable before an answer; thesis 10.2.1: a
-leader may write to its disk while its followers write to theirs):
+Pure. The runtime must process the fields in this order (Raft paper, figure 2: persist before replying; thesis
+10.2.1: the leader may write in parallel with its followers):
 
-    send_now             may be sent at once, before or while the next three become durable
-    installed            the log is dropped and begins after this snapshot, which is durable and verified
-    hard_state, entries  are written together, in ONE batch
-    sync                 if it is set, everything written now and before becomes durable
-    send_after_persist   may be sent only then
-    committed            is applied to the state machine, after `installed` is loaded if there is one
-    reads                are answered from the state machine as it is then
-    then RaftCore.advance()
+    send_now             send immediately, before or during the next three steps
+    installed            discard the log, and restart it after this durable, verified snapshot
+    hard_state, entries  write together, in ONE batch
+    sync                 if set, make this write and all earlier writes durable
+    send_after_persist   send only after the previous steps
+    committed            apply to the state machine, after loading `installed` if it is set
+    reads                serve from the resulting state
+    then call RaftCore.advance()
 
-Everything that `send_after_persist` promises is in this Ready's batch or in an earlier one. Messages in
-`send_now` promise only what an earlier batch holds.
+Messages in `send_after_persist` may depend on this Ready's write. Messages in `send_now` depend only on
+earlier writes.
 
-A Ready that need not be synced comes from a leader whose followers are a majority without it. They sync
-before they acknowledge, so committed entries are durable on a majority. The runtime syncs soon afterwards
-(with the next tick at the latest) and reports it with `RaftCore.synced`. Until then the leader does not
-count itself.
+A Ready has entries but no `sync` only on a leader whose followers form a quorum without it. Followers sync
+before they acknowledge, so committed entries are still durable on a quorum. The runtime must sync by the next
+tick and call `RaftCore.synced`. Until then, the leader does not count itself toward the quorum.
 """
 
 from __future__ import annotations
@@ -31,20 +30,21 @@ from resplock.types import Index, NodeId
 
 
 class ReadState:
-    """A read that may be answered: the node led when `read_id` was requested, or later."""
+    """A confirmed read: this server was the leader at some point after `read_id` was requested."""
 
     __slots__ = ("index", "read_id")
 
     def __init__(self, read_id: int, index: Index) -> None:
         self.read_id = read_id
         self.index = index
-        """An index that was committed when the read was requested, and that is applied once this Ready's
-        `committed` is."""
+        """The read index: it covers every entry committed before the read was requested, and is applied once
+        this Ready's `committed` entries are.
+        """
 
 
 @final
 class Ready:
-    """One round of work; see the module for its order."""
+    """One batch of work for the runtime. The module docstring specifies the processing order."""
 
     __slots__ = (
         "committed",
@@ -75,22 +75,25 @@ class Ready:
         self.send_now = send_now
         """Appends and heartbeats, from a leader whose term is durable."""
         self.installed = installed
-        """The snapshot from `RaftCore.restore`, which may be called with a newer one before this one is
-        installed."""
+        """The snapshot accepted by `RaftCore.restore`. `restore` may be called with a newer snapshot before
+        this one is installed.
+        """
         self.hard_state = hard_state
         """The term and vote; None if they have not changed."""
         self.entries = entries
-        """Contiguous entries. If the first one begins at or before the last index of the written log, they
-        replace everything from there on."""
+        """Contiguous entries to write. If they overlap the stored log, they replace it from their first index
+        on.
+        """
         self.sync = sync
         self.send_after_persist = send_after_persist
-        """Votes and answers, from servers in any role."""
+        """Vote requests, votes and other replies, from a server in any role."""
         self.committed = committed
-        """Entries to apply, each once and in the order of the log. They are written here, and durable on a
-        majority."""
+        """Entries to apply, exactly once and in log order. They are written locally, and durable on a
+        quorum."""
         self.reads = reads
         self.reads_lost = reads_lost
-        """Ids of reads that will get no ReadState, because the leadership was lost: repeat them. Every id
-        that `read_index` has accepted appears in one of these two, once."""
+        """IDs of reads that failed because leadership was lost; retry them. Every ID that `read_index`
+        accepts appears exactly once, in `reads` or here.
+        """
         self.snapshots_wanted = snapshots_wanted
-        """Servers that need a snapshot: send the newest, and report it with `RaftCore.report_snapshot`."""
+        """Peers that need a snapshot. Send the latest one, then call `RaftCore.report_snapshot`."""

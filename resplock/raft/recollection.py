@@ -1,26 +1,26 @@
-"""Notices that this server has forgotten something: an old copy of its disk was put back.
+"""Stale disk detection: notice that this server was restored from an old copy of its disk.
 
-Pure. Nothing on such a disk tells it from the right one, but the other servers remember. The *mark* of a
-server is the newest committed entry that it is known to have acknowledged. A leader learns the marks from
-acknowledgements. Servers exchange what they know when they connect and now and then, and keep it on disk.
+Pure. An old disk image looks valid by itself, so detection relies on peers. A server's *mark* is the latest
+committed entry that it is known to have acknowledged. The leader derives marks from acknowledgments. Servers
+exchange marks on connecting and periodically, and persist them.
 
-A server whose log ends before its mark is *stale*: it has lost entries that it had acknowledged, perhaps more
-than any other server knows of, and perhaps votes. Until a leader has caught it up, it
+A server whose log ends before its mark is *stale*: it has lost acknowledged entries, possibly more than any
+peer knows of, and possibly votes. Until a leader has caught it up, a stale server:
 
-- neither campaigns nor votes. Even the newest log that is left may lack committed entries, and a leader with
-  that log would issue their fencing tokens again. If this leaves no quorum, an operator must run
-  `resplock restore`, which skips past all earlier tokens.
-- treats its vote as used in every term that a peer reports, because it may have voted there.
+- Neither campaigns nor votes. Even the most up-to-date remaining log may lack committed entries, and a leader
+  with that log would reissue their fencing tokens. If this leaves no quorum, an operator must run `resplock
+  restore`, which skips past all earlier tokens.
+- Treats its vote as used in every term that a peer reports, because it may have voted in that term.
 
-If this process had everything before, it has gone back in time: a virtual machine has resumed an old image of
-its memory. Then it must end, because it would name its clients and their requests in the log by numbers that
-it has used before.
+If a running process was caught up and then turns out to be stale, its VM was resumed from an old memory
+image. The process must exit, because it would reuse the numbers that identify its clients and their requests
+in the log.
 
-Invariants: a mark is an entry of the term in which it was committed, so a server that has forgotten nothing
-has it, and its log never ends before it (leader completeness, Raft paper, 5.4.3). Marks never go back.
+Invariants: a mark refers to an entry that was committed in its own term, so an intact log never ends before
+its mark (leader completeness, Raft paper, 5.4.3). Marks never decrease.
 
-This cannot find what no server remembers that is there. And it assumes that no leader is left from before the
-copy was put back, which takes longer than an election timeout.
+Limits: a loss goes undetected if no reachable server remembers the lost entries. Detection also assumes that
+no leader from before the restore is still active, because a restore takes longer than an election timeout.
 """
 
 from __future__ import annotations
@@ -35,11 +35,11 @@ from resplock.raft.roles import Role
 from resplock.types import Index, NodeId, Term
 
 _NOWHERE = (0, 0)
-"""The place in the log before its first entry."""
+"""The (term, index) before the first entry."""
 
 
 def report(replica: Replica) -> LogReport:
-    """Return what this server has to tell the others."""
+    """Return this server's last log position and the marks of all voters."""
     replica.note_marks()
     log = replica.log
     uuids = _voters(replica)[:MARKS_MAX]
@@ -52,7 +52,7 @@ def _voters(replica: Replica) -> list[str]:
 
 
 def remember(replica: Replica, marks: Iterable[Mark]) -> None:
-    """Take over what another server knows, or what this one has stored."""
+    """Merge marks from a peer or from disk, and check whether the local log is stale."""
     for mark in marks:
         replica.raise_mark(mark.uuid, mark.term, mark.index)
     mine = replica.marks.get(replica.config.uuid, _NOWHERE)
@@ -70,7 +70,7 @@ def mark_stale(replica: Replica) -> None:
 
 
 def take_report(replica: Replica, uuid: str, told: LogReport) -> None:
-    """Take what the server `uuid` has reported when it connected, before any message from it."""
+    """Process the report that the server `uuid` sent on connecting, before any of its Raft messages."""
     replica.reports[uuid] = told
     replica.reported_at[uuid] = replica.now
     remember(replica, told.marks)
@@ -79,7 +79,7 @@ def take_report(replica: Replica, uuid: str, told: LogReport) -> None:
 
 
 def _spend_vote(replica: Replica) -> None:
-    """Stop campaigning or leading, and give no vote in the newest term that was reported."""
+    """Stop campaigning or leading, and use up this server's vote in the highest reported term."""
     term, newest = replica.term, replica.term + TERM_JUMP_MAX
     for told in replica.reports.values():
         if term < told.term <= newest:
@@ -116,16 +116,17 @@ def stale_voters(replica: Replica) -> list[NodeId]:
 
 
 def heard_commit(replica: Replica, index: Index, term: Term) -> None:
-    """Note that the leader has committed everything up to `index`, whose entry is of `term`.
+    """Mark this server as caught up if it has reached the leader's commit index.
 
-    If that is the leader's own term, the leader knows all that is committed.
+    This requires the entry at `index` to be from the leader's own term. Only then does the leader's commit
+    index cover all committed entries.
     """
     if term == replica.term and replica.log.commit_index >= index:
         has_all(replica)
 
 
 def has_all(replica: Replica) -> None:
-    """Note that this server has everything that was committed until now."""
+    """Record that this server has every entry committed so far, so its log is not stale."""
     if replica.has_forgotten:
         replica.events.append(CaughtUp())
     replica.has_had_all, replica.has_forgotten = True, False

@@ -1,12 +1,11 @@
-"""The state of one server (Raft paper, figure 2), and the operations on it that several modules share.
+"""One server's Raft state (Raft paper, figure 2), and the operations on it that several modules share.
 
-Pure. `RaftCore` is the interface. Elections, replication, proposals and snapshots are functions of a
-`Replica`. All changes of the role, the term and the configuration are made here, so that they are in one
-place:
+Pure. `RaftCore` is the public interface. Elections, replication, proposals and snapshots are functions that
+take a `Replica`. All role and configuration changes go through this module. Invariants:
 
-- The term never falls, and the vote changes at most once in a term.
-- Role transitions are those of `roles.LEGAL_STEPS`.
-- The configuration in effect is always the log's newest, and `is_voter` and `progress` follow it.
+- The term never decreases, and the vote changes at most once per term.
+- Role transitions follow `roles.LEGAL_STEPS`.
+- The active configuration is always the latest one in the log; `is_voter` and `progress` reflect it.
 """
 
 from __future__ import annotations
@@ -49,11 +48,11 @@ from resplock.types import Index, NodeId, StampMs, Term
 
 NOBODY = ""
 """The value of `vote` while this server has not voted in its term."""
-_BATCH: Final = EntryKind.BATCH  # each command needs it, and to look it up takes long
+_BATCH: Final = EntryKind.BATCH  # cached: enum lookups are slow on the hot path
 
 
 class Replica:
-    """The state of one server. Other packages read it through `RaftCore`, and write only the clock."""
+    """One server's Raft state. `RaftCore` documents which attributes other packages may read and write."""
 
     __slots__ = (
         "appends_due",
@@ -130,31 +129,31 @@ class Replica:
         self.events: deque[RaftEvent] = deque(maxlen=EVENTS_MAX)
         """Transitions that the runtime has not logged yet, oldest first."""
 
-        # Durable (figure 2): the term, the vote, the log. `saved` is written, or is being written.
+        # Persistent state (figure 2). `saved` is the hard state that was last handed out to be written.
         self.saved: HardState = log.hard_state
         self.term = Term(self.saved.term)
         self.vote: str = self.saved.vote
         self.log = RaftLog(log, applied, config.tail_bytes_max)
         if self.log.last_term > self.term:
-            # The server crashed after writing a snapshot of a later term, and before that hard state.
+            # The server crashed after saving a snapshot from a later term, but before saving that term.
             self.term, self.vote = self.log.last_term, NOBODY
         self.skips = Skips()
-        """The commands that are left out. Only entries that are committed count."""
+        """The log's SKIP entries. A skip takes effect only once its entry is committed."""
         self.membership = read_membership(log, configuration, self.skips)
 
-        # What is remembered of this server and of others (see `recollection`).
+        # Stale disk detection (see `recollection`).
         self.has_forgotten = (self.log.last_term, self.log.last_index) < voting_mark
-        """Whether this server has lost entries that it had acknowledged."""
+        """Whether the log is stale: this server has lost entries that it had acknowledged."""
         if self.has_forgotten:
             self.events.append(StaleLogDetected(self.log.last_index))
         self.has_had_all = False
-        """Whether this server has had everything that was committed, at some time since it started."""
+        """Whether this server has had all committed entries at some point since startup."""
         self.has_gone_back = False
-        """Whether this process has forgotten something, so that it must end."""
+        """Whether this process was rolled back to an old memory image, and must exit."""
         self.marks: dict[str, tuple[int, int]] = {}
-        """The term and index of each server's mark, by uuid."""
+        """The (term, index) of each server's mark, by UUID."""
         self.reports: dict[str, LogReport] = {}
-        """What each other server has reported since this one started, by uuid."""
+        """The latest report from each peer since startup, by UUID."""
         self.reported_at: dict[str, int] = {}
         """The tick at which each of `reports` arrived."""
 
@@ -163,56 +162,57 @@ class Replica:
         self.is_voter = False
         self.member_kind: MemberKind | None = None
         self.is_unfit = False
-        """Whether others should lead, because the state machine of this server cannot be used."""
+        """Whether the local state machine is unusable, so another server should lead."""
         self.is_suspended = False
-        """Whether no entries are applied. The server goes on with everything else."""
+        """Whether applying entries is paused. Voting and replication continue."""
         self.heard_of_removal = False
-        """Whether another server has said that this one was removed, though its own log does not show it."""
+        """Whether a peer has reported this server's removal, which the local log does not show yet."""
 
-        # Time. `now` counts ticks. The node advances the replicated clock, see RaftCore.
+        # Time. `now` counts ticks. `Node` advances the replicated clock; see `RaftCore`.
         self.now = 0
         self.election_elapsed = 0
         self.election_timeout = 0
         self.heartbeat_elapsed = 0
         self.leader_heard_at = 0
-        """The tick at which any leader was last heard. For a lease, the start of the server counts too."""
+        """The tick of the last message from any leader. Starts at 0, so startup counts for a lease."""
         self.led_until = 0
         """The tick at which this server last stopped leading."""
         self.clock_ms = StampMs(0)
         self.heard_clock_ms = StampMs(0)
         self.heard_clock_term = Term(0)
 
-        # The state of the links (see `links`).
+        # Peer connections and early elections (see `links`).
         self.links_down: set[NodeId] = set()
-        """Peers without a link. Never iterated."""
+        """The disconnected peers. Never iterated, because set order is not deterministic."""
         self.plans_early_campaign = False
-        """Whether the runtime is to call `campaign_early`."""
+        """Whether an early election is scheduled."""
         self.early_campaign_ms: int | None = None
         self.early_votes = 0
 
-        # On a candidate: the answers so far, its own included.
+        # On a candidate: the votes received so far, including its own.
         self.votes_received: dict[NodeId, bool] = {}
-        # On a follower: the index up to which its log is known to match the present leader's.
+        # On a follower: the highest index known to match the current leader's log.
         self.verified_index = Index(0)
         # On a leader.
         self.progress: dict[NodeId, Progress] = {}
         self.voting_peers: list[Progress] = []
         self.term_start = Index(0)
-        """The index of the leader's no-op. The entries of its term are exactly those from here on."""
+        """The index of the leader's no-op, which is the first entry of its term."""
         self.uncommitted_bytes = 0
-        """The size of the entries that were proposed in this term and not yet handed out to be applied."""
+        """The total size of the entries that were proposed in this term and are not yet applied."""
         self.reads = ReadQueue()
         self.lease = Lease(config.lease_ms) if config.lease else None
         self.transferee: NodeId | None = None
-        """The server that the leadership is being transferred to."""
+        """The target of the leadership transfer in progress."""
         self.transfer_began = 0
         self.heartbeat_due = False
         self.appends_due = False
         self.lazy_appends_due = False
-        """Whether the appends that are due go to all followers, and not only to the eager ones."""
+        """Whether the next appends go to all followers, not just `eager_followers`."""
         self.quorum_first = False
-        """Whether only the eager followers are sent entries at once, and the others with the next tick; see
-        RaftCore."""
+        """Whether only `eager_followers` get new entries immediately, and the other followers on the next
+        tick; see `RaftCore`.
+        """
         self.eager_followers: frozenset[NodeId] = frozenset()
 
         # For the next Ready.
@@ -220,7 +220,7 @@ class Replica:
         self.to_send_after_persist: list[Message] = []
         self.snapshots_wanted: list[NodeId] = []
         self.installed: SnapshotMeta | None = None
-        # The Ready that is being worked on, and its entries unless they were replaced meanwhile.
+        # The outstanding Ready, and its entries unless a snapshot has since replaced them.
         self.outstanding: Ready | None = None
         self.persisting: tuple[Entry, ...] = ()
 
@@ -230,25 +230,26 @@ class Replica:
     # --- messages ---------------------------------------------------------------------------------
 
     def send(self, message: Message) -> None:
-        """Send a message once everything that was decided until now is durable."""
+        """Queue a message to be sent after all state changes so far are durable."""
         self.to_send_after_persist.append(message)
 
     def send_now(self, message: Message) -> None:
-        """Send a message without waiting for the disk. Only a leader may do so, once its term is durable."""
+        """Queue a message that does not wait for a sync. Only for a leader whose term is durable."""
         self.to_send_now.append(message)
 
-    # --- majorities ------------------------------------------------------------------------------
+    # --- quorums ---------------------------------------------------------------------------------
 
     def voters_without_promise(self) -> list[NodeId]:
-        """Return the voters whose settings do not cover this leader's lease, see `lease`."""
+        """Return the voters whose promise is missing or too short for this leader's lease; see `lease`."""
         if self.lease is None or self.role is not Role.LEADER:
             return []
         return [peer.id for peer in self.voting_peers if peer.leased_round < peer.acked_round]
 
     def reached_by_majority(self, own: int, of_peers: Iterable[int]) -> int:
-        """Return the largest value that a majority of the voters has reached.
+        """Return the largest value that a quorum of voters has reached.
 
-        own: this server's value, which counts if it is a voter. of_peers: the values of `voting_peers`.
+        own: this server's value, which counts only if it is a voter.
+        of_peers: the values of `voting_peers`.
         """
         values = [*of_peers, own] if self.is_voter else [*of_peers]
         values.sort()
@@ -257,7 +258,7 @@ class Replica:
     # --- marks (see `recollection`) ---------------------------------------------------------------
 
     def note_marks(self) -> None:
-        """Note, on a leader, what each voter has acknowledged of what was committed in this term."""
+        """On a leader, raise each voter's mark to the last committed entry of this term that it has."""
         commit_index = self.log.commit_index
         if self.role is not Role.LEADER or commit_index < self.term_start:
             return
@@ -269,14 +270,14 @@ class Replica:
                 self.raise_mark(uuid, self.term, min(index, commit_index))
 
     def raise_mark(self, uuid: str, term: int, index: int) -> None:
-        """Note that a server has acknowledged this committed entry. Earlier ones change nothing."""
+        """Raise a server's mark to (term, index). An older position is ignored."""
         if (term, index) > self.marks.get(uuid, (0, 0)):
             self.marks[uuid] = (term, index)
 
     # --- roles and terms -------------------------------------------------------------------------
 
     def set_role(self, role: Role) -> None:
-        """Change the role, by one of the steps in the drawing of `roles`."""
+        """Change the role. The transition must be in `roles.LEGAL_STEPS`."""
         assert may_become(self.role, role), f"from {self.role} to {role}"
         self.role = role
 
@@ -291,10 +292,10 @@ class Replica:
         return Role.FOLLOWER if needed else Role.LEARNER
 
     def become_follower(self, term: Term, leader_id: NodeId | None) -> None:
-        """Follow `leader_id` in `term`; None if the leader of that term is not known.
+        """Become a follower of `leader_id` in `term`. Pass None if the leader is unknown.
 
-        The election timer restarts only if there is a leader, or if this server was a candidate or leader.
-        A later term alone is no reason to wait longer (thesis 3.4).
+        The election timer restarts only if there is a leader, or if this server was a candidate or leader. A
+        higher term alone does not restart it (thesis 3.4).
         """
         assert term >= self.term, "the term never falls"
         assert leader_id != self.id
@@ -303,8 +304,8 @@ class Replica:
         if term > self.term:
             self.term = term
             self.vote = NOBODY
-            # Answers from an earlier term must not be sent any more. Before the next batch is durable,
-            # this term's leader may have truncated entries that such an answer acknowledges.
+            # Drop queued replies from the earlier term. Before the next batch is durable, the new leader may
+            # truncate entries that they acknowledge.
             self.to_send_after_persist.clear()
         if leader_id is not None or self.role is not self.passive_role:
             self.restart_election_timer()
@@ -317,7 +318,7 @@ class Replica:
         self.set_role(self.passive_role)
 
     def _stop_leading(self) -> None:
-        """Forget what only a leader knows. Its own clock becomes the last clock that it has heard."""
+        """Clear the leader-only state, and keep this server's clock as the last known leader clock."""
         assert self.heard_clock_term <= self.term
         self.note_marks()
         self.heard_clock_term, self.heard_clock_ms = self.term, self.clock_ms
@@ -333,14 +334,13 @@ class Replica:
             self.lease.end()
 
     def restart_election_timer(self) -> None:
-        """Restart the election timer with a new random timeout, which is what prevents split votes (thesis
-        3.4)."""
+        """Restart the election timer with a new random timeout, to avoid split votes (thesis 3.4)."""
         ticks = self.config.election_ticks
         self.election_elapsed = 0
         self.election_timeout = self.rng.randrange(ticks, 2 * ticks)
 
     def cancel_early_campaign(self) -> None:
-        """Cancel the early pre-vote, because there is a leader, or will be one."""
+        """Cancel any early election, because a leader exists or is about to be elected."""
         self.plans_early_campaign = False
         self.early_campaign_ms = None
         self.early_votes = 0
@@ -348,7 +348,7 @@ class Replica:
     # --- the log and its configuration ------------------------------------------------------------
 
     def append(self, entry: Entry) -> None:
-        """Append an entry to the log. A configuration takes effect at once (thesis 4.1)."""
+        """Append an entry to the log. A configuration takes effect immediately (thesis 4.1)."""
         self.log.append(entry)
         if entry.kind is _BATCH:
             return
@@ -359,16 +359,16 @@ class Replica:
             self.skips.put(entry)
 
     def truncate(self, first: Index) -> None:
-        """Drop the log from `first` on, and go back to the configuration before."""
+        """Truncate the log from `first` on, and roll back the configurations and skips in that suffix."""
         self.log.truncate(first)
         self.membership.truncate(first)
         self.skips.truncate(first)
         self.configuration_changed()
 
     def configuration_changed(self) -> None:
-        """Adapt the role and the peers to the configuration in effect.
+        """Update the role and the peers to match the active configuration.
 
-        A leader that the configuration does not contain leads on until it is committed (thesis 4.2.2).
+        A leader that removes itself keeps leading until the change is committed (thesis 4.2.2).
         """
         self.heard_of_removal = False
         self.is_voter = self.membership.has_voter(self.id, self.config.uuid)
@@ -395,25 +395,24 @@ class Replica:
             self.update_role()
 
     def learn_of_removal(self) -> None:
-        """Stop campaigning: the removal of this server is committed, although its own log does not show it
-        yet."""
+        """Stop campaigning, because a peer reported that this server's removal is committed."""
         self.heard_of_removal = True
         self._set_member_kind(MemberKind.NON_MEMBER)
         self.become_follower(self.term, None)
 
     @property
     def is_removed(self) -> bool:
-        """Whether this server knows that it was removed from the cluster for good."""
+        """Whether this server knows that it was permanently removed from the cluster."""
         committed = self.membership.committed(self.log.commit_index)
         return self.heard_of_removal or f"{self.id}/{self.config.uuid}" in committed.removed
 
     def update_role(self) -> None:
-        """Become a learner, or stop being one, as the configurations demand."""
+        """Switch to or from the learner role, as the configurations require."""
         if (self.role is Role.LEARNER) != (self.passive_role is Role.LEARNER):
             self.set_role(self.passive_role)
 
     def update_peers(self) -> None:
-        """Keep a Progress for every other member, and the existing ones as they are."""
+        """Ensure that `progress` tracks exactly the other members, preserving existing entries."""
         configuration = self.membership.configuration
         members = sorted(configuration.voters + configuration.learners, key=lambda each: each.id)
         self.progress = {
@@ -422,8 +421,7 @@ class Replica:
         self.voting_peers = [self.progress[id] for id in self.membership.voter_ids if id != self.id]
 
     def progress_of(self, member: Member) -> Progress:
-        """Return the member's Progress, which is a new one if the member replaces another server with the
-        same id."""
+        """Return the member's `Progress`, or a new one if the member is new or its UUID has changed."""
         known = self.progress.get(member.id)
         if known is not None and known.uuid == member.uuid:
             return known

@@ -1,14 +1,13 @@
-"""The leader's side of replication: sending entries and heartbeats, taking acknowledgements, and
-committing.
+"""The leader's side of log replication: send appends and heartbeats, process replies, and commit.
 
-Pure. Messages to followers are made in `flush`, when the next Ready is made, so that everything proposed in
-one turn of the runtime's loop is sent in one message.
+Pure. `flush` builds the messages when the next `Ready` is created, so everything proposed in one event-loop
+turn is sent together.
 
 Invariants:
 
-- An entry is committed once a majority has it durably AND it is of the leader's own term. Earlier entries
-  are committed with it, never by counting (Raft paper, 5.4.2, figure 8).
-- The leader counts towards that majority only for what its own disk holds (`RaftLog.stable_index`).
+- An entry is committed once it is durable on a quorum AND is from the leader's own term. Entries of earlier
+  terms are committed with it, never by counting replicas (Raft paper, 5.4.2, figure 8).
+- The leader counts toward the quorum only for entries that it has synced (`RaftLog.stable_index`).
 """
 
 from __future__ import annotations
@@ -52,7 +51,7 @@ def append(replica: Replica, entry: Entry) -> None:
 
 
 def tick(replica: Replica) -> None:
-    """Let a tick pass on a leader: send heartbeats, and step down if no quorum answers (thesis 6.2)."""
+    """Advance the leader's timers: schedule heartbeats, and step down without a quorum (thesis 6.2)."""
     replica.heartbeat_elapsed += 1
     if replica.heartbeat_elapsed >= replica.config.heartbeat_ticks:
         replica.heartbeat_elapsed = 0
@@ -79,7 +78,7 @@ def is_active(replica: Replica, progress: Progress) -> bool:
 
 
 def is_reachable(replica: Replica, progress: Progress) -> bool:
-    """Return whether the leader has heard from the server within an election timeout and has a link to it."""
+    """Return whether the follower is active (`is_active`) and connected."""
     return is_active(replica, progress) and progress.id not in replica.links_down
 
 
@@ -87,8 +86,7 @@ def is_reachable(replica: Replica, progress: Progress) -> bool:
 
 
 def choose_eager_followers(replica: Replica) -> None:
-    """Choose the followers that are sent entries at once: those that keep up. The others now get what they
-    lack."""
+    """Pick the most up-to-date followers to get new entries immediately, and flush to all followers."""
     there = [
         peer
         for peer in replica.voting_peers
@@ -102,9 +100,10 @@ def choose_eager_followers(replica: Replica) -> None:
 
 
 def _may_wait(replica: Replica, progress: Progress) -> bool:
-    """Return whether entries for this follower may wait for the next tick.
+    """Return whether appends to this follower can be deferred to the next tick.
 
-    They may as long as enough other followers make a majority with the leader, and no transfer is going on.
+    This requires that the eager followers form a quorum with the leader, and that no leadership transfer is
+    in progress.
     """
     return (
         replica.quorum_first
@@ -117,7 +116,7 @@ def _may_wait(replica: Replica, progress: Progress) -> bool:
 
 
 def followers_are_quorum(replica: Replica) -> bool:
-    """Return whether the followers that are sent entries at once are a majority without the leader."""
+    """Return whether the followers that get entries immediately form a quorum without the leader."""
     peers, quorum = replica.voting_peers, replica.membership.quorum
     if replica.quorum_first or len(peers) < quorum:
         return False
@@ -128,21 +127,20 @@ def followers_are_quorum(replica: Replica) -> bool:
 
 
 def successor(replica: Replica) -> Progress | None:
-    """Return the reachable voter that has most of the log, apart from the leader."""
+    """Return the most up-to-date reachable voter other than the leader."""
     there = [peer for peer in replica.voting_peers if is_reachable(replica, peer)]
     return max(there, key=lambda peer: peer.match_index, default=None)
 
 
 def hand_over(replica: Replica) -> None:
-    """Ask the transferee to become a candidate, once it has the whole log (thesis 3.10)."""
+    """Send TimeoutNow to the transferee if it has the whole log (thesis 3.10)."""
     assert replica.transferee is not None
     if replica.progress[replica.transferee].match_index == replica.log.last_index:
         replica.send_now(TimeoutNow(replica.term, replica.id, replica.transferee))
 
 
 def continue_transfer(replica: Replica) -> None:
-    """Repeat the request at each tick, because messages may be lost, and give up after an election
-    timeout."""
+    """Resend TimeoutNow on each tick in case it was lost. Abort the transfer after an election timeout."""
     if replica.now - replica.transfer_began >= replica.config.election_ticks:
         replica.transferee = None
     else:
@@ -153,11 +151,11 @@ def continue_transfer(replica: Replica) -> None:
 
 
 def flush(replica: Replica) -> None:
-    """Add the messages that are due for the followers to the next Ready."""
+    """Queue the heartbeats and appends that are due, for the next `Ready`."""
     if replica.reads.is_asked and not _answer_by_lease(replica):
         _begin_round(replica)
     elif replica.heartbeat_due and replica.lease is not None:
-        _begin_round(replica)  # so that the answers show when the heartbeats were sent
+        _begin_round(replica)  # the round ties each reply to a send time
     if replica.heartbeat_due:
         replica.heartbeat_due = False
         _send_heartbeats(replica)
@@ -170,8 +168,7 @@ def flush(replica: Replica) -> None:
 
 
 def _answer_by_lease(replica: Replica) -> bool:
-    """Answer the reads without a round, if no other server can lead now (thesis 6.4.1). Return whether that
-    was so."""
+    """Confirm the waiting reads if the lease is valid (thesis 6.4.1). Return whether it was valid."""
     if replica.lease is None or not replica.lease.holds(replica.clock_ms):
         return False
     replica.reads.answer_asked(replica.log.commit_index)
@@ -182,12 +179,12 @@ def _begin_round(replica: Replica) -> None:
     replica.reads.begin_round(replica.log.commit_index)
     if replica.lease is not None:
         replica.lease.sent(replica.reads.round, replica.clock_ms)
-    confirm_reads(replica)  # a sole voter confirms them alone
+    confirm_reads(replica)  # a sole voter is its own quorum
     replica.heartbeat_due = True
 
 
 def schedule_appends(replica: Replica, progress: Progress) -> None:
-    """Have the next Ready send entries to this follower, if there are any and it can take them."""
+    """Schedule appends for the next `Ready` if this follower needs entries and is not paused."""
     if replica.role is Role.LEADER and not progress.is_paused:
         if progress.has_to_send(replica.log.last_index):
             replica.appends_due = True
@@ -214,7 +211,7 @@ def _send_heartbeats(replica: Replica) -> None:
 
 
 def _send_appends(replica: Replica, progress: Progress) -> None:
-    """Send entries until there are no more, or the follower must answer first."""
+    """Send entries until the follower has been sent all of them, or flow control pauses it."""
     log = replica.log
     while not progress.is_paused and progress.has_to_send(log.last_index):
         prev_index = Index(progress.next_index - 1)
@@ -246,8 +243,7 @@ def _send_append(
 
 
 def _want_snapshot(replica: Replica, progress: Progress) -> None:
-    """Ask the runtime to send a snapshot, if the follower is active: the entries that it needs were
-    compacted."""
+    """Request a snapshot for a follower whose next entries were compacted, or pause it if it is inactive."""
     if is_active(replica, progress):
         progress.await_snapshot()
         replica.snapshots_wanted.append(progress.id)
@@ -255,11 +251,11 @@ def _want_snapshot(replica: Replica, progress: Progress) -> None:
         progress.pause()
 
 
-# --- answers -------------------------------------------------------------------------------------
+# --- replies ---------------------------------------------------------------------------------
 
 
 def on_append_reply(replica: Replica, message: AppendReply) -> None:
-    """Note whether a follower's log agrees with the leader's."""
+    """Update a follower's progress from an accepted or rejected append."""
     progress = replica.progress.get(message.from_id)
     if progress is None:
         return
@@ -271,7 +267,7 @@ def on_append_reply(replica: Replica, message: AppendReply) -> None:
 
 
 def on_heartbeat_reply(replica: Replica, message: HeartbeatReply) -> None:
-    """Note that a follower still follows this leader."""
+    """Process a heartbeat reply: confirm reads, update the match index, and recover from lost messages."""
     progress = replica.progress.get(message.from_id)
     if progress is None:
         return
@@ -288,8 +284,7 @@ def on_heartbeat_reply(replica: Replica, message: HeartbeatReply) -> None:
 
 
 def confirm_reads(replica: Replica) -> None:
-    """Confirm the ReadIndex rounds that a quorum has answered, and extend the lease by those that came with
-    promises."""
+    """Confirm the ReadIndex rounds that a quorum acknowledged, and extend the lease if it also promised."""
     rounds = [peer.acked_round for peer in replica.voting_peers]
     replica.reads.confirm(replica.reached_by_majority(replica.reads.round, rounds))
     if replica.lease is not None:
@@ -298,9 +293,9 @@ def confirm_reads(replica: Replica) -> None:
 
 
 def _make_up_for_loss(replica: Replica, progress: Progress, match_index: Index) -> None:
-    """Repeat what may have been lost: send the probe again, or ask how far the pipeline has come.
+    """Recover from possible message loss: resend the probe, or check a stalled pipeline.
 
-    match_index: up to where the follower says that its log agrees.
+    match_index: the match index in the follower's heartbeat reply.
     """
     match progress.state:
         case PeerState.PROBE:
@@ -316,8 +311,7 @@ def _make_up_for_loss(replica: Replica, progress: Progress, match_index: Index) 
 
 
 def _ask_where(replica: Replica, progress: Progress) -> None:
-    """Send an append without entries behind all that was sent, which is rejected if anything before it is
-    missing."""
+    """Send an empty append at `next_index`, which the follower rejects if it lacks any earlier entry."""
     prev_term = replica.log.term_at(Index(progress.next_index - 1))
     if prev_term is None:
         progress.probe_from(Index(progress.match_index + 1))
@@ -327,7 +321,7 @@ def _ask_where(replica: Replica, progress: Progress) -> None:
 
 
 def _on_match(replica: Replica, progress: Progress, match_index: Index) -> None:
-    """Note that the follower's log durably agrees with the leader's up to `match_index`."""
+    """Record that the follower has durably replicated up to `match_index`, and try to commit."""
     if not _may_be_end(replica, match_index):
         return
     if progress.accepted(match_index):
@@ -341,7 +335,7 @@ def _on_match(replica: Replica, progress: Progress, match_index: Index) -> None:
 
 
 def _may_be_end(replica: Replica, index: Index) -> bool:
-    """Return whether an entry of this log ends at `index`, if it is still kept: a peer may be wrong."""
+    """Validate an index from a peer: return whether it is the last index of an entry, or was compacted."""
     log = replica.log
     if index >= log.last_index:
         return index == log.last_index
@@ -350,7 +344,7 @@ def _may_be_end(replica: Replica, index: Index) -> bool:
 
 
 def _on_conflict(replica: Replica, progress: Progress, message: AppendReply) -> None:
-    """Go back, because the follower's log does not agree at the rejected `prev_index`."""
+    """Back up `next_index` after the follower rejected an append at `prev_index`."""
     if message.prev_index <= progress.match_index:
         _on_contradiction(replica, progress, message)
         return
@@ -359,7 +353,7 @@ def _on_conflict(replica: Replica, progress: Progress, message: AppendReply) -> 
             progress.probe_from(Index(progress.match_index + 1))
         case PeerState.PROBE:
             if message.prev_index != progress.next_index - 1:
-                return  # a late message: it does not answer the last probe
+                return  # a delayed reply to an earlier probe
             progress.probe_from(_backed_up(replica, progress, message))
         case PeerState.SNAPSHOT:
             return
@@ -367,10 +361,10 @@ def _on_conflict(replica: Replica, progress: Progress, message: AppendReply) -> 
 
 
 def _on_contradiction(replica: Replica, progress: Progress, message: AppendReply) -> None:
-    """Handle a follower that says that it does not have what it has acknowledged.
+    """Handle a follower that rejects an append at an index that it has already acknowledged.
 
-    Mostly this is a late message, and the logs agree by now. So the follower is asked again. If it says the
-    same, it has gone back in time: its machine has resumed an old image of its memory.
+    The reply is usually just delayed, so the leader asks again. A second rejection means that the follower
+    has lost entries, because its VM was resumed from an old memory image.
     """
     if message.prev_index < progress.match_index or progress.state is PeerState.SNAPSHOT:
         return
@@ -382,11 +376,11 @@ def _on_contradiction(replica: Replica, progress: Progress, message: AppendReply
 
 
 def _backed_up(replica: Replica, progress: Progress, message: AppendReply) -> Index:
-    """Return where to probe next: one term back, not one entry (Raft paper, end of 5.3).
+    """Return the next index to probe, backing up a whole term at a time (Raft paper, end of 5.3).
 
-    That is after the leader's own last entry of the conflicting term, if it has one, and otherwise at the
-    start of the follower's entries of that term. The follower's indexes may lie inside the leader's
-    entries, which are never split, so the result is rounded down to the start of an entry.
+    The result follows the leader's last entry of the conflicting term, if it has one. Otherwise it is the
+    follower's first index of that term. That index may fall inside one of the leader's entries, which are
+    never split, so it is rounded down to the start of the entry.
     """
     log = replica.log
     rejected = Index(message.prev_index)
@@ -401,7 +395,7 @@ def _backed_up(replica: Replica, progress: Progress, message: AppendReply) -> In
 
 
 def lost_link(replica: Replica, id: NodeId) -> None:
-    """Probe a follower whose link has broken, because messages may be lost."""
+    """Probe a follower whose connection broke, because in-flight messages may be lost."""
     progress = replica.progress.get(id)
     if progress is not None and progress.state is PeerState.REPLICATE:
         progress.probe_from(Index(progress.match_index + 1))
@@ -409,7 +403,7 @@ def lost_link(replica: Replica, id: NodeId) -> None:
 
 
 def link_is_back(replica: Replica, id: NodeId) -> None:
-    """Repeat the probe at once, because messages without a link were lost."""
+    """Resend the probe after a reconnect, because messages sent while disconnected were lost."""
     progress = replica.progress.get(id)
     if progress is not None and progress.state is PeerState.PROBE:
         progress.probe_sent = False
@@ -417,8 +411,7 @@ def link_is_back(replica: Replica, id: NodeId) -> None:
 
 
 def peer_restarted(replica: Replica, id: NodeId) -> None:
-    """Probe a restarted follower from the end of the log: it may have lost entries that it had
-    acknowledged."""
+    """Probe a restarted follower from the end of the log, since it may have lost acknowledged entries."""
     progress = replica.progress.get(id)
     if progress is not None:
         replica.note_marks()
@@ -430,8 +423,7 @@ def peer_restarted(replica: Replica, id: NodeId) -> None:
 
 
 def advance_commit(replica: Replica) -> None:
-    """Commit what a majority has. If this commits a configuration without the leader, the leader steps
-    down."""
+    """Commit the entries that are durable on a quorum. Step down if this commits the leader's removal."""
     log = replica.log
     index = majority_match(replica)
     if index <= log.commit_index or not may_commit_by_count(replica, index):
@@ -442,9 +434,7 @@ def advance_commit(replica: Replica) -> None:
     if not replica.has_had_all or replica.has_forgotten:
         recollection.has_all(replica)
     if not replica.is_voter and replica.membership.index <= index:
-        _send_heartbeats(
-            replica
-        )  # so that the others learn of the commit before they elect a leader
+        _send_heartbeats(replica)  # announce the commit before the next election
         heir = successor(replica)
         if heir is not None:
             replica.send_now(TimeoutNow(replica.term, replica.id, heir.id))
@@ -452,9 +442,10 @@ def advance_commit(replica: Replica) -> None:
 
 
 def _tell_removed(replica: Replica) -> None:
-    """Tell the servers that the configuration in effect removes, because it is being committed now.
+    """Notify the servers whose removal is being committed.
 
-    Nothing more is replicated to them. A server that misses this message is told when it asks for votes.
+    They receive no more entries. A server that misses the notice gets it in reply to its next pre-vote
+    request.
     """
     membership = replica.membership
     before = membership.committed(replica.log.commit_index).removed
@@ -475,7 +466,7 @@ def _tell_removed(replica: Replica) -> None:
 
 
 def majority_match(replica: Replica) -> Index:
-    """Return the index up to which a majority has the log durably."""
+    """Return the highest index that is durable on a quorum."""
     if replica.is_voter and not replica.voting_peers:
         return replica.log.stable_index
     matches = [peer.match_index for peer in replica.voting_peers]
@@ -483,5 +474,5 @@ def majority_match(replica: Replica) -> Index:
 
 
 def may_commit_by_count(replica: Replica, index: Index) -> bool:
-    """Return whether the entry at `index` is of the leader's term (Raft paper, 5.4.2)."""
+    """Return whether the entry at `index` is from the leader's term (Raft paper, 5.4.2)."""
     return index >= replica.term_start

@@ -1,4 +1,4 @@
-"""The roles of a server and the steps between them (Raft paper, figure 4; thesis 4.2.1, 9.6).
+"""Server roles and their legal transitions (Raft paper, figure 4; thesis 4.2.1, 9.6).
 
 Pure.
 
@@ -6,11 +6,11 @@ Pure.
     FOLLOWER ------------> PRE_CANDIDATE ------> CANDIDATE ------> LEADER
        ^  ^                  |   ^                 |  |              |
        |  +------------------+   +-----------------+  |              |
-       |    lost, or a leader      times out again    |              |
+       |    loses, or finds leader  times out again   |              |
        +----------------------------------------------+--------------+
-       |                  a leader, or a later term, is heard
+       |                  discovers a leader or a higher term
        v
-    LEARNER: a server that is not a voter in the current configuration, and does not lead
+    LEARNER: a server that is neither a voter in the active configuration nor the leader
 """
 
 from __future__ import annotations
@@ -19,20 +19,19 @@ import enum
 
 
 class Role(enum.Enum):
-    """The present role of a server."""
-
     FOLLOWER = "follower"
     PRE_CANDIDATE = "pre-candidate"
-    """Asks whether it would be elected, in its current term."""
+    """Runs a pre-vote, without incrementing its term."""
     CANDIDATE = "candidate"
     LEADER = "leader"
     LEARNER = "learner"
-    """Receives the log and never campaigns. This is a learner, a removed server, or a passive one, which no
-    configuration names: a new server, or one whose data directory was wiped."""
+    """Receives the log but never campaigns. Also the role of a server outside the configuration: one that is
+    new, was removed, or had its data directory wiped.
+    """
 
     @property
     def shown(self) -> str:
-        """The name of the role in RAFT.STATUS, which does not tell the two kinds of candidate apart."""
+        """The role's name in RAFT.STATUS, which shows a pre-candidate as a candidate."""
         return Role.CANDIDATE.value if self is Role.PRE_CANDIDATE else self.value
 
 
@@ -47,5 +46,5 @@ LEGAL_STEPS: dict[Role, frozenset[Role]] = {
 
 
 def may_become(old: Role, new: Role) -> bool:
-    """Return whether the drawing has this step."""
+    """Return whether the transition from `old` to `new` is legal."""
     return new is old or new in LEGAL_STEPS[old]

@@ -1,16 +1,16 @@
-"""Sends the file of a snapshot to a server that needs it, in chunks, and resumes after a broken link.
+"""The protocol for sending a snapshot file in chunks, and resuming after a broken connection.
 
-Pure. The sender offers a file, and the receiver says from which offset it wants it. Chunks follow within a
-window that the receiver's acknowledgements advance. At the end the receiver reports the outcome:
+Pure. The sender offers a file, and the receiver replies with the offset to start at. Chunks follow in a
+sliding window. Finally, the receiver reports the outcome:
 
-    Offer  ->                       what it is: a place in the log, a size, a CRC that identifies it
-           <-  Accept | Decline     go on at this offset; or it is not wanted
+    Offer  ->                       log position, size, and a CRC that identifies the file
+           <-  Accept | Decline     the offset to start at, or a rejection
     Chunk  ->
-           <-  Acknowledge          written up to here
-           <-  Done | Failed        the whole file is verified, durable and loaded; or it is not
+           <-  Acknowledge          the offset written so far
+           <-  Done | Failed        whether the file was verified, synced and loaded
 
-A broken link ends an attempt, and its `Sending`. `Receiving` outlives it: when the same file is offered
-again, it resumes where the last attempt ended. The runtime reads, writes, verifies and renames the files.
+A broken connection ends the attempt and its `Sending`. `Receiving` persists across attempts, so the transfer
+resumes if the same file is offered again. The runtime reads, writes, verifies and renames the files.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ from resplock.raft.messages import PeerError
 from resplock.types import Natural
 
 FRAME_BYTES_MAX = SNAPSHOT_CHUNK_BYTES_MAX + 64 * 1024
-"""The length of the longest message: a chunk, or an offer with a large configuration."""
+"""Maximum size of a message: a chunk, or an offer with a large configuration."""
 
 _Crc = Annotated[int, Meta(ge=0, lt=1 << 32)]
 _Data = Annotated[bytes, Meta(min_length=1, max_length=SNAPSHOT_CHUNK_BYTES_MAX)]
@@ -38,11 +38,11 @@ _Text = Annotated[str, Meta(max_length=1000)]
 
 
 class TransferError(ResplockError):
-    """Raised if the other side violates the protocol, or a chunk was damaged on its way."""
+    """The peer violated the transfer protocol, or a chunk was corrupted in transit."""
 
 
 class Offer(msgspec.Struct, frozen=True, array_like=True, tag=1):
-    """Offers a file. Two offers are of the same file exactly when they are equal."""
+    """Offers a snapshot file. Two offers refer to the same file if and only if they are equal."""
 
     meta: SnapshotMeta
     size: Natural
@@ -50,7 +50,7 @@ class Offer(msgspec.Struct, frozen=True, array_like=True, tag=1):
 
 
 class Chunk(msgspec.Struct, frozen=True, array_like=True, tag=2):
-    """Carries bytes of the file, from `offset` on."""
+    """A part of the file, starting at `offset`."""
 
     offset: Natural
     crc: _Crc
@@ -58,29 +58,29 @@ class Chunk(msgspec.Struct, frozen=True, array_like=True, tag=2):
 
 
 class Accept(msgspec.Struct, frozen=True, array_like=True, tag=3):
-    """Asks for the file from `offset` on: the receiver has what is before it."""
+    """Requests the file from `offset` on. The receiver already has the earlier bytes."""
 
     offset: Natural
 
 
 class Decline(msgspec.Struct, frozen=True, array_like=True, tag=4):
-    """Declines the file, because the receiver has all of it, or is receiving a newer one."""
+    """Declines the file: the receiver already has that state (`has_it`), or is receiving a newer file."""
 
     has_it: bool
 
 
 class Acknowledge(msgspec.Struct, frozen=True, array_like=True, tag=5):
-    """Says that the file is written up to `offset`."""
+    """Reports that the file is written up to `offset`."""
 
     offset: Natural
 
 
 class Done(msgspec.Struct, frozen=True, array_like=True, tag=6):
-    """Says that the receiver has the snapshot, durably."""
+    """Reports that the snapshot is durable on the receiver."""
 
 
 class Failed(msgspec.Struct, frozen=True, array_like=True, tag=7):
-    """Says that the receiver could not use the file."""
+    """Reports that the receiver could not use the file."""
 
     text: _Text
 
@@ -137,11 +137,11 @@ class Sending:
 
     @property
     def is_sent(self) -> bool:
-        """Whether the receiver has the whole file, and verifies it."""
+        """Whether the receiver has acknowledged the whole file. It may still be verifying it."""
         return self._accepted and self.acknowledged == self.offer.size
 
     def receive(self, message: FromReceiver) -> None:
-        """Take a message from the receiver. Raises TransferError if it makes no sense."""
+        """Process a message from the receiver. Raises TransferError on a protocol violation."""
         if self.outcome is not None:
             raise TransferError("the transfer is over")
         match message:
@@ -166,8 +166,10 @@ class Sending:
                 self.outcome, self.failure = Outcome.FAILED, text
 
     def next_range(self) -> tuple[int, int] | None:
-        """Return the offset and length of the bytes to send next. Return None while the window is full,
-        before the offer is accepted, and at the end."""
+        """Return the offset and length of the next chunk to send.
+
+        Return None before the offer is accepted, while the window is full, and after the last chunk.
+        """
         if not self._accepted or self.outcome is not None:
             return None
         length = min(self.offer.size - self._sent, SNAPSHOT_CHUNK_BYTES_MAX)
@@ -176,14 +178,14 @@ class Sending:
         return self._sent, length
 
     def chunk(self, offset: int, data: bytes) -> Chunk:
-        """Return the message for the bytes of `next_range`, and count it as sent."""
+        """Return the message for the range from `next_range`, and count it as sent."""
         assert offset == self._sent
         self._sent += len(data)
         return Chunk(offset, zlib.crc32(data), data)
 
 
 class Receiving:
-    """The part of a snapshot that a server has received so far, over all attempts."""
+    """The receiver's progress on a snapshot file, kept across attempts."""
 
     def __init__(self) -> None:
         self.offer: Offer | None = None
@@ -191,20 +193,22 @@ class Receiving:
         """The offset up to which the runtime has written the file."""
         self._taken = 0
         self._goes_on = False
-        """Whether the sender of this file has been heard from since an older offer was declined."""
+        """Whether the current transfer has made progress since an older offer was last declined."""
 
     @property
     def is_complete(self) -> bool:
-        """Whether the whole file is there, to be verified."""
+        """Whether the whole file is written and ready to be verified."""
         return self.offer is not None and self.offset == self.offer.size
 
     def offered(self, offer: Offer, wanted: bool) -> Accept | Decline:
-        """Answer an offer. wanted: whether it is newer than what this server has.
+        """Return the reply to an offer.
 
-        If the same file is offered again, it is resumed. A newer file replaces the present one: then the
-        offset is 0, and the runtime must drop what it has written. An older file is declined while the
-        transfer of the newer one makes progress. If that stops, its sender may be gone for good, and only
-        the older file may be available.
+        wanted: whether the snapshot is newer than this server's state.
+
+        An offer of the same file resumes the transfer. A newer file replaces the current one: the offset is
+        then 0, and the runtime must discard the partial file. An older file is declined while the current
+        transfer makes progress, but accepted if it stalls, because the newer file's sender may be gone
+        permanently.
         """
         if not wanted:
             return Decline(has_it=True)
@@ -219,7 +223,7 @@ class Receiving:
         return Accept(self.offset)
 
     def take(self, chunk: Chunk) -> None:
-        """Check a received chunk, which the runtime writes next. Raises TransferError."""
+        """Validate a received chunk before the runtime writes it. Raises TransferError."""
         if self.offer is None:
             raise TransferError("a chunk of a snapshot that was not offered")
         if chunk.offset != self._taken or chunk.offset + len(chunk.data) > self.offer.size:
@@ -229,14 +233,14 @@ class Receiving:
         self._taken += len(chunk.data)
 
     def wrote(self, chunk: Chunk) -> Acknowledge:
-        """Note that a chunk was written, and return its acknowledgement."""
+        """Record that a chunk was written, and return its acknowledgment."""
         assert chunk.offset == self.offset
         self.offset += len(chunk.data)
         self._goes_on = True
         return Acknowledge(self.offset)
 
     def reset(self) -> None:
-        """Forget the file, because it was adopted or is of no use."""
+        """Forget the current file, after it was installed or discarded."""
         self.offer = None
         self.offset = self._taken = 0
 

@@ -1,10 +1,10 @@
-"""Snapshots as the core sees them: a place in the log, and the configuration at that place.
+"""Snapshot installation and log compaction. The core sees only a snapshot's log position and configuration.
 
-Pure. The runtime takes, sends, receives and verifies them (Raft paper, section 7; thesis 5). A snapshot
-holds only committed entries, so it is right whichever server led when it was taken.
+Pure. The runtime creates, sends, receives and verifies snapshots (Raft paper, section 7; thesis 5). A
+snapshot covers only committed entries, so it is valid no matter which leader it came from.
 
-A server adopts one that is newer than what it has committed (`restore`). One that is not would bring nothing
-new, unless the state machine is at fault: then it replaces that alone (`resume`).
+`restore` installs a snapshot that is beyond the commit index. An older snapshot is useful only to resync a
+faulty state machine: `resume` handles that case, and keeps the log.
 """
 
 from __future__ import annotations
@@ -19,8 +19,7 @@ from resplock.types import Index, NodeId, Term
 
 
 def compacted(replica: Replica, meta: SnapshotMeta) -> None:
-    """Drop the log up to this server's own snapshot at `meta`, which is durable. Ignore all but newer
-    snapshots."""
+    """Compact the log up to the durable local snapshot `meta`, unless it is already compacted that far."""
     if meta.index <= replica.log.base.index:
         return
     assert replica.log.term_at(Index(meta.index)) in (meta.term, None), "not of this log"
@@ -30,18 +29,16 @@ def compacted(replica: Replica, meta: SnapshotMeta) -> None:
 
 
 def restore(replica: Replica, meta: SnapshotMeta) -> bool:
-    """Adopt a snapshot that the runtime has received, verified and made durable.
+    """Install a snapshot that the runtime has received, verified and synced.
 
-    Return True if the log and the state machine must be replaced, which the next Ready says. Return False
-    if the snapshot has nothing new, or if the log has all of it and can be applied instead.
+    Return True if the log and the state machine must be replaced; the next `Ready` then has `installed` set.
+    Return False if the snapshot is not newer than the commit index, or if the log already has its entries.
     """
     index = Index(meta.index)
     if replica.role is Role.LEADER or index <= replica.log.commit_index:
         return False
     if meta.term > replica.term:
-        replica.become_follower(
-            Term(meta.term), None
-        )  # a log cannot end in a later term than its server's
+        replica.become_follower(Term(meta.term), None)  # the term must not lag the log's last term
     replaces = not replica.log.has(index, Term(meta.term))
     if replaces:
         _replace_log(replica, meta)
@@ -52,8 +49,7 @@ def restore(replica: Replica, meta: SnapshotMeta) -> bool:
 
 
 def resume(replica: Replica, meta: SnapshotMeta) -> bool:
-    """Continue to apply the log behind a snapshot that has replaced the state machine; see
-    `RaftCore.resume`."""
+    """Resume applying entries after a snapshot has replaced the state machine; see `RaftCore.resume`."""
     assert replica.outstanding is None, "advance() first"
     log, index = replica.log, Index(meta.index)
     if not log.applied_index <= index <= log.commit_index or not log.has(index, Term(meta.term)):
@@ -64,7 +60,7 @@ def resume(replica: Replica, meta: SnapshotMeta) -> bool:
 
 
 def _replace_log(replica: Replica, meta: SnapshotMeta) -> None:
-    """Replace the log by the snapshot. Entries that are being written do not count any more."""
+    """Replace the log with the snapshot, and disregard any entries that are being written."""
     replica.log.replace_by(meta)
     replica.membership.restart(Index(meta.index), meta.configuration)
     replica.skips.truncate(Index(0))
@@ -74,7 +70,7 @@ def _replace_log(replica: Replica, meta: SnapshotMeta) -> None:
 
 
 def _tell_leader(replica: Replica, index: Index) -> None:
-    """Acknowledge the snapshot: it is durable, and agrees with any leader's log because it is committed."""
+    """Acknowledge the snapshot, which is durable, and matches any leader's log because it is committed."""
     replica.verified_index = Index(max(replica.verified_index, index))
     if replica.leader_id is not None:
         replica.send(
@@ -83,9 +79,9 @@ def _tell_leader(replica: Replica, index: Index) -> None:
 
 
 def report(replica: Replica, id: NodeId, index: Index, ok: bool) -> None:
-    """Note that a snapshot at `index` has arrived at a follower, or could not be sent.
+    """Record whether the snapshot at `index` was delivered to a follower.
 
-    After a failure, the next attempt waits until the follower answers a heartbeat.
+    After a failure, the next attempt waits for a heartbeat reply from the follower.
     """
     progress = replica.progress.get(id)
     if progress is None or progress.state is not PeerState.SNAPSHOT:

@@ -1,6 +1,6 @@
-"""The state of the consensus core for RAFT.STATUS.
+"""The Raft state that RAFT.STATUS reports.
 
-Pure. Times are in ticks, which only the runtime can turn into milliseconds.
+Pure. Times are in ticks; the runtime converts them to milliseconds.
 """
 
 from __future__ import annotations
@@ -14,12 +14,12 @@ from resplock.types import Index, NodeId, Term
 
 
 class PeerStatus(msgspec.Struct, frozen=True):
-    """The state of one other server, as the leader sees it."""
+    """The leader's view of one peer."""
 
     id: NodeId
     is_voter: bool
     state: str
-    """probe, replicate or snapshot."""
+    """The replication state: probe, replicate or snapshot."""
     next_index: Index
     match_index: Index
     is_active: bool
@@ -30,18 +30,18 @@ class PeerStatus(msgspec.Struct, frozen=True):
     replication_lag: int
     """The number of commands in the leader's log that the server is not known to have."""
     consecutive_failures: int
-    """The number of heartbeats without an answer since then, except for the last one, which may still be
-    answered."""
+    """The number of unanswered heartbeats since `last_active`, excluding the latest, which may be in
+    flight."""
     inflight_messages: int
     inflight_bytes: int
 
 
 class RaftStatus(msgspec.Struct, frozen=True):
-    """The state of one server."""
+    """One server's Raft state."""
 
     id: NodeId
     role: str
-    """leader, follower, candidate or learner."""
+    """The role: leader, follower, candidate or learner."""
     term: Term
     leader_id: NodeId | None
     last_log_index: Index
@@ -51,16 +51,14 @@ class RaftStatus(msgspec.Struct, frozen=True):
     snapshot_index: Index
     snapshot_term: Term
     removed: bool
-    """Whether the server was removed from the cluster, so that its data directory cannot become a member
-    again."""
+    """Whether the server was removed from the cluster. It cannot rejoin with the same data directory."""
     transferring_to: NodeId | None
-    """The server that the leadership is being transferred to."""
+    """The target of the leadership transfer in progress."""
     peers: tuple[PeerStatus, ...]
-    """Sorted by id; empty unless this server leads."""
+    """The other members, sorted by ID. Empty unless this server is the leader."""
 
 
 def status_of(replica: Replica) -> RaftStatus:
-    """Return the server's present state."""
     log = replica.log
     return RaftStatus(
         id=replica.id,

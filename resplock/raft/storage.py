@@ -1,8 +1,7 @@
-"""The interface through which the consensus core reads stable storage. The runtime and the simulator
-implement it.
+"""The Raft core's read-only view of stable storage, implemented by the server and the simulator.
 
-Pure. The interface has no writes, because the core never writes: it returns a `Ready` that says what must
-be durable before which messages may be sent.
+Pure. The core never writes. Instead, it returns a `Ready` that specifies what to persist before which
+messages may be sent.
 """
 
 from __future__ import annotations
@@ -14,19 +13,19 @@ from resplock.types import Index, Term
 
 
 class LogReader(Protocol):
-    """The log as far as it was written. At a start, all that is found of it is durable."""
+    """Read access to the written part of the log. At startup, all of its content is durable."""
 
     @property
     def hard_state(self) -> HardState:
-        """The last hard state that was made durable; HardState() in an empty directory."""
+        """The last durable hard state; `HardState()` for an empty data directory."""
 
     @property
     def snapshot(self) -> SnapshotMeta:
-        """The newest durable snapshot's place in the log; SnapshotMeta() if there is none."""
+        """The metadata of the latest durable snapshot; `SnapshotMeta()` if there is none."""
 
     @property
     def first_index(self) -> Index:
-        """The first index of the oldest entry that is kept."""
+        """The first index of the oldest retained entry."""
 
     @property
     def last_index(self) -> Index:
@@ -40,9 +39,8 @@ class LogReader(Protocol):
         None."""
 
     def entries(self, first: Index, limit_bytes: int) -> list[Entry]:
-        """Return the entries from the one that begins at `first` on: at least one, up to about
-        `limit_bytes`.
+        """Return up to about `limit_bytes` of entries, at least one, starting with the entry at `first`.
 
-        The result is empty if `first` is past the last index. `first` must be the first index of an entry
-        that is kept.
+        `first` must be the first index of a retained entry, or past the last index, which gives an empty
+        list.
         """
