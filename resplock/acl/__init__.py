@@ -1,11 +1,11 @@
-"""Redis's access rules: what the words of ACL SETUSER mean, and what they allow.
+"""Redis ACLs: parse the rules of ACL SETUSER, and check permissions against them.
 
-Pure. Clients' commands are checked by the node that they are connected to, and those of scripts by every
-replica.
+Pure. A client's commands are checked by the node that it is connected to. A script's commands are checked by
+every replica.
 
-    catalogue.py   the commands with their categories, as the rules see them
-    rules.py       from the words of ACL SETUSER to a `User`, and back to words
-    permissions.py whether a user may call a command, and use a key or a channel
+    catalogue.py   commands and their ACL categories
+    rules.py       parses ACL SETUSER rules into a `User`, and formats a `User` as rules
+    permissions.py checks a user's access to commands, keys and channels
 
-The errors are Redis 7.2's, word for word, and so are the verdicts.
+Decisions and error messages match Redis 7.2 exactly.
 """

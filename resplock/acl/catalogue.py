@@ -1,4 +1,4 @@
-"""The commands with their categories, as access rules see them.
+"""Commands and their ACL categories.
 
 Pure.
 """
@@ -10,21 +10,22 @@ from typing import NamedTuple, TypeAlias
 
 
 class Subject(NamedTuple):
-    """A command or subcommand."""
+    """A command or subcommand, as ACL rules refer to it."""
 
     name: str
-    """As COMMAND shows it: `client|id`."""
+    """The name as COMMAND shows it, such as `client|id`."""
     categories: frozenset[str]
-    """Its own, and those of the command that it is a part of: a rule for that one applies to both."""
+    """The command's categories, plus its parent's, because a rule for the parent also covers subcommands."""
     parent: str = ""
     has_subcommands: bool = False
     needs_no_login: bool = False
-    """Whether everybody may call it, such as AUTH."""
+    """Whether the command is exempt from ACL checks, like AUTH."""
 
 
 Catalogue: TypeAlias = Mapping[str, Subject]
-"""All known commands by name. Those of Redis that resplock does not support are among them: rules that come
-from a Redis server name them."""
+"""All known commands by name. Includes unsupported Redis commands, because rules copied from a Redis server
+may name them.
+"""
 
 CATEGORIES = frozenset(
     [
@@ -55,7 +56,7 @@ CATEGORIES = frozenset(
         "raft",
     ]
 )
-"""The categories of Redis, of the modules that Redis 8 includes, and our own."""
+"""The ACL categories of Redis, of the modules bundled with Redis 8, and of resplock."""
 
 KEYLESS_IN_SCRIPTS: Mapping[bytes, Subject] = {
     b"DBSIZE": Subject("dbsize", frozenset({"keyspace", "read", "fast"})),

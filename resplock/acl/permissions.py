@@ -1,6 +1,6 @@
-"""Whether a user may call a command, and use a key or a channel.
+"""Check a user's access to commands, keys and channels.
 
-Pure. As in Redis, one selector must allow the command with all its keys and channels.
+Pure. As in Redis, a single selector must allow the command together with all its keys and channels.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ _ONLY_EMPTY: Final = b"".__eq__
 
 
 class Reason(StrEnum):
-    """What a user lacks permission for, in the words of ACL LOG."""
+    """The kind of permission that is missing, as ACL LOG names it."""
 
     COMMAND = "command"
     KEY = "key"
@@ -28,7 +28,7 @@ class Reason(StrEnum):
 
 
 class KeyUse(NamedTuple):
-    """A key that a command uses."""
+    """A command's read or write access to a key."""
 
     key: bytes
     reads: bool
@@ -36,27 +36,27 @@ class KeyUse(NamedTuple):
 
 
 class ChannelUse(NamedTuple):
-    """A channel that a command uses, or a pattern of channels to subscribe to."""
+    """A command's access to a channel, or to a channel pattern that it subscribes to."""
 
     name: bytes
     is_pattern: bool = False
 
 
 class Denial(NamedTuple):
-    """Why a user may not call a command."""
+    """Why an ACL check failed."""
 
     reason: Reason
     subject: bytes
-    """The command, the key or the channel."""
+    """The name of the denied command, key or channel."""
 
     def error(self, user: User) -> CommandError:
-        """Return the error that the client gets."""
+        """Return the NOPERM error for the client."""
         if self.reason is Reason.COMMAND:
             return CommandError(self.explained(user), "NOPERM")
         return CommandError(f"No permissions to access a {self.reason}", "NOPERM")
 
     def explained(self, user: User) -> str:
-        """Return the reason with the name of what may not be used, as ACL DRYRUN tells it."""
+        """Return a message that names the denied command, key or channel, as ACL DRYRUN shows it."""
         who, subject = _text(user.name), _text(self.subject)
         if self.reason is Reason.COMMAND:
             return f"User {who} has no permissions to run the '{subject}' command"
@@ -64,7 +64,7 @@ class Denial(NamedTuple):
 
 
 class _Rights:
-    """What one selector allows."""
+    """The permission checks for one selector, with its patterns compiled."""
 
     def __init__(self, selector: Selector) -> None:
         self.selector = selector
@@ -106,7 +106,7 @@ class _Rights:
 
 
 class Permissions:
-    """What a user may do."""
+    """The permission checks for one user, across all selectors."""
 
     def __init__(self, user: User) -> None:
         self.user = user
@@ -114,7 +114,7 @@ class Permissions:
 
     @cached_property
     def has_full_access(self) -> bool:
-        """Whether nothing has to be checked."""
+        """Whether the user may access all commands, keys and channels, so checks can be skipped."""
         return any(
             each.selector.commands == ALL_COMMANDS and each.has_all_keys and each.has_all_channels
             for each in self._rights
@@ -122,7 +122,7 @@ class Permissions:
 
     @cached_property
     def simple_keys(self) -> Callable[[bytes], bool] | None:
-        """Return whether any command may use a key, if one answer holds for all commands; else None."""
+        """A fast predicate for key access; None if access depends on the command or the access mode."""
         [first, *others] = self._rights
         if others or not all(rule.reads and rule.writes for rule in first.selector.keys):
             return None
@@ -140,9 +140,9 @@ class Permissions:
         keys: Sequence[KeyUse],
         channels: Sequence[ChannelUse],
     ) -> Denial | None:
-        """Return why the user may not call a command, or None if it may.
+        """Return why the user may not run the command, or None if it is allowed.
 
-        If several selectors deny it for different reasons, the one that came nearest counts, as in Redis.
+        If several selectors deny it, report the one that came closest to allowing it, as Redis does.
         """
         nearest = (0, 0, Denial(Reason.COMMAND, subject.name.encode()))
         for rights in self._rights:
@@ -163,7 +163,7 @@ class Permissions:
     def denial_in_script(
         self, command: bytes, keys: Sequence[KeyUse], channels: Sequence[ChannelUse]
     ) -> Denial | None:
-        """Return why a script may not call a command for the user, or None if it may."""
+        """Return why a script running as this user may not call the command, or None if it is allowed."""
         reason = Reason.COMMAND
         for rights in self._rights:
             if not rights.allows_in_script(command):
@@ -177,15 +177,15 @@ class Permissions:
         return Denial(reason, command.lower())
 
     def may_subscribe(self, use: ChannelUse) -> bool:
-        """Return whether the user may subscribe to a channel by any command."""
+        """Return whether any selector allows the channel, regardless of the command."""
         return any(rights.allows_channel(use) for rights in self._rights)
 
     def may_read(self, key: bytes) -> bool:
-        """Return whether the user may read a key by any command."""
+        """Return whether any selector allows reading the key, regardless of the command."""
         return any(rights.allows_key(KeyUse(key, True, False)) for rights in self._rights)
 
     def may_read_all(self, command: Subject | bytes) -> bool:
-        """Return whether the user may read all keys by a command, which only has a name within scripts."""
+        """Return whether the user may read all keys with `command`. Scripts pass the command's name."""
         return any(
             each.allows_in_script(command)
             if isinstance(command, bytes)
@@ -195,7 +195,7 @@ class Permissions:
         )
 
     def may_write(self, key: bytes) -> bool:
-        """Return whether the user may write a key by any command."""
+        """Return whether any selector allows writing the key, regardless of the command."""
         return any(rights.allows_key(KeyUse(key, False, True)) for rights in self._rights)
 
 
@@ -203,7 +203,7 @@ _Use: TypeAlias = KeyUse | ChannelUse
 
 
 def _first(uses: Sequence[_Use], allows: Callable[..., bool]) -> int | None:
-    """Return the position of the first use that is not allowed."""
+    """Return the position of the first denied key or channel; None if all are allowed."""
     return next((at for at, use in enumerate(uses) if not allows(use)), None)
 
 
@@ -222,7 +222,7 @@ def _text(name: bytes) -> str:
 def callable_in_scripts(
     selector: Selector, subjects: Iterable[Subject]
 ) -> tuple[bytes, ...] | None:
-    """Return those of the commands that a selector lets scripts call, in capitals; None for all."""
+    """Return the upper-case names of the `subjects` that the selector allows; None if it has +@all only."""
     if selector.commands == ALL_COMMANDS:
         return None
     rights = _Rights(selector)

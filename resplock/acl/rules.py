@@ -1,7 +1,6 @@
-"""From the words of ACL SETUSER to a `User`, and back to words.
+"""Parse ACL SETUSER rules into a `User`, and format a `User` as rules.
 
-Pure. Each word changes one thing of the user, in the order given. The first selector has the rules outside
-of parentheses.
+Pure. Rules are applied in order. The first (root) selector holds the rules outside parentheses.
 """
 
 from __future__ import annotations
@@ -39,21 +38,21 @@ _FIRST_OF_SUBCOMMAND: Final = "Allowing first-arg of a subcommand is not support
 _DATABASE_RULES: Final = "Restricting a user to some databases is not supported"
 _HASH: Final = re.compile(rb"[0-9a-f]{64}")
 _MODULE_COMMAND: Final = re.compile(r"(bf|cf|cms|_?ft|json|tdigest|topk|ts)\.[a-z_]+(\|[a-z_]+)?")
-"""The commands of the modules that Redis 8 includes. Rules may name them, without any effect."""
+"""Matches the commands of the modules bundled with Redis 8. Rules may name them, but have no effect."""
 _BOUND: Final = re.compile(rb"max-(commands|connections|locks|waiters)=([0-9]{1,9})", re.IGNORECASE)
 
 
 class RuleError(ValueError):
-    """A word means nothing, or not here."""
+    """An ACL rule is invalid, or is not allowed in this position."""
 
 
 def password_hash(password: bytes) -> str:
-    """Return a password as users have it."""
+    """Return the SHA-256 hex digest under which a password is stored."""
     return sha256(password).hexdigest()
 
 
 def modified(user: User, words: Sequence[bytes], catalogue: Catalogue) -> User:
-    """Return the user, changed by the words of ACL SETUSER. Raises CommandError with Redis's text."""
+    """Apply ACL SETUSER rules, and return the new user. Raises CommandError with Redis's message."""
     for word in _merged(words):
         try:
             user = _change(user, word, catalogue)
@@ -71,7 +70,7 @@ def size_of(user: User) -> int:
 
 
 def _merged(words: Sequence[bytes]) -> list[bytes]:
-    """Return the words, with those of each selector in one: clients send `(+get` and `~a)` separately."""
+    """Join each parenthesized selector into one word, since clients send `(+get` and `~a)` separately."""
     merged: list[bytes] = []
     selector: list[bytes] = []
     for word in words:
@@ -91,7 +90,7 @@ def _merged(words: Sequence[bytes]) -> list[bytes]:
 
 
 def _change(user: User, word: bytes, catalogue: Catalogue) -> User:
-    """Return the user, changed by one word. Raises RuleError."""
+    """Return the user with one rule applied. Raises RuleError."""
     if not word:
         return user
     simple = _OF_USERS.get(word.lower())
@@ -118,7 +117,7 @@ _OF_USERS: Final[dict[bytes, Callable[[User], User]]] = {
     b"resetpass": lambda user: replace(user, needs_no_password=False, passwords=()),
     b"clearselectors": lambda user: replace(user, selectors=user.selectors[:1]),
     b"reset": lambda user: User(user.name, changed_at=user.changed_at),
-    # What RESTORE is given is always checked.
+    # No-ops: RESTORE payloads are always validated.
     b"sanitize-payload": lambda user: user,
     b"skip-sanitize-payload": lambda user: user,
 }
@@ -141,7 +140,7 @@ def _change_passwords(user: User, word: bytes) -> User:
 
 
 def _changed_selector(selector: Selector, word: bytes, catalogue: Catalogue) -> Selector:
-    """Return the selector, changed by one word. Raises RuleError."""
+    """Return the selector with one rule applied. Raises RuleError."""
     low = word.lower()
     if low in (b"allkeys", b"~*"):
         return replace(selector, keys=(ALL_KEYS,))
@@ -200,7 +199,7 @@ def _checked_pattern(pattern: bytes) -> bytes:
 
 
 def _command_rule(rule: str, catalogue: Catalogue) -> str:
-    """Return a rule about commands, with the full name of the command. Raises RuleError."""
+    """Validate and return a `+` or `-` rule for a command or category. Raises RuleError."""
     sign, name = rule[0], rule[1:]
     if name.startswith("@"):
         if name[1:] not in CATEGORIES:
@@ -222,15 +221,15 @@ def _command_rule(rule: str, catalogue: Catalogue) -> str:
 
 
 def _is_replaced(old: str, new: str) -> bool:
-    """Return whether a newer rule makes an older one superfluous: for the same name, or for a part of it."""
+    """Return whether a rule for `new` supersedes one for `old`: the same name, or a subcommand of it."""
     return old != "@all" and (old == new or old.startswith(new + "|"))
 
 
-# --- back to words -------------------------------------------------------------------------------
+# --- formatting ----------------------------------------------------------------------------------
 
 
 def described(user: User) -> str:
-    """Return the words that make such a user, as ACL LIST shows them."""
+    """Format a user's rules as ACL LIST shows them."""
     words = ["on" if user.is_on else "off"]
     if user.needs_no_password:
         words.append("nopass")
@@ -243,7 +242,7 @@ def described(user: User) -> str:
 
 
 def bounds_of(bounds: Bounds) -> dict[str, int]:
-    """Return the limits of a user by name."""
+    """Return a user's quotas by name."""
     return {name: getattr(bounds, name) for name in bounds.__struct_fields__}
 
 
@@ -255,12 +254,12 @@ def _selector_words(selector: Selector) -> str:
 
 
 def key_words(selector: Selector) -> str:
-    """Return the patterns of keys as words."""
+    """Format the selector's key patterns as ACL rules."""
     return " ".join(map(_key_word, selector.keys))
 
 
 def channel_words(selector: Selector) -> str:
-    """Return the patterns of channels as words."""
+    """Format the selector's channel patterns as ACL rules."""
     return " ".join("&" + _text(each) for each in selector.channels)
 
 
