@@ -1,39 +1,40 @@
-"""Operations: what clients ask of the lock table, and how it answers.
+"""The state machine's requests and answers.
 
-`resp` turns a command into an Operation or a Query, and the Result into a reply. `state` applies operations
-and answers queries. They share these types, and neither imports the other. Each request stands beside its
-answers:
+`resp` turns a command into an `Operation` (a write) or a `Query` (a read), and turns the `Result` into a
+reply. `state` applies operations and answers queries. The two packages share these types and do not import
+each other. Each module defines requests together with their answers:
 
-    locks         acquire, renew and release locks
-    queue         wait for a lock
-    views         look at locks
-    strings       Redis's commands on string keys
-    keys          Redis's commands on keys of any type
-    hashes        Redis's commands on hashes and sets
-    sets          Redis's commands that combine sets and sorted sets
-    sorted_sets   Redis's commands on sorted sets
-    lists         Redis's commands on lists
-    blocking_pops BLPOP and its relatives
+    locks         acquiring, renewing and releasing locks
+    queue         waiting for a lock
+    views         inspecting locks
+    strings       Redis string commands
+    keys          Redis commands for keys of any type
+    hashes        Redis hash commands, and commands common to all collections
+    sets          Redis commands that move, pop and combine set members
+    sorted_sets   Redis sorted set commands
+    lists         Redis list commands
+    blocking_pops BLPOP and the other blocking pops
     sorting       SORT
     messages      PUBLISH
-    scripts       scripts, and libraries of functions
-    users         users and their permissions
+    scripts       scripts and function libraries
+    users         ACL users and their permissions
     transactions  MULTI and WATCH, and the unions of all these types
-    upkeep        operations that nodes propose themselves
-    senders       the clients that have sent the operations of an entry
-    encoding      the commands of an entry as bytes
-    events        ends of waits, and events for subscribers
-    common        types and answers that several of them share
-    failures      reasons why a node has no answer
+    upkeep        internal operations that nodes propose themselves
+    senders       the clients that sent an entry's operations
+    encoding      the encoding of an entry's payload
+    events        wait completions, and events for subscribers
+    common        shared types and answers
+    failures      results for commands that got no answer from the state machine
 
-Pure. Operations are the commands of the Raft log. All commands of one entry are encoded as one msgpack array,
-so their tags and the order of their fields are a durable format. Queries and answers travel between nodes.
-New fields go to the end, with a default that means "as before"; a test keeps the bytes of every released
-version. Operations and queries have separate tags: `Acquire` and `GetLock` are both 1. To be an operation, a
-query is wrapped in a `Look`.
+Pure. Operations are the commands in the Raft log, and each entry encodes them as one msgpack array, so their
+tags and field order are an on-disk format. Queries and answers are a wire format between nodes. Add new
+fields only at the end, with a default that preserves the old behavior; a test checks the bytes from every
+release. Operations and queries have separate tag spaces (`Acquire` and `GetLock` are both 1), so a query
+enters the log wrapped in a `Look`.
 
-Times: `ttl_ms` is a duration in milliseconds. 0 means no expiry, and KEEP_TTL (-1) leaves the TTL of the hold
-as it is. A `version` of 0 means that none was given. Metadata is ((field, value), ...) as it was sent.
+Common fields: `ttl_ms` is a duration in milliseconds, where 0 means no expiry and `KEEP_TTL` (-1) leaves the
+TTL unchanged. `version` is a fencing token, where 0 means that none was given. `metadata` holds (field,
+value) pairs as the client sent them. A *hold* is one owner's claim on a lock.
 """
 
 from resplock.operations.blocking_pops import *

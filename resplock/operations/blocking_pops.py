@@ -1,6 +1,6 @@
-"""Redis's commands that wait for the elements of a list or a sorted set.
+"""Redis's blocking pops on lists and sorted sets.
 
-Pure. See the package for how these are stored.
+Pure. See the package docstring for the encoding rules.
 """
 
 from __future__ import annotations
@@ -18,15 +18,15 @@ from resplock.types import LockName, Natural
 
 
 class TakeItem(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=69):
-    """BLPOP, BRPOP, BLMPOP, BZPOPMIN, BZPOPMAX, BZMPOP, BLMOVE, BRPOPLPUSH: take an element from an end of
-    the first key that has any.
+    """BLPOP, BRPOP, BLMPOP, BZPOPMIN, BZPOPMAX, BZMPOP, BLMOVE, BRPOPLPUSH: pop from the first non-empty key.
 
-    Without any, a `client` waits for one, for ever if `wait_ms` is 0. With no client there is no waiting.
-    `moves`: the item goes to an end of the second list, and only the first one is taken from.
+    - If all keys are empty, `client` waits for `wait_ms` (0 means forever). Without a `client`, the command
+      does not wait.
+    - `moves`: pop only from the first key, and push the item onto the second.
+    - `kind`: the type of the keys. The front of a sorted set has the lowest scores.
+    - `count`: the maximum number of elements to pop.
 
-    `kind`: what the keys are. The front of a sorted set has the lowest scores. `count`: take up to so many.
-
-    Answers: Taken; Bulk if it `moves`; Blocked, or NoItem.
+    Answers: Taken, or Bulk with `moves`; Blocked; NoItem.
     """
 
     names: tuple[LockName, ...]
@@ -40,12 +40,12 @@ class TakeItem(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=69):
 
     @property
     def sources(self) -> tuple[LockName, ...]:
-        """The keys that an element may be taken from."""
+        """The keys to pop from."""
         return self.names[:1] if self.moves else self.names
 
 
 class PoppedMember(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=97):
-    """One member with its score, and the key that it was taken from."""
+    """A popped sorted set member, with its score and key."""
 
     name: LockName
     member: bytes
@@ -53,7 +53,7 @@ class PoppedMember(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=9
 
     @property
     def pairs(self) -> tuple[tuple[bytes, float], ...]:
-        """The same as in PoppedScores."""
+        """The member and score, in the same form as `PoppedScores.pairs`."""
         return ((self.member, self.score),)
 
 
@@ -61,10 +61,10 @@ Popped: TypeAlias = PoppedItems | PoppedScores | PoppedMember
 
 
 class Taken(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=83):
-    """An item, and the list that it was taken from.
+    """The result of a blocking pop, and the key that it came from.
 
-    `ticket` is the log index of the command, 0 within a transaction: the node of the client reports by it
-    what became of the item. `popped` has what was taken if it is not one item of a list.
+    `ticket` is the command's log index (0 inside a transaction), which the client's node uses to report the
+    delivery in `ReportItems`. `item` holds a single list item, and `popped` holds any other result.
     """
 
     name: LockName
@@ -74,7 +74,7 @@ class Taken(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=83):
 
     @property
     def size(self) -> int:
-        """About how many bytes were taken."""
+        """The approximate size of the popped data, in bytes."""
         if self.popped is None:
             return len(self.item)
         if isinstance(self.popped, PoppedItems):

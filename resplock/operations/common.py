@@ -1,6 +1,6 @@
-"""Types and answers that several kinds of operations share.
+"""Types and answers shared by several kinds of operations.
 
-Pure. The package's docstring describes how they are stored.
+Pure. See the package docstring for the encoding rules.
 """
 
 from __future__ import annotations
@@ -14,10 +14,10 @@ from resplock import limits
 from resplock.types import Natural, NodeId
 
 KEEP_TTL = -1
-"""A `ttl_ms` that leaves the TTL as it is."""
+"""The `ttl_ms` value that leaves the TTL unchanged."""
 
 ALL_DATABASES = -1
-"""A `db` that stands for every database."""
+"""The `db` value that selects every database."""
 
 Metadata: TypeAlias = tuple[tuple[bytes, bytes], ...]
 """Pairs of (field, value), as the client sent them."""
@@ -32,9 +32,9 @@ Priority: TypeAlias = Annotated[int, Meta(ge=limits.PRIORITY_MIN, le=limits.PRIO
 
 
 class ClientId(msgspec.Struct, frozen=True, order=True, gc=False, array_like=True):
-    """A client's connection, as the log names it: its waits and its ONCLOSE holds end with it.
+    """Identifies a client connection in the log. Its waits and ONCLOSE holds end when it closes.
 
-    `incarnation` changes with each start of the node's process; `serial` counts its connections.
+    `incarnation` changes each time the node's process starts; `serial` numbers that process's connections.
     """
 
     node: NodeId
@@ -43,18 +43,18 @@ class ClientId(msgspec.Struct, frozen=True, order=True, gc=False, array_like=Tru
 
 
 class Done(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=11):
-    """The operation was carried out, and there is nothing to say about it."""
+    """The operation succeeded, and has no return value."""
 
 
 class Refused(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=48):
-    """The command contradicts the state of the table. `code` and `text` make up the error reply."""
+    """The state machine rejected the command. `code` and `text` form the error reply."""
 
     text: str
     code: str = "ERR"
 
 
 class Busy(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=14):
-    """A limit was reached, and nothing was done. `what` names the limit."""
+    """The command hit a limit and had no effect. `what` describes the limit."""
 
     what: str
 

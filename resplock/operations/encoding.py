@@ -1,6 +1,6 @@
-"""How the commands of one log entry are encoded.
+"""Encode and decode the commands of a log entry.
 
-Pure. The package's docstring describes the format.
+Pure. See the package docstring for the encoding rules.
 """
 
 from __future__ import annotations
@@ -17,17 +17,17 @@ _decoder: Final = msgspec.msgpack.Decoder(list[Operation | Senders])
 
 
 def encode_batch(operations: list[Operation], senders: Senders | None = None) -> bytes:
-    """Encode the commands of one entry. senders: only from feature level RELEASE_0_4 on."""
+    """Encode an entry's commands. `senders` requires feature level RELEASE_0_4."""
     return _encode(operations if senders is None else [*operations, senders])
 
 
 def decode_batch(payload: bytes) -> list[Operation]:
-    """Decode the commands of one entry. Raises msgspec.DecodeError if they cannot be read."""
+    """Decode an entry's commands. Raises msgspec.DecodeError."""
     return decode_sent(payload)[0]
 
 
 def decode_sent(payload: bytes) -> tuple[list[Operation], Senders | None]:
-    """Decode the commands of one entry, and who has sent them. Raises msgspec.DecodeError."""
+    """Decode an entry's commands and their senders, if recorded. Raises msgspec.DecodeError."""
     decoded: list[Any] = _decoder.decode(payload)
     senders = decoded.pop() if decoded and type(decoded[-1]) is Senders else None
     return decoded, senders

@@ -1,4 +1,4 @@
-"""The effects of an entry besides its answers: ends of waits, and events for subscribers.
+"""The side outputs of applying an entry: wait completions, and events for subscribers.
 
 Pure. These types are never stored.
 """
@@ -13,10 +13,10 @@ from resplock.types import LockName
 
 
 class Ended(msgspec.Struct, frozen=True, gc=False):
-    """The end of a wait that was answered `Blocked(ticket)`. Each of those has exactly one.
+    """The completion of a wait. Every `Blocked(ticket)` answer is followed by exactly one.
 
-    The node of `client` sends `outcome` to it. The other fields repeat what was asked for. A `TakeItem` that
-    finds an item at once has an `Ended`, too, besides its answer.
+    The client's node sends `outcome` to `client`. `names`, `owner` and `request` repeat the request. A
+    `TakeItem` that succeeds immediately also produces an `Ended`, in addition to its answer.
     """
 
     ticket: int
@@ -28,23 +28,24 @@ class Ended(msgspec.Struct, frozen=True, gc=False):
 
 
 class Offered(msgspec.Struct, frozen=True, gc=False):
-    """An item was taken from its list for a client that waits. Its node claims it with `ReportItems`."""
+    """An item was popped for a blocked client. The client's node claims it with `ReportItems`."""
 
     ticket: int
     client: ClientId
 
 
 class Event(msgspec.Struct, frozen=True, gc=False):
-    """Something that happened to a lock, for its subscribers.
+    """A lock event for subscribers.
 
-    `kind` is acquired, released, expired, renewed, broken, deleted, queued, cancelled, or del when the key is
-    gone. `version` is that of the hold; 0 for the last three. `reason` depends on the kind:
+    `kind` is acquired, released, expired, renewed, broken, deleted, queued, cancelled, or del (the key no
+    longer exists). `version` is the hold's fencing token; 0 for the last three kinds. `reason` depends on the
+    kind:
 
     - broken: the operator's REASON.
     - cancelled: timeout, cancelled, disconnected, unblocked, replaced or deadlock.
-    - released: empty if the owner released it, disconnected (ONCLOSE), or unclaimed (no client came back for
-      the grant).
-    - deleted: empty, or replaced (the key was given another value).
+    - released: empty (by the owner), disconnected (ONCLOSE), or unclaimed (no client returned to claim the
+      grant).
+    - deleted: empty, or replaced (the key was overwritten).
     """
 
     kind: str

@@ -1,6 +1,6 @@
-"""Reasons why a node has no answer from the lock table.
+"""Results for commands that got no answer from the state machine.
 
-Pure. The package's docstring describes how they are stored.
+Pure. See the package docstring for the encoding rules.
 """
 
 from __future__ import annotations
@@ -13,17 +13,17 @@ class InDoubt(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=12):
 
 
 class NoLeader(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=13):
-    """There is no leader, and the operation was certainly not proposed. `why` may say more."""
+    """There is no leader, and the operation was definitely not proposed. `why` gives details."""
 
     why: str = "there is no leader"
 
 
 class Moved(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=15):
-    """Another node is the leader, and clients are redirected to it. `address` is its host:port."""
+    """A redirect (-MOVED) to the leader, whose host:port is `address`."""
 
     slot: int
     address: str
 
 
 class Loading(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=16):
-    """The node is still applying the log that it had when it started. Nothing was done."""
+    """The node is still replaying its log after startup. The command had no effect."""

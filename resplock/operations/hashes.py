@@ -1,9 +1,8 @@
-"""Redis's hashes and sets, and what all collections of elements have in common.
+"""Redis hash and basic set commands, and the commands common to all collection types.
 
-A key is a lock, whatever its type, and its elements are its holders: the fields of a hash, the members of a
-set or sorted set.
+Every key is modeled as a lock. The fields of a hash, and the members of a set or sorted set, are its holders.
 
-Pure. See the package for how these are stored.
+Pure. See the package docstring for the encoding rules.
 """
 
 from __future__ import annotations
@@ -18,16 +17,17 @@ from resplock.operations.common import Signed
 from resplock.types import LockName, Natural
 
 CollectionType: TypeAlias = Literal["hash", "set", "zset", "list"]
-"""What TYPE says of a collection."""
+"""A collection's type, as TYPE reports it."""
 
 Several: TypeAlias = Annotated[tuple[bytes, ...], Meta(min_length=1)]
-"""One element or more."""
+"""One or more elements."""
 
 
 class SetFields(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=50):
-    """HSET, HMSET, HSETNX: set fields of a hash. `pairs` has each field followed by its value.
+    """HSET, HMSET, HSETNX: set hash fields. `pairs` alternates fields and values.
 
-    `if_absent`: only a field that does not exist. Answer: Number of new fields; Done without `counts`.
+    With `if_absent`, existing fields are left unchanged. Answer: Number of new fields, or Done if `counts` is
+    false.
     """
 
     name: LockName
@@ -37,9 +37,9 @@ class SetFields(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=50):
 
 
 class IncrementField(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=51):
-    """HINCRBY: add to the integer in a field, 0 when it does not exist.
+    """HINCRBY: add to an integer field. A missing field counts as 0.
 
-    Answer: Number of the sum, or Refused.
+    Answers: Number with the new value, or Refused.
     """
 
     name: LockName
@@ -48,7 +48,7 @@ class IncrementField(msgspec.Struct, frozen=True, gc=False, array_like=True, tag
 
 
 class IncrementFieldDecimal(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=52):
-    """HINCRBYFLOAT: add to the decimal number in a field. Answer: Bulk of the sum, or Refused."""
+    """HINCRBYFLOAT: add to a decimal field. Answers: Bulk with the new value, or Refused."""
 
     name: LockName
     field: bytes
@@ -56,7 +56,7 @@ class IncrementFieldDecimal(msgspec.Struct, frozen=True, gc=False, array_like=Tr
 
 
 class RemoveElements(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=53):
-    """HDEL, SREM, ZREM: remove elements. The key goes with the last one. Answer: Number of those removed."""
+    """HDEL, SREM, ZREM: remove elements, and delete the key if it becomes empty. Answer: Number removed."""
 
     name: LockName
     kind: CollectionType
@@ -95,9 +95,9 @@ class GetFields(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=52):
 
 
 class GetElements(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=53):
-    """HKEYS, HVALS, HGETALL, SMEMBERS: all elements of a hash or set, in the order of their insertion.
+    """HKEYS, HVALS, HGETALL, SMEMBERS: get all elements of a hash or set, in insertion order.
 
-    Answer: Values of the fields or of their values; Pairs of both; Members of a set.
+    Answer, depending on `shows`: Values for fields or values, Pairs for pairs, Members for members.
     """
 
     name: LockName
@@ -112,9 +112,9 @@ class GetFieldLength(msgspec.Struct, frozen=True, gc=False, array_like=True, tag
 
 
 class ScanElements(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=93):
-    """HSCAN, SSCAN, ZSCAN: get some elements of a key that match a glob. Answer: ElementPage.
+    """HSCAN, SSCAN, ZSCAN: get a page of the elements that match a glob. Answer: ElementPage.
 
-    `cursor` is the one that the last page gave, 0 for the first page.
+    `cursor` comes from the previous page; 0 starts a scan.
     """
 
     name: LockName
@@ -125,11 +125,11 @@ class ScanElements(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=9
 
 
 class DrawElements(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=94):
-    """HRANDFIELD, SRANDMEMBER, ZRANDMEMBER: get random elements; with a negative `count` also repeated ones.
+    """HRANDFIELD, SRANDMEMBER, ZRANDMEMBER: get random elements. A negative `count` allows duplicates.
 
-    `seed` decides which, so that all replicas draw the same; with 0 each node draws for itself.
+    `seed` makes the choice the same on all replicas; with 0, the node picks its own seed.
 
-    Answer: Bulk. When a `count` was given Values, or FieldValues or Scored with `with_values`.
+    Answer: Bulk without a `count`. Otherwise Values, or FieldValues or Scored with `with_values`.
     """
 
     name: LockName
@@ -140,13 +140,13 @@ class DrawElements(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=9
 
 
 class Pairs(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=71):
-    """Fields, each followed by its value: a map in RESP3."""
+    """Alternating fields and values, encoded as a map in RESP3."""
 
     items: tuple[bytes, ...]
 
 
 class FieldValues(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=90):
-    """Fields, each followed by its value: an array of pairs in RESP3."""
+    """Alternating fields and values, encoded as an array of pairs in RESP3."""
 
     items: tuple[bytes, ...]
 
@@ -162,13 +162,13 @@ class ElementPage(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=91
 
 
 class Members(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=72):
-    """Members of a set: a set in RESP3."""
+    """Set members, encoded as a set in RESP3."""
 
     members: tuple[bytes, ...]
 
 
 class Numbers(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=73):
-    """Several integers."""
+    """An array of integers."""
 
     values: tuple[int, ...]
 

@@ -1,6 +1,6 @@
-"""Redis's commands on keys of any type.
+"""Redis commands for keys of any type.
 
-Pure. The package's docstring describes how these types are stored.
+Pure. See the package docstring for the encoding rules.
 """
 
 from __future__ import annotations
@@ -29,24 +29,24 @@ class DeleteAll(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=22):
 
 
 class CountKeys(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=24):
-    """EXISTS and TOUCH: count the keys that exist. One that is named twice counts twice. Answer: Number."""
+    """EXISTS and TOUCH: count the keys that exist. A repeated key counts each time. Answer: Number."""
 
     names: tuple[LockName, ...]
 
 
 class GetType(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=22):
-    """TYPE. Answer: Status, which is `string`, `shared`, `semaphore` or `none`."""
+    """TYPE. Answer: Status with the Redis type name, `shared`, `semaphore` or `none`."""
 
     name: LockName
 
 
 class Expire(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=26):
-    """EXPIRE, PEXPIRE, EXPIREAT and PEXPIREAT: set when a key expires.
+    """EXPIRE, PEXPIRE, EXPIREAT and PEXPIREAT: set a key's expiry.
 
-    `ms` counts from now, or with `is_unix` it is unix time. A time in the past deletes the key. `conditions`
-    are any of NX, XX, GT and LT, and all of them must hold.
+    `ms` is relative to now, or Unix time with `is_unix`. A time in the past deletes the key. `conditions` may
+    contain NX, XX, GT and LT, all of which must be met.
 
-    Answers: Number 1; Number 0 if the key is absent or a condition does not hold; WrongType.
+    Answers: Number 1; Number 0 if the key is absent or a condition fails; WrongType.
     """
 
     name: LockName
@@ -65,7 +65,7 @@ class Persist(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=27):
 
 
 class GetTtl(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=23):
-    """TTL, PTTL, EXPIRETIME and PEXPIRETIME: get the rest of a TTL, or with `is_unix` when it ends.
+    """TTL, PTTL, EXPIRETIME and PEXPIRETIME: get the remaining TTL, or the expiry time with `is_unix`.
 
     `unit_ms` is 1000 for seconds and 1 for milliseconds. Answer: Number; -1 without a TTL, -2 if the key is
     absent.
@@ -77,11 +77,11 @@ class GetTtl(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=23):
 
 
 class Rename(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=34):
-    """RENAME and RENAMENX: give a key another name.
+    """RENAME and RENAMENX: rename the first key to the second.
 
-    The second key is granted anew, with the value and the expiry of the first, which is deleted.
+    The destination is a new grant, with the source's value and expiry.
 
-    Answers: Done; with `if_absent` Number 1, or 0 if the second key is not free; Refused if the first is
+    Answers: Done; with `if_absent`, Number 1, or 0 if the destination is in use; Refused if the source is
     absent; WrongType.
     """
 
@@ -90,11 +90,11 @@ class Rename(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=34):
 
 
 class Copy(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=35):
-    """COPY, and with `moves` MOVE: grant the second key anew, with the value and the expiry of the first.
+    """COPY, and MOVE with `moves`: copy the first key's value and expiry to the second, as a new grant.
 
-    The first key stays unless it is moved. With `replaces` the second one may exist.
+    `moves` deletes the source. `replaces` allows overwriting the destination.
 
-    Answers: Number 1; Number 0 if the first key is absent or the second is not free; WrongType.
+    Answers: Number 1; Number 0 if the source is absent or the destination is in use; WrongType.
     """
 
     names: tuple[LockName, LockName]
@@ -103,15 +103,15 @@ class Copy(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=35):
 
 
 class DumpString(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=32):
-    """DUMP: get a value of any type in the format of Redis's files. Answers: Bulk or WrongType."""
+    """DUMP: serialize a value of any type in Redis's RDB format. Answers: Bulk or WrongType."""
 
     name: LockName
 
 
 class Restore(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=36):
-    """RESTORE: set a key to the value of a DUMP. The times are those of SetString.
+    """RESTORE of a string value. `ttl_ms` and `at_ms` are as in `SetString`.
 
-    Answers: Done; Refused if the key is not free and `replaces` is False; WrongType.
+    Answers: Done; Refused if the key is in use and `replaces` is false; WrongType.
     """
 
     name: LockName
@@ -122,9 +122,9 @@ class Restore(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=36):
 
 
 class RestoreElements(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=98):
-    """RESTORE of a key with elements. `words` has fields and values in turn, members, or items.
+    """RESTORE of a collection. `words` holds its members, its items, or alternating fields and values.
 
-    The other fields and the answers are those of Restore.
+    The other fields and the answers are as in `Restore`.
     """
 
     name: LockName
@@ -149,10 +149,10 @@ class ListKeys(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=27):
 
 
 class ScanKeys(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=28):
-    """SCAN: get some keys of a database, or of all. Answer: KeyPage.
+    """SCAN: get a page of keys from one database or all. Answer: KeyPage.
 
-    `cursor` is the one that the last page gave, 0 for the first page. The page has the keys that match
-    `pattern` and, unless it is empty, whose TYPE is `kind`.
+    `cursor` comes from the previous page; 0 starts a scan. Keys must match `pattern`, and have the TYPE
+    `kind` unless it is empty.
     """
 
     db: Database
@@ -172,7 +172,7 @@ class KeyPage(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=67):
 
 
 class RandomKey(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=29):
-    """RANDOMKEY: get any key of a database. Answers: Bulk, or Refused if none was found in time."""
+    """RANDOMKEY: get a random key. Answers: Bulk, or Refused if the search hit its limit."""
 
     db: Database
 
@@ -188,9 +188,9 @@ class DescribeKey(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=30
 
 
 class Flush(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=31):
-    """FLUSHDB, and with ALL_DATABASES FLUSHALL: delete all keys.
+    """FLUSHDB, and FLUSHALL with `ALL_DATABASES`: delete all keys.
 
-    Answers: Done; Busy if there are too many for one entry.
+    Answers: Done; Busy if there are too many keys for one entry.
     """
 
     db: Database = ALL_DATABASES

@@ -1,6 +1,6 @@
-"""Redis's lists. They have items, but no holders.
+"""Redis list commands. Unlike the elements of other collections, list items are not holders.
 
-Pure. See the package for how these are stored.
+Pure. See the package docstring for the encoding rules.
 """
 
 from __future__ import annotations
@@ -16,10 +16,9 @@ from resplock.types import LockName, Natural
 
 
 class PushItems(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=62):
-    """LPUSH, RPUSH, LPUSHX, RPUSHX: add items at an end, one after the other. `if_present`: only to an
-    existing list.
+    """LPUSH, RPUSH, LPUSHX, RPUSHX: push items one by one. With `if_present`, the list must exist.
 
-    Answer: Number of items in the list.
+    Answer: Number with the list's length.
     """
 
     name: LockName
@@ -29,9 +28,9 @@ class PushItems(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=62):
 
 
 class PopItems(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=63):
-    """LPOP, RPOP: remove items from an end.
+    """LPOP, RPOP: pop items from the head or the tail.
 
-    Answer: Bulk; Values when a `count` was given, or NoItem.
+    Answer: Bulk without a `count`; otherwise Values or NoItem.
     """
 
     name: LockName
@@ -48,9 +47,9 @@ class SetItem(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=64):
 
 
 class InsertItem(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=65):
-    """LINSERT: insert an item before or after the first one that equals `pivot`.
+    """LINSERT: insert an item before or after the first occurrence of `pivot`.
 
-    Answer: Number of items in the list, -1 without the pivot, 0 without the key.
+    Answer: Number with the list's length; -1 if `pivot` is not found, 0 if the key is absent.
     """
 
     name: LockName
@@ -60,9 +59,9 @@ class InsertItem(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=65)
 
 
 class RemoveItems(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=66):
-    """LREM: remove `count` items that equal this one, from the end if it is negative, all if it is 0.
+    """LREM: remove `count` occurrences of `item`: from the tail if negative, and all of them if 0.
 
-    Answer: Number.
+    Answer: Number of removed items.
     """
 
     name: LockName
@@ -79,7 +78,7 @@ class TrimList(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=67):
 
 
 class MoveItem(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=68):
-    """LMOVE, RPOPLPUSH: move an item from an end of the first list to an end of the second. Answer: Bulk."""
+    """LMOVE, RPOPLPUSH: pop an item from the first list and push it onto the second. Answer: Bulk."""
 
     names: tuple[LockName, LockName]
     from_front: bool = False
@@ -87,11 +86,11 @@ class MoveItem(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=68):
 
 
 class NoItem(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=84):
-    """There is no such element, or none came in time: a null array."""
+    """A null array: the element does not exist, or a blocking pop timed out."""
 
 
 class PopFirstItems(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=97):
-    """LMPOP: remove items from an end of the first list that exists. Answer: PoppedItems, or NoItem."""
+    """LMPOP: pop items from the first non-empty list. Answers: PoppedItems or NoItem."""
 
     names: Names
     count: Natural = 1
@@ -114,10 +113,12 @@ class GetItems(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=62):
 
 
 class FindItems(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=98):
-    """LPOS: find the positions of items that equal this one.
+    """LPOS: find the positions of `item`.
 
-    `rank` is the number of the first match that counts, from the end if it is negative. At most `most` items
-    are compared; 0 is all. Answer: Number, or Bulk of nothing; with a `count` Numbers, and 0 is all.
+    `rank` selects the first match to return, counting from the tail if negative. `most` is MAXLEN, the number
+    of items to compare. For `most` and `count`, 0 means no limit.
+
+    Answer: Numbers with a `count`; otherwise Number, or a null Bulk if there is no match.
     """
 
     name: LockName
@@ -128,7 +129,7 @@ class FindItems(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=98):
 
 
 class PoppedItems(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=94):
-    """Items, and the list that they were taken from."""
+    """Popped items, and the key of their list."""
 
     name: LockName
     items: tuple[bytes, ...]

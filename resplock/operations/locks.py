@@ -1,6 +1,6 @@
-"""Acquiring, renewing and releasing locks.
+"""Operations that acquire, renew and release locks.
 
-Pure. The package's docstring describes how these types are stored.
+Pure. See the package docstring for the encoding rules.
 """
 
 from __future__ import annotations
@@ -15,16 +15,17 @@ from resplock.types import LockName, Natural
 
 
 class Options(msgspec.Struct, frozen=True, gc=False, array_like=True):
-    """Options that few acquisitions have. By default it is a try for an exclusive hold.
+    """The less common options of an acquire. The defaults request an exclusive lock without waiting.
 
-    - `wait_ms`: how long to wait; 0 for a try. With `blocking` False (LOCK.ENQUEUE) it is the lifetime of the
-      place in the queue, limits.WAIT_MS_MAX if it is 0.
-    - `priority`: a place with a higher one is ahead.
-    - `limit`: how many permits the semaphore has; 0 if the lock is none. `permits` is how many of them to
-      take.
-    - `reentrant`: count the acquisitions of the same owner.
-    - `on_close`: end the hold together with the connection of `client`.
-    - `delay_ms`: how long nobody may acquire the lock after this hold ended without its owner's release.
+    - `wait_ms`: how long to wait; 0 means not at all. If `blocking` is false (LOCK.ENQUEUE), this is the
+      lifetime of the queue entry, and 0 means `limits.WAIT_MS_MAX`.
+    - `priority`: waiters with a higher priority go first.
+    - `limit`: the semaphore's total permits; 0 if the lock is not a semaphore.
+    - `permits`: the number of permits to acquire.
+    - `reentrant`: count repeated acquisitions by the same owner.
+    - `on_close`: release the hold when the connection of `client` closes.
+    - `delay_ms`: the lock-delay, for which the lock stays unavailable if the hold ends without a release by
+      its owner.
     """
 
     wait_ms: Natural = 0
@@ -40,20 +41,21 @@ class Options(msgspec.Struct, frozen=True, gc=False, array_like=True):
 
     @property
     def at_least_ms(self) -> int:
-        """How long the lock stays closed after the grant, even if the hold ends before: see `HoldOptions`."""
+        """The minimum hold time; always 0 except in `HoldOptions`."""
         return 0
 
     @property
     def numbered(self) -> bool:
-        """Whether the hold gets a number (SLOT): see `HoldOptions`."""
+        """Whether the hold gets a semaphore slot; always false except in `HoldOptions`."""
         return False
 
 
 class HoldOptions(Options, frozen=True, gc=False, array_like=True):
-    """Options that only feature level RELEASE_0_4 knows, besides the others.
+    """`Options` plus the fields that require feature level RELEASE_0_4.
 
-    - `at_least_ms`: nobody is granted the lock again before so long after the grant, however the hold ends.
-    - `numbered`: the hold of a semaphore takes one permit, and gets a number below `limit` that no other has.
+    - `at_least_ms` (ATLEAST): the minimum hold time. The lock is not granted again until this long after the
+      grant, even if the hold ends sooner.
+    - `numbered` (SLOT): take one semaphore permit, and get a unique slot number below `limit`.
     """
 
     at_least_ms: Natural = 0
@@ -61,11 +63,11 @@ class HoldOptions(Options, frozen=True, gc=False, array_like=True):
 
 
 class Acquire(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=1):
-    """Acquire a lock, or extend the hold if the owner has one.
+    """LOCK.ACQUIRE and LOCK.ENQUEUE: acquire a lock, or extend the owner's existing hold.
 
-    Answers: Granted or Held; Lost if this REQUEST was granted before and that hold has ended; Refused if the
-    lock is held in another mode; Busy. With a wait also Blocked, or Queued if it does not block, QueueFull
-    and Deadlock; `Ended` then brings Granted, TimedOut or Unblocked.
+    Answers: Granted or Held; Lost if this REQUEST was already granted and that hold has ended; Refused if the
+    lock is held in another mode; Busy. A request that waits can also get Blocked (Queued for LOCK.ENQUEUE),
+    QueueFull or Deadlock. After Blocked, an `Ended` delivers Granted, TimedOut or Unblocked.
     """
 
     name: LockName
@@ -77,20 +79,20 @@ class Acquire(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=1):
 
 
 class AcquireHold(Acquire, frozen=True, gc=False, array_like=True, tag=110):
-    """Acquire a lock with HoldOptions.
+    """LOCK.ACQUIRE and LOCK.ENQUEUE with `HoldOptions` (ATLEAST or SLOT).
 
-    It is an operation of its own so that the bytes of Acquire stay as earlier releases know them.
+    This is a separate operation so that the encoding of `Acquire` stays compatible with earlier releases.
 
-    Answers: as for Acquire; with `options.numbered` it is GrantedNumber instead of Granted.
+    Answers: as for `Acquire`, but GrantedNumber replaces Granted with `options.numbered`.
     """
 
     options: HoldOptions | None = None
 
 
 class AcquireAll(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=8):
-    """Acquire several locks, or none: one grant with one version. Exclusive holds only.
+    """LOCK.MACQUIRE: acquire several exclusive locks atomically, with one fencing token.
 
-    Answers: as for Acquire.
+    Answers: as for `Acquire`.
     """
 
     names: tuple[LockName, ...]
@@ -102,9 +104,9 @@ class AcquireAll(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=8):
 
 
 class Advice(msgspec.Struct, frozen=True, gc=False, array_like=True):
-    """When and how to try again: after `retry_after_ms`, and then with an exponential backoff.
+    """Backoff advice: retry after `retry_after_ms`, and then with exponential backoff.
 
-    The multiplier and the jitter are in hundredths, because `apply` uses no floats: 150 is 1.5.
+    The multiplier and the jitter are percentages (150 means 1.5), because `apply` avoids floats.
     """
 
     retry_after_ms: int
@@ -115,7 +117,7 @@ class Advice(msgspec.Struct, frozen=True, gc=False, array_like=True):
 
 
 class Granted(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=1):
-    """The owner has the lock. `waiters` is the length of its queue."""
+    """The lock was granted with the fencing token `version`. `waiters` is the length of its queue."""
 
     version: int
     ttl_ms: int
@@ -123,16 +125,16 @@ class Granted(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=1):
 
 
 class GrantedNumber(Granted, frozen=True, gc=False, array_like=True, tag=110):
-    """The owner has the lock, and a number with it."""
+    """The lock was granted with the semaphore slot `number`."""
 
     number: int = 0
 
 
 class Held(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=2):
-    """The lock was not granted: another owner holds it, or is ahead in the queue.
+    """The lock was not granted, because another owner holds it or is ahead in the queue.
 
-    `owner`, `version` and `ttl_ms` describe the hold that is in the way. If it is a waiter, they are its
-    owner, 0 and the rest of its wait; if it is a delay, None, 0 and the rest of the delay.
+    `owner`, `version` and `ttl_ms` describe the conflicting hold. For a conflicting waiter, they are its
+    owner, 0 and its remaining wait. For a lock-delay, they are None, 0 and the remaining delay.
     """
 
     owner: bytes | None
@@ -145,20 +147,20 @@ class Held(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=2):
 class HeldAtHolderLimit(Held, frozen=True, gc=False, array_like=True, tag=111):
     """The request is compatible with the lock's holds, but the lock already has `max_holders` of them.
 
-    From feature level RELEASE_0_5 on; below it, the answer is a plain Held.
+    Requires feature level RELEASE_0_5; at lower levels, the answer is a plain Held.
     """
 
     max_holders: int
 
 
 class Lost(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=3):
-    """The REQUEST was granted with this version before, and that hold has ended since."""
+    """The REQUEST was already granted with this fencing token, but that hold has since ended."""
 
     version: int
 
 
 class Renew(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=3):
-    """Make the hold end exactly `ttl_ms` from now. Its version stays.
+    """LOCK.RENEW: set the hold to expire exactly `ttl_ms` from now. Its fencing token is unchanged.
 
     Answers: Renewed, NotHeld, NotOwner or Stale.
     """
@@ -170,16 +172,16 @@ class Renew(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=3):
 
 
 class Renewed(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=5):
-    """The hold ends `ttl_ms` from now; never if that is 0."""
+    """The hold now expires in `ttl_ms`; 0 means never."""
 
     version: int
     ttl_ms: int
 
 
 class KeepAlive(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=4):
-    """Renew every hold of an owner, and report which of the holds in `versions` it has lost.
+    """LOCK.KEEPALIVE: renew all of an owner's holds, and report which of the holds in `versions` are lost.
 
-    Answers: Kept; Refused if the owner has too many holds, see limits.KEEPALIVE_HOLDS_MAX.
+    Answers: Kept; Refused if the owner has too many holds (see `limits.KEEPALIVE_HOLDS_MAX`).
     """
 
     owner: bytes
@@ -190,17 +192,18 @@ class KeepAlive(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=4):
 
 
 class Kept(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=6):
-    """`renewed` holds were renewed. `lost` names those that had ended; None if no versions were given."""
+    """The LOCK.KEEPALIVE result: the number of renewed holds, and the lost locks (None without
+    `versions`)."""
 
     renewed: int
     lost: tuple[LockName, ...] | None = None
 
 
 class Release(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=2):
-    """Release a hold, or one acquisition of a re-entrant hold.
+    """LOCK.RELEASE: release a hold, or one acquisition of a reentrant hold.
 
-    Answers: Released, NotHeld, NotOwner or Stale. From feature level RELEASE_0_4 on, the release of a hold
-    that was lost ends its delay, although it is refused, if the version of that hold is given.
+    Answers: Released, NotHeld, NotOwner or Stale. From feature level RELEASE_0_4 on, releasing a lost hold
+    with its fencing token is still rejected, but ends its lock-delay.
     """
 
     name: LockName
@@ -209,9 +212,9 @@ class Release(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=2):
 
 
 class Released(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=4):
-    """The hold was released.
+    """The release succeeded.
 
-    `holds` is how many re-entrant acquisitions are left, and `promoted` the next owner.
+    `holds` is the number of reentrant acquisitions left. `promoted` is the waiter that got the lock, if any.
     """
 
     holds: int = 0
@@ -219,7 +222,7 @@ class Released(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=4):
 
 
 class Break(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=5):
-    """Take the lock from all its holders, or from the one with this version. For operators.
+    """LOCK.BREAK: forcibly end all holds of a lock, or the hold with this fencing token. For operators.
 
     Answers: Broken, NotHeld or Stale.
     """
@@ -230,15 +233,17 @@ class Break(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=5):
 
 
 class Broken(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=7):
-    """The lock was taken from `owner`. With version 0 nobody held it any more, and what kept it closed was
-    ended."""
+    """The hold of `owner` was broken.
+
+    If `version` is 0, the lock had no holder, and its lock-delay or minimum hold time was cleared.
+    """
 
     owner: bytes
     version: int
 
 
 class NotHeld(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=8):
-    """Nobody holds the lock."""
+    """The lock is not held."""
 
     name: LockName
 
@@ -252,7 +257,7 @@ class NotOwner(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=9):
 
 
 class Stale(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=10):
-    """The version that was given is not the version of the hold."""
+    """The given fencing token does not match the current hold's token."""
 
     name: LockName
     given: int

@@ -1,6 +1,6 @@
 """PUBLISH and SPUBLISH.
 
-Pure. See the package for how these are stored.
+Pure. See the package docstring for the encoding rules.
 """
 
 from __future__ import annotations
@@ -9,9 +9,9 @@ import msgspec
 
 
 class Publish(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=55):
-    """PUBLISH, and with `is_sharded` SPUBLISH: every node sends the message to its own subscribers.
+    """PUBLISH, and SPUBLISH with `is_sharded`: every node delivers the message to its own subscribers.
 
-    Answer: Number 0, on every replica; the node that was asked replies with the number of its subscribers.
+    Answer: Number 0 on every replica. The client's node replies with its own subscriber count instead.
     """
 
     channel: bytes

@@ -1,9 +1,9 @@
-"""Waiting in the queue of a lock.
+"""Operations and answers for waiting in a lock's queue.
 
-An Acquire that has to wait is answered `Blocked`. Its wait ends exactly once, with an `events.Ended` that has
-the same ticket.
+An `Acquire` that must wait gets the answer `Blocked`. The wait completes exactly once, with an `events.Ended`
+that has the same ticket.
 
-Pure. The package's docstring describes how these types are stored.
+Pure. See the package docstring for the encoding rules.
 """
 
 from __future__ import annotations
@@ -18,20 +18,20 @@ from resplock.types import LockName
 
 
 class Queued(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=40):
-    """The owner has a place in the queue, `position` places are ahead of it, and no connection is blocked."""
+    """The owner was queued without blocking its connection, behind `position` other waiters."""
 
     position: int
     estimated_wait_ms: int
 
 
 class Blocked(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=41):
-    """The command has to wait. Its answer comes in the `Ended` with this ticket, the command's log index."""
+    """The command must wait. Its result arrives in the `Ended` with this ticket, the command's log index."""
 
     ticket: int
 
 
 class TimedOut(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=42):
-    """The wait timed out. The fields are those of `Held`."""
+    """The wait timed out. The fields are as in `Held`."""
 
     owner: bytes | None
     version: int
@@ -41,30 +41,30 @@ class TimedOut(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=42):
 
 
 class TimedOutAtHolderLimit(TimedOut, frozen=True, gc=False, array_like=True, tag=112):
-    """The wait timed out. The fields are those of `HeldAtHolderLimit`."""
+    """The wait timed out. The fields are as in `HeldAtHolderLimit`."""
 
     max_holders: int
 
 
 class QueueFull(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=45):
-    """The queue of the lock has limits.WAITERS_PER_LOCK places already."""
+    """The lock's queue already has `limits.WAITERS_PER_LOCK` waiters."""
 
     name: LockName
     waiters: int
 
 
 class Deadlock(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=46):
-    """The wait was refused, because it would close a cycle of waiting owners.
+    """The wait was rejected, because it would create a cycle of waiting owners.
 
-    Each step of the cycle names a lock, and the owner that the one before is waiting for there. The first
-    lock is the one that was asked for, and the last owner is the one who asked.
+    Each item of `cycle` is a lock, and the owner that blocks the previous item's owner on that lock. The
+    first lock is the requested one, and the last owner is the requester.
     """
 
     cycle: tuple[tuple[LockName, bytes], ...]
 
 
 class Cancel(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=9):
-    """Give up the owner's place in the queue of a lock.
+    """LOCK.CANCEL: remove the owner from a lock's queue.
 
     Answers: Cancelled or NotWaiting.
     """
@@ -74,19 +74,19 @@ class Cancel(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=9):
 
 
 class Cancelled(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=47):
-    """So many places were given up, or waits ended: 0 or 1."""
+    """The number of canceled waits: 0 or 1."""
 
     count: int
 
 
 class NotWaiting(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=44):
-    """The owner has no place in the queue of this lock."""
+    """The owner is not in this lock's queue."""
 
     name: LockName
 
 
 class Unblock(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=12):
-    """End the wait of a blocked connection: as timed out, or with `error` as Unblocked.
+    """CLIENT UNBLOCK: end a connection's wait as a timeout, or as Unblocked with `error`.
 
     Answer: Cancelled.
     """
@@ -96,10 +96,10 @@ class Unblock(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=12):
 
 
 class Unblocked(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=43):
-    """The wait was ended from outside.
+    """The wait was interrupted.
 
-    `reason` is unblocked (CLIENT UNBLOCK), cancelled (LOCK.CANCEL), replaced (the owner asked again) or
-    disconnected.
+    `reason` is unblocked (CLIENT UNBLOCK), cancelled (LOCK.CANCEL), replaced (by a new request from the same
+    owner) or disconnected.
     """
 
     reason: str = "unblocked"

@@ -1,6 +1,6 @@
-"""Scripts, and libraries of functions.
+"""Lua scripts and function libraries.
 
-Pure. The package's docstring describes how these types are stored.
+Pure. See the package docstring for the encoding rules.
 """
 
 from __future__ import annotations
@@ -17,9 +17,9 @@ _DatabaseIndex: TypeAlias = Annotated[int, Meta(ge=0, lt=limits.DATABASES)]
 
 
 class Evaluate(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=40):
-    """EVAL, EVALSHA and their _RO forms: run a script. `names` are the keys that it declares.
+    """EVAL, EVALSHA, EVAL_RO and EVALSHA_RO: run a script. `names` are its declared keys.
 
-    `script` is the source, or with `by_sha` its SHA1 in hex. Answers: Scripted or Busy.
+    `script` is the source, or its SHA1 in hex with `by_sha`. Answers: Scripted or Busy.
     """
 
     script: bytes
@@ -28,14 +28,14 @@ class Evaluate(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=40):
     by_sha: bool = False
     read_only: bool = False
     user: bytes = b""
-    """The user whose permissions the script has; empty for all permissions."""
+    """The user whose permissions apply to the script; empty for no restrictions."""
     db: _DatabaseIndex = 0
     """The client's database if `names` is empty; otherwise the names contain it. Ignored below feature level
     RELEASE_0_5, because earlier releases skip this field when they decode the operation."""
 
 
 class Scripted(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=64):
-    """The reply of a script, as it is sent. `resp3` is empty if RESP3 has the same bytes."""
+    """A script's reply, already encoded as RESP. `resp3` is empty if it would equal `resp2`."""
 
     resp2: bytes
     resp3: bytes = b""
@@ -54,11 +54,11 @@ class ScriptsExist(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=4
 
 
 class FlushScripts(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=42):
-    """SCRIPT FLUSH: forget all scripts. Answer: Done."""
+    """SCRIPT FLUSH: clear the script cache. Answer: Done."""
 
 
 class CallFunction(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=47):
-    """FCALL and FCALL_RO: call a function of a library. See Evaluate. Answers: Scripted or Busy."""
+    """FCALL and FCALL_RO: call a library function. Fields as in `Evaluate`. Answers: Scripted or Busy."""
 
     function: bytes
     names: tuple[LockName, ...] = ()
@@ -69,9 +69,9 @@ class CallFunction(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=4
 
 
 class LoadLibrary(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=43):
-    """FUNCTION LOAD: load a library. With `replaces` one of this name may exist.
+    """FUNCTION LOAD: load a library. `replaces` allows overwriting a library with the same name.
 
-    Answers: Bulk with its name, Refused or Busy.
+    Answers: Bulk with the library's name, Refused or Busy.
     """
 
     source: bytes
@@ -89,9 +89,9 @@ class FlushLibraries(msgspec.Struct, frozen=True, gc=False, array_like=True, tag
 
 
 class RestoreLibraries(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=46):
-    """FUNCTION RESTORE: load all of these libraries, or none.
+    """FUNCTION RESTORE: load several libraries atomically.
 
-    `replaces`: libraries with the same names are replaced. `flushes`: all others are deleted. Answers: Done,
+    `replaces` overwrites libraries with the same names. `flushes` deletes all other libraries. Answers: Done,
     Refused or Busy.
     """
 
@@ -108,7 +108,7 @@ class ListLibraries(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=
 
 
 class FunctionInfo(msgspec.Struct, frozen=True, gc=False, array_like=True):
-    """A function of a library."""
+    """A function, as FUNCTION LIST shows it."""
 
     name: bytes
     description: bytes | None
@@ -116,7 +116,7 @@ class FunctionInfo(msgspec.Struct, frozen=True, gc=False, array_like=True):
 
 
 class LibraryInfo(msgspec.Struct, frozen=True, gc=False, array_like=True):
-    """A library. `code` is None unless it was asked for."""
+    """A library, as FUNCTION LIST shows it. `code` is None without WITHCODE."""
 
     name: bytes
     functions: tuple[FunctionInfo, ...]
@@ -124,7 +124,7 @@ class LibraryInfo(msgspec.Struct, frozen=True, gc=False, array_like=True):
 
 
 class LibraryPage(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=69):
-    """The libraries that FUNCTION LIST asked for."""
+    """The libraries that FUNCTION LIST found."""
 
     libraries: tuple[LibraryInfo, ...]
 
@@ -134,14 +134,14 @@ class CountLibraries(msgspec.Struct, frozen=True, gc=False, array_like=True, tag
 
 
 class LibraryCounts(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=70):
-    """The number of libraries, and of the functions in all of them."""
+    """The number of libraries, and the total number of their functions."""
 
     libraries: Natural
     functions: Natural
 
 
 class DumpLibraries(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=43):
-    """FUNCTION DUMP: get all libraries, for FUNCTION RESTORE. Answers: Bulk or Refused."""
+    """FUNCTION DUMP: serialize all libraries for FUNCTION RESTORE. Answers: Bulk or Refused."""
 
 
 ScriptOperation: TypeAlias = (

@@ -1,7 +1,7 @@
-"""Who has sent a command, so that a hold can name its client.
+"""Record which client sent each command, so that a hold can show its client.
 
-Pure. A sender is one value, because a million holds have it: the user, the name that the client has given
-itself, and its address.
+Pure. A sender's user, client name and address are packed into one bytes value, because there may be millions
+of holds.
 """
 
 from __future__ import annotations
@@ -14,11 +14,11 @@ from resplock.limits import SENDER_WORD_BYTES_MAX
 from resplock.types import Natural
 
 _BETWEEN: Final = b"\0"
-"""No client name and no address has it."""
+"""The field separator, which never appears in a client name or an address."""
 
 
 class Sender(NamedTuple):
-    """A client, as people know it. `name` is empty if it has given none."""
+    """A client's identity for display. `name` is empty if the client has not set one."""
 
     user: bytes
     name: bytes
@@ -26,21 +26,22 @@ class Sender(NamedTuple):
 
 
 def pack_sender(user: bytes, name: bytes, address: str) -> bytes:
-    """Return a client as one value. Long names are cut off."""
+    """Pack a client's identity into one value, truncating long names."""
     words = (user[:SENDER_WORD_BYTES_MAX], name[:SENDER_WORD_BYTES_MAX], address.encode())
     return _BETWEEN.join(words)
 
 
 def unpack_sender(packed: bytes) -> Sender | None:
-    """Return the client that `pack_sender` was given; None if it is not known."""
+    """Unpack a value from `pack_sender`. Return None if it is empty, which means an unknown sender."""
     return Sender(*packed.rsplit(_BETWEEN, 2)) if packed else None
 
 
 class Senders(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=17):
-    """Who has sent the operations of an entry, in their order. It follows them, and is none itself.
+    """The senders of an entry's operations, in order. Encoded after them, but not an operation itself.
 
-    `clients` are as `pack_sender` returns them; empty for a node, and for a release, which makes no hold.
-    Each has sent one operation, or as many as `counts` says.
+    `clients` holds values from `pack_sender`. A value is empty for a node's own operation, and for a release,
+    which creates no hold. `counts` gives the number of consecutive operations from each client; empty means
+    one each.
     """
 
     clients: tuple[bytes, ...]
@@ -48,7 +49,7 @@ class Senders(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=17):
 
     @property
     def operations(self) -> int:
-        """How many operations they have sent."""
+        """The number of operations covered."""
         return sum(self.counts) if self.counts else len(self.clients)
 
     def each(self) -> list[bytes]:

@@ -1,6 +1,6 @@
-"""Redis's commands that move, draw and combine the members of sets and sorted sets.
+"""Redis commands that move, pop and combine the members of sets and sorted sets.
 
-Pure. See the package for how these are stored.
+Pure. See the package docstring for the encoding rules.
 """
 
 from __future__ import annotations
@@ -14,17 +14,17 @@ from resplock.operations.hashes import CollectionType
 from resplock.types import LockName, Natural
 
 Combination: TypeAlias = Literal["union", "inter", "diff"]
-"""The members of any set, of all of them, or of the first alone."""
+"""A set operation: union, intersection or difference."""
 
 Names: TypeAlias = Annotated[tuple[LockName, ...], Meta(min_length=1)]
-"""One key or more."""
+"""One or more keys."""
 
 Stored: TypeAlias = Annotated[tuple[LockName, ...], Meta(min_length=2)]
-"""The key that gets the result, and the keys that it is made of."""
+"""The destination key, followed by the source keys."""
 
 
 class MoveMember(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=90):
-    """SMOVE: move a member from the first set to the second. Answer: Number 1, or 0 without the member."""
+    """SMOVE: move a member from the first set to the second. Answer: Number 1, or 0 if it is absent."""
 
     names: tuple[LockName, LockName]
     member: bytes
@@ -45,8 +45,10 @@ class StoreMembers(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=9
 
 
 class Weighing(msgspec.Struct, frozen=True, gc=False, array_like=True):
-    """How the scores of a combination are made: each is multiplied by the weight of its key, then they are
-    added, or the lowest or the highest one is taken. No weights are weights of 1."""
+    """The WEIGHTS and AGGREGATE options for combining sorted sets.
+
+    Each score is multiplied by its key's weight (1 if `weights` is empty), and the results are aggregated.
+    """
 
     weights: tuple[float, ...] = ()
     aggregate: Literal["SUM", "MIN", "MAX"] = "SUM"
@@ -80,7 +82,7 @@ class CombineScores(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=
 
 
 class CountCommon(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=92):
-    """SINTERCARD, ZINTERCARD: count the members that all keys have, up to `most`; 0 is no limit.
+    """SINTERCARD, ZINTERCARD: count the members of the intersection, up to `most` (0 means no limit).
 
     Answer: Number.
     """

@@ -1,6 +1,6 @@
-"""Redis's sorted sets: members in the order of their scores.
+"""Redis sorted set commands.
 
-Pure. See the package for how these are stored.
+Pure. See the package docstring for the encoding rules.
 """
 
 from __future__ import annotations
@@ -16,16 +16,16 @@ from resplock.types import LockName, Natural
 
 
 class Bound(msgspec.Struct, frozen=True, gc=False, array_like=True):
-    """The end of a range of scores. `is_open`: the score itself is outside of the range."""
+    """One bound of a score range; exclusive if `is_open`."""
 
     score: float
     is_open: bool = False
 
 
 class NameBound(msgspec.Struct, frozen=True, gc=False, array_like=True):
-    """The end of a range of members with equal scores; None is the first or last one of all.
+    """One bound of a lexicographic (BYLEX) range; exclusive if `is_open`.
 
-    `is_open`: the member itself is outside of the range. With None, all members are.
+    A `member` of None means unbounded, or an empty range if `is_open` is set too.
     """
 
     member: bytes | None
@@ -33,12 +33,13 @@ class NameBound(msgspec.Struct, frozen=True, gc=False, array_like=True):
 
 
 class AddScores(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=56):
-    """ZADD, ZINCRBY: set the scores of members, or add to the score of one with `increments`.
+    """ZADD, ZINCRBY: set members' scores, or increment one member's score with `increments`.
 
-    `condition`: NX (only new members), XX (only existing ones) or empty. `comparison`: GT or LT (an existing
-    member gets only a greater or lower score) or empty. Answer: Number of new members, and with
-    `counts_changed` of changed ones as well; with `increments` the Score, which is None when the conditions
-    do not hold; or Refused.
+    `condition` is NX (only add), XX (only update) or empty. `comparison` is GT or LT (update only to a
+    greater or lower score) or empty.
+
+    Answers: Number of added members, plus updated members with `counts_changed`; with `increments`, the new
+    Score, which is None if a condition fails; Refused.
     """
 
     name: LockName
@@ -66,9 +67,9 @@ class RemoveByRank(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=5
 
 
 class PopScores(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=59):
-    """ZPOPMIN, ZPOPMAX: remove the members with the lowest or highest scores.
+    """ZPOPMIN, ZPOPMAX: pop the members with the lowest or highest scores.
 
-    `is_single`: no count was given. Answer: Scored, or then ScoredMember.
+    `is_single` means that no count was given. Answer: Scored, or ScoredMember with `is_single`.
     """
 
     name: LockName
@@ -78,9 +79,9 @@ class PopScores(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=59):
 
 
 class PopFirstScores(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=94):
-    """ZMPOP: remove members with the lowest or highest scores from the first key that exists.
+    """ZMPOP: pop the members with the lowest or highest scores from the first non-empty key.
 
-    Answer: PoppedScores, or NoItem.
+    Answers: PoppedScores or NoItem.
     """
 
     names: Names
@@ -89,7 +90,7 @@ class PopFirstScores(msgspec.Struct, frozen=True, gc=False, array_like=True, tag
 
     @property
     def from_front(self) -> bool:
-        """Whether those with the lowest scores are removed."""
+        """Whether to pop the lowest scores."""
         return not self.from_end
 
 
@@ -110,7 +111,7 @@ class GetScores(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=55):
 
 
 class GetRank(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=56):
-    """ZRANK, ZREVRANK. Answer: Number, or Bulk of nothing when there is no such member."""
+    """ZRANK, ZREVRANK. Answer: Number, or a null Bulk if the member is absent."""
 
     name: LockName
     member: bytes
@@ -126,7 +127,7 @@ class CountScores(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=57
 
 
 class GetByRank(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=58):
-    """ZRANGE, ZREVRANGE: members by their ranks, of which negative ones count from the end.
+    """ZRANGE, ZREVRANGE: get members by rank. Negative ranks count from the end.
 
     Answer: Values, or Scored with `with_scores`.
     """
@@ -139,11 +140,10 @@ class GetByRank(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=58):
 
 
 class GetByScore(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=59):
-    """ZRANGE BYSCORE, ZRANGEBYSCORE, ZREVRANGEBYSCORE: members by their scores, from the lower bound `first`
-    on.
+    """ZRANGE BYSCORE, ZRANGEBYSCORE, ZREVRANGEBYSCORE: get members by score.
 
-    `offset` and `count` select a part; a negative `count` is all. Answer: Values, or Scored with
-    `with_scores`.
+    `first` is the lower bound. `offset` and `count` are the LIMIT option; a negative `count` means no limit.
+    Answer: Values, or Scored with `with_scores`.
     """
 
     name: LockName
@@ -156,9 +156,9 @@ class GetByScore(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=59)
 
 
 class GetByName(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=95):
-    """ZRANGE BYLEX, ZRANGEBYLEX, ZREVRANGEBYLEX: members by their names, from the lower bound `first` on.
+    """ZRANGE BYLEX, ZRANGEBYLEX, ZREVRANGEBYLEX: get members in a lexicographic range.
 
-    `offset` and `count` are as in GetByScore. Answer: Values.
+    `first`, `offset` and `count` are as in `GetByScore`. Answer: Values.
     """
 
     name: LockName
@@ -193,7 +193,7 @@ class StoreRange(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=96)
 
     @property
     def names(self) -> tuple[LockName, LockName]:
-        """The key that gets the range, and the one that it is taken from."""
+        """The destination key and the source key."""
         return self.name, self.range.name
 
 
@@ -204,7 +204,7 @@ class Score(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=74):
 
 
 class Scores(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=75):
-    """Several scores."""
+    """An array of scores, with None for each absent member."""
 
     values: tuple[float | None, ...]
 
@@ -223,14 +223,14 @@ class RankedScore(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=92
 
 
 class PoppedScores(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=93):
-    """Members with their scores, and the key that they were taken from."""
+    """Popped members with their scores, and the key of their sorted set."""
 
     name: LockName
     pairs: tuple[tuple[bytes, float], ...]
 
 
 class ScoredMember(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=96):
-    """One member and its score, which RESP3 does not nest either."""
+    """One member and its score, encoded as a flat array even in RESP3."""
 
     member: bytes
     score: float

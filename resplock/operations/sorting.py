@@ -1,6 +1,6 @@
-"""SORT: the elements of a list, a set or a sorted set in another order.
+"""SORT and SORT_RO, for lists, sets and sorted sets.
 
-Pure. See the package for how these are stored.
+Pure. See the package docstring for the encoding rules.
 """
 
 from __future__ import annotations
@@ -12,12 +12,14 @@ from resplock.types import LockName
 
 
 class GetSorted(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=100):
-    """SORT_RO: sort elements as numbers, or as text with `as_text`.
+    """SORT_RO: sort elements numerically, or lexicographically with `as_text` (ALPHA).
 
-    Each element takes the place of the `*` in the patterns, which makes the name of a key or, with `->`, of a
-    field in a hash: elements are sorted by the value that `by_pattern` leads to, and replaced by those of
-    `get_patterns`. Without a `*` in `by_pattern` they keep their order. `offset` and `count` select a part; a
-    negative `count` is all. Answer: Values, or Refused.
+    Substituting an element for the `*` in a pattern yields a key, or a hash field with `->`. Elements are
+    sorted by the values found through `by_pattern`, and replaced by the values found through `get_patterns`.
+    A `by_pattern` without `*` skips sorting. `offset` and `count` are the LIMIT option; a negative `count`
+    means no limit.
+
+    Answers: Values or Refused.
     """
 
     name: LockName
@@ -30,9 +32,9 @@ class GetSorted(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=100)
 
 
 class SortElements(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=100):
-    """SORT: sort elements, and store them as a list under the key `target`, if there is one.
+    """SORT: sort elements, and store the result as a list if `target` is set.
 
-    Answer: Values, or the Number of items stored.
+    Answer: Values, or the Number of stored items.
     """
 
     query: GetSorted
@@ -40,6 +42,6 @@ class SortElements(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=1
 
     @property
     def names(self) -> tuple[LockName, ...]:
-        """The key that is sorted, and the one that gets the result."""
+        """The source key, and the destination key if any."""
         name = self.query.name
         return (name,) if self.target is None else (name, self.target)

@@ -1,6 +1,6 @@
-"""Redis's commands on string keys. A key is a lock, and its value is the owner.
+"""Redis string commands. A string key is modeled as a lock whose owner is the value.
 
-Pure. The package's docstring describes how these types are stored.
+Pure. See the package docstring for the encoding rules.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ from resplock.types import LockName, Natural
 
 
 class Bulk(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=60):
-    """A value; None if there is none."""
+    """A bulk string reply; null if `value` is None."""
 
     value: bytes | None
 
@@ -26,31 +26,31 @@ class Number(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=61):
 
 
 class Status(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=62):
-    """A word, such as `string`."""
+    """A simple string reply, such as `string`."""
 
     text: str
 
 
 class Values(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=66):
-    """Several values, in the order of the keys that were asked for; None for a key without a value."""
+    """An array of bulk strings, with None for each missing value."""
 
     values: tuple[bytes | None, ...]
 
 
 class WrongType(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=63):
-    """The key is a shared lock or a semaphore, and has no single value. Nothing was done."""
+    """The key has the wrong type for the command, such as a shared lock or semaphore. Nothing changed."""
 
 
 class SetString(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=20):
     """SET, SETNX, SETEX, PSETEX and GETSET: set a key.
 
-    - The key expires at `at_ms` (unix milliseconds) if that is not 0, else after `ttl_ms`.
+    - The key expires at `at_ms` (Unix milliseconds) if that is nonzero, and otherwise after `ttl_ms`.
     - `condition` is NX (only if the key is absent), XX (only if it exists), or empty.
-    - `is_repeatable`, with NX: if the key has this value already, it was set by the same request, whose
-      answer was lost.
+    - `is_repeatable` makes NX idempotent: if the key already has this value, the command is treated as a
+      retry after a lost reply (`--retry-safe-prefix`).
 
-    Answers: Done; Number 1 with `counts`; Bulk of the old value with `gives_old`; WrongType. If the condition
-    does not hold: Number 0 with `counts`, Bulk of the old value with `gives_old`, else Bulk of None.
+    Answers: Done; Number 1 with `counts`; Bulk with the old value with `gives_old`; WrongType. If the
+    condition fails: Number 0 with `counts`, the old value with `gives_old`, and otherwise a null Bulk.
     """
 
     name: LockName
@@ -64,10 +64,10 @@ class SetString(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=20):
 
 
 class SetIf(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=99):
-    """SET with IFEQ: set a key if its value equals `compared`. With IFNE, where `is_equal` is False, if it
-    differs or the key is absent.
+    """SET with IFEQ or IFNE: compare and set.
 
-    The other fields and the answers are those of SetString.
+    With `is_equal` (IFEQ), set the key if its value equals `compared`. Otherwise (IFNE), set it if its value
+    differs or it is absent. The other fields and the answers are as in `SetString`.
     """
 
     name: LockName
@@ -80,10 +80,10 @@ class SetIf(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=99):
 
 
 class SetAll(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=28):
-    """MSET and MSETNX: set `names[i]` to `values[i]`, for all keys or for none.
+    """MSET and MSETNX: atomically set each `names[i]` to `values[i]`.
 
-    Answers: Done, WrongType or Busy. With `if_absent`, which needs all keys to be absent: Number 1 or 0, or
-    Busy.
+    Answers: Done, WrongType or Busy. With `if_absent`, all keys must be absent, and the answers are Number 1
+    or 0, or Busy.
     """
 
     names: tuple[LockName, ...]
@@ -100,7 +100,7 @@ class GetString(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=20):
 class GetStrings(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=26):
     """MGET: get several values.
 
-    Answers: Values, with None for shared locks and semaphores; Refused if they are too long together.
+    Answers: Values, with None for shared locks and semaphores; Refused if the reply would be too large.
     """
 
     names: tuple[LockName, ...]
@@ -113,7 +113,7 @@ class GetLength(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=21):
 
 
 class GetRange(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=25):
-    """GETRANGE: get the bytes of a value from `first` to `last`, both included.
+    """GETRANGE and SUBSTR: get the bytes of a value from `first` to `last`, inclusive.
 
     Negative positions count from the end. Answers: Bulk or WrongType.
     """
@@ -130,10 +130,10 @@ class GetDelete(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=24):
 
 
 class GetExpire(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=25):
-    """GETEX: get a value, and change when the key expires. The times are those of SetString.
+    """GETEX: get a value, and change the key's expiry. `ttl_ms` and `at_ms` are as in `SetString`.
 
-    `error` says what is wrong with the time that was given: it is the answer only if the key exists, as in
-    Redis. Answers: Bulk, Refused, WrongType or Busy.
+    `error` is the message for an invalid expiry. As in Redis, it is returned only if the key exists. Answers:
+    Bulk, Refused, WrongType or Busy.
     """
 
     name: LockName
@@ -143,7 +143,7 @@ class GetExpire(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=25):
 
 
 class DeleteIf(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=23):
-    """DELIFEQ and DELEX: delete a key if its value equals `value`; if `is_equal` is False, if it differs.
+    """DELIFEQ and DELEX: delete a key if its value equals `value`, or differs if `is_equal` is false.
 
     Answers: Number 1 or 0, or WrongType.
     """
@@ -154,9 +154,9 @@ class DeleteIf(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=23):
 
 
 class Increment(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=29):
-    """INCR, DECR, INCRBY and DECRBY: add to an integer. An absent key counts as 0; the TTL stays.
+    """INCR, DECR, INCRBY and DECRBY: add to an integer. An absent key counts as 0. Keeps the TTL.
 
-    Answers: Number with the sum, Refused or WrongType.
+    Answers: Number with the new value, Refused or WrongType.
     """
 
     name: LockName
@@ -164,9 +164,9 @@ class Increment(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=29):
 
 
 class IncrementDecimal(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=32):
-    """INCRBYFLOAT: add a decimal number, as it was written. An absent key counts as 0; the TTL stays.
+    """INCRBYFLOAT: add `by`, a decimal as the client wrote it. An absent key counts as 0. Keeps the TTL.
 
-    Answers: Bulk with the sum, Refused or WrongType.
+    Answers: Bulk with the new value, Refused or WrongType.
     """
 
     name: LockName
@@ -174,7 +174,7 @@ class IncrementDecimal(msgspec.Struct, frozen=True, gc=False, array_like=True, t
 
 
 class Append(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=30):
-    """APPEND: add bytes to the end of a value. The TTL stays.
+    """APPEND: append bytes to a value. Keeps the TTL.
 
     Answers: Number with the new length, Refused or WrongType.
     """
@@ -184,10 +184,10 @@ class Append(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=30):
 
 
 class Overwrite(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=33):
-    """SETRANGE: overwrite a value from the byte at `offset` on. The TTL stays.
+    """SETRANGE: overwrite part of a value, starting at `offset`. Keeps the TTL.
 
-    A value that is shorter than `offset` is filled up with zero bytes. Answers: Number with the new length,
-    Refused or WrongType.
+    A value shorter than `offset` is padded with zero bytes. Answers: Number with the new length, Refused or
+    WrongType.
     """
 
     name: LockName
@@ -198,8 +198,8 @@ class Overwrite(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=33):
 class CompareStrings(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=31):
     """LCS: get the longest common subsequence of two values.
 
-    Answers: Bulk; with `shows` LEN Number with its length; with `shows` IDX Matches with the ranges of at
-    least `length_min` bytes; WrongType; Refused if it would take too long.
+    Answers: Bulk; Number with the length if `shows` is LEN; Matches with the ranges of at least `length_min`
+    bytes if `shows` is IDX; WrongType; Refused if it would take too long.
     """
 
     names: tuple[LockName, LockName]
@@ -209,10 +209,10 @@ class CompareStrings(msgspec.Struct, frozen=True, gc=False, array_like=True, tag
 
 
 class Matches(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=68):
-    """The matching ranges of two values, from the last one to the first.
+    """The result of LCS IDX: the matching ranges, from last to first.
 
-    A range is (first, last) in the one value and (first, last) in the other, both included. `length` is that
-    of the whole subsequence. `with_lengths`: the reply has the length of each range, too.
+    Each range is an inclusive (first, last) in the first value, followed by the same for the second value.
+    `length` is the length of the whole subsequence. `with_lengths` adds each range's length to the reply.
     """
 
     ranges: tuple[tuple[Natural, Natural, Natural, Natural], ...]

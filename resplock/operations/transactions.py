@@ -1,6 +1,6 @@
-"""Transactions, and the unions of all operations, queries and answers, which a transaction may contain.
+"""Transactions, and the unions of all operations, queries and answers, which transactions can contain.
 
-Pure. The package's docstring describes how these types are stored.
+Pure. See the package docstring for the encoding rules.
 """
 
 from __future__ import annotations
@@ -31,28 +31,27 @@ from resplock.types import LockName, Natural
 
 
 class Look(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=80):
-    """A query as an operation, or as a step of a transaction. It sees the effects of earlier steps."""
+    """A query wrapped as an operation, for the log or a transaction. It sees all earlier operations."""
 
     query: Query
 
 
 class Watch(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=81):
-    """WATCH: count the changes of these keys from now on. Answer: Watched."""
+    """WATCH: start tracking changes to these keys. Answer: Watched."""
 
     names: tuple[LockName, ...]
 
 
 class Watched(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=81):
-    """The number of the last change of each key, in the order of the Watch."""
+    """The sequence number of each watched key's last change, in the order of `Watch.names`."""
 
     numbers: tuple[Natural, ...]
 
 
 class Execute(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=82):
-    """EXEC: carry out all steps, with nothing between them, unless a watched key has changed.
+    """EXEC: execute the steps of a MULTI atomically, unless a watched key has changed.
 
-    `watched` has the keys with the numbers that Watched gave. Steps never wait in a queue. Answers: Executed
-    or Busy.
+    `watched` pairs each key with its number from `Watched`. Steps never block. Answers: Executed or Busy.
     """
 
     steps: tuple[Operation, ...] = ()
@@ -60,7 +59,7 @@ class Execute(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=82):
 
     @property
     def name(self) -> LockName:
-        """The first key that the transaction names. A cluster's client is redirected by its slot."""
+        """The transaction's first key, whose hash slot is used to redirect cluster clients."""
         for step in self.steps:
             what = step.query if isinstance(step, Look) else step
             for name in (getattr(what, "name", None), *getattr(what, "names", ())):
@@ -70,7 +69,7 @@ class Execute(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=82):
 
 
 class Executed(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=82):
-    """The answer to each step of a transaction; None if a watched key had changed, and nothing was done."""
+    """The answers to a transaction's steps; None if it was aborted because a watched key changed."""
 
     results: tuple[Answer, ...] | None
 
@@ -94,16 +93,16 @@ Operation: TypeAlias = (
     | Watch
     | Execute
 )
-"""A command of the log."""
+"""A command in the Raft log."""
 
 CollectionQuery: TypeAlias = HashQuery | SetQuery | SortedSetQuery | ListQuery | GetSorted
-"""The queries about keys with elements."""
+"""A query on a hash, set, sorted set or list."""
 
 RedisQuery: TypeAlias = StringQuery | KeyQuery | CollectionQuery | ScriptQuery
-"""The queries of Redis's own commands."""
+"""A query for a Redis command, as opposed to a LOCK.* command."""
 
 Query: TypeAlias = ViewQuery | RedisQuery
-"""A command that reads the lock table."""
+"""A command that only reads the state machine."""
 
 Answer: TypeAlias = (
     LockAnswer
@@ -123,17 +122,17 @@ Answer: TypeAlias = (
     | int
     | None
 )
-"""The lock table's answer to an operation or a query."""
+"""The state machine's output for an operation or a query."""
 
 NotDone: TypeAlias = InDoubt | NoLeader | Busy | Moved | Loading
-"""A node's answer when it has none from the lock table. (The table answers Busy, too.)"""
+"""A node's result when the state machine gave no answer. Busy can also come from the state machine."""
 
 Result: TypeAlias = Answer | NotDone | CommandError
 """The outcome of a command."""
 
 
 def names_in(query: Query) -> tuple[LockName, ...]:
-    """Return the locks that a query is about; none if it may be about any."""
+    """Return the keys that a query reads; empty if it may read any key."""
     if isinstance(query, GetSorted) and (query.by_pattern is not None or query.get_patterns):
         return ()
     names: tuple[LockName, ...] | None = getattr(query, "names", None)

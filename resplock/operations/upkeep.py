@@ -1,6 +1,6 @@
-"""Operations that nodes propose themselves. All of them are answered Done.
+"""Internal operations that nodes propose themselves. Their answer is always Done.
 
-Pure. The package's docstring describes how they are stored.
+Pure. See the package docstring for the encoding rules.
 """
 
 from __future__ import annotations
@@ -16,13 +16,13 @@ from resplock.types import LockName, Natural, NodeId
 
 
 class Settle(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=6):
-    """End the overdue holds of these locks. The leader proposes it when a read has met such a hold."""
+    """Expire the overdue holds of these locks. The leader proposes this when a read finds such a hold."""
 
     names: tuple[LockName, ...]
 
 
 class SetUnixOffset(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=7):
-    """Set the difference between unix time and the replicated clock, in milliseconds."""
+    """Set the offset between Unix time and the replicated clock."""
 
     offset_ms: Annotated[int, Meta(ge=-limits.INTEGER_MAX, le=limits.INTEGER_MAX)]
 
@@ -34,17 +34,17 @@ class Disconnect(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=10)
 
 
 class NodeGone(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=11):
-    """Disconnect the clients of a node, except those of this `incarnation`; with 0 all of them."""
+    """Disconnect a node's clients, except for the clients of `incarnation`; 0 disconnects all."""
 
     node: NodeId
     incarnation: Natural = 0
 
 
 class Undelivered(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=13):
-    """Take back a grant that ended a wait, because its client had gone before it was told.
+    """Revoke a grant to a waiter that disconnected before it got the reply.
 
-    With a `request` the hold stays for limits.WAITER_GRACE_MS, and is released unless the owner asks again
-    with the same id. The fields are those of the `Ended`.
+    With a `request`, the hold is kept for `limits.WAITER_GRACE_MS`, and then released unless the owner has
+    retried with the same request ID. The fields come from the `Ended`.
     """
 
     names: tuple[LockName, ...]
@@ -54,17 +54,17 @@ class Undelivered(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=13
 
 
 class AddRefusals(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=14):
-    """Count tries that a node has refused without a log entry."""
+    """Add to the statistics the attempts that were rejected without a log entry."""
 
     count: Natural
 
 
 class ReportItems(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=15):
-    """Say what became of items that were taken for this node's clients, by the tickets of their commands.
+    """Report the delivery status of items popped for this node's blocked clients, by ticket.
 
-    - `claimed`: the client is still connected, and gets the item once this is applied.
-    - `returned`: the client had gone. The item goes back to the end of the list that it was taken from.
-    - `delivered`: the client was sent the item.
+    - `claimed`: the client is still connected, and gets the item once this operation is applied.
+    - `returned`: the client has disconnected. The item is pushed back where it was popped.
+    - `delivered`: the item was sent to the client.
     """
 
     claimed: tuple[Natural, ...] = ()
@@ -73,23 +73,25 @@ class ReportItems(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=15
 
 
 class Origin(msgspec.Struct, frozen=True, gc=False, array_like=True):
-    """Names a batch of commands that `node` has forwarded, in the entry that has them.
+    """Locates a batch that `node` forwarded, within the entry that contains it.
 
-    They begin at position `begin` of the entry, and stand together.
+    The batch's commands are contiguous, starting at position `begin` of the entry.
     """
 
     node: NodeId
     incarnation: Natural
     serial: Natural
-    """The number of the message in which they were forwarded."""
+    """The sequence number of the message that forwarded the batch."""
     begin: Natural
     left_out: tuple[Natural, ...] = ()
-    """The positions in the batch of commands that the leader has refused without an entry."""
+    """The positions, within the batch, of the commands that the leader rejected without logging them."""
 
 
 class NameOrigins(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=16):
-    """Name the batches in this entry that other nodes have forwarded, so that each finds the outcomes of its
-    own. It changes nothing."""
+    """List the forwarded batches in this entry, so that each follower can find its outcomes in the log.
+
+    Does not modify the state.
+    """
 
     origins: tuple[Origin, ...] = ()
 

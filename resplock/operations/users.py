@@ -1,6 +1,6 @@
-"""Users: who may log in, and what each of them may do.
+"""ACL users: their credentials, permissions and quotas.
 
-Pure. The package's docstring describes how these types are stored. `resplock.acl` gives the rules a meaning.
+Pure. `resplock.acl` interprets the rules. See the package docstring for the encoding rules.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ from resplock.types import Natural
 
 
 class KeyRule(msgspec.Struct, frozen=True, gc=False, array_like=True):
-    """A pattern of keys that a user may read or write."""
+    """A key pattern, and whether it grants read and write access."""
 
     pattern: bytes
     reads: bool = True
@@ -22,32 +22,33 @@ class KeyRule(msgspec.Struct, frozen=True, gc=False, array_like=True):
 
 
 class Selector(msgspec.Struct, frozen=True, gc=False, array_like=True):
-    """Commands, with the keys and channels on which a user may call them."""
+    """An ACL selector: a set of allowed commands, with the keys and channels that they may access."""
 
     commands: tuple[str, ...] = ("-@all",)
-    """The rules in the order in which they were given, such as `-@all`, `+@read` and `-get`."""
+    """The command rules in order, such as `-@all`, `+@read` and `-get`."""
     keys: tuple[KeyRule, ...] = ()
     channels: tuple[bytes, ...] = ()
     in_scripts: tuple[bytes, ...] | None = ()
-    """The commands that scripts may call by these rules, in capitals; None for all. The node that took the
-    rules has worked them out, so that all replicas agree, whatever commands their releases know."""
+    """The upper-case names of the commands that scripts may call; None for all. The node that received the
+    rules computes this list, so replicas agree even if their releases know different commands.
+    """
 
 
 class Bounds(msgspec.Struct, frozen=True, gc=False, array_like=True):
-    """How much a user may use. 0 is without a limit."""
+    """A user's quotas. 0 means no limit."""
 
     commands: Natural = 0
-    """Commands a second on each node."""
+    """Commands per second on each node."""
     connections: Natural = 0
     """Connections to each node."""
     locks: Natural = 0
-    """Locks and other keys that the user has created through each node, and that exist."""
+    """Existing locks and other keys that the user created, counted per node."""
     waiters: Natural = 0
-    """Places in queues, through each node."""
+    """Waiters in lock queues, counted per node."""
 
 
 class User(msgspec.Struct, frozen=True, gc=False, array_like=True):
-    """A user. The first selector has the rules outside of parentheses."""
+    """An ACL user. The first (root) selector holds the rules outside parentheses."""
 
     name: bytes
     is_on: bool = False
@@ -61,10 +62,10 @@ class User(msgspec.Struct, frozen=True, gc=False, array_like=True):
 
 
 class PutUser(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=120):
-    """ACL SETUSER: create or replace a user whose last change was at `before`; 0 if there was none.
+    """ACL SETUSER: create or replace a user, if its `changed_at` still equals `before` (0 for a new user).
 
-    Answers: Numbers, with 1 and the log index of the change; or -1 and that of the user's last change, if
-    somebody else has changed it meanwhile. Or Refused.
+    Answers: Numbers (1, the log index of this change); Numbers (-1, the user's `changed_at`) after a
+    concurrent change; Refused.
     """
 
     user: User
@@ -72,7 +73,7 @@ class PutUser(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=120):
 
 
 class DeleteUsers(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=121):
-    """ACL DELUSER: delete users. Answer: Numbers, with how many were deleted, and the log index."""
+    """ACL DELUSER: delete users. Answer: Numbers (the count of deleted users, the log index)."""
 
     names: tuple[bytes, ...]
 

@@ -1,6 +1,6 @@
-"""Looking at locks.
+"""Queries that inspect locks, and their answers.
 
-Pure. The package's docstring describes how these types are stored.
+Pure. See the package docstring for the encoding rules.
 """
 
 from __future__ import annotations
@@ -16,16 +16,16 @@ from resplock.types import LockName, StampMs, UnixMs
 
 
 class GetLock(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=1):
-    """Get everything about one lock. Answer: LockInfo, or None if it has neither a holder nor a waiter."""
+    """LOCK.GET: describe one lock. Answer: LockInfo, or None if it has no holders and no waiters."""
 
     name: LockName
     waiters: bool = False
     hides_addresses: bool = False
-    """Whether the user may not see the addresses of clients."""
+    """Whether to omit client addresses, because the user may not see them."""
 
 
 class HoldInfo(msgspec.Struct, frozen=True, gc=False, array_like=True):
-    """One hold of a lock. `holds` counts the acquisitions of a re-entrant owner."""
+    """One hold of a lock. `holds` counts the acquisitions of a reentrant owner."""
 
     owner: bytes
     version: int
@@ -36,15 +36,15 @@ class HoldInfo(msgspec.Struct, frozen=True, gc=False, array_like=True):
     holds: int
     metadata: Metadata
     number: int | None = None
-    """The number of a hold that was acquired with SLOT."""
+    """The semaphore slot, if the hold was acquired with SLOT."""
     user: bytes | None = None
     client_name: bytes | None = None
     address: bytes | None = None
-    """The client that has the hold, as far as it is known and may be shown."""
+    """`user`, `client_name` and `address` identify the holder's client; None if unknown or hidden."""
 
 
 class WaiterInfo(msgspec.Struct, frozen=True, gc=False, array_like=True):
-    """One place in the queue of a lock. `client` is None if no connection is blocked for it."""
+    """One waiter in a lock's queue. `client` is None if no connection is blocked on it."""
 
     owner: bytes
     client: ClientId | None
@@ -57,16 +57,16 @@ class WaiterInfo(msgspec.Struct, frozen=True, gc=False, array_like=True):
 
 
 class LockInfo(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=20):
-    """A lock as LOCK.GET and LOCK.LIST show it. Times are unix milliseconds; 0 is never.
+    """A lock, as LOCK.GET and LOCK.LIST show it. Timestamps are Unix milliseconds; 0 means never.
 
-    - `mode` is exclusive, shared or semaphore, and data for a key that is no lock.
-    - `owner` is None unless there is an exclusive hold. `version` and the times are then those of the oldest
-      hold, or 0.
-    - `limit` is the number of permits: 1 for an exclusive lock, 0 for a shared one.
-    - `holders` starts with the oldest, and is empty for an exclusive lock.
-    - `waiters` is None unless it was asked for, and has at most the first limits.WAITERS_LISTED_MAX.
+    - `mode` is exclusive, shared or semaphore, or data for a key that is not a lock.
+    - `owner` is set only for an exclusive hold. Otherwise, `version` and the times describe the oldest hold,
+      or are 0.
+    - `limit` is the number of permits: 1 for an exclusive lock, 0 for a shared lock.
+    - `holders` is ordered oldest first, and is empty for an exclusive lock.
+    - `waiters` is None unless requested, and lists at most the first `limits.WAITERS_LISTED_MAX`.
 
-    `holders` and `waiters` are cut short if the reply would be too long.
+    `holders` and `waiters` are truncated if the reply would be too large.
     """
 
     name: LockName
@@ -83,21 +83,23 @@ class LockInfo(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=20):
     holders: tuple[HoldInfo, ...] = ()
     waiters: tuple[WaiterInfo, ...] | None = None
     key_type: str = "string"
-    """What TYPE says of a key that has elements, and string for any other."""
+    """The TYPE of a collection; `string` for any other key."""
     holds: int = 0
-    """How often the owner of an exclusive lock has it, 0 without an owner."""
+    """The reentrant acquisition count of an exclusive lock's owner; 0 without an owner."""
     user: bytes | None = b""
     client_name: bytes | None = b""
     address: bytes | None = b""
-    """The client of an exclusive lock's owner, as in HoldInfo; b"" if there is none, or it is not known."""
+    """`user`, `client_name` and `address` are as in `HoldInfo`, for an exclusive lock's owner; b"" if there
+    is no owner or the client is unknown.
+    """
 
 
 class ListLocks(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=2):
-    """Get one page of the locks of a database. Answer: LockPage.
+    """LOCK.LIST: get a page of the locks in a database. Answer: LockPage.
 
-    `cursor` is the one that the last page gave, 0 for the first page. `match` and `owner` are globs, b"" for
-    any. `expires_before` and `expires_after` are unix milliseconds, 0 for any. `held` and `contested` select
-    locks that have a holder or a waiter.
+    `cursor` comes from the previous page; b"0" starts a scan. `match` and `owner` are globs, where b""
+    matches all. `expires_before` and `expires_after` are Unix milliseconds, where 0 disables the filter.
+    `held` selects locks with a holder, and `contested` locks with a waiter.
     """
 
     db: int
@@ -113,7 +115,7 @@ class ListLocks(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=2):
     user: bytes = b""
     """Only locks that this user may read are listed; empty for all keys."""
     hides_addresses: bool = False
-    """As in GetLock."""
+    """Whether to omit client addresses, because the user may not see them."""
 
 
 class LockPage(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=21):
@@ -124,38 +126,38 @@ class LockPage(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=21):
 
 
 class CheckVersion(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=3):
-    """Check whether a version is that of a present hold of the lock. Answer: 1 or 0."""
+    """LOCK.CHECK: test whether a fencing token belongs to a current hold of the lock. Answer: 1 or 0."""
 
     name: LockName
     version: int
 
 
 class CountLocks(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=6):
-    """Count the held locks of a database (DBSIZE). Answer: an int."""
+    """DBSIZE: count the held locks in a database. Answer: an int."""
 
     db: int
 
 
 class GetBackoff(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=4):
-    """Get advice on when to try again. Answer: Advised."""
+    """LOCK.BACKOFF: get advice on when to retry. Answer: Advised."""
 
     name: LockName
 
 
 class Advised(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=31):
-    """An Advice that is an answer of its own."""
+    """Wraps an `Advice` as a standalone answer."""
 
     advice: Advice
 
 
 class GetStats(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=5):
-    """Get the totals of the lock table. Answer: Stats."""
+    """LOCK.STATS: get the state machine's statistics. Answer: Stats."""
 
 
 class Stats(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=22):
-    """The present state of the lock table, and its totals since the cluster began.
+    """Current gauges, and counters since the cluster was created.
 
-    The rates are whole numbers, over the last few seconds.
+    The rates are integers, averaged over the last few seconds.
     """
 
     active_locks: int
