@@ -1,41 +1,40 @@
 """resplock: a distributed lock server that speaks the Redis protocol.
 
-Any Redis client connects to it. Raft decides every grant, a majority has it on disk before the client is
-told, and it carries a fencing version that only rises. The folders, from the outside in:
+It works with any Redis client. Every grant is replicated with Raft, is durable on a quorum before the client
+gets its reply, and carries an increasing fencing token. The packages, from the outside in:
 
-    cli/          the `resplock` command; config.py reads its settings
-    console/      a web page that shows a cluster, a client as any other          I/O
-    client/       resplock.Lock and its relatives, over redis-py
-    server/       sockets, files, the event loop                               I/O
-    node/         one node: consensus, lock table and waiting clients          pure
+    cli/          the `resplock` command; config.py defines its settings
+    console/      the web console, which is an ordinary client of the cluster  I/O
+    client/       the Python client (resplock.Lock etc.), built on redis-py
+    server/       sockets, files and the event loop                            I/O
+    node/         connects Raft, the state machine and waiting clients         pure
     raft/         consensus                                                    pure
-    state/        the replicated lock table                                    pure
-    resp/         RESP bytes to typed operations, and replies to bytes         pure
-    redis/        the grammar of Redis's own commands                          pure
-    script/       Lua, as lock libraries use it                                pure
-    acl/          what users may do, by Redis's rules                          pure
-    operations/   the vocabulary between resp and state                        pure
+    state/        the replicated state machine                                 pure
+    resp/         RESP parsing, command declarations and reply encoding        pure
+    redis/        the grammar of Redis commands                                pure
+    script/       an interpreter for the Lua that lock libraries use           pure
+    acl/          Redis ACL rules and permission checks                        pure
+    operations/   the request and answer types that resp and state share       pure
 
-types.py, errors.py, levels.py, limits.py, glob.py and addresses.py are shared by all of them. streams.py
-writes to standard output and error, whose failures do no harm.
-cluster_status.py puts together what the nodes say of their cluster. compiled.py decides whether Python runs
-the sources or the machine code made of them, and build.py says which build it is. The `__init__.py` of each
-package lists its modules.
+All packages share types.py, errors.py, levels.py, limits.py, glob.py and addresses.py. streams.py writes to
+stdout and stderr without blocking or raising. cluster_status.py aggregates the nodes' status replies.
+compiled.py selects the compiled (mypyc) or the pure-Python build, and build.py identifies the running build.
+Each package's `__init__.py` lists its modules.
 
-Follow one LOCK.ACQUIRE through the leader:
+The path of a LOCK.ACQUIRE on the leader:
 
     server/clients/connection.py  reads the bytes from the socket
-    resp/parser.py                cuts them into commands, within the bounds of limits.py
+    resp/parser.py                splits them into commands, enforcing limits.py
     resp/commands/                declares LOCK.ACQUIRE, and binds its arguments to an Acquire
-    node/leader.py                gathers the commands of one turn of the event loop into one log entry
-    raft/core.py                  says in a Ready what must be durable before what may be sent
-    server/engine.py              does that, and server/disk/log.py writes and syncs the entry once
-    state/table.py                applies the entry once a majority has it: Granted or Held
-    resp/replies.py               turns that into the reply, which the connection writes
+    node/leader.py                batches the commands of one event-loop turn into a log entry
+    raft/core.py                  returns a Ready: what to persist, and what to send before and after
+    server/engine.py              processes the Ready; server/disk/log.py writes and syncs the entry
+    state/table.py                applies the committed entry, and returns Granted or Held
+    resp/replies.py               encodes that answer as the reply, which the connection writes
 
-A follower forwards the command to the leader and passes the result on. When a client has to wait in the
-queue, node/waiters.py answers it as soon as its own node applies the end of the wait.
-server/clients/lock_events.py tells subscribers what was applied.
+A follower forwards the command to the leader and relays the result. If the client has to wait in the lock's
+queue, node/waiters.py replies when the client's own node applies the entry that ends the wait.
+server/clients/lock_events.py publishes lock events to subscribers.
 """
 
 from __future__ import annotations
@@ -84,11 +83,11 @@ __all__ = [
 
 
 def __getattr__(name: str) -> Any:
-    """The client's names. They bring redis-py with them, which the server does without."""
+    """Import the client's names lazily, so that the server does not load redis-py."""
     if name not in __all__:
         raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
     value = getattr(import_module("resplock.client"), name)
-    globals()[name] = value  # found without this function from now on
+    globals()[name] = value  # cache it, so later lookups skip this function
     return value
 
 

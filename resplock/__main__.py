@@ -1,4 +1,4 @@
-"""`python -m resplock` is the `resplock` command."""
+"""Run the `resplock` command as `python -m resplock`."""
 
 from resplock.cli import main
 

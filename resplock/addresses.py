@@ -1,7 +1,7 @@
-"""The addresses of nodes: `host:port@peerport`, as in settings and RAFT.ADD.
+"""Parse and format node addresses (`host:port@peerport`), as used in settings and RAFT.ADD.
 
-Pure. Clients connect to `port`, the other nodes to `peer_port`. A host is a name or an address, with an IPv6
-address in brackets: `[::1]:7379`.
+Pure. Clients connect to `port`, and other nodes to `peer_port`. A host is a name or an IP address. IPv6
+addresses go in brackets: `[::1]:7379`.
 """
 
 from __future__ import annotations
@@ -15,10 +15,10 @@ import msgspec
 from resplock.errors import ConfigError
 
 PEER_PORT_OFFSET = 10_000
-"""Added to the port for clients, it gives the default port for nodes, as in Redis Cluster."""
+"""The default peer port is the client port plus this offset, as in Redis Cluster."""
 
 EVERY_ADDRESS = ("0.0.0.0", "::", "*")
-"""Hosts to listen on that nobody can connect to: all of IPv4, all of IPv6, and both."""
+"""Wildcard hosts, valid for listening but not for connecting: all IPv4, all IPv6, and both."""
 
 _PORT_MAX = 65_535
 _NODE_ID = re.compile(r"[A-Za-z0-9][A-Za-z0-9_.-]{0,63}")
@@ -29,7 +29,7 @@ _ADDRESS = re.compile(
 
 
 class Address(msgspec.Struct, frozen=True):
-    """The address of one node."""
+    """A node's host, client port and peer port."""
 
     host: str
     """The host, without brackets."""
@@ -51,7 +51,7 @@ class Address(msgspec.Struct, frozen=True):
 
 
 class ClusterNode(msgspec.Struct, frozen=True):
-    """One node in the list of a new cluster."""
+    """One node in the bootstrap list (`--cluster`)."""
 
     id: str
     address: Address
@@ -66,7 +66,7 @@ def join_host(host: str, port: int) -> str:
 
 
 def is_loopback(host: str) -> bool:
-    """Return whether an address is a loopback address, over IPv4 or IPv6."""
+    """Return whether `host` is an IPv4 or IPv6 loopback address. False for host names."""
     try:
         address = ipaddress.ip_address(host.partition("%")[0])
     except ValueError:
@@ -76,13 +76,13 @@ def is_loopback(host: str) -> bool:
 
 
 def split_host(address: str) -> tuple[str, int]:
-    """Return the host, without brackets, and the port of `host:port`; ("", 0) for an empty address."""
+    """Split `host:port` into the host, without brackets, and the port. Return ("", 0) if empty."""
     host, _, port = address.rpartition(":")
     return host.removeprefix("[").removesuffix("]"), int(port or 0)
 
 
 def check_node_id(text: str) -> str:
-    """Return the text if it is a valid node id. Raises ConfigError."""
+    """Return `text` if it is a valid node ID. Raises ConfigError."""
     if not _NODE_ID.fullmatch(text):
         raise ConfigError(
             f"{text!r} is not a node id: 1 to 64 letters, digits, '_', '.' or '-', "
@@ -112,9 +112,9 @@ def parse_address(text: str) -> Address:
 
 
 def parse_cluster(text: str) -> tuple[ClusterNode, ...]:
-    """Parse `id=host:port[@peerport],...`, and return the nodes sorted by id. Raises ConfigError.
+    """Parse `id=host:port[@peerport],...`, and return the nodes sorted by ID.
 
-    No id and no address may occur twice, whether for clients or for nodes.
+    Raises ConfigError if the syntax is invalid, or if an ID or a client or peer address appears twice.
     """
     nodes = []
     for part in text.split(","):

@@ -1,6 +1,6 @@
-"""Which build this is: its commit, and whether it runs machine code.
+"""Identify the running build: its commit, and whether it is compiled (mypyc).
 
-A package has the file build.txt, which `scripts/build_hook.py` writes. A clone has none.
+`scripts/build_hook.py` writes the commit to build.txt in a built package. A Git checkout has no such file.
 """
 
 from __future__ import annotations
@@ -13,7 +13,7 @@ _FILE = Path(__file__).parent / "build.txt"
 
 
 def commit() -> str:
-    """Return the commit that the package was built from; empty in a clone."""
+    """Return the commit that the package was built from; empty in a Git checkout."""
     try:
         return _FILE.read_text().strip()
     except FileNotFoundError:
@@ -21,6 +21,6 @@ def commit() -> str:
 
 
 def description() -> str:
-    """Return the build in a few words, for `--version`, INFO and the log."""
+    """Return a short description of the build, for `--version`, INFO and the log."""
     form = "machine code" if compiled.is_in_use() else "sources"
     return f"commit {commit()}, {form}" if commit() else f"a clone, {form}"

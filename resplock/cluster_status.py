@@ -1,6 +1,6 @@
-"""The state of a cluster, put together from what its members answer to RAFT.STATUS.
+"""Aggregate the members' RAFT.STATUS replies into a view of the whole cluster.
 
-Pure. `resplock status` and the console show it.
+Pure. Used by `resplock status` and the web console.
 """
 
 from __future__ import annotations
@@ -17,19 +17,19 @@ NodeStatus: TypeAlias = dict[str, Any]
 
 
 class NoAnswer(Exception):
-    """The node gave no answer, or not its status. The text gives the reason on one line."""
+    """A node did not return its status. The message gives the reason in one line."""
 
     def __init__(self, text: str, *, is_refusal: bool = False) -> None:
-        """is_refusal: whether the node is up, and does not let the caller in."""
+        """Set `is_refusal` if the node is up but denied access."""
         super().__init__(text)
         self.is_refusal = is_refusal
 
 
 Answers: TypeAlias = dict[str, NodeStatus | NoAnswer]
-"""The status of each member, or why there is none, by id."""
+"""Each member's status, or the reason why it is unavailable, by node ID."""
 
 _FIRST_RELEASE = "0.1.0"
-"""The release that does not tell its version."""
+"""The version assumed for a node that reports none: only this release omits it."""
 _KEYS_SHOWN = 10
 _DIFFERENCES_ADVICE = (
     "`resplock compare` shows what each node has, and docs/runbooks.md says what to do: "
@@ -39,7 +39,7 @@ _NO_LEADER: NodeStatus = {"leader_id": None, "term": 0}
 
 
 class Row(msgspec.Struct):
-    """The line of one node. Unknown numbers are None."""
+    """One node's row in the status table. Unknown numbers are None."""
 
     id: str
     role: str
@@ -53,7 +53,7 @@ class Row(msgspec.Struct):
 
 
 class ClusterStatus:
-    """The state of the cluster, put together from the members' answers."""
+    """The cluster's state, derived from the members' RAFT.STATUS replies."""
 
     def __init__(self, entry: NodeStatus, answers: Answers) -> None:
         self._members: list[NodeStatus] = entry["members"]
@@ -66,17 +66,18 @@ class ClusterStatus:
             for id, answer in answers.items()
             if isinstance(answer, NoAnswer) and answer.is_refusal
         }
-        """The nodes that are up, and did not let the caller in."""
+        """The IDs of the nodes that are up but denied access."""
         followed = [answer for answer in self._up if answer["leader_id"] is not None]
         newest = max(followed, key=lambda answer: int(answer["term"]), default=_NO_LEADER)
         self.leader_id: str | None = newest["leader_id"]
-        """The leader of the highest term, if there are two that think they lead. It may have no room for
-        another client, and not answer itself."""
+        """The leader of the highest reported term. It may not have replied itself, for example because it has
+        reached its client limit.
+        """
         self._term: int = newest["term"]
 
     @property
     def can_decide(self) -> bool:
-        """Whether there is a leader and a majority of the voters answers."""
+        """Whether the cluster has a leader and a quorum of voters is up."""
         voters = [member["id"] for member in self._members if member["is_voter"]]
         up = len(self._locked.intersection(voters))
         up += sum(answer["id"] in voters for answer in self._up)
@@ -100,13 +101,13 @@ class ClusterStatus:
 
     @property
     def upgrade(self) -> str:
-        """The leader's message about an update that is not finished; empty when there is none."""
+        """The leader's message about an unfinished rolling upgrade; empty if there is none."""
         leader = self._answers.get(self.leader_id or "")
         return (leader.get("upgrade") or "") if isinstance(leader, dict) else ""
 
     @property
     def differences(self) -> str:
-        """What the leader says of nodes whose lock tables differ; empty if it has found none."""
+        """A description of the diverged nodes that the leader has found; empty if there are none."""
         leader = self._answers.get(self.leader_id or "")
         found = leader.get("tables") if isinstance(leader, dict) else None
         if not found or not found["differing"]:
@@ -122,7 +123,7 @@ class ClusterStatus:
         return f"{what}: {', '.join([*names, *found['others']])}\n    {_DIFFERENCES_ADVICE}"
 
     def builds(self) -> Iterator[str]:
-        """Yield the build that all nodes run, or that of each node if they differ."""
+        """Yield one line if all nodes run the same build, and otherwise one line per node."""
         builds = {answer["id"]: answer["build"] for answer in self._up if "build" in answer}
         if len(set(builds.values())) == 1 and len(builds) == len(self._up):
             yield f"build: {next(iter(builds.values()))}"
@@ -130,14 +131,14 @@ class ClusterStatus:
             yield from (f"build of {id}: {build}" for id, build in builds.items())
 
     def advice(self) -> Iterator[str]:
-        """Yield for each node with a problem what is wrong, since when, and what can be done."""
+        """Yield, for each unhealthy node, the problem, its duration and the suggested action."""
         for answer in self._up:
             if answer.get("advice"):
                 lasted = f"for {round(answer['state_ms'] / 1000)} s"
                 yield f"{answer['id']} ({lasted}): {answer['message']}\n    {answer['advice']}"
 
     def rows(self) -> list[Row]:
-        """Return a row for each member, in the order of their ids."""
+        """Return one row per member, in order of node ID."""
         leader = self._answers.get(self.leader_id or "")
         peers = {peer["id"]: peer for peer in leader["peers"]} if isinstance(leader, dict) else {}
         return [
@@ -147,16 +148,16 @@ class ClusterStatus:
 
 
 def _name(database: int, key: str | bytes) -> str:
-    """Return a key as people read it, with its database if that is not 0."""
+    """Format a key for display, with its database number unless that is 0."""
     text = key if isinstance(key, str) else key.decode(errors="backslashreplace")
     return f"{text} (database {database})" if database else text
 
 
 def _address(member: NodeStatus) -> str:
-    """Return the address of a node as `--join` takes it, with the peer port if nobody can tell it."""
+    """Format a node's address for `--join`, including the peer port if it is not the default."""
     address: str = member["address"]
     _, port = split_host(address)
-    peer_port = member.get("peer_port")  # releases up to 0.3 do not say it
+    peer_port = member.get("peer_port")  # missing in releases up to 0.3
     return (
         f"{address}@{peer_port}" if peer_port not in (None, 0, port + PEER_PORT_OFFSET) else address
     )

@@ -1,12 +1,12 @@
-"""Decides whether Python imports the package's sources or their machine code.
+"""Choose between importing the compiled (mypyc) build and the pure-Python build.
 
-In a clone of the repository, `scripts/compile_modules.py` compiles the modules that run for every command.
-They are linked to each other, so a process imports all of them or none. The package decides that when it is
-imported: once any source is newer than the machine code, the sources are used. Packages that were built for
-one version of Python have the machine code of their sources inside.
+In a Git checkout, `scripts/compile_modules.py` compiles the hot-path modules. They are linked to each other,
+so a process must import all of them or none. The choice is made when the package is imported: if any source
+file is newer than the compiled build, the pure-Python build is used. Packages built for a specific Python
+version include their compiled build.
 
-Invariant: a process never imports from two compilations, nor from one that is not finished. Each has a
-directory of its own, and `current` names the last one that was finished.
+Invariant: a process never mixes two compilations, or imports from an unfinished one. Each compilation has its
+own directory, and the file `current` names the latest finished one.
 """
 
 from __future__ import annotations
@@ -27,18 +27,19 @@ from types import ModuleType
 
 _PACKAGE = Path(__file__).parent
 MADE = _PACKAGE.parent / "build" / "machine-code"
-"""The directory with one subdirectory for each compilation."""
+"""The directory that holds one subdirectory per compilation."""
 CURRENT = MADE / "current"
-"""A file with the name of the last finished one. Its time is when that compilation began, so any source that
-was changed later is newer."""
+"""The file that names the latest finished compilation. Its mtime is the start of that compilation, so any
+source file edited since is newer.
+"""
 
 
 PACKED = _PACKAGE / "machine_code"
-"""The machine code in an installed package."""
+"""The directory of the compiled build in an installed package."""
 
 
 def is_current() -> bool:
-    """Return whether there is machine code of the present sources."""
+    """Return whether the checkout has a compiled build that is newer than all source files."""
     try:
         made = CURRENT.stat().st_mtime
     except OSError:
@@ -47,7 +48,7 @@ def is_current() -> bool:
 
 
 def choose() -> None:
-    """Import machine code from now on if it is current, and otherwise the sources."""
+    """Use the compiled build for later imports if it is up to date, and otherwise pure Python."""
     use_sources()
     if is_current():
         sys.meta_path.insert(0, MachineCode(MADE / CURRENT.read_text()))
@@ -56,18 +57,18 @@ def choose() -> None:
 
 
 def is_in_use() -> bool:
-    """Return whether this process imports machine code."""
+    """Return whether this process uses the compiled build."""
     return any(isinstance(each, MachineCode) and each.has_any for each in sys.meta_path)
 
 
 def use_sources() -> None:
-    """Import only sources from now on.
+    """Use the pure-Python build for later imports.
 
-    Tests do, because they replace methods, which machine code does not allow.
+    Tests need this because compiled methods cannot be monkeypatched.
     """
     sys.meta_path[:] = [each for each in sys.meta_path if not isinstance(each, MachineCode)]
     for source in _PACKAGE.rglob("*.py"):
-        # Ignore the machine code that release 0.1 put beside the sources: Python would prefer it.
+        # Ignore extension modules that release 0.1 left next to the sources; Python would prefer them.
         directory = str(source.parent)
         sys.path_importer_cache[directory] = FileFinder(
             directory, (SourceFileLoader, SOURCE_SUFFIXES)
@@ -75,10 +76,10 @@ def use_sources() -> None:
 
 
 class MachineCode(MetaPathFinder):
-    """Finds the modules of one compilation."""
+    """An import finder for the extension modules of one compilation."""
 
     def __init__(self, directory: Path) -> None:
-        suffix = EXTENSION_SUFFIXES[0]  # of this very Python
+        suffix = EXTENSION_SUFFIXES[0]  # specific to this Python version
         self._files = {
             ".".join(file.relative_to(directory).parts).removesuffix(suffix): file
             for file in directory.rglob(f"*{suffix}")
@@ -86,12 +87,11 @@ class MachineCode(MetaPathFinder):
 
     @property
     def has_any(self) -> bool:
-        """Whether there is machine code for this version of Python."""
+        """Whether the compilation has modules for this Python version."""
         return bool(self._files)
 
     def find_spec(
         self, fullname: str, path: Sequence[str] | None, target: ModuleType | None = None
     ) -> ModuleSpec | None:
-        """Find a module; see importlib."""
         file = self._files.get(fullname)
         return None if file is None else spec_from_file_location(fullname, file)

@@ -1,8 +1,8 @@
-"""The settings of a server, and how they depend on each other.
+"""Server settings, and the validation of settings that depend on each other.
 
-To add a setting, add a field to `Settings`, with its type and default, and an option to `cli/options.py`,
-with its range and help. Flags win over RESPLOCK_* variables, these over the file, and that over the
-defaults.
+To add a setting, add a field with a type and a default to `Settings`, and an option with a range and help
+text to `cli/options.py`. Precedence, from highest to lowest: flags, RESPLOCK_* environment variables, the
+configuration file, defaults.
 """
 
 from __future__ import annotations
@@ -38,20 +38,20 @@ class Settings(msgspec.Struct, frozen=True, kw_only=True):
     data_dir: Path = Path("resplock-data")
     node_id: str = "n1"
     cluster: tuple[ClusterNode, ...] = ()
-    """The first nodes of the cluster, this one among them; empty for a cluster of one."""
+    """The initial members of a new cluster, including this node; empty for a single-node cluster."""
     alone: bool = False
-    """Whether to go on as a cluster of one, although another cluster has this node as a member."""
+    """Whether to run as a single-node cluster even though another cluster lists this node as a member."""
     join: Address | None = None
-    """A node of the cluster that this node waits to be added to."""
+    """The address of any node in an existing cluster that this node waits to be added to."""
     peer_port: int = 0
-    """The port to which the other nodes connect; 0 means `port` + PEER_PORT_OFFSET."""
+    """The port for peer connections; 0 means `port + PEER_PORT_OFFSET`."""
     on_follower: OnFollower = "forward"
     announce_host: str = ""
-    """The host at which others reach this node, if it differs from `host` and `cluster` is empty."""
+    """The host to advertise instead of `host`. Not allowed together with `cluster`."""
     announce_port: int = 0
-    """The port at which clients reach this node; 0 means `port`."""
+    """The client port to advertise; 0 means `port`."""
     announce_tls_port: int = 0
-    """The port at which clients reach this node with TLS; 0 means `tls_port`."""
+    """The TLS client port to advertise; 0 means `tls_port`."""
     announce_cluster: bool = False
     retry_safe_prefix: str = ""
     leader_lease: bool = False
@@ -61,14 +61,15 @@ class Settings(msgspec.Struct, frozen=True, kw_only=True):
     timeout: int = 0
     """Seconds after which an idle connection is closed; 0 means never."""
     snapshot_entries: int = 0
-    """The number of commands after which a snapshot is taken; 0 decides by the size of the lock table."""
+    """The number of commands between snapshots; 0 scales it with the size of the state."""
     election_timeout_ms: int = limits.ELECTION_TIMEOUT_MS_DEFAULT
     upgrade_after: int = 24 * 3600
-    """Seconds that all nodes must have run a newer release before the feature level rises; -1 waits for
-    RAFT.UPGRADE."""
+    """Seconds for which all nodes must have run a newer release before the feature level rises; -1 waits for
+    RAFT.UPGRADE.
+    """
     enable_debug_command: bool = False
     tls_port: int = 0
-    """The port for clients with TLS; 0 means that there is none."""
+    """The port for TLS clients; 0 disables it."""
     tls_cert_file: Path | None = None
     tls_key_file: Path | None = None
     tls_key_file_pass: str = ""
@@ -76,22 +77,22 @@ class Settings(msgspec.Struct, frozen=True, kw_only=True):
     tls_ca_cert_dir: Path | None = None
     tls_auth_clients: TlsAuthClients = "yes"
     tls_auth_clients_user: TlsAuthClientsUser = "off"
-    """Whether the common name of a client's certificate logs it in as the user of that name."""
+    """Whether to authenticate a client as the user named by its certificate's common name (CN)."""
     tls_protocols: str = ""
     tls_ciphers: str = ""
     tls_prefer_server_ciphers: bool = False
     tls_auto_reload_interval: int = 60
-    """Seconds between two looks whether the files of TLS were replaced; 0 never looks."""
+    """Seconds between checks for changed TLS files; 0 disables the checks."""
     tls_cluster: TlsCluster = "no"
-    """Whether the nodes use TLS among themselves. `optional` accepts and dials both kinds."""
+    """Whether peer connections use TLS. `optional` accepts and dials both TLS and plaintext."""
     tls_cluster_ca_cert_file: Path | None = None
-    """The authorities of the nodes' certificates; None means those of the clients."""
+    """The CA certificates for verifying peers; None means the same CAs as for clients."""
     tls_cluster_names: str = ""
-    """Patterns of the names that the nodes' certificates have; empty means those of the known nodes."""
+    """Patterns for the names allowed in peer certificates; empty allows the known nodes' names."""
     metrics_port: int = 0
-    """The port for monitoring systems; 0 means that there is none."""
+    """The HTTP port for monitoring; 0 disables it."""
     metrics_host: str = ""
-    """The host on which that port is open; empty means `host`."""
+    """The host that `metrics_port` listens on; empty means `host`."""
     log_level: LogLevel = "info"
     log_format: LogFormat = "text"
 
@@ -103,12 +104,12 @@ class Settings(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def is_plain_port_closed(self) -> bool:
-        """Whether clients can connect only with TLS. Without a TLS port, a `port` of 0 is a free one."""
+        """Whether clients can connect only with TLS. Without a TLS port, `port` 0 picks a free port."""
         return bool(self.tls_port) and not self.port
 
     @property
     def tls_cluster_patterns(self) -> list[str]:
-        """The single patterns of `tls_cluster_names`."""
+        """`tls_cluster_names`, split at commas and whitespace."""
         return self.tls_cluster_names.replace(",", " ").split()
 
     @property
@@ -117,17 +118,20 @@ class Settings(msgspec.Struct, frozen=True, kw_only=True):
         return bool(self.tls_port) or self.tls_cluster != "no"
 
     def peer_port_beside(self, port: int) -> int:
-        """Return the port for other nodes when clients connect to `port`; 0, a free one, if `port` has
-        none."""
+        """Return the peer port for the client port `port`: `peer_port` if set, or else the default.
+
+        Return 0 (any free port) if `port` is 0 or too high for the default offset.
+        """
         beside = port + PEER_PORT_OFFSET
         return self.peer_port or (beside if port and beside < 2**16 else 0)
 
 
 def complete(settings: Settings, given: Collection[str]) -> Settings:
-    """Return the settings, with this node's host and ports taken from the list of the cluster.
+    """Validate the settings, and fill in this node's host and ports from `cluster`.
 
-    given: the names of the settings that are not defaults. Raises ConfigError for settings that
-    contradict each other.
+    given: the names of the settings that were set explicitly.
+
+    Raises ConfigError if settings conflict.
     """
     if settings.cluster and settings.join:
         raise ConfigError(
@@ -154,10 +158,10 @@ def _complete_from_list(settings: Settings, given: Collection[str]) -> Settings:
     if settings.announce_host:
         raise ConfigError("--announce-host is for a node without --cluster, whose list says it")
     listed: dict[str, Any] = {"host": own.host, "port": own.port, "peer_port": own.peer_port}
-    if settings.announce_port:  # behind a port mapping it may listen elsewhere than it is reached
+    if settings.announce_port:  # port mapping: the listening and advertised ports may differ
         listed["announce_port"] = listed.pop("port") if "port" in given else own.port
     if settings.is_plain_port_closed and "port" in given:
-        del listed["port"]  # the others know the node by it, but it stays closed
+        del listed["port"]  # it identifies the node to its peers, but stays closed
     for name, value in listed.items():
         said = getattr(settings, name)
         if name in given and said != value and said not in EVERY_ADDRESS:
@@ -171,7 +175,7 @@ def _complete_from_list(settings: Settings, given: Collection[str]) -> Settings:
 
 
 def _with_different_ports(settings: Settings) -> Settings:
-    """Return the settings. Raises ConfigError if two of the ports are the same."""
+    """Return `settings` unchanged. Raises ConfigError if two ports are the same."""
     ports = {
         "--port": settings.port,
         "--tls-port": settings.tls_port,

@@ -1,29 +1,29 @@
-"""The error tree.
+"""The exception hierarchy.
 
     ResplockError
-    ├── CommandError         a client's command cannot be run: becomes a RESP error reply
-    │   └── LimitReached         because of a limit that Redis does not have
-    ├── ProtocolError        a client's bytes are not RESP: one error reply, then the connection closes
-    ├── ConfigError          a setting is wrong: says which one, its value and what is allowed
-    └── StorageError         the data directory cannot be used: the process ends with exit status 1
-        ├── DirectoryInUse       another process uses it
-        ├── NewerFormat          only another release can read it
-        ├── DamagedLog           bytes in the middle of the log are wrong
-        ├── DamagedSnapshot      no snapshot that the log depends on can be read
-        └── LostEntries          the log ends before entries that were acknowledged
+    ├── CommandError         a command cannot be executed; becomes a RESP error reply
+    │   └── LimitReached         it exceeds a limit that Redis does not have
+    ├── ProtocolError        a client sent invalid RESP; one error reply, then the connection closes
+    ├── ConfigError          a setting is invalid; names the setting, its value and the allowed values
+    └── StorageError         the data directory is unusable; the process exits with status 1
+        ├── DirectoryInUse       another process has locked it
+        ├── NewerFormat          it needs a different release
+        ├── DamagedLog           the middle of the log is corrupt
+        ├── DamagedSnapshot      no snapshot that the log depends on is readable
+        └── LostEntries          the log is missing acknowledged entries
 
-Pure. These are for the mistakes of clients, operators and disks; `assert` is for our own bugs.
+Pure. These exceptions cover client errors, operator errors and disk failures. Our own bugs use `assert`.
 """
 
 
 class ResplockError(Exception):
-    """The base class of everything that resplock raises on purpose."""
+    """The base class of all exceptions that resplock raises deliberately."""
 
 
 class CommandError(ResplockError):
-    """A command that cannot be run. `code` is the first word of the reply, such as `ERR` or `NOAUTH`.
+    """A command cannot be executed. `code` is the error reply's prefix, such as `ERR` or `NOAUTH`.
 
-    The text may contain a client's bytes; the encoder removes CR, LF and NUL from it.
+    The text may contain client input; the encoder removes CR, LF and NUL from it.
     """
 
     def __init__(self, text: str, code: str = "ERR") -> None:
@@ -33,15 +33,15 @@ class CommandError(ResplockError):
 
 
 class LimitReached(CommandError):
-    """A command that exceeds one of the limits that Redis does not have."""
+    """A command exceeds a resplock limit that Redis does not have."""
 
 
 class ProtocolError(ResplockError):
-    """Bytes that are not RESP, or that Redis would not read either. The connection is closed."""
+    """A client sent invalid RESP, or input that Redis also rejects. The connection is closed."""
 
 
 class ConfigError(ResplockError):
-    """A setting with an invalid value."""
+    """A setting has an invalid value."""
 
 
 class StorageError(ResplockError):
@@ -57,7 +57,7 @@ class NewerFormat(StorageError):
 
 
 class DamagedLog(StorageError):
-    """The log's records do not have the bytes that were written."""
+    """Log records are corrupt."""
 
 
 class DamagedSnapshot(StorageError):
@@ -65,4 +65,4 @@ class DamagedSnapshot(StorageError):
 
 
 class LostEntries(StorageError):
-    """The log ends before its mark: entries that were acknowledged are missing."""
+    """The log is missing acknowledged entries: it ends before its recorded mark."""

@@ -1,15 +1,15 @@
-"""Redis-style globs on bytes, which match in bounded time whatever a client sends.
+"""Redis-style glob matching on bytes, in bounded time for any pattern.
 
-Pure. `*` matches any number of bytes, `?` any one byte, and `[abc]`, `[a-z]` and `[^a-z]` one byte of a
-class. After a backslash the next byte is literal, also inside a class. The corner cases are Redis's (util.c,
-stringmatchlen): a class that is not closed ends with the pattern, `[]` matches nothing, `[^]` matches any
-byte, and a backslash at the very end is literal. There is one difference: the bytes in a range are unsigned
-here, while Redis on x86 treats them as signed.
+Pure. `*` matches any number of bytes, `?` any single byte, and `[abc]`, `[a-z]` and `[^a-z]` one byte from a
+class. A backslash escapes the next byte, also inside a class. Edge cases follow Redis (util.c,
+stringmatchlen): an unclosed class extends to the end of the pattern, `[]` matches nothing, `[^]` matches any
+byte, and a trailing backslash is literal. One difference: bytes in a range are unsigned here, but signed in
+Redis on x86.
 
-Redis's own matcher is recursive, and polynomial in the number of stars. Here a pattern is compiled once.
-Without classes and `?` it becomes a chain of `bytes.find`. With them it becomes a set of states in one
-integer (Baeza-Yates and Gonnet, "A New Approach to Text Searching", 1992: shift-and), which reads each byte
-of the text exactly once, whatever the pattern is.
+Redis's matcher is recursive, and polynomial in the number of stars. Here, a pattern is compiled once. A
+pattern without classes or `?` becomes a chain of `bytes.find` calls. Any other pattern uses the bit-parallel
+shift-and algorithm (Baeza-Yates and Gonnet, "A New Approach to Text Searching", 1992), which reads each byte
+of the text at most once.
 """
 
 from collections.abc import Callable
@@ -26,10 +26,10 @@ Matcher = Callable[[bytes], bool]
 
 
 def steps_per_byte(pattern: bytes) -> int:
-    """Return the highest cost of matching, for each byte of a text, in steps of about 40 ns.
+    """Return the worst-case matching cost per byte of text, in steps of about 40 ns.
 
-    0 if one comparison is enough, however long the text is. Otherwise the cost grows with the pattern:
-    through the integer of states, or through the bytes that `find` compares in vain.
+    The cost is 0 if one comparison suffices for any text. Otherwise it grows with the pattern's length,
+    because the shift-and state is wider, or `find` makes more failed comparisons.
     """
     body = pattern.removesuffix(b"*")
     if not any(sign in body for sign in _SIGNS):
@@ -39,10 +39,10 @@ def steps_per_byte(pattern: bytes) -> int:
 
 @lru_cache(maxsize=64)
 def compile(pattern: bytes) -> Matcher:  # named as in `re`
-    """Return a function that tells whether the pattern matches a whole text.
+    """Return a function that tests whether the pattern matches an entire text.
 
-    The pattern b"" matches every text. A pattern has at most PATTERN_BYTES_MAX bytes, which has to be checked
-    where it comes from a client.
+    The pattern b"" matches every text. The caller must check that a client's pattern is at most
+    `PATTERN_BYTES_MAX` bytes long.
     """
     assert len(pattern) <= PATTERN_BYTES_MAX
     elements = _parse(pattern)
@@ -60,7 +60,7 @@ def compile(pattern: bytes) -> Matcher:  # named as in `re`
 
 
 def _parse(pattern: bytes) -> list[frozenset[int] | None]:
-    """Return the elements of a pattern: the bytes that each position may have, or None for a star."""
+    """Parse a pattern into elements: the set of bytes allowed at each position, or None for a star."""
     elements: list[frozenset[int] | None] = []
     at, end = 0, len(pattern)
     while at < end:
@@ -83,7 +83,7 @@ def _parse(pattern: bytes) -> list[frozenset[int] | None]:
 
 
 def _parse_class(pattern: bytes, at: int) -> tuple[frozenset[int], int]:
-    """Return the bytes of the class that begins at `at`, after its bracket, and the position behind it."""
+    """Parse the class that starts at `at`, just after `[`. Return its bytes and the position after it."""
     end = len(pattern)
     negated = pattern[at : at + 1] == b"^"
     at += negated
@@ -104,7 +104,7 @@ def _parse_class(pattern: bytes, at: int) -> tuple[frozenset[int], int]:
 
 
 def _literal_segments(elements: list[frozenset[int] | None]) -> list[bytes] | None:
-    """Return the texts between the stars; None if any part is not a plain byte."""
+    """Return the literal segments between the stars; None if the pattern has other wildcards."""
     segments = [bytearray()]
     for element in elements:
         if element is None:
@@ -117,7 +117,7 @@ def _literal_segments(elements: list[frozenset[int] | None]) -> list[bytes] | No
 
 
 def _chain(segments: list[bytes]) -> Matcher:
-    """Return a matcher for segments with stars between them: each is taken where it first occurs."""
+    """Return a matcher for star-separated segments, which matches each at its leftmost occurrence."""
     prefix, *middle, suffix = segments
     shortest = sum(map(len, segments))
 
@@ -136,18 +136,18 @@ def _chain(segments: list[bytes]) -> Matcher:
 
 
 def _shift_and(elements: list[frozenset[int] | None]) -> Matcher:
-    """Return a matcher with one state and one step for each byte.
+    """Return a shift-and matcher, which updates one integer of state per byte of text.
 
-    Bit n of the state means that the text so far can end before element n.
+    Bit n of the state is set if the text read so far matches the pattern's first n non-star elements.
     """
     stars = 0
-    mostly = 0  # elements that take most bytes, so that `?` does not cost 256 steps here
-    takes, refuses = [0] * 256, [0] * 256  # the exceptions, by byte
+    mostly = 0  # elements that match most bytes; saves 256 iterations for each `?`
+    takes, refuses = [0] * 256, [0] * 256  # exceptions to `mostly`, indexed by byte
     positions = 0
     for element in elements:
         bit = 1 << positions
         if element is None:
-            stars |= bit  # a star keeps the state of what follows it, and takes no position
+            stars |= bit  # a star keeps the next element's bit set, and takes no position
             continue
         positions += 1
         if len(element) > 128:

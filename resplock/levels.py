@@ -1,16 +1,16 @@
-"""Feature levels: which rules of `apply` are in force.
+"""Feature levels: the versions of the rules that the state machine's `apply` follows.
 
-Pure. While a cluster is updated its nodes run two releases, and all must apply the log alike. So each release
-whose rules differ has a level here, and the old rule stays for the levels below:
+Pure. During a rolling upgrade, nodes run two releases but must apply the log identically. Each release that
+changes the rules therefore gets a level, and the old behavior stays in the code for lower levels:
 
     if ledger.feature_level >= levels.RELEASE_0_4:
 
-That is needed for everything that changes the result of `apply` for a command that an earlier release could
-log; a constant or the format of a number counts, too. What is new until a release comes out shares its level.
+Guard every change to the result of `apply` for a command that an earlier release could log, including changes
+to constants and number formats. All changes in one release share its level.
 
-The level in force is part of the cluster's configuration (`resplock.raft.entries`). The leader raises it
-once every member knows the next one (`resplock.node.upgrade`). A table without any entries is at FIRST. The
-numbers between those below belong to versions that were never released, whose data and nodes are refused.
+The active level is part of the Raft configuration (`resplock.raft.entries`). The leader raises it once every
+member supports the next level (`resplock.node.upgrade`). A new state machine starts at FIRST. The gaps in the
+numbering belong to unreleased versions, whose data and nodes are rejected.
 """
 
 from __future__ import annotations
@@ -20,20 +20,21 @@ from typing import Final
 FIRST: Final = 1
 """The rules of release 0.1.0."""
 RELEASE_0_3: Final = 13
-"""The rules of release 0.3.0. Keys can have elements, users are part of the log, and scripts and transactions
-that reach a limit have changed nothing."""
+"""The rules of release 0.3.0: adds collection types, replicates users through the log, and rolls back scripts
+and transactions that hit a limit.
+"""
 RELEASE_0_4: Final = 14
 """The rules of release 0.4.0."""
 RELEASE_0_5: Final = 15
 """The rules of release 0.5.0."""
 NEWEST: Final = RELEASE_0_5
-"""The newest level that this release knows."""
+"""The highest level that this release supports."""
 KNOWN: Final = (FIRST, RELEASE_0_3, RELEASE_0_4, RELEASE_0_5)
 """The levels of all releases, in ascending order."""
 
 
 def newest_up_to(level: int) -> int:
-    """Return the newest known level that is not above the given one; 0 if there is none."""
+    """Return the highest known level that is at most `level`; 0 if there is none."""
     newest = 0
     for known in KNOWN:
         if known <= level:
@@ -42,7 +43,7 @@ def newest_up_to(level: int) -> int:
 
 
 def why_unknown(level: int) -> str:
-    """Return why this release cannot follow the rules of a level, and the way out; empty if it can."""
+    """Return why this release does not support `level`, and how to recover; empty if it is supported."""
     if level in KNOWN:
         return ""
     if level > NEWEST:

@@ -1,13 +1,17 @@
-"""The limits of the server, with their units.
+"""The server's limits, timeouts and cost constants.
 
 Pure. There are two kinds:
 
-- Constants of the format: `apply` reads them, so every replica must have the same values. A new value needs a
-  new name and the next feature level (see `resplock.levels`).
-- Limits of one node: they act before a command is proposed, or on sockets and memory. Some that only one
-  module needs are in that module.
+- Replicated limits are read by `apply`, so they must be equal on every replica. To change one, add a new
+  constant and guard it with the next feature level (see `resplock.levels`).
+- Node-local limits apply before a command is proposed, or to sockets and memory. Some that only one module
+  needs are defined in that module.
 
-Machine code has the final ones in it, which is faster. The others are replaced by tests, in both forms.
+The compiled (mypyc) build inlines `Final` constants for speed. Tests patch the other constants, in both
+builds.
+
+A *step* is a deterministic unit of work; scripts, transactions and glob matching each have their own. A
+*turn* is one iteration of the event loop.
 """
 
 from typing import Final
@@ -17,179 +21,190 @@ from typing import Final
 INTEGER_MAX: Final = 2**63 - 1
 """The largest integer in any message or record."""
 VERSION_MAX: Final = 2**53 - 1
-"""The largest fencing version: clients whose only numbers are doubles can still represent it exactly."""
+"""The largest fencing token. Clients that only have doubles can still represent it exactly."""
 VERSIONS_SKIPPED: Final = 1_000_000_000
-"""The least number of versions that a restored cluster skips, because the lost one may have granted them. It
-could grant so many in ten hours."""
+"""A restored cluster skips at least this many fencing tokens, because the lost cluster may have issued them.
+This is about ten hours of grants.
+"""
 RESTORE_CLOCK_BEHIND_MS_MAX: Final = 60_000
-"""How far a machine's clock may be behind the newest time in the data that it restores, because machines'
-clocks differ."""
+"""The clock skew that a restore tolerates: how far the local clock may lag the data's latest timestamp."""
 
-# --- constants of the format: apply reads them ---------------------------------------------------
+# --- replicated limits: read by apply ------------------------------------------------------------
 
 DATABASES: Final = 16
 ENDS_PER_ENTRY = 1_000
-"""Ends that one entry carries out, through expiry and disconnected clients: 3 to 10 ms of work. Commands
-first end what is overdue on their own keys."""
+"""Holds and waits that one entry ends because of expiry or disconnects: 3 to 10 ms of work. A command always
+expires its own keys first.
+"""
 PLACE_END_COST: Final = 8
-"""The end of a place, or of a hold that was tied to a connection, counts as so many of those."""
+"""What ending a waiter, or a hold tied to a connection, counts toward `ENDS_PER_ENTRY`."""
 HOLDS_TIED_PER_CLIENT = 10_000
-"""Holds with ONCLOSE RELEASE of one connection. Beyond that, more are answered -BUSY."""
+"""ONCLOSE RELEASE holds per connection. Further requests get -BUSY."""
 KEEPALIVE_HOLDS_MAX = 20_000
-"""Holds that one KEEPALIVE may renew within a transaction; at the first two feature levels, anywhere. An
-owner with more is refused. 0.1 s of work."""
+"""Holds that one LOCK.KEEPALIVE may renew inside a transaction, or anywhere below feature level RELEASE_0_3:
+100 ms of work. The command is rejected if the owner has more.
+"""
 ELEMENTS_MAX = 10_000
-"""The elements of one key: fields of a hash, members of a set."""
+"""Elements per key, such as the fields of a hash or the members of a set."""
 COLLECTION_BYTES_MAX = 1 << 20
-"""The bytes of all elements of one key."""
+"""Total bytes of one key's elements."""
 COMBINED_ELEMENTS_MAX = 30_000
-"""The elements of all keys that one command combines, such as ZUNION."""
+"""Total elements in the input keys of a command such as ZUNION."""
 SORT_LOOKED_AT_MAX: Final = 20_000
-"""The keys that BY and GET of one SORT look at: 30 ms."""
+"""Keys that the BY and GET patterns of one SORT may look up: 30 ms."""
 KEEPALIVE_PIECE = 1_000
-"""A KEEPALIVE pauses for other work after so many holds: 2 to 5 ms."""
+"""LOCK.KEEPALIVE yields to the event loop after this many holds: 2 to 5 ms."""
 OPERATIONS_PIECE = 256
-"""An entry pauses for other work after so many commands. Places in queues take up to 0.1 ms each."""
+"""Applying an entry yields after this many commands. A command that queues takes up to 0.1 ms."""
 SCRIPT_STEPS_PIECE: Final = 10_000
-"""An entry also pauses after so many steps of its scripts: 2 ms."""
+"""Applying an entry also yields after this many script steps: 2 ms."""
 REQUEST_REMEMBERED_MS = 600_000
-"""How long the reply to a REQUEST id is remembered, on the replicated clock."""
+"""How long the reply to a REQUEST ID is kept for idempotent retries, on the replicated clock."""
 REQUESTS_PER_OWNER = 128
-"""REQUEST ids that are remembered for one owner. The oldest is forgotten first."""
+"""REQUEST IDs kept per owner. The oldest is evicted first."""
 REQUESTS_MAX = 400_000
-"""REQUEST ids that are remembered for all owners together, about 0.7 kB each. Lost replies are asked for
-again within 15 s. That is enough for 26,000 grants per second, more than three nodes have reached without
-pipelining."""
+"""REQUEST IDs kept in total, about 0.7 kB each. Clients retry within 15 s, so this covers 26,000 grants per
+second, more than three nodes have reached without pipelining.
+"""
 HOLD_MEANS_MAX = 65_536
-"""Locks that have a mean hold time of their own. The oldest entry is dropped first."""
+"""Locks whose mean hold time is tracked individually. The oldest is evicted first."""
 WAITERS_PER_LOCK = 10_000
-"""Places in the queue of one lock. Beyond that, new ones are answered -QUEUEFULL."""
+"""Waiters in one lock's queue. Further requests get -QUEUEFULL."""
 WAITERS_MAX = 100_000
-"""Places in all queues together, about 1 kB each. Beyond that, new ones are answered -BUSY."""
+"""Waiters in all queues, about 1 kB each. Further requests get -BUSY."""
 HOLDERS_PER_LOCK = 4096
-"""Holds of one shared lock or semaphore. Beyond that, requests wait, or are rejected with `max_holders`."""
+"""Holds per shared lock or semaphore. Further requests wait, or are rejected with `max_holders`."""
 DEADLOCK_STEPS_MAX = 256
-"""Steps from owner to owner in the search for a cycle: half a millisecond, and only if somebody may be
-waiting for the owner."""
+"""Wait-for edges that deadlock detection follows: 0.5 ms. The search runs only if another owner may be
+waiting for the requester.
+"""
 WAITER_GRACE_MS = 10_000
-"""How long after its connection ended a waiter with a REQUEST may ask again and keep its place."""
+"""How long a disconnected waiter with a REQUEST ID keeps its queue position for a retry."""
 KEYS_PER_ENTRY = 10_000
-"""Keys of all commands in one entry that may name several: about 0.1 s of work. Beyond that, the other
-commands are answered -BUSY."""
+"""Keys in all multi-key commands of one entry: about 100 ms of work. Further commands get -BUSY."""
 ANSWER_BYTES_PER_ENTRY: Final = 4 << 20
-"""Bytes of values and of scripts' replies that answer the commands of one entry. Beyond that, the other
-commands are answered -BUSY. So the answers to one message of forwarded commands fit into one message."""
+"""Bytes of values and script replies in the answers of one entry. Further commands get -BUSY. This ensures
+that the answers to a forwarded batch fit in one message.
+"""
 SLOTS: Final = 16384
 """Hash slots, as in Redis Cluster."""
 SCRIPT_SOURCE_BYTES_MAX: Final = 16 * 1024
-"""The longest script, including comments."""
+"""Length of a script's source, including comments."""
 SCRIPT_TOKENS_MAX: Final = 1_000
-"""Names, operators and literals of one script. Each takes up to 6 microseconds to compile. The longest script
-of a lock library has 450."""
+"""Lexical tokens per script. Each takes up to 6 microseconds to compile. The longest known lock library
+script has 450.
+"""
 SCRIPT_TOKEN_STEPS: Final = 25
-"""Steps that compiling one token counts for."""
+"""Steps charged for compiling one token."""
 SCRIPT_STEPS_MAX: Final = 20_000
-"""Steps of one run. A step is a node of the syntax tree and takes at most 0.25 microseconds, so the most
-expensive script blocks the event loop for 5 ms. A lock library's script takes 150 steps."""
+"""Base step budget of one script run. A step evaluates one syntax tree node in at most 0.25 microseconds, so
+the budget blocks the event loop for up to 5 ms. A lock library's script takes about 150 steps.
+"""
 SCRIPT_KEY_STEPS: Final = 150
-"""Additional steps for each key that the script is given, enough for two commands on each. Otherwise it could
-stop halfway, and leave locks behind. With a thousand keys these commands take 15 to 30 ms, and the most
-expensive script about 45."""
+"""Extra budget per declared key, enough for two commands on each. Without it, a script could stop halfway and
+leave locks behind. With 1,000 keys, those commands take 15 to 30 ms, and the most expensive script about 45
+ms.
+"""
 SCRIPT_ELEMENT_STEPS: Final = 200
-"""Additional steps for each element of the declared keys."""
+"""Extra budget per element of the declared keys."""
 SCRIPT_OTHER_KEYS_MAX: Final = 10_000
-"""Keys that a script may use without declaring them."""
+"""Undeclared keys that a script may access."""
 SCRIPT_STEPS_IN_ALL_MAX: Final = 200_000
-"""Steps of one run, whatever its keys: 40 ms, and up to 10 more to undo them. It counts from feature level
-RELEASE_0_3 on."""
+"""Cap on a run's total budget, regardless of its keys: 40 ms, plus up to 10 ms to roll back. Applies from
+feature level RELEASE_0_3 on.
+"""
 SCRIPT_CHANGE_STEPS: Final = 4
-"""Steps that each element counts for that a command adds or changes, likewise."""
+"""Steps charged per element that a command adds or changes, from RELEASE_0_3 on."""
 SCRIPT_REMOVAL_STEPS: Final = 10
-"""The same for each that it removes, since putting it back takes about as long."""
+"""Steps charged per removed element, from RELEASE_0_3 on. Undoing a removal takes about this long."""
 SCRIPT_RANKED_PER_STEP: Final = 250
-"""A score that it sets counts for one more step for so many members of the sorted set: they are moved."""
+"""Setting a score costs one extra step per this many members of the sorted set, which must be shifted."""
 SCRIPT_COMBINED_STEPS: Final = 30
-"""Steps for each key, or 4 elements, of commands that combine, copy or sort, likewise."""
+"""Steps charged per key, or per 4 elements, that a command combines, copies or sorts, from RELEASE_0_3 on."""
 SCRIPT_SEARCHED_PER_STEP: Final = 4
-"""Elements that a command such as LREM may go through for each step, likewise."""
+"""Elements that a command such as LREM may scan per step, from RELEASE_0_3 on."""
 SCRIPT_MESSAGES_MAX: Final = 1_000
 """Messages that a script may publish."""
 SCRIPT_STEPS_TRIED: Final = 40_000
-"""Steps of scripts in one turn, about 10 ms, to find out whether they change anything. The other scripts are
-logged."""
+"""Script steps per turn for dry runs, which detect scripts that change nothing: about 10 ms. Further scripts
+go straight to the log.
+"""
 SCRIPT_STEPS_PER_ENTRY: Final = 500_000
-"""Steps of all scripts in one entry of the log, about 100 ms. Beyond that, the other scripts are answered
--BUSY."""
+"""Steps of all scripts in one log entry: about 100 ms. Further scripts get -BUSY."""
 SCRIPTS_MAX: Final = 1_000
-"""Known scripts. The least recently used one is forgotten first."""
+"""Scripts in the script cache. The least recently used is evicted first."""
 SCRIPTS_BYTES_MAX: Final = 512 * 1024
-"""Bytes of their sources together. The compiled programs take up to 300 times as much memory."""
+"""Total source bytes in the script cache. Compiled scripts take up to 300 times as much memory."""
 LIBRARIES_MAX: Final = 100
-"""Libraries of functions. Each may be as long as a script."""
+"""Function libraries. Each has the same size limit as a script."""
 LIBRARY_TOLD_BYTES_MAX: Final = 8 * 1024
-"""Names and descriptions of a library's functions, plus 64 bytes for each function: all that FUNCTION LIST
-shows, except for the code."""
+"""Size of a library's FUNCTION LIST output without its code: the names and descriptions of its functions,
+plus 64 bytes per function.
+"""
 SCRIPT_NATIVE_STEPS: Final = 20
-"""Steps that a script without interpreter counts for."""
+"""Steps charged for a native script, which bypasses the interpreter."""
 SCRIPT_CALL_STEPS: Final = 20
-"""Steps that one redis.call counts for."""
+"""Steps charged per redis.call."""
 SCRIPT_WORD_STEPS: Final = 7
-"""Steps that each of its arguments counts for, because a command may do some work for each."""
+"""Steps charged per redis.call argument, because a command may do work for each."""
 SCRIPT_CATCH_STEPS: Final = 10
-"""Steps that catching an error counts for."""
+"""Steps charged for catching an error."""
 SCRIPT_UNWOUND_STEPS: Final = 2
-"""Additional steps for each node, as SCRIPT_FRAMES_MAX counts them, between where the error was raised and
-where it is caught."""
+"""Extra steps charged per frame (see `SCRIPT_FRAMES_MAX`) that a caught error unwinds."""
 SCRIPT_BYTES_PER_STEP: Final = 256
-"""Bytes that a library call may read, or elements that it may move, for each step."""
+"""Bytes that a library call may read, or elements that it may move, per step."""
 SCRIPT_BYTES_COMPARED_PER_STEP: Final = 8192
-"""Bytes of strings that may be compared for each step."""
+"""String bytes that may be compared per step."""
 SCRIPT_BYTES_MAX: Final = 1 << 20
-"""Bytes of all strings and tables that one run creates, even if it does not keep them."""
+"""Total bytes of the strings and tables that one run creates, including temporary ones."""
 SCRIPT_REWRITTEN_BYTES_MAX: Final = 4 << 20
-"""Bytes of the values that one run makes from others with APPEND and SETRANGE: 5 ms."""
+"""Total bytes of the values that one run rewrites with APPEND and SETRANGE: 5 ms."""
 SCRIPT_STRING_BYTES_MAX: Final = 64 * 1024
-"""The longest string that a script creates. No value and no argument is longer."""
+"""Length of a string that a script creates. No value or argument is longer."""
 SCRIPT_REPLY_BYTES_MAX: Final = 128 * 1024
-"""Bytes of a script's reply, plus 16 for each element."""
+"""Size of a script's reply, counting 16 extra bytes per element."""
 SCRIPT_ELEMENT_BYTES: Final = 32
-"""Bytes that storing an element in a table counts for."""
+"""Bytes charged for storing an element in a Lua table."""
 SCRIPT_VALUES_MAX: Final = 8_000
 """Values that one call may return, as in Lua."""
 SCRIPT_NESTING_MAX: Final = 60
-"""Levels of the syntax tree. Together with SCRIPT_FRAMES_MAX this keeps scripts far from the end of Python's
-stack, so that it makes no difference how deep the call of `apply` was."""
+"""Depth of a script's syntax tree. Together with `SCRIPT_FRAMES_MAX`, this keeps scripts well below Python's
+recursion limit, so results do not depend on the stack depth at which `apply` is called.
+"""
 SCRIPT_FRAMES_MAX: Final = 2_000
-"""How deep calls may nest, in nodes of the syntax tree: about 10 for each call of a Lua function."""
+"""Call depth, measured in syntax tree nodes: about 10 per Lua function call."""
 SCRIPT_STACK_FRAMES: Final = 3 * SCRIPT_FRAMES_MAX + 1_000
-"""Frames of the Python stack that is made for scripts. Each node takes up to 3 frames, and the callers of
-`apply` have some, too. They are on the heap, not on the stack of a thread."""
+"""Python stack frames provided for scripts: up to 3 per node, plus room for the callers of `apply`. These
+frames are on the heap, not on the thread's stack.
+"""
 SCRIPT_REPLY_DEPTH_MAX: Final = 16
-"""How deep the arrays of a reply may nest."""
+"""Nesting depth of the arrays in a script's reply."""
 TRANSACTION_STEPS_PER_ENTRY: Final = 16_384
-"""Steps of the queries and the transactions in one entry, about 100 ms: their commands, and the keys that
-these name and watch. Beyond that, the others are answered -BUSY. Commands of a single transaction that takes
-more are refused."""
+"""Steps of all queries and transactions in one entry, counting their commands and the keys that they name or
+watch: about 100 ms. Further commands get -BUSY. The commands of a single transaction that exceeds this limit
+are rejected.
+"""
 TRANSACTION_STEPS_MAX = 6_000
-"""Steps of one transaction, from feature level RELEASE_0_3 on: 35 ms, and up to 15 more to undo them."""
+"""Steps per transaction, from feature level RELEASE_0_3 on: 35 ms, plus up to 15 ms to roll back."""
 TRANSACTION_STEP_IN_SCRIPT_STEPS: Final = 40
-"""So many steps of scripts, or for changes of elements, take as long as a step of a transaction."""
+"""Script steps, including those charged for element changes, that equal one transaction step."""
 TRANSACTION_PAGE_STEPS: Final = 1_024
-"""Steps that a page of LOCK.LIST or SCAN counts for within a transaction."""
+"""Steps charged for a LOCK.LIST or SCAN page inside a transaction."""
 TRANSACTION_REPLY_BYTES_MAX: Final = 4 << 20
-"""Bytes of the replies within one transaction. Beyond that, its other commands are refused."""
+"""Total reply bytes of one transaction. Its remaining commands are rejected."""
 WATCHED_MAX = 65_536
-"""Keys whose changes are counted for WATCH. The least recently watched one is forgotten first, and the
-transactions that rely on it are aborted."""
+"""Keys whose changes are tracked for WATCH. The least recently watched key is evicted first, which aborts the
+transactions that watch it.
+"""
 
 # --- commands ------------------------------------------------------------------------------------
 
 KEY_BYTES_MAX: Final = 1024
 OWNER_BYTES_MAX: Final = 4096
 OWNER_QUOTED_BYTES_MAX: Final = 1024
-"""Bytes of an owner that error texts show."""
+"""Owners are truncated to this length in error messages."""
 SENDER_WORD_BYTES_MAX: Final = 64
-"""Bytes of a user's or a client's name that a hold shows."""
+"""User and client names are truncated to this length when they are recorded in a hold."""
 REQUEST_BYTES_MAX: Final = 128
 REASON_BYTES_MAX: Final = 256
 METADATA_PAIRS_MAX: Final = 32
@@ -199,7 +214,7 @@ PATTERN_BYTES_MAX: Final = 1024
 TTL_MS_DEFAULT: Final = 30_000
 TTL_MS_MAX: Final = 24 * 3600 * 1000
 EXPIRY_MS_MAX: Final = INTEGER_MAX - 2**42
-"""The longest TTL of a string key. The deadline stays within 64-bit integers, whatever the clock says."""
+"""The longest TTL of a string key. Keeps the deadline within 64 bits at any clock value."""
 WAIT_MS_MAX: Final = 600_000
 PRIORITY_MIN, PRIORITY_MAX = -1000, 1000
 ACQUIRE_ALL_KEYS_MAX: Final = 128
@@ -207,55 +222,57 @@ ACQUIRE_ALL_KEYS_MAX: Final = 128
 LIMIT_MAX: Final = 1_000_000
 """Permits of a semaphore."""
 WAITERS_LISTED_MAX = 1_000
-"""Waiters that LOCK.GET lists, from the front. It always shows their number."""
+"""Waiters that LOCK.GET lists, from the head of the queue. It always reports the total count."""
 LIST_COUNT_DEFAULT: Final = 100
 LIST_COUNT_MAX: Final = 1000
 LIST_BYTES_MAX = 1 << 20
-"""The longest reply of one LOCK.LIST page."""
+"""Reply size of one LOCK.LIST page."""
 LIST_LOOKED_AT_MAX = 10_000
-"""Locks that one LOCK.LIST page looks at, even if none matches."""
+"""Locks that one LOCK.LIST page scans, even if none match."""
 LIST_STEPS_MAX = 256 * 1024
-"""Steps of the filters for one LOCK.LIST page (see `resplock.glob`): about 10 ms. With a usual glob a step is
-a byte, so that 10,000 locks with keys of 26 bytes fit into a page."""
+"""Glob steps (see `resplock.glob`) for the filters of one LOCK.LIST page: about 10 ms. A typical glob costs
+one step per byte, so a page can scan 10,000 keys of 26 bytes.
+"""
 COMPARED_MAX: Final = 64 * 1024
-"""The largest product of the lengths of two values that LCS compares: 5 ms."""
+"""The largest product of the two value lengths that LCS accepts: 5 ms."""
 VALUES_BYTES_MAX = 1 << 20
-"""The longest reply of MGET and KEYS."""
+"""Reply size of MGET and KEYS."""
 SCAN_COUNT_DEFAULT: Final = 10
 SCAN_COUNT_MAX: Final = 1000
-"""Keys on one page of SCAN, whatever its COUNT. LIST_STEPS_MAX applies, too."""
+"""Keys per SCAN page, regardless of COUNT. `LIST_STEPS_MAX` also applies."""
 SCAN_LOOKED_AT_MAX = 2_000
-"""Locks that one page of SCAN looks at: 2 ms."""
+"""Keys that one SCAN page examines: 2 ms."""
 KEYS_LOOKED_AT_MAX = 50_000
-"""Locks in the table for which KEYS is still allowed: it looks at all of them at once, in 50 to 150 ms."""
+"""KEYS is rejected above this many keys, because it scans all of them without yielding: 50 to 150 ms."""
 KEYS_STEPS_MAX = 2 << 20
-"""Steps of the pattern of KEYS (see `resplock.glob`): about 80 ms."""
+"""Glob steps (see `resplock.glob`) for one KEYS: about 80 ms."""
 CONFIG_PATTERNS_MAX: Final = 64
 """Patterns in one CONFIG GET."""
 CONFIG_PATTERNS_BYTES_MAX: Final = 4096
-"""Their bytes together. The slowest take 4 microseconds each to compile."""
+"""Total bytes of the patterns in one CONFIG GET. Compiling takes up to 4 microseconds per byte."""
 SLOWLOG_ENTRIES_DEFAULT: Final = 128
 SLOWLOG_ENTRIES_MAX: Final = 2_000
-"""Entries of SLOWLOG. Each has at most SLOWLOG_WORDS_MAX words of about SLOWLOG_WORD_BYTES_MAX bytes.
-Returning all of them takes up to 0.1 s."""
+"""SLOWLOG entries. Each has at most `SLOWLOG_WORDS_MAX` arguments of about `SLOWLOG_WORD_BYTES_MAX` bytes.
+Returning all of them takes up to 100 ms.
+"""
 SLOWLOG_SLOWER_THAN_US_DEFAULT: Final = 10_000
 SLOWLOG_WORDS_MAX: Final = 32
 SLOWLOG_WORD_BYTES_MAX: Final = 128
 LATENCY_SAMPLES_MAX: Final = 160
-"""Samples of each kind of event, as in Redis."""
+"""LATENCY samples kept per event type, as in Redis."""
 FAILED_LOGINS_LOGGED_PER_S: Final = 10
-"""Failed logins that have a line of their own in the audit trail. Others are only counted."""
+"""Failed logins per second that get their own audit log line. The rest are only counted."""
 DENIALS_MAX: Final = 128
-"""Entries of ACL LOG, as in Redis."""
+"""ACL LOG entries, as in Redis."""
 DEBUG_SLEEP_S_MAX: Final = 10
-"""How long DEBUG SLEEP may stop a node: not long enough for the watchdog to end the process."""
+"""The longest DEBUG SLEEP. Short enough that the watchdog does not kill the process."""
 CONFIG_INTEGER_MAX: Final = 2**31 - 1
-"""The largest number that CONFIG SET takes, as in Redis."""
+"""The largest number that CONFIG SET accepts, as in Redis."""
 
 USERS_MAX: Final = 1000
 USER_NAME_BYTES_MAX: Final = 256
 USER_BYTES_MAX: Final = 16 * 1024
-"""Bytes of the rules of one user, as ACL LIST shows them."""
+"""Size of one user's rules, as ACL LIST shows them."""
 
 # --- RESP connections ----------------------------------------------------------------------------
 
@@ -267,309 +284,324 @@ INLINE_BYTES_MAX: Final = 64 * 1024
 HEADER_BYTES_MAX: Final = 32
 """The longest `*N` or `$N` line."""
 ARGUMENTS_SKIPPED_MAX = 1024 * 1024
-"""Arguments of a command that is skipped and refused because it has more than ARGUMENTS_MAX. A command with
-more than this ends the connection, as in Redis."""
+"""A command with more than `ARGUMENTS_MAX` arguments, up to this many, is skipped and rejected. A command
+with even more closes the connection, as in Redis.
+"""
 ARGUMENT_BYTES_SKIPPED_MAX = 512 << 20
-"""The same for the length of an argument."""
+"""An oversized argument up to this length is skipped and rejected. A longer one closes the connection."""
 SLOW_STEPS_TOGETHER: Final = 1024
-"""Steps that the slow commands of all clients may have running on a node; further ones queue. A page of keys
-takes this many steps, and so does a KEEPALIVE of this many holds."""
+"""Total cost of the slow commands in flight on a node; further ones are queued. A page of keys uses the whole
+budget, as does a LOCK.KEEPALIVE of this many holds.
+"""
 PIPELINE_DEPTH_MAX: Final = 1024
-"""Commands of one connection that may wait for their replies. Beyond that, its socket is not read."""
+"""Commands awaiting replies per connection. At this limit, the node stops reading the socket."""
 QUERY_BUFFER_BYTES_MAX: Final = 256 * 1024
-"""Bytes of one connection that may wait to be parsed. Beyond that, its socket is not read."""
+"""Unparsed bytes per connection. At this limit, the node stops reading the socket."""
 COMMAND_BYTES_MAX = 1 << 20
-"""The longest single command, with all its arguments. A longer one is skipped and refused."""
+"""Size of one command with all its arguments. A larger command is skipped and rejected."""
 TRANSACTION_COMMANDS_MAX: Final = 1024
 """Commands that one connection queues between MULTI and EXEC."""
 TRANSACTION_SLOW_MAX: Final = 64
-"""Commands among them that usually have an entry of their own, such as LOCK.KEEPALIVE."""
+"""Commands per transaction that normally get their own log entry, such as LOCK.KEEPALIVE."""
 TRANSACTION_BYTES_MAX: Final = 1 << 20
-"""Bytes of their arguments, plus TRANSACTION_ARGUMENT_BYTES for each argument."""
+"""Size of a transaction's arguments, counting `TRANSACTION_ARGUMENT_BYTES` extra for each."""
 TRANSACTION_ARGUMENT_BYTES: Final = 64
 WATCHED_PER_CONNECTION: Final = 1024
-"""Keys that one connection watches."""
+"""Keys that one connection may WATCH."""
 OUTPUT_BUFFER_BYTES_MAX = 1 << 20
-"""Replies that a client may leave unread. Beyond that, it is disconnected."""
+"""Unread reply bytes per client. A client above this limit is disconnected; see `UNREAD_MS_MAX`."""
 PUSHED_BYTES_MAX = 32 << 20
-"""Messages that a subscriber may leave unread, as in Redis. Beyond that, it is disconnected. Events may come
-in bursts, and a burst is sent as a whole before any of it can be read."""
+"""Unread message bytes after which a subscriber is disconnected, as in Redis. The limit is high because a
+burst of events is written in full before the client can read any of it.
+"""
 OUTPUT_PAUSE_BYTES: Final = 64 * 1024
-"""Replies that a client may leave unread before its next commands are read."""
+"""Unread reply bytes at which the node stops reading a client's commands."""
 CLIENTS_MAX: Final = 10_000
 CLIENTS_BYTES_MAX = 256 << 20
-"""Memory that this process keeps for all clients together. Beyond that, the largest ones are disconnected."""
+"""Total memory for all client connections. Above this, the largest consumers are disconnected."""
 DESCRIPTORS_RESERVED: Final = 128
-"""File descriptors that clients cannot use: without one for its files, the log could not go on."""
+"""File descriptors that clients cannot use, so that the log can always open its files."""
 LISTEN_BACKLOG: Final = 65_535
-"""New connections that wait to be accepted, as after a failover. The system allows `net.core.somaxconn`, and
-older ones count no further than this."""
+"""Connections waiting to be accepted, for example after a failover. The kernel caps this at
+`net.core.somaxconn`, and older kernels support no higher value.
+"""
 CLIENTS_MS_PER_TURN: Final = 20
-"""Time that clients may take of one turn of the event loop. After that, further expensive requests wait for
-the next turn."""
+"""Time per turn for serving clients. After that, expensive requests wait for the next turn."""
 ACCEPTED_PER_TURN: Final = 16
-"""Clients that may connect in one turn of the event loop."""
+"""Client connections accepted per turn."""
 TLS_MS_PER_TURN: Final = 5
-"""The time that TLS handshakes of one port may take in one turn of the event loop."""
+"""Time per turn for the TLS handshakes on one port."""
 TLS_HANDSHAKE_S_MAX: Final = 30
-"""How long a client may take for its TLS handshake."""
+"""Timeout for a client's TLS handshake."""
 TLS_WAITING_BYTES_MAX = 64 << 20
-"""The bytes of one port that may wait for handshakes."""
+"""Buffered bytes per port for TLS handshakes that are waiting to be processed."""
 CHANNEL_BYTES_MAX: Final = KEY_BYTES_MAX + 64
-"""The longest channel: a lock's key after a prefix."""
+"""Length of a channel name: a lock's key plus a prefix."""
 SUBSCRIPTIONS_MAX = 4096
-"""Channels and patterns of one connection."""
+"""Channel and pattern subscriptions per connection."""
 PATTERN_SUBSCRIPTIONS_MAX = 64
-"""Patterns of one connection. Each message is compared with all of them."""
+"""Pattern subscriptions per connection. Every message is matched against all of them."""
 CHANNELS_MAX = 100_000
-"""Different channels with subscribers on one node."""
+"""Distinct channels with subscribers per node."""
 OWNERS_WATCHED_MAX = 256
-"""Owners that one connection watches."""
+"""Owners that one connection may watch for lost locks."""
 OWNERS_WATCHED_ON_NODE_MAX = 32_768
-"""Different owners that are watched on one node."""
+"""Distinct watched owners per node."""
 EVENTS_TOLD_MAX = 512
-"""Events that are sent to subscribers in one turn of the event loop. The others wait for the next."""
+"""Events published per turn. The rest wait for the next turn."""
 EVENTS_TOLD_BYTES_MAX = 4 << 20
-"""Bytes that one turn sends to all subscribers together before it leaves the other events to the next."""
+"""Event bytes sent to all subscribers per turn. The remaining events wait for the next turn."""
 EVENTS_TOLD_STEPS_MAX = 128 * 1024
-"""Steps of matching patterns in one turn, likewise (see `resplock.glob`): about 5 ms."""
+"""Glob steps (see `resplock.glob`) per turn for matching events to patterns: about 5 ms."""
 EVENTS_QUEUED_MAX = 250_000
-"""Events that may wait to be sent. Beyond that, the subscribers of events are disconnected."""
+"""Events waiting to be published. Above this, event subscribers are disconnected."""
 PATTERNS_MAX = 1024
-"""Different patterns with subscribers on one node."""
+"""Distinct patterns with subscribers per node."""
 CHANNELS_BYTES_MAX = 1 << 20
-"""The longest reply of PUBSUB CHANNELS, which leaves out the rest."""
+"""The reply to PUBSUB CHANNELS is truncated to this size."""
 PARTIAL_COMMAND_MS_MAX = 10_000
-"""How long a connection may take to finish a command that it has begun."""
+"""Timeout for a client to finish sending a partial command."""
 UNREAD_MS_MAX = 10_000
-"""How long a client may read nothing while more than OUTPUT_BUFFER_BYTES_MAX of replies wait for it, or while
-any reply waits and it has no more commands."""
+"""How long a client may read nothing while it has more than `OUTPUT_BUFFER_BYTES_MAX` of unread replies, or
+has any unread reply and no more commands.
+"""
 CLOCKS_APART_MS: Final = 1_000
-"""The difference between two nodes' wall clocks from which on they complain. Locks do not depend on it, but
-expiries in unix time, such as that of EXPIREAT, move by it when another node leads."""
+"""The wall clock skew between two nodes that triggers a warning. Locks do not depend on wall clocks, but
+expiry times in Unix time, as with EXPIREAT, shift by the skew when the leader changes.
+"""
 COMPLAINT_EVERY_MS: Final = 60_000
-"""How often each kind of problem with clients is logged at most."""
+"""Minimum interval between log messages about the same kind of client problem."""
 LINGER_MS_MAX: Final = 2_000
-"""How long a client's bytes are still read, and ignored, after it was told that they are wrong."""
+"""How long a client's input is still read and discarded after a protocol error reply."""
 UNAUTHENTICATED_MS_MAX = 5_000
-"""How long a connection may stay without AUTH if a password is required and it has sent bytes."""
+"""Timeout for a connection to authenticate, if a password is required and it has sent data."""
 PROPOSALS_QUEUED_MAX: Final = 100_000
-"""Commands that may wait to be proposed. Beyond that, new ones are answered -BUSY."""
+"""Commands waiting to be proposed. Further commands get -BUSY."""
 
 # --- Raft ----------------------------------------------------------------------------------------
 
 BATCH_COMMANDS_MAX: Final = 4096
-"""Commands in one entry."""
+"""Commands per log entry."""
 BATCH_BYTES_MAX = 4 << 20
-"""Bytes of one entry's commands, approximately."""
+"""Approximate size limit of one entry's commands."""
 APPEND_BYTES_MAX: Final = 4 << 20
 """Bytes of entries in one AppendEntries message. A single larger entry is sent alone."""
 INFLIGHT_BYTES_MAX: Final = 16 << 20
-"""Bytes of entries that are sent to one follower and not acknowledged."""
+"""Unacknowledged entry bytes in flight to one follower."""
 INFLIGHT_MESSAGES_MAX: Final = 256
 FEW_CLIENTS: Final = 256
-"""With at most this many clients in a turn, a leader at first sends entries only to a majority. Measured with
-three nodes on two cores: 35 % more cycles with 1 connection, 17 % more with 16, 2 to 12 % more with 64 to
-256, and less work for the follower that gets them later."""
+"""With at most this many clients in a turn, the leader sends entries immediately only to a quorum. Measured
+with three nodes on two cores: 35% more throughput with 1 connection, 17% with 16, and 2% to 12% with 64 to
+256. The deferred follower also does less work.
+"""
 GATHERED_ENOUGH: Final = 96
-"""Commands that a leader proposes at once, even if others are under way. With more connections than that, it
-works on some commands while its followers sync others (2 to 7 % more cycles with 256)."""
+"""The leader proposes a batch of this size without waiting for earlier entries to commit. With more
+connections than this, it processes one batch while its followers sync another (2% to 7% more throughput with
+256 connections).
+"""
 SLOW_COMMIT_MS: Final = 2
 SLOW_COMMITS: Final = 16
-"""When so many entries in a row took so long, because nodes are far apart or disks are slow, commands gather
-for a millisecond at most. They would otherwise wait for the earlier ones, which can double their latency."""
+"""After this many consecutive commits take `SLOW_COMMIT_MS` or more (distant nodes or slow disks), the leader
+batches for at most 1 ms. Waiting for earlier entries to commit could double the latency.
+"""
 APPLIED_PER_TURN = 500
-"""Commands that are applied in one turn of the event loop: 5 ms of work. A single entry may have
-BATCH_COMMANDS_MAX."""
+"""Commands applied per turn: 5 ms of work. A single entry may exceed this, up to `BATCH_COMMANDS_MAX`."""
 APPLYING_MS_MAX = 20
-"""Time for applying in one turn, which ends after the entry that exceeds it. A KEEPALIVE or an entry's
-scripts take up to 0.1 s."""
+"""Time per turn for applying entries, checked after each entry. A LOCK.KEEPALIVE or one entry's scripts can
+take up to 100 ms.
+"""
 APPLYING_PIECES_MS_MAX: Final = 5
-"""The same while an entry is applied in pieces. Other clients wait for so long at each of its turns."""
+"""Replaces `APPLYING_MS_MAX` while an entry is applied in pieces. Other clients wait this long per turn."""
 REST_MS_MAX: Final = 250
-"""How often an idle node looks at its clocks."""
+"""The longest that an idle node sleeps before it checks its timers."""
 BEHIND_MAX = 10_000
-"""Commands that a node may still have to apply while it answers from its table: about 0.1 s of work."""
+"""The apply lag, in commands, up to which a node still serves from its state: about 100 ms of work."""
 SNAPSHOT_COMMANDS_MIN = 100_000
-"""Commands after which a snapshot is taken, unless the setting says otherwise; or as many as the table has
-records, if that is more. A start applies them again in 1 to 2 seconds, and a record costs a snapshot a fifth
-of that."""
+"""By default, a snapshot is taken after this many commands, or as many as the state has records if that is
+more. Replaying them at startup takes 1 to 2 s. Snapshotting a record costs 20% of replaying a command.
+"""
 SNAPSHOT_LOG_BYTES_MIN = 256 << 20
-"""Bytes of commands after which a snapshot is taken, or as many as the last snapshot had, if that is more."""
+"""A snapshot is taken after this many log bytes, or the size of the last snapshot if that is more."""
 LOG_KEPT_SNAPSHOTS: Final = 4
-"""How much of the log a leader keeps for members that are behind: so many times the bytes after which it
-takes a snapshot."""
+"""How much log a leader retains for lagging members, as a multiple of the snapshot byte threshold."""
 REPLAY_MS_MAX: Final = 5_000
-"""Time for applying commands after which a snapshot is taken, however few they were: scripts on large keys
-can take long, and a start applies them again. Or five times as long as the last snapshot took."""
+"""A snapshot is taken after this much apply time, or five times the duration of the last snapshot if that is
+more. This bounds the replay at startup, where even a few scripts on large keys can be slow.
+"""
 STAMP_LOGGED_EVERY_MS: Final = 5_000
-"""How often the clock is logged at least while there is a deadline."""
+"""Maximum interval between logged timestamps while any deadline is pending."""
 REFUSALS_TOLD_EVERY_MS: Final = 1_000
-"""How often the number of tries refused without a log entry is logged at most."""
+"""Minimum interval for logging the count of attempts that were rejected without a log entry."""
 SEARCHED_ALWAYS: Final = 16
-"""A batch with more commands is searched for tries to refuse only while tries are being refused. Looking at
-each command takes about 3 % of a cycle with many clients."""
+"""Batches up to this size are always searched for attempts to reject without a log entry; larger batches only
+under contention. With many clients, the search costs about 3% of a lock cycle.
+"""
 CONTENDED_MS: Final = 3 * REFUSALS_TOLD_EVERY_MS
-"""How long after the last refusal tries count as being refused."""
+"""How long after the last rejected attempt the workload counts as contended."""
 UNIX_OFFSET_DRIFT_MS: Final = 1_000
-"""The error of the logged offset to unix time at which a new offset is logged."""
+"""A new Unix time offset is logged when the logged one is off by this much."""
 CATCH_UP_MS: Final = 2_000
-"""How long the clock of TIME takes to catch up by 1 ms when unix time is ahead of it: 0.05 %, as fast as NTP
-usually slews a clock. Holds that compare TIME end early by no more than that."""
+"""When the clock of TIME lags Unix time, it catches up by 1 ms per this interval: 0.05%, NTP's usual slew
+rate. Locks that compare deadlines with TIME expire early by at most that fraction.
+"""
 ELECTION_TIMEOUT_MS_DEFAULT: Final = 500
 MEMBERSHIP_CHANGE_MS_MAX: Final = 10_000
-"""How long a leader tries to carry out a change of membership before it gives up."""
+"""Timeout for the leader to complete a membership change."""
 NODE_GONE_MS = 3_000
-"""How long the leader has no connection to a node, or no answer from it, before it disconnects that node's
-clients in the lock table. A node that has no leader, or no time to run, for so long closes the connections
-that have ONCLOSE holds. It is longer than noticing a broken connection (PEER_UNACKED_MS_MAX) and making a new
-one takes."""
+"""After this long without a connection or reply from a node, the leader disconnects that node's clients in
+the state machine. A node that has no leader or is stalled for this long closes its connections that have
+ONCLOSE holds. This exceeds the time to detect a broken connection (`PEER_UNACKED_MS_MAX`) and reconnect.
+"""
 COMPARED_EVERY_MS: Final = 600_000
-"""How often the leader compares what the nodes hold. Each node takes 2 s of processor time for a million
-keys."""
+"""Interval between replica consistency checks. A check costs each node 2 s of CPU time per million keys."""
 COMPARED_SOON_MS: Final = 30_000
-"""How soon it does so after it was elected, or a node has started."""
+"""Delay of the consistency check after an election or a node's start."""
 COMPARED_AHEAD_MS = 1_000
-"""How far ahead the moment is for which it asks, so that all nodes hear of it in time."""
+"""How far in the future the leader schedules a consistency check, so that all nodes learn of it in time."""
 COMPARING_MS_MAX: Final = 300_000
-"""How long it waits for their answers."""
+"""Timeout for the nodes' replies to a consistency check."""
 DIGEST_SLICE_MS: Final = 1
-"""How long one turn of the event loop may spend on that."""
+"""Time per turn for hashing the state during a consistency check."""
 DIGEST_PAUSE_MS: Final = 5
-"""The time between two such turns: a million keys take 12 s."""
+"""Pause between two hashing slices. A million keys take 12 s."""
 COMPARED_BUCKETS_MAX: Final = 64
-"""Groups of keys that are listed to find those in which nodes differ."""
+"""Mismatching hash buckets whose keys are listed, to find the keys that have diverged."""
 DIFFERING_KEYS_MAX: Final = 100
-"""Keys that are named after that."""
+"""Diverged keys that a consistency check reports by name."""
 COMPARED_KEYS_BYTES_MAX = 1 << 20
-"""Bytes of the names that a node lists, so that the keys are found in which nodes differ."""
+"""Bytes of key names that a node lists, to find the keys that have diverged."""
 REPLACED_AGAIN_MS_MIN = 24 * 3600 * 1000
-"""A node whose table differs again within this time after it was replaced is only reported, because something
-is wrong with the node."""
+"""A node that diverges again within this time after a resync is only reported, not resynced, because the node
+itself is faulty.
+"""
 DIFFERENCES_MAX = 10_000
 DIFFERENCES_BYTES_MAX = 64 << 20
-"""Keys, and their bytes, of which a node saves both versions when its table is replaced."""
+"""Limits on the diverged keys (count and bytes) for which a node saves both versions when it resyncs."""
 DIFFERENCES_FILES: Final = 5
-"""How many such files are kept."""
+"""Files of diverged keys that a node keeps."""
 FAILURE_CHARACTERS_MAX: Final = 500
-"""How much a node tells the others of an error because of which it cannot apply an entry."""
+"""An apply error's text is truncated to this length when it is sent to peers."""
 REBUILDING_SLICE_MS: Final = 5
-"""How long a node works on a new lock table before it does other work, after such an error."""
+"""Time per turn for rebuilding the state machine after an apply error."""
 TABLE_WANTED_EVERY_MS: Final = 1_000
-"""How often a node asks for another table."""
+"""Interval at which a node repeats its resync request."""
 TABLE_AWAITED_MS_MAX: Final = 300_000
-"""How long it applies nothing meanwhile, if its own one is wrong."""
+"""How long a diverged node suspends applying entries while it waits for a resync."""
 DISCONNECTS_PER_COMMAND: Final = 1024
-"""Clients that one Disconnect names."""
+"""Clients per `Disconnect` operation."""
 UNDELIVERED_AT_ONCE: Final = 256
-"""Undelivered operations in one entry."""
+"""`Undelivered` operations per entry."""
 UNDELIVERED_BYTES_AT_ONCE: Final = 1 << 20
-"""Bytes of their names and owners, above which there are fewer: they are proposed as one entry."""
+"""Bytes of lock names and owners in the `Undelivered` operations of one entry."""
 ITEMS_PER_REPORT: Final = 1024
-"""Items of each fate that one ReportItems names."""
+"""Tickets in each field of one `ReportItems` operation."""
 ITEMS_REPORTED_EVERY_MS: Final = 1_000
-"""How often a node reports the items that its clients were sent, so that the lock table can forget them."""
+"""Interval at which a node reports delivered blocking-pop items, so the state machine can forget them."""
 DISCONNECTS_QUEUED_MAX: Final = 100_000
-"""Disconnected clients that may wait to be logged while there is no leader. Beyond that, commands that would
-tie more clients to the lock table are answered -BUSY."""
+"""Client disconnects waiting to be logged while there is no leader. Above this, commands that would tie more
+connections to the state machine get -BUSY.
+"""
 FORWARDED_COMMANDS_MAX: Final = 2048
-"""Commands that a follower usually forwards in one message. So their answers fit into
-PEER_COMMANDS_BYTES_MAX: each has at most a name and an owner, except for those limited by
-ANSWER_BYTES_PER_ENTRY."""
+"""The usual limit on commands per forwarded message. It keeps their answers within `PEER_COMMANDS_BYTES_MAX`:
+an answer has at most a name and an owner, or counts toward `ANSWER_BYTES_PER_ENTRY`.
+"""
 ANSWER_MS_MAX: Final = 10_000
-"""How long a follower waits for the leader's answer while both seem to work."""
+"""Timeout for the leader's reply to a follower, while both nodes appear healthy."""
 SETTLED_AT_ONCE: Final = 4096
-"""Overdue locks that queries have met and that the leader ends with one entry: up to 40 ms of work, and 4 MB
-of names, which fit into a message. The others end in their turn, ENDS_PER_ENTRY at a time."""
+"""Overdue locks, found by queries, that the leader expires in one entry: up to 40 ms of work, and 4 MB of
+names, which fit in a message. The rest expire normally, `ENDS_PER_ENTRY` at a time.
+"""
 READS_FORWARDED_MAX: Final = 12
-"""Queries that a follower forwards in one message. Each may have COMMAND_BYTES_MAX, and its answer
-LIST_BYTES_MAX or VALUES_BYTES_MAX."""
+"""Queries per forwarded message. Each query can be as large as `COMMAND_BYTES_MAX`, and its answer as
+`LIST_BYTES_MAX` or `VALUES_BYTES_MAX`.
+"""
 HEARTBEATS_PER_ELECTION_TIMEOUT: Final = 10
 EARLY_VOTE_JITTER_MS: Final = 30
-"""The longest random delay before a follower asks for pre-votes when the connection to its leader breaks."""
+"""The longest random delay before an early election, after the connection to the leader breaks."""
 EARLY_VOTES_MAX: Final = 4
-"""How often it does so until it hears from a leader again. After that, only election timeouts count."""
+"""Early elections that a follower starts until it finds a leader. After that, it uses election timeouts."""
 UNFIT_TIMEOUTS: Final = 5
-"""Election timeouts without a leader after which a node campaigns whose lock table cannot be used."""
+"""Election timeouts without a leader after which a node with an unusable state machine campaigns."""
 TOMBSTONES_MAX: Final = 256
-"""Removed servers that a configuration remembers. The oldest is forgotten first."""
+"""Removed servers that a configuration records. The oldest is dropped first."""
 CLOCK_DRIFT_PERCENT: Final = 10
-"""How much faster one server's clock may run than another's. Only a leader's lease relies on it. Clocks that
-are disciplined by NTP differ by 0.1 percent."""
+"""How much faster one server's clock may run than another's. Only the leader lease depends on this.
+NTP-disciplined clocks differ by 0.1%.
+"""
 
-# --- links between nodes --------------------------------------------------------------------------
+# --- peer connections ----------------------------------------------------------------------------
 
 PEER_GREETING_BYTES_MAX: Final = 32 * 1024
-"""The first frame of a connection between nodes, in each direction."""
+"""Size of the handshake frame on a peer connection, in each direction."""
 PEER_GREETING_MS_MAX = 2_000
-"""How long a connection may take until both sides have greeted, and a session until it is complete."""
+"""Timeout for a connection's handshake, and for a peer session to establish all its connections."""
 PEER_CONNECT_MS_MAX: Final = 1_000
 PEER_BACKOFF_MS_MIN, PEER_BACKOFF_MS_MAX = 20, 1_000
-"""The delay before a node connects again: doubled with each failure, within these limits, and jittered."""
+"""Range of the reconnect delay, which uses exponential backoff with jitter."""
 PEER_SETTLED_MS: Final = 1_000
-"""How long a session has to last not to count as a failure."""
+"""A peer session that ends sooner than this counts as a failed attempt."""
 PEER_PARTIAL_MS_MAX: Final = 10_000
-"""How long a node may take to finish a frame that it has begun."""
+"""Timeout for a peer to finish sending a partial frame."""
 PEER_UNACKED_MS_MAX: Final = 2_000
-"""How long a peer's kernel may acknowledge none of the bytes that were sent before the connection counts as
-broken."""
+"""A connection counts as broken if the peer's kernel acknowledges no sent data for this long."""
 PEER_STRANGERS_MAX: Final = 32
-"""Accepted connections that have not greeted. The oldest is closed to make room for a new one."""
+"""Accepted peer connections that await their handshake. The oldest is closed to admit a new one."""
 PEER_GUESTS_MAX = 16
-"""Connected servers that are not members of the cluster. They may be about to be added."""
+"""Connected servers that are not cluster members, such as nodes that are about to be added."""
 PEERS_ASKED_MAX: Final = 64
-"""How many nodes are asked who an unknown server is. As many may be members of a cluster."""
+"""Nodes that are queried to identify an unknown server; enough for the largest expected cluster."""
 PEERS_ASKED_EVERY_MS: Final = 1_000
-"""How long a node waits until it asks them again about a server that none of them knew."""
+"""Delay before querying the nodes again about a server that none of them knew."""
 PEER_UNSENT_BYTES_MAX = 2 * INFLIGHT_BYTES_MAX
-"""Bytes that may wait to be sent on one connection, which is more than a correct peer's window can hold."""
+"""Unsent bytes per peer connection. Exceeds the in-flight window of a correct peer."""
 PEER_COMMANDS_BYTES_MAX = 24 << 20
-"""The longest frame with forwarded commands or their answers."""
+"""Size of a frame with forwarded commands or their answers."""
 SNAPSHOT_PART_BYTES: Final = 256 * 1024
-"""Bytes of a snapshot in one reply of RAFT.READ: reading them takes a fraction of a millisecond."""
+"""Snapshot bytes per RAFT.READ reply. Reading them takes less than 1 ms."""
 SURVEY_MS_MAX: Final = 500
-"""How long a command about the clients of all nodes waits for their answers."""
+"""How long a command about the clients of all nodes waits for the other nodes' replies."""
 HTTP_REQUEST_BYTES_MAX: Final = 16 << 10
-"""The longest request to the port for monitoring systems."""
+"""Size of a request to the monitoring port."""
 HTTP_CONNECTIONS_MAX = 64
-"""Connections that this port has at the same time. Further ones are closed."""
+"""Concurrent connections to the monitoring port. Further connections are closed."""
 HTTP_MS_MAX = 10_000
-"""How long such a connection may stay open. Each is for one request."""
+"""Lifetime of a connection to the monitoring port, which serves a single request."""
 PEER_FAREWELL_MS: Final = 2_000
-"""How long the connections to a removed server stay open, so that it can learn of its removal."""
+"""How long connections to a removed server stay open, so that it can learn of its removal."""
 PEER_COMPLAINTS_MAX: Final = 256
-"""Problems with peers that are counted separately in the log: the number of kinds times
-the number of peers."""
+"""Distinct pairs of problem kind and peer that are counted separately in the log."""
 
 SNAPSHOT_CHUNK_BYTES_MAX = 256 * 1024
-"""Bytes of a snapshot file in one message between nodes."""
+"""Snapshot bytes per message between nodes."""
 SNAPSHOT_WINDOW_BYTES: Final = 8 * SNAPSHOT_CHUNK_BYTES_MAX
-"""Bytes of a snapshot file that are sent, and not acknowledged as written."""
+"""Unacknowledged snapshot bytes in flight."""
 SNAPSHOT_SILENT_MS_MAX: Final = 10_000
-"""How long a transfer of a snapshot may go on without an acknowledgement before it starts again."""
+"""A snapshot transfer is retried after this long without an acknowledgment."""
 SNAPSHOT_FINISH_MS_MAX: Final = 300_000
-"""How long a receiver may take to check a whole snapshot and to load it."""
+"""Timeout for the receiver to verify and load a complete snapshot."""
 SNAPSHOT_ATTEMPTS_MAX = 4
-"""Attempts in a row without any progress after which a transfer ends."""
+"""A snapshot transfer fails after this many consecutive attempts without progress."""
 
 # --- the process ---------------------------------------------------------------------------------
 
 HOLDS_INDEXED_MIN = 32
-"""A lock with at least this many holds, or spent holds, keeps them in an index. No result depends on it."""
+"""A lock with at least this many holds, or spent holds, stores them in a `HoldIndex`. This affects only
+performance.
+"""
 HOLDS_PER_BLOCK = 64
-"""Holds in one block of that index. An update copies a block and the list of blocks, so the square root of
-HOLDERS_PER_LOCK is fastest."""
+"""Holds per block of a `HoldIndex`. An update copies one block and the list of blocks, so the square root of
+`HOLDERS_PER_LOCK` is fastest.
+"""
 ENDS_PREPARED = 4_000
-"""Ends of the near future that one tick sorts, if there are more: 5 ms of work."""
+"""Upcoming deadlines that one tick sorts in advance, when more than this are due together: 5 ms of work."""
 STALL_FATAL_MS = 20_000
-"""How long the event loop may stand still before the watchdog ends the process."""
+"""The watchdog kills the process if the event loop stalls for this long."""
 LOG_LINES_QUEUED_MAX: Final = 1_000
-"""Lines of the log that may wait to be written, about 200 bytes each. Further ones are
-dropped and counted."""
+"""Log lines waiting to be written, about 200 bytes each. Further lines are dropped and counted."""
 LAST_WORDS_MS_MAX = 500
-"""How long a process that ends waits for its log to be written."""
+"""How long an exiting process waits for its log output to be written."""
 MARK_SYNC_EVERY_MS = 1_000
 MARKS_ASKED_EVERY_MS: Final = 60_000
-"""How often a node asks the leader what others have acknowledged, and stores it."""
+"""Interval at which a node fetches the acknowledgment marks from the leader and persists them."""
 SNAPSHOT_SLICE_MS: Final = 2
-"""How long one turn of the event loop may spend on encoding a snapshot."""
+"""Time per turn for encoding a snapshot."""

@@ -1,10 +1,10 @@
-"""Writes lines to standard output and standard error, without harm if that fails.
+"""Write lines to stdout and stderr without blocking or raising.
 
-I/O. A thread writes the lines from a limited queue. So code that prints is never blocked by a pipe that
-is not read, and gets no error from a full disk or a closed pipe.
+I/O. A background thread writes the lines from a bounded queue, so callers are not affected by an unread pipe,
+a closed pipe or a full disk.
 
-Invariants: lines are written in order and completely: a line that was begun is finished before the next
-one. Lines that cannot be written, or for which the queue has no room, are lost and counted.
+Invariants: lines are written in order, and a partially written line is completed before the next one starts.
+Lines that cannot be written or do not fit in the queue are dropped and counted.
 """
 
 from __future__ import annotations
@@ -22,26 +22,27 @@ _STANDARD_ERROR = 2
 
 
 class StandardStream:
-    """A file descriptor to which a thread writes lines. structlog can use it as a text file."""
+    """A non-blocking line writer for a file descriptor. structlog can use it as a text file."""
 
     def __init__(self, fd: int, describe_loss: Callable[[int], str | None] | None = None) -> None:
-        """Start the thread. describe_loss: returns the line that reports lost lines, or None for
-        no report.
+        """Start the writer thread.
+
+        describe_loss: takes a number of dropped lines, and returns a line that reports them, or None.
         """
         self.lost = 0
-        """The number of lines that were not written."""
+        """The number of dropped lines."""
         self._told = 0
-        """The number of lost lines that have been reported."""
+        """The number of dropped lines that have been reported."""
         self._counting = threading.Lock()
         self._fd = fd
         self._describe_loss = describe_loss
         self._rest = b""
-        """The remaining bytes of a line that is partly written."""
+        """The unwritten remainder of a partially written line."""
         self._queue: queue.Queue[bytes | threading.Event] = queue.Queue(limits.LOG_LINES_QUEUED_MAX)
         threading.Thread(target=self._run, name=f"output {fd}", daemon=True).start()
 
     def write(self, line: str) -> None:
-        """Queue a line, which must end with a line feed. It never blocks or fails."""
+        """Queue a line, which must end with a newline. Never blocks or raises."""
         try:
             self._queue.put_nowait(line.encode(errors="backslashreplace"))
         except queue.Full:
@@ -51,7 +52,10 @@ class StandardStream:
         """Do nothing, because the thread writes each line immediately. See `drain`."""
 
     def drain(self) -> None:
-        """Wait until all queued lines are written, for LAST_WORDS_MS_MAX at most."""
+        """Wait for the queued lines to be written.
+
+        Waits up to `LAST_WORDS_MS_MAX` for room in the queue, and as long again for the writes.
+        """
         written = threading.Event()
         patience_s = limits.LAST_WORDS_MS_MAX / 1000
         with contextlib.suppress(queue.Full):
@@ -82,16 +86,16 @@ class StandardStream:
             self._told = lost
 
     def _write(self, line: bytes) -> bool:
-        """Write the rest of the previous line, then this line. Return whether any of this line is written.
+        """Write the remainder of the previous line, then `line`. Return whether any of `line` was written.
 
-        If so, the rest of it is written later, as soon as that is possible.
+        If `line` was written only in part, the next call writes its remainder.
         """
         data = self._rest + line
         try:
             while data:
                 data = data[self._write_some(data) :]
         except OSError:
-            unwritten = len(data) - len(line)  # of the previous line
+            unwritten = len(data) - len(line)  # bytes left of the previous line
             self._rest = data if unwritten < 0 else data[:unwritten]
             return unwritten < 0
         self._rest = b""
@@ -106,9 +110,9 @@ class StandardStream:
 
 
 def occupy_closed_streams() -> None:
-    """Open /dev/null in place of a closed standard input, output or error.
+    """Open /dev/null on stdin, stdout or stderr if that descriptor is closed.
 
-    Otherwise the next file that is opened would get that number, and the output.
+    Otherwise the next file opened would take the descriptor, and receive the stream's output.
     """
     fd = os.open(os.devnull, os.O_RDWR)
     while fd <= _STANDARD_ERROR:

@@ -1,6 +1,6 @@
-"""Ids and numbers that all layers share.
+"""Identifier and number types that all layers share.
 
-Pure. Most are NewTypes, which cost nothing at run time, and prevent a term from being passed as an index.
+Pure. Most are NewTypes, so the type checker catches mistakes such as passing a term as an index.
 """
 
 from binascii import crc_hqx
@@ -14,22 +14,24 @@ Term = NewType("Term", int)
 """A Raft term; 0 before the first election (Raft paper, section 5.1)."""
 
 Index = NewType("Index", int)
-"""A position in the Raft log, counted in commands. The first command has index 1; 0 stands for none."""
+"""A position in the Raft log, counted in commands. The first command has index 1; 0 means none."""
 
 NodeId = NewType("NodeId", str)
-"""The name of a node within its cluster, such as `n1`. The name of a removed node is never used again."""
+"""A node's name within its cluster, such as `n1`. A new node may reuse a removed node's name; their data
+directory UUIDs tell them apart.
+"""
 
 StampMs = NewType("StampMs", int)
-"""A moment on the replicated clock, in milliseconds. It has no relation to wall-clock time."""
+"""A timestamp on the replicated clock, in milliseconds. Unrelated to wall-clock time."""
 
 UnixMs = NewType("UnixMs", int)
-"""A moment in milliseconds since the epoch, to be shown to people. No decision depends on it."""
+"""A Unix timestamp in milliseconds, for display only."""
 
 LockName = NewType("LockName", bytes)
-"""The full name of a lock: one byte for the database (0..15), then the key as the client wrote it."""
+"""A key qualified by its database: one byte for the database number (0..15), then the client's key."""
 
 Natural = Annotated[int, Meta(ge=0, le=INTEGER_MAX)]
-"""The valid range of any count, term, index or time from a peer, a log or a file. msgspec checks it."""
+"""A count, term, index or time from a peer, the log or a file. msgspec checks the range on decoding."""
 
 
 def lock_name(db: int, key: bytes) -> LockName:
@@ -38,16 +40,16 @@ def lock_name(db: int, key: bytes) -> LockName:
 
 
 def key_of(name: LockName) -> bytes:
-    """Return the key of a lock, as the client wrote it."""
+    """Return the client's key, without the database prefix."""
     return name[1:]
 
 
 def hash_slot(name: LockName) -> int:
-    """Return the Redis Cluster hash slot of a lock: CRC16 of the key, or of its {tag} if it has one.
+    """Return the Redis Cluster hash slot of a lock: the CRC16 of its key, or of the key's {tag} if any.
 
-    The byte of the database comes first, and a leading zero byte does not change this CRC. So in database 0,
-    the only one that a Redis Cluster has, this is the slot that clients compute for the key. Redis
-    documentation: "Redis cluster specification", Hash tags.
+    The database byte is hashed first, but a leading zero byte does not change this CRC. In database 0, the
+    only one in Redis Cluster, the result is therefore the slot that clients compute. See "Hash tags" in the
+    Redis cluster specification.
     """
     opened = name.find(b"{")
     if opened > 0:

@@ -99,9 +99,9 @@ class RaftCore(Replica):
 
         applied: the last index applied to the state machine; must be the last index of an entry.
         configuration: the bootstrap configuration, used until the log contains one. Pass it at every start,
-        or store it as the configuration of `log.snapshot` at index 0.
+            or store it as the configuration of `log.snapshot` at index 0.
         voting_mark: the last (term, index) that this server is known to have made durable. A log that ends
-        earlier is stale; see `recollection`.
+            earlier is stale; see `recollection`.
         """
         super().__init__(config, log, rng, applied, configuration, voting_mark)
 
