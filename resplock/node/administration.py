@@ -1,8 +1,7 @@
-"""The requests of operators about the cluster as a whole: RAFT.ADD, REMOVE, TRANSFER, UPGRADE, COMPARE,
-SKIP.
+"""Operators' requests about the cluster as a whole, such as membership changes and leadership transfers.
 
-Pure. Each request is idempotent, so one whose outcome is unknown is simply repeated. The answer is `Done`
-once the change is committed, or a CommandError with the reason why it was not made.
+Pure. Every request is idempotent, so a request with an unknown outcome is retried. The result is `Done` once
+the change is committed, or a `CommandError` that says why the change was not made.
 """
 
 from __future__ import annotations
@@ -16,58 +15,60 @@ from resplock.types import NodeId
 
 
 class AddServer(msgspec.Struct, frozen=True, array_like=True, tag=1):
-    """Adds a server as a learner, which is promoted once it has caught up.
+    """RAFT.ADD: add a server as a learner, which is promoted once it has caught up.
 
-    A server with the same id and another uuid is replaced: its data directory was wiped.
+    A member with the same ID but a different UUID is replaced, because its data directory was wiped.
     """
 
     member: Member
 
 
 class RemoveServer(msgspec.Struct, frozen=True, array_like=True, tag=2):
-    """Removes a server for ever. The answer is Done if no server has this id."""
+    """RAFT.REMOVE: remove a member permanently. The result is `Done` even if no member has this ID."""
 
     id: NodeId
 
 
 class Transfer(msgspec.Struct, frozen=True, array_like=True, tag=3):
-    """Transfers the leadership to a voter. If `id` is None, it goes to the voter whose log is most
-    complete.
+    """RAFT.TRANSFER: transfer leadership to the voter `id` or, if None, to the most up-to-date voter.
 
-    `away_from` is the leader at the time of the request. A transfer without an `id` is done once another
-    node leads.
+    `away_from` is the leader at the time of the request. A transfer without an `id` is complete once any
+    other node is the leader.
     """
 
     id: NodeId | None = None
     away_from: NodeId | None = None
 
     def is_done(self, leader_id: NodeId | None) -> bool:
-        """Return whether nothing is left to do, now that `leader_id` leads."""
+        """Return whether the transfer is complete, given the current leader."""
         if self.id is None:
             return leader_id not in (None, self.away_from)
         return leader_id == self.id
 
 
 class RaiseLevel(msgspec.Struct, frozen=True, array_like=True, tag=4):
-    """Raises the feature level to the newest that all members know. Release 0.1 does not know this request.
+    """RAFT.UPGRADE: raise the feature level to the newest that all members support.
 
-    The answer is Done once that level is in force, if the leader does not know a newer one.
+    The result is `Done` once that level is in effect, unless the leader supports an even newer one. Release
+    0.1 does not support this request.
     """
 
 
 class CompareTables(msgspec.Struct, frozen=True, array_like=True, tag=5):
-    """Compares the tables of all members now. The answer is a Bulk, with a text for the operator.
+    """RAFT.COMPARE: run a consistency check now. The result is a `Bulk` with a report for the operator.
 
-    If any differ from that of the node `trusted`, they are replaced by it. Release 0.3.0 and earlier ones do
-    not know this request.
+    If `trusted` is given, members that differ from that node resync from it. Releases up to 0.3.0 do not
+    support this request.
     """
 
     trusted: NodeId | None = None
 
 
 class SkipCommand(msgspec.Struct, frozen=True, array_like=True, tag=6):
-    """Leaves out the command at a log index, which no node can apply. Release 0.3.0 and earlier ones do not
-    know this request."""
+    """RAFT.SKIP: skip the command at log index `index`, which no node can apply.
+
+    Releases up to 0.3.0 do not support this request.
+    """
 
     index: int
 
@@ -76,7 +77,7 @@ Request: TypeAlias = AddServer | RemoveServer | Transfer | RaiseLevel | CompareT
 
 
 def with_leader(request: Request, leader_id: NodeId | None) -> Request:
-    """Return the request with the leader it is first made to, so that the next one can tell if it is done."""
+    """Record the initial leader in a `Transfer`, so that a later leader can tell whether it is complete."""
     if isinstance(request, Transfer) and request.away_from is None:
         return Transfer(request.id, leader_id)
     return request

@@ -1,13 +1,13 @@
 """Keeps commands out of the log that some member of the cluster could not apply.
 
-Pure. While a cluster is updated, some members run an earlier release. A command that one of them cannot apply
-would end it, and again at each start, because the command stays in the log. So the leader asks here before it
-proposes commands, those that other nodes have forwarded among them. Connections need not know of this.
+Pure. During a rolling upgrade, some members run an older release. A command that such a member cannot apply
+would crash it, and again at every restart, because the command stays in the log. The leader therefore checks
+all commands before it proposes them, including forwarded ones. Connections need no check of their own.
 
 Only the leader is sure to know the feature level: a follower's log may be empty or behind. So a follower
 forwards every command that its leader can decode. The exception is a 0.3.0 leader, which checks nothing.
 
-Invariant: every command that this node proposes is known at the feature level in force at its index.
+Invariant: every command that this node proposes is supported by the feature level in effect at its index.
 """
 
 from __future__ import annotations
@@ -40,7 +40,7 @@ _NONE: Final[Mapping[int, CommandError]] = MappingProxyType({})
 _NAMES: Final[Mapping[type[Any], str]] = MappingProxyType(
     {SetIf: "SET with IFEQ or IFNE", AcquireHold: "LOCK.ACQUIRE with SLOT or ATLEAST"}
 )
-"""What to call operations that are only a form of a command."""
+"""The names, for error messages, of operations that are only one variant of a command."""
 LEVEL_UNKNOWN: Final = NoLeader(
     "this node has just started and does not know the feature level of the cluster yet"
 )
@@ -48,7 +48,7 @@ LEVEL_UNKNOWN: Final = NoLeader(
 
 @final
 class Admission:
-    """Refuses commands for the sake of members that run an earlier release."""
+    """Rejects commands that members running an older release could not apply."""
 
     __slots__ = ("_core", "_upgrade", "knows_level")
 
@@ -56,17 +56,18 @@ class Admission:
         self._core = core
         self._upgrade = upgrade
         self.knows_level = knows_level
-        """Returns whether this node's log has caught up since it started, so that its configuration has the
-        feature level of the cluster."""
+        """Returns whether this node's log has caught up since startup, so that its configuration has the
+        cluster's feature level.
+        """
 
     def refused(self, operations: Sequence[Operation]) -> Mapping[int, CommandError]:
-        """Return the errors of the operations that may not go into the log, by their position."""
+        """Return the errors for the operations that must not be logged, by position."""
         return self._errors(operations, self._core.configuration.level)
 
     def not_forwarded(self, operations: Sequence[Operation], leader: Peer) -> Mapping[int, Result]:
-        """Return the results of the operations that a follower must not send to this leader, by position.
+        """Return the results for the operations that a follower must not forward to `leader`, by position.
 
-        Until this node knows the feature level, the result is one that clients retry.
+        Until this node knows the feature level, the result is a retryable error.
         """
         checks_level = bool(leader.release)
         level = leader.level if checks_level else self._core.configuration.level
@@ -82,7 +83,7 @@ class Admission:
 
     def _errors(self, operations: Sequence[Operation], level: int) -> Mapping[int, CommandError]:
         if level >= levels.NEWEST:
-            return _NONE  # no earlier release can follow the rules of this level
+            return _NONE  # no older release supports this level
         errors = {}
         for position, operation in enumerate(operations):
             if (error := self._refusal(operation, level)) is not None:
@@ -107,10 +108,10 @@ class Admission:
 
 
 def _ends_former_releases(operation: Any) -> bool:
-    """Return whether nodes of release 0.3.0 may end when they apply an operation.
+    """Return whether applying the operation may crash a 0.3.0 node.
 
-    Their machine code fails at INCR of the token of a lock whose name has at most one byte, which a script
-    may call, too.
+    The compiled build of 0.3.0 fails on INCR of the fencing token key of a lock whose name has at most one
+    byte. A script may call INCR too.
     """
     if type(operation) is Increment:
         return fencing_tokens.is_of_short_name(operation.name)

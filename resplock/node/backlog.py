@@ -1,20 +1,19 @@
-"""The commands and requests that were submitted and are neither proposed nor forwarded yet.
+"""Queues the commands and operator requests that are submitted but not yet proposed or forwarded.
 
-Pure. Invariant: commands leave in the order in which each client submitted them. So those that come back
-because they were certainly not proposed go in front of newer ones, and none leave while the outcome of
-earlier ones, which another leader was asked for, is unknown.
+Pure. Invariants:
 
-The log may know already that a client has disconnected, although earlier commands of it come back: a broken
-link has lost them. Invariant: nothing waits, or is held ONCLOSE, for such a client from then on.
-
-Clients' permissions are checked before their commands are submitted. Invariant: all commands here are allowed
-by the rules of users as of `users_at`. So whenever these change, and whenever older commands come back, those
-that their clients may not send any more are refused. Some, such as scripts, name their user from then on, and
-are checked when they are applied.
-
-Any node that has applied a user change may acknowledge it, and a follower can be ahead of the leader in
-applying. Invariant: a leader proposes nothing while another node may have applied a user change that the
-leader has not (`users_barrier`).
+- Each client's commands leave the backlog in submission order. Returned commands, which were certainly not
+  proposed, are requeued ahead of newer ones. No command leaves while the outcome of commands sent to a
+  previous leader is unknown.
+- Once a client's disconnect is logged, the client gains no waiter and no ONCLOSE hold. This matters when its
+  earlier commands were lost on a broken link and are returned after the disconnect.
+- All queued commands are permitted by the ACL rules as of `users_at`. Permissions are checked before
+  submission, and again whenever the rules change or commands are returned; commands that are no longer
+  permitted are rejected. Some commands, such as scripts, are instead tagged with their user and checked when
+  they are applied.
+- A leader proposes nothing while another node may have applied a user change that the leader has not
+  (`users_barrier`). Any node that has applied a user change may acknowledge it, and a follower can be ahead
+  of the leader in applying.
 """
 
 from __future__ import annotations
@@ -41,13 +40,13 @@ def _never(_: Client) -> int:
 
 
 def as_it_is(_: Client, operation: Operation) -> Operation:
-    """Return the operation."""
+    """Return the operation unchanged."""
     return operation
 
 
 @final
 class Backlog:
-    """The submitted commands and operators' requests of one node."""
+    """One node's queue of submitted commands and operator requests."""
 
     __slots__ = (
         "_by_present_rules",
@@ -69,17 +68,17 @@ class Backlog:
         retry_safe_prefix: bytes,
         disconnects: Disconnects,
     ) -> None:
-        """retry_safe_prefix: see NodeSettings."""
+        """retry_safe_prefix: see `NodeSettings`."""
         self.core = core
         self.pipeline = pipeline
         self._retry_safe_prefix = retry_safe_prefix
         self._disconnects = disconnects
         self.batch = Batch()
-        """The commands that were submitted since the last ones left."""
+        """The commands submitted since the last `take_batch`."""
         self.requests: list[PendingRequest] = []
-        """The requests of operators."""
+        """The queued operator requests."""
         self.users_at = 0
-        """The last change of users that `follow_rules` was called for."""
+        """The log index of the last user change for which `follow_rules` was called."""
         self._rules_changed_at: Callable[[Client], int] = _never
         self._by_present_rules: Callable[[Client, Operation], Operation] = as_it_is
         self.users_barrier = 0
@@ -94,12 +93,12 @@ class Backlog:
     def may_leave(self) -> bool:
         """Return whether commands may be proposed or forwarded now.
 
-        They may not while the outcome of commands sent to an earlier leader is open, while earlier commands
-        are coming back, or while this node leads and its core takes no proposals or it has not reached
-        `users_barrier`.
+        Commands are held back while the outcome of commands sent to a previous leader is unknown, and while
+        earlier commands are being returned. On a leader, they are also held back while the core accepts no
+        proposals, and until `users_barrier` is applied.
         """
         core, pipeline = self.core, self.pipeline
-        if pipeline.returned:  # since `take_back`
+        if pipeline.returned:  # returned since the last `take_back`
             return False
         if pipeline and (pipeline.is_returning or pipeline.view != (core.leader_id, core.term)):
             return False
@@ -108,7 +107,7 @@ class Backlog:
         return not (core.is_busy or core.is_transferring or self.lacks_users)
 
     def take_batch(self) -> Batch:
-        """Remove and return the commands that are to be proposed or forwarded now."""
+        """Remove and return the commands to propose or forward now."""
         batch, self.batch = self.batch, Batch()
         batch.users_at = self.users_at
         if self._retry_safe_prefix:
@@ -116,7 +115,7 @@ class Backlog:
         return batch
 
     def take_back(self) -> None:
-        """Put commands that were certainly not proposed back, in front of all newer ones."""
+        """Requeue the commands that were certainly not proposed, ahead of all newer ones."""
         if not self.pipeline.returned:
             return
         returned, self.pipeline.returned = self.pipeline.returned, []
@@ -131,12 +130,12 @@ class Backlog:
         self.batch = again
 
     def limit(self) -> None:
-        """Refuse all commands if more than PROPOSALS_QUEUED_MAX of them cannot leave."""
+        """Reject all queued commands if there are more than `PROPOSALS_QUEUED_MAX`."""
         if len(self.batch.operations) > limits.PROPOSALS_QUEUED_MAX:
             self.refuse(Busy("too many commands wait to be proposed"))
 
     def refuse(self, result: Result) -> None:
-        """Answer `result` to all commands, those included that come back from the pipeline."""
+        """Reject all queued commands with `result`, including those returned by the pipeline."""
         self.take_back()
         if self.batch.clients:
             refused, self.batch = self.batch, Batch()
@@ -148,9 +147,9 @@ class Backlog:
         by_present_rules: Callable[[Client, Operation], Operation],
         users_at: int,
     ) -> None:
-        """Refuse the commands that were checked by former rules of their users; see `Node.follow_rules`.
+        """Reject the commands that were checked against outdated ACL rules; see `Node.follow_rules`.
 
-        Those that other nodes have checked by former rules are sent back.
+        Forwarded batches that were checked against outdated rules are sent back to their nodes.
         """
         self._rules_changed_at, self._by_present_rules = rules_changed_at, by_present_rules
         self.take_back()
@@ -159,8 +158,9 @@ class Backlog:
         self.send_back_outdated()
 
     def still_allowed(self, batch: Batch) -> Batch:
-        """Refuse the commands of clients whose rules have changed since the batch was checked, and return
-        the others."""
+        """Reject the commands of clients whose ACL rules have changed since the batch was checked. Return the
+        remaining commands.
+        """
         kept, refused = Batch(), Batch()
         kept.may_block = batch.may_block
         for client, operations in batch.shares():
@@ -175,7 +175,7 @@ class Backlog:
         return kept
 
     def send_back_outdated(self) -> None:
-        """Send back what other nodes have checked by rules from before `users_at`."""
+        """Send back the forwarded batches that were checked against ACL rules older than `users_at`."""
         kept = Batch()
         kept.may_block = self.batch.may_block
         for client, operations in self.batch.shares():
@@ -185,16 +185,16 @@ class Backlog:
 
 
 def _client_of(operation: Operation) -> ClientId | None:
-    """Return the connection whose end also ends what the operation asks for; None if there is none."""
+    """Return the client whose disconnect ends the operation's wait or hold, or None."""
     asked = getattr(operation, "options", None) or operation
     client: ClientId | None = getattr(asked, "client", None)
     return client
 
 
 def commands_of_own_clients(batches: Sequence[Batch]) -> Batch:
-    """Return the commands of this node's own clients, and tell other nodes to ask another leader.
+    """Return the commands of local clients, and tell peers to resend their batches to the next leader.
 
-    Commands of the node itself are dropped: they were for a leadership that is over.
+    The node's internal commands are dropped, because they belong to a term that has ended.
     """
     own = Batch()
     own.may_block = any(batch.may_block for batch in batches)

@@ -1,4 +1,4 @@
-"""Commands that travel through a node together, and the clients that wait for their results.
+"""Batches: commands that are proposed or forwarded together, and the clients that await their results.
 
 Pure.
 """
@@ -15,38 +15,40 @@ from resplock.types import Index, NodeId, Term
 
 
 class Client(Protocol):
-    """The receiver of answers: a connection, another node, or a part of this node.
+    """A recipient of results: a connection, a peer, or a component of this node.
 
-    The node never calls it: answers come out of `Node.take_answers`.
+    The node never delivers results itself. The runtime gets them from `Node.take_answers`.
     """
 
     @property
     def sender(self) -> bytes:
-        """Who it is, as `operations.pack_sender` returns it; empty for a node and its parts."""
+        """The client's identity, from `operations.pack_sender`; empty for peers and node components."""
 
     def deliver(self, results: Sequence[Result]) -> None:
-        """Take the answers to the oldest unanswered commands."""
+        """Accept the results of the client's oldest outstanding commands."""
 
     def abort(self) -> None:
-        """Close the client, because it cannot be answered."""
+        """Close the client, because its results cannot be delivered."""
 
 
 LeadingTries: TypeAlias = tuple[tuple[int, int], ...]
-"""(position, number) of successive operations of one client that no unresolved command of the same client
-precedes: see `resplock.node.refusals`."""
+"""Runs of one client's consecutive operations, as (position, count), that no unresolved command of the same
+client precedes. The leader may reject them without a log entry: see `resplock.node.refusals`.
+"""
 
 _NONE: Mapping[int, Result] = MappingProxyType({})
 
 Answers: TypeAlias = list[tuple[Client | None, Sequence[Result]]]
-"""The answers to deliver, in order. Skip those for a client of None, which is the node itself."""
+"""The results to deliver, in order. A client of None is the node itself, and gets no delivery."""
 
 
 @final
 class Batch:
-    """Commands that become one entry, with the clients that wait for their results.
+    """The commands of one log entry, with the clients that await their results.
 
-    `clients` has (client, number of commands) in the order of `operations`, so that work for a client's
-    whole pipeline is done once, not per command. A client of None is this node itself.
+    `clients` holds (client, number of commands) pairs in the order of `operations`, so that work is done once
+    per client's pipeline rather than per command. A client of None is the node itself. The commands of one
+    pair are called a share.
     """
 
     __slots__ = (
@@ -73,36 +75,38 @@ class Batch:
         self.operations: list[Operation] = []
         self.clients: list[tuple[Client | None, int]] = []
         self.may_block = False
-        """Whether any result may be Blocked: see `resplock.node.waiters`."""
+        """Whether any result may be `Blocked`: see `resplock.node.waiters`."""
         self.refused = _NONE
-        """The answers to the operations that are refused without an entry, by position: see `refusals` and
-        `admission`."""
+        """The results of the operations that were rejected without a log entry, by position: see `refusals`
+        and `admission`.
+        """
         self.read_id = 0
-        """The ReadIndex request that confirms the refusals if all operations are refused and there is no
-        entry."""
+        """The ID of the ReadIndex round that confirms the rejections, if the whole batch was rejected."""
         self.term = Term(0)
         """The term in which the batch was proposed, or forwarded to `leader_id`."""
         self.first = Index(0)
         """The first index of the batch's entry, if this node proposed it; otherwise 0."""
         self.leader_id: NodeId | None = None
         self.serial = 0
-        """The number of the message that forwarded the batch to `leader_id`; 0 if it was not forwarded."""
+        """The serial number of the `Forward` message that carried the batch; 0 if it was not forwarded."""
         self.senders: Senders | None = None
-        """Who has sent the commands of the batch's entry, if this node proposed it."""
+        """The identities of the clients of the logged commands, if this node proposed the batch."""
         self.users_at = 0
-        """The change of users by whose rules the commands were checked."""
+        """The log index of the last user change that was applied when permissions were checked."""
         self.results: Sequence[Result] | None = None
-        """The results, if they are known and wait for those of earlier batches."""
+        """The results, once known. They wait here until all earlier batches are resolved."""
         self.is_returned = False
-        """Whether the batch was certainly not proposed, so that it may be proposed again."""
+        """Whether the batch certainly had no effect, so that it can be resubmitted."""
         self.is_named = False
-        """Whether this node will find a forwarded batch in its log, if it is there: see `outcomes`."""
+        """Whether this node will recognize the forwarded batch in its own log: see `outcomes`."""
         self.is_applied = False
-        """Whether this node has found it there."""
+        """Whether this node has applied the entry that contains the forwarded batch."""
         self.is_answered = False
-        """Whether the leader has answered the forwarded batch."""
+        """Whether the leader has replied to the forwarded batch."""
         self.outcomes: Sequence[Result] | None = None
-        """The outcomes from the log, if some commands were left out of the entry: they have no result yet."""
+        """The partial outcomes from the log, if the leader left some commands out of the entry. Those
+        commands have no result yet.
+        """
 
     def add(self, client: Client | None, operations: Sequence[Operation]) -> None:
         """Append the operations of one client."""
@@ -110,7 +114,7 @@ class Batch:
         self.clients.append((client, len(operations)))
 
     def put_first(self, operation: Operation) -> None:
-        """Insert an operation of the node itself in front of all others."""
+        """Insert an internal operation of the node ahead of all others."""
         self.operations.insert(0, operation)
         self.clients.insert(0, (None, 1))
 
@@ -123,14 +127,14 @@ class Batch:
 
     @property
     def logged(self) -> list[Operation]:
-        """The operations of the batch's entry: all that are not refused."""
+        """The operations that go into the log entry: all except the rejected ones."""
         refused = self.refused
         if not refused:
             return self.operations
         return [each for position, each in enumerate(self.operations) if position not in refused]
 
     def completed(self, outcomes: Sequence[Result]) -> Sequence[Result]:
-        """Return the results of all operations, given the outcomes of those in the entry."""
+        """Return the results of all operations, by merging the entry's `outcomes` with the rejections."""
         refused = self.refused
         if not refused:
             return outcomes
@@ -160,16 +164,16 @@ class Batch:
         return any(type(operation) is kind for operation in self.operations)
 
     def is_too_large(self, payload_bytes: int, commands_max: int) -> bool:
-        """Return whether the batch must be halved. It can be, but only between two clients.
+        """Return whether the batch exceeds a limit and can be split. A single share is never split.
 
-        payload_bytes: the length of its encoded operations.
+        payload_bytes: the size of the encoded operations.
         """
         return len(self.clients) > 1 and (
             len(self.operations) > commands_max or payload_bytes > BATCH_BYTES_MAX
         )
 
     def halves(self) -> tuple[Batch, Batch]:
-        """Return two batches with the same commands, cut between two clients."""
+        """Split the batch in two, at a boundary between clients."""
         first, second = self.like(), self.like()
         middle = len(self.clients) // 2
         for position, (client, operations) in enumerate(self.shares()):
@@ -177,7 +181,7 @@ class Batch:
         return first, second
 
     def like(self) -> Batch:
-        """Return an empty batch for a part of these commands."""
+        """Return an empty batch with the same `may_block` and `users_at`."""
         part = Batch()
         part.may_block, part.users_at = self.may_block, self.users_at
         return part

@@ -1,4 +1,4 @@
-"""The replicated clock while this node leads.
+"""The replicated clock, which the leader uses to timestamp log entries.
 
 Pure.
 """
@@ -12,9 +12,9 @@ from resplock.types import StampMs
 
 @final
 class ReplicatedClock:
-    """The leader's clock: the last stamp in the log plus the time since this node was elected.
+    """The leader's clock: the replicated time at its election plus the monotonic time elapsed since.
 
-    Time without a leader does not count, so it shortens no hold.
+    Time without a leader does not count, so an outage never shortens a TTL.
     """
 
     __slots__ = ("_base_ms", "_since_ms", "term")
@@ -23,16 +23,16 @@ class ReplicatedClock:
         self._base_ms = 0
         self._since_ms = 0
         self.term = 0
-        """The term for which the clock was started; 0 while this node does not lead."""
+        """The term for which the clock was started; 0 while this node is not the leader."""
 
     def start(self, term: int, stamp_ms: int, now_ms: int) -> None:
         """Start the clock at `stamp_ms`, for the leader of `term`."""
         self.term, self._base_ms, self._since_ms = term, stamp_ms, now_ms
 
     def stop(self) -> None:
-        """Stop the clock, because this node does not lead any more."""
+        """Stop the clock, because this node is no longer the leader."""
         self.term = 0
 
     def read(self, now_ms: int) -> StampMs:
-        """Return the replicated clock at `now_ms` of this process's monotonic clock."""
+        """Return the replicated time that corresponds to the local monotonic time `now_ms`."""
         return StampMs(self._base_ms + now_ms - self._since_ms)

@@ -1,15 +1,15 @@
-"""Finds members whose tables differ, although they have applied the same entries.
+"""The consistency check: detects members whose state machines have diverged.
 
-Pure. This is the leader's work. Now and then it names a moment on the replicated clock, a little ahead. Each
-member digests its table as of the first entry from that moment on, which is the same entry everywhere, and
-tells the leader (`digester`). If not all digests are equal, the leader asks for others, and this time for the
-keys in the buckets that differ.
+Pure, and runs on the leader. The leader periodically picks a time slightly ahead on the replicated clock.
+Each member hashes its state as of the first entry at or after that time, which is the same entry everywhere,
+and sends the digests to the leader (`digester`). If any buckets of keys differ, the leader runs a second
+round that also lists the keys in those buckets.
 
-Members that are not connected, or run 0.3.0 or an earlier release, are left out. The latter do not know these
+The check excludes disconnected members, and members that run 0.3.0 or older, which do not support its
 messages.
 
-Invariant: a table that came from another node proves nothing until it was compared. A leader whose table is
-wrong may have sent it to others before anybody knew, and together they are no majority.
+Invariant: a state that was copied from a peer does not count toward a majority until a check has verified it.
+Otherwise a diverged leader could form a majority with the members that received its snapshot.
 """
 
 from __future__ import annotations
@@ -38,31 +38,34 @@ _UNLOGGED_MAX = 16
 
 
 class Finding(msgspec.Struct, frozen=True):
-    """What a comparison has found."""
+    """The result of a consistency check."""
 
     index: int
-    """The log index as of which the tables were compared."""
+    """The log index at which the states were compared."""
     groups: tuple[tuple[NodeId, ...], ...]
-    """The members that hold the same. Those of the largest group come first, or the one that an operator has
-    chosen."""
+    """The members, grouped by identical state. The first group is the one that an operator trusts, or else
+    the one with the most voters.
+    """
     is_decided: bool
-    """Whether the first group is right: it has a majority of the voters without copies, or was chosen."""
+    """Whether the first group is known to be correct: it has a majority of the voters, not counting
+    unverified copies, or it has all voters, or an operator trusts it.
+    """
     keys: tuple[LockName, ...] = ()
-    """Some of the keys that are not the same in all groups: up to limits.DIFFERING_KEYS_MAX."""
+    """The keys that differ between groups, up to `limits.DIFFERING_KEYS_MAX`."""
     has_more_keys: bool = False
     others: tuple[str, ...] = ()
-    """What else is not the same, in words."""
+    """The titles of the differing parts of the state other than keys."""
     replaced: tuple[NodeId, ...] = ()
-    """The members whose tables were replaced lately, so that they are not replaced again by themselves."""
+    """The members that resynced recently, and are therefore not resynced again automatically."""
 
     @property
     def are_equal(self) -> bool:
-        """Whether all members that were compared hold the same."""
+        """Whether all compared members are consistent."""
         return len(self.groups) == 1
 
     @property
     def differing(self) -> tuple[NodeId, ...]:
-        """The members that differ from the first group; all of them if nobody knows who is right."""
+        """The members outside the first group, or all members if no group is known to be correct."""
         if self.are_equal:
             return ()
         wrong = self.groups[1:] if self.is_decided else self.groups
@@ -78,7 +81,7 @@ class Finding(msgspec.Struct, frozen=True):
 
 
 class Comparison:
-    """The comparisons that a node makes while it leads."""
+    """Schedules and evaluates consistency checks while this node is the leader."""
 
     __slots__ = (
         "_asked",
@@ -103,40 +106,42 @@ class Comparison:
     def __init__(
         self, core: RaftCore, peers: Peers, digester: Digester, every_ms: int, answers: Answers
     ) -> None:
-        """every_ms: the time between two comparisons; 0 for none but those that operators ask for."""
+        """every_ms: the interval between checks; 0 to check only at an operator's request."""
         self._core = core
         self._peers = peers
         self._digester = digester
         self._every_ms = every_ms
         self.answers = answers
         self._requests: list[PendingRequest] = []
-        """Operators who wait for the next comparison."""
+        """The operator requests that wait for the next check."""
         self._served: list[PendingRequest] = []
-        """Those who wait for the present one."""
+        """The operator requests that wait for the check in progress."""
         self._next_ms = 0
-        """When to begin the next one, by this process's clock; 0 while this node does not lead."""
+        """The local time at which the next check starts; 0 if none is scheduled."""
         self._deadline_ms = 0
-        """When to do without the answers that are missing; 0 while no comparison is going on."""
+        """The local time at which to stop waiting for digests; 0 if no check is in progress."""
         self._serial = 0
         self._wanted: tuple[int, ...] = ()
-        """The buckets whose keys are listed this time."""
+        """The buckets whose keys the members list in the current round."""
         self._asked: dict[NodeId, Peer] = {}
-        """The links over which members were asked."""
+        """The links over which the current round's requests were sent."""
         self._digested: dict[NodeId, Digested] = {}
         self.last: Finding | None = None
-        """What the last comparison of this leadership has found."""
+        """The result of the last check in this leader's term."""
         self.found_ms = 0
-        """When it did, by this process's clock."""
+        """The local time at which the last check finished."""
         self.unlogged: deque[Finding] = deque(maxlen=_UNLOGGED_MAX)
-        """The results that the runtime has not logged yet. Unlike `last`, they outlive the leadership. The
-        oldest ones are dropped when the queue is full."""
+        """The results that the runtime has not logged yet. Unlike `last`, they survive a loss of leadership.
+        The oldest ones are dropped when the queue is full.
+        """
         self.is_trusted = False
-        """Whether an operator has said that this node's table is right, whatever the majority holds."""
+        """Whether an operator has declared this node's state correct, overriding the majority."""
 
     def ask(self, pending: PendingRequest, request: CompareTables) -> None:
-        """Compare as soon as possible, and tell the operator what was found.
+        """Queue a RAFT.COMPARE request for a check that starts as soon as possible.
 
-        If another node is trusted, it has to lead first. The request then goes there with the lead.
+        If the request trusts another node, transfer leadership to that node first. The request is then
+        resubmitted to the new leader.
         """
         self._requests.append(pending)
         id = request.trusted
@@ -151,9 +156,9 @@ class Comparison:
             self.answers.append((pending.client, [refused]))
 
     def give_up(self, why: str) -> None:
-        """Answer the operators who wait, because this node cannot compare its own table.
+        """Fail all pending requests, because this node cannot hash its own state.
 
-        One who has chosen another node is answered by that one, once it leads.
+        During a leadership transfer, do nothing: the new leader will serve the requests.
         """
         if not self._core.is_transferring:
             self._served, self._requests = self._served + self._requests, []
@@ -161,7 +166,7 @@ class Comparison:
             self._answer(CommandError(f"not compared: {why}"))
 
     def stop(self) -> list[PendingRequest]:
-        """Forget everything, because this node does not lead any more. Return the unanswered requests."""
+        """Reset after a loss of leadership, and return the pending requests."""
         self._next_ms = self._deadline_ms = 0
         self.last = None
         self.is_trusted = False
@@ -170,21 +175,21 @@ class Comparison:
         return unanswered
 
     def soon(self, now_ms: int) -> None:
-        """Compare soon, because the table of a member was restored."""
+        """Move the next scheduled check forward, because a member has restarted and reloaded its state."""
         if self._next_ms:
             self._next_ms = min(self._next_ms, now_ms + limits.COMPARED_SOON_MS)
 
     def hurry(self, now_ms: int) -> None:
-        """Compare at once."""
+        """Schedule a check for the next tick."""
         self._next_ms = now_ms
 
     @property
     def is_comparing(self) -> bool:
-        """Whether a comparison is going on."""
+        """Whether a check is in progress."""
         return self._deadline_ms > 0
 
     def tick(self, now_ms: int, clock_ms: int) -> None:
-        """Let time pass: begin a comparison, or do without the answers that are missing."""
+        """Start a check if one is due, or conclude the current round once it is complete or times out."""
         if self.is_comparing:
             if now_ms >= self._deadline_ms or not self._is_waiting:
                 self._conclude(now_ms, clock_ms)
@@ -201,7 +206,7 @@ class Comparison:
             self._begin(now_ms, clock_ms, ())
 
     def _refuse_left(self) -> None:
-        """Answer the operators who have chosen another node, which did not take the lead."""
+        """Fail the requests that trust another node, because the leadership transfer to it has failed."""
         for pending in list(self._requests):
             id = _trusted(pending.request)
             if id not in (None, self._core.id):
@@ -211,13 +216,13 @@ class Comparison:
 
     @property
     def _is_waiting(self) -> bool:
-        """Whether an answer is missing that may still come."""
+        """Whether a missing digest may still arrive."""
         if self._core.id not in self._digested:
             return True
         return any(link.is_up and id not in self._digested for id, link in self._asked.items())
 
     def _begin(self, now_ms: int, clock_ms: int, buckets: tuple[int, ...]) -> None:
-        """Ask all members for digests as of a moment ahead."""
+        """Request digests from all members, as of a time slightly ahead on the replicated clock."""
         self._next_ms = now_ms + self._every_ms if self._every_ms else 0
         links = self._peers.links
         self._asked = {
@@ -236,12 +241,12 @@ class Comparison:
         self._digester.ask(wanted, lambda digested: self.take(self._core.id, digested))
 
     def take(self, id: NodeId, digested: Digested) -> None:
-        """Take the answer of a member."""
+        """Record a member's digests, unless they belong to an earlier round."""
         if (digested.term, digested.serial) == (self._core.term, self._serial):
             self._digested[id] = digested
 
     def _conclude(self, now_ms: int, clock_ms: int) -> None:
-        """Compare the answers. If any differ, ask for the keys, unless these are there already."""
+        """Compare the digests. If buckets differ in the first round, start a second to list their keys."""
         self._deadline_ms = 0
         own = self._digested.get(self._core.id)
         answers = {
@@ -261,7 +266,7 @@ class Comparison:
         self._answer(Bulk(str(self.last).encode()))
 
     def _answer(self, result: Result) -> None:
-        """Answer the operators who have asked for the present comparison."""
+        """Reply to the requests that wait for the current check."""
         self.answers.extend([(pending.client, [result]) for pending in self._served])
         self._served = []
 
@@ -278,7 +283,7 @@ class Comparison:
         membership = self._core.membership
         is_decided = self._count_voters(ordered[0], copies) >= membership.quorum
         if len(ordered) == 1 and self._count_voters(ordered[0], ()) == len(membership.voter_ids):
-            is_decided = True  # nobody has anything else
+            is_decided = True  # all voters agree
         if self.is_trusted:
             ordered.sort(key=lambda group: self._core.id not in group)
             is_decided, self.is_trusted = True, len(ordered) > 1
@@ -298,18 +303,18 @@ class Comparison:
         )
 
     def _count_voters(self, ids: Sequence[NodeId], copies: Container[NodeId]) -> int:
-        """Return how many of these members are voters, without those that have copies."""
+        """Count the voters among `ids`, excluding those in `copies`."""
         voters = self._core.membership.voter_ids
         return sum([id in voters and id not in copies for id in ids])
 
 
 def _trusted(request: Request) -> NodeId | None:
-    """Return the node whose table an operator has chosen, if any."""
+    """Return the node whose state the request declares correct, or None."""
     return request.trusted if isinstance(request, CompareTables) else None
 
 
 def _differing_buckets(digests: Sequence[bytes]) -> list[int]:
-    """Return the buckets that do not have the same digest everywhere."""
+    """Return the buckets whose digests differ between members."""
     first = digests[0]
     if all(each == first for each in digests):
         return []
@@ -321,8 +326,7 @@ def _differing_buckets(digests: Sequence[bytes]) -> list[int]:
 
 
 def _differing_keys(answers: Iterable[Digested]) -> list[LockName]:
-    """Return the keys, sorted, that do not have the same digest everywhere, in the buckets that all have
-    listed."""
+    """Return the sorted keys whose digests differ, within the buckets that every member has listed."""
     keys = [dict(each.keys) for each in answers]
     found: set[LockName] = set()
     for bucket in set.intersection(*map(set, keys)):

@@ -1,4 +1,4 @@
-"""The numbers of commands by outcome, for RAFT.PROPOSALS and INFO.
+"""Command counters by outcome, for RAFT.PROPOSALS and INFO.
 
 Pure.
 """
@@ -11,24 +11,24 @@ from resplock.operations import Busy, InDoubt, Loading, NoLeader, Result
 
 
 class Counts:
-    """The numbers of commands that were proposed or forwarded, including the node's own."""
+    """Counts the commands that were proposed or forwarded, including the node's internal ones."""
 
     __slots__ = ("added", "in_doubt", "refused", "returned", "successful", "unserved")
 
     def __init__(self) -> None:
         self.added = 0
         self.successful = 0
-        """Commands that were decided, whatever the decision."""
+        """Commands that got a definite result, even if that result is an error or a rejection."""
         self.in_doubt = 0
         self.refused = 0
-        """Commands that were refused because a bound was reached."""
+        """Commands that were rejected because a limit was reached."""
         self.unserved = 0
-        """Commands that found no leader in time, or one that was still loading its log."""
+        """Commands that found no leader in time, or a leader that was still replaying its log."""
         self.returned = 0
-        """Commands that were certainly not proposed. They are added again when they are proposed again."""
+        """Commands that certainly had no effect. `added` counts them again when they are resubmitted."""
 
     def count(self, results: Sequence[Result]) -> None:
-        """Count the results of one batch, which are all of one kind."""
+        """Count the results of one batch. The first result determines the category of all of them."""
         match results[0]:
             case InDoubt():
                 self.in_doubt += len(results)

@@ -1,6 +1,6 @@
-"""Digests this node's table at the moment that the leader names; see `comparison`.
+"""Hashes the local state machine for the consistency check; see `comparison`.
 
-Pure. The runtime calls `work` for a short time, again and again, while `is_working`.
+Pure. While `is_working` is true, the runtime calls `work` repeatedly for short time slices.
 """
 
 from __future__ import annotations
@@ -21,9 +21,9 @@ _PURPOSE = "digest"
 
 @final
 class Digester:
-    """The digest that a node has been asked for. A later request replaces an earlier one.
+    """Serves the leader's digest requests, one at a time. A new request replaces the previous one.
 
-    Each request is answered, if only with nothing, because the leader waits for that.
+    Every request gets a reply, even if only an empty one, because the leader waits for it.
     """
 
     __slots__ = ("_core", "_digest", "_fitness", "_index", "_moments", "_reply", "_wanted", "table")
@@ -33,7 +33,7 @@ class Digester:
     ) -> None:
         self._core = core
         self.table = table
-        """The table that this node applies entries to."""
+        """The node's current state machine."""
         self._moments = moments
         self._fitness = fitness
         self._wanted: TakeDigest | None = None
@@ -47,9 +47,10 @@ class Digester:
         return self._digest is not None
 
     def ask(self, wanted: TakeDigest, reply: Callable[[Digested], None]) -> None:
-        """Take a request, whose answer `reply` sends.
+        """Accept a request, and eventually pass the response to `reply`.
 
-        A former leader that was suspended may still send one, which must not replace its successor's.
+        A request from an earlier term gets an empty reply. It may come from a deposed leader that was paused,
+        and must not replace the current leader's request.
         """
         if wanted.term < self._core.term:
             reply(Digested(wanted.term, wanted.serial))
@@ -62,7 +63,7 @@ class Digester:
             self._moments.wait(_PURPOSE, wanted.moment_ms, self._begin)
 
     def _begin(self, index: int) -> None:
-        """Freeze the table, which is now as of `index`; 0 if it is too late."""
+        """Freeze the state at `index` and start hashing it. An `index` of 0 means the entry was missed."""
         assert self._wanted is not None, "nobody has asked for a digest"
         if index:
             self._index, self._digest = index, TableDigest(self.table, self._wanted.buckets)
@@ -70,7 +71,7 @@ class Digester:
             self.give_up()
 
     def give_up(self) -> None:
-        """Answer the present request with nothing."""
+        """Abandon the current request, and send an empty reply."""
         wanted, reply = self._wanted, self._reply
         self._forget()
         if wanted is not None and reply is not None:
@@ -83,7 +84,7 @@ class Digester:
         self._wanted, self._reply, self._digest = None, None, None
 
     def work(self, is_late: Callable[[], bool]) -> None:
-        """Digest until `is_late` returns True, or the digest is complete and was sent."""
+        """Hash until `is_late` returns True or the digest is complete. Send a complete digest."""
         digest, wanted, reply = self._digest, self._wanted, self._reply
         if digest is None or wanted is None or reply is None:
             return

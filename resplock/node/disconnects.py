@@ -1,12 +1,11 @@
-"""Clients that have disconnected, until the log knows of it.
+"""Replicates client disconnects through the log.
 
-Pure. When a client disconnects, its waits and its ONCLOSE holds are ended by a command in the log. The node
-submits that command behind all earlier commands of the client. It submits the command again until it is
-known to be applied, through changes of the leader and times without one. Each command names a client or a
-grant that exists only once, so a repetition does nothing. What becomes of items that were taken from lists
-for clients is submitted in the same way.
+Pure. When a client disconnects, a log command ends its waits and its ONCLOSE holds. The node submits that
+command after all of the client's earlier commands, and retries it, across leader changes and outages, until
+it is known to be applied. Retries are idempotent, because each command identifies a unique client or grant.
+Reports about the items of blocking pops are submitted in the same way.
 
-A node whose process has ended, or hangs, can submit nothing: see `failure_detector`.
+A node that has exited or hangs cannot submit anything: `failure_detector` covers that case.
 """
 
 from __future__ import annotations
@@ -34,7 +33,7 @@ from resplock.operations import (
 
 @final
 class Disconnects:
-    """The disconnected clients of one node. It is also the `Client` that submits their commands."""
+    """Tracks one node's disconnected clients, and acts as the `Client` that submits their cleanup."""
 
     __slots__ = (
         "_disconnected",
@@ -51,9 +50,11 @@ class Disconnects:
 
     def __init__(self) -> None:
         self._disconnected: dict[ClientId, None] = {}
-        """All clients that `in` finds."""
+        """The disconnected clients whose earlier commands may still be applied."""
         self._logged: deque[tuple[int, ClientId]] = deque()
-        """Clients of which the log knows, and until when this node may still apply their earlier commands."""
+        """(expiry time, client) for each logged disconnect. Until that time, this node may still apply the
+        client's earlier commands.
+        """
         self._unlogged: deque[ClientId] = deque()
         self._undelivered: deque[Undelivered] = deque()
         self.items = ItemReports()
@@ -63,7 +64,7 @@ class Disconnects:
         """Whether `take` has something to submit."""
 
     def __len__(self) -> int:
-        """Return the number of clients and items of which the log is not known to know."""
+        """Return the number of disconnects and item reports that are not yet known to be logged."""
         return (
             len(self._unlogged)
             + len(self.items)
@@ -71,27 +72,27 @@ class Disconnects:
         )
 
     def __contains__(self, id: ClientId | None) -> bool:
-        """Return whether this client has disconnected, as long as any of its commands may be applied."""
+        """Return whether a client has disconnected. It is remembered while its commands may be applied."""
         return id in self._disconnected
 
     def add(self, id: ClientId) -> None:
-        """Add a client that has disconnected."""
+        """Record that a client has disconnected."""
         self._disconnected[id] = None
         self._unlogged.append(id)
         self.is_due = not self.submitted
 
     def add_undelivered(self, operation: Undelivered) -> None:
-        """Add a grant that came too late for its client, and has to be released."""
+        """Queue the release of a grant whose client disconnected before it got the reply."""
         self._undelivered.append(operation)
         self.is_due = not self.submitted
 
     def claim_item(self, ticket: int) -> None:
-        """Claim an item that was offered to a client; see `ReportItems`."""
+        """Claim an item that was offered to a blocked client; see `ReportItems`."""
         self.items.claim(ticket)
         self.is_due = not self.submitted
 
     def return_item(self, ticket: int) -> None:
-        """Return an item that came too late for its client."""
+        """Put an item back into its key, because its client is gone."""
         self.items.give_back(ticket)
         self.is_due = not self.submitted
 
@@ -113,7 +114,7 @@ class Disconnects:
         return self.submitted
 
     def tick(self, now_ms: int) -> None:
-        """Let time pass, so that operations that have failed are due again."""
+        """Make failed operations due for a retry, and forget old disconnects."""
         self._now_ms = now_ms
         self.items.tick(now_ms)
         self.is_due = not self.submitted and self._has_more
@@ -123,8 +124,9 @@ class Disconnects:
     # --- as a Client -----------------------------------------------------------------------------
 
     def deliver(self, results: Sequence[Result]) -> None:
-        """Take the results of the submitted operations. Those that may not be applied are due again after
-        the next `tick`."""
+        """Accept the results of the submitted operations. Operations that may not have been applied are
+        retried after the next `tick`.
+        """
         submitted, self.submitted = self.submitted, []
         have_failed = False
         for operation, result in zip(submitted, results, strict=True):

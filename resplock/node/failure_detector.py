@@ -1,9 +1,8 @@
-"""Finds nodes whose process has ended or hangs, so that the leader can end the holds and waits of their
-clients.
+"""Detects nodes that have exited or hang, so that the leader can end their clients' holds and waits.
 
-Pure. Such a node cannot propose that itself. The leader proposes a `NodeGone` for its process once that has
-had no working link for limits.NODE_GONE_MS, or at once when the node is known to have started a new process.
-A process is called by its incarnation.
+Pure. Such a node cannot propose the cleanup itself. The leader proposes `NodeGone` once the node's process
+has had no working link for `limits.NODE_GONE_MS`, or immediately if the node is known to have restarted. An
+incarnation is a number that identifies one process of a node.
 """
 
 from __future__ import annotations
@@ -20,26 +19,26 @@ _SEARCH_EVERY_MS = 500
 
 @final
 class FailureDetector:
-    """Finds the processes that have ended, as one leader sees it."""
+    """Tracks, on the leader, which node processes are gone."""
 
     __slots__ = ("_ended", "_id", "_incarnation", "_missing_since_ms", "_next_search_ms")
 
     def __init__(self, id: NodeId, incarnation: int) -> None:
-        """id, incarnation: those of this node."""
+        """id, incarnation: identify this node and its process."""
         self._id = id
         self._incarnation = incarnation
         self._ended: dict[NodeId, int] = {}
-        """The last incarnation of each node that is known to have ended, because a newer one has linked."""
+        """Each node's last incarnation that is known to have exited, because a newer one connected."""
         self._missing_since_ms: dict[tuple[NodeId, int], int] = {}
         self._next_search_ms = 0
 
     def restarted(self, node: NodeId, former: int) -> None:
-        """Note that the incarnation `former` of a node has ended: there is a link to another one."""
+        """Record that the incarnation `former` of a node has exited, because a newer one connected."""
         self._ended[node] = former
         self._missing_since_ms.pop((node, former), None)
 
     def reset(self) -> None:
-        """Forget how long nodes have been missing: this node does not lead any more."""
+        """Forget how long nodes have been missing, because this node is no longer the leader."""
         self._missing_since_ms.clear()
 
     def is_due(self, now_ms: int) -> bool:
@@ -49,12 +48,13 @@ class FailureDetector:
     def find_gone(
         self, attached: Iterable[tuple[NodeId, int]], linked: dict[NodeId, int], now_ms: int
     ) -> list[NodeGone]:
-        """Return the operations that end what the clients of ended processes have.
+        """Return a `NodeGone` for each process that is gone and still has clients in the state machine.
 
-        attached: the incarnations that have clients in the lock table. linked: those that are linked and
-        answer. A link to another incarnation than the attached one may be an old link which is broken without
-        this node knowing. So it proves that the attached one has ended only after NODE_GONE_MS, or if it is
-        known here which of the two came later.
+        attached: the (node, incarnation) pairs that have clients in the state machine.
+        linked: the incarnation of each connected and responsive peer.
+
+        A link to a different incarnation may be a stale link whose failure this node has not noticed. So the
+        attached incarnation counts as gone only after `NODE_GONE_MS`, unless it is known to be the older one.
         """
         self._next_search_ms = now_ms + _SEARCH_EVERY_MS
         missing: dict[tuple[NodeId, int], int] = {}

@@ -1,21 +1,23 @@
-"""Whether this node can use its own lock table, and what it does if not.
+"""Tracks whether the local state machine is usable, and degrades the node while it is not.
 
-Pure. There are two reasons: the table differs from that of the majority, or the node could not apply an
-entry, because of an unexpected error. The log and the votes of such a node are right, and the others need
-them: with an empty directory it would have to begin anew, and the cluster would have a vote fewer. So it goes
-on voting and acknowledging. But until it has the leader's table instead of its own (`repairs`), or the
-command that it could not apply is skipped (`skipping`),
+Pure. The state is unusable ("unfit") if it has diverged from the majority, or if applying an entry raised an
+internal error. The node's log and votes are still correct, and the cluster needs them: wiping the node would
+cost the cluster a vote. So the node continues to vote and to acknowledge entries. But until it has resynced
+from the leader (`repairs`), or the failing command is skipped (`skipping`):
 
-- it does not lead, unless nobody else can; then it hands over what the others lack, and the lead;
-- it answers nothing from its table, neither queries nor waits. Its clients get the leader's answers;
-- it sends no snapshots, and takes none for a restart.
+- It becomes the leader only if no other node can. It then replicates the entries that the others lack, and
+  transfers leadership.
+- It serves neither queries nor waiters from its own state. Its clients get their results from the leader.
+- It neither takes nor sends a snapshot of a diverged or partially modified state.
 
 Invariants:
 
-- `RaftCore.is_unfit` says whether this is so, and `RaftCore.is_suspended` whether the table stands still at
-  `applied_index`. It does after an error, and then nobody looks at it until it was made anew.
-- `Failure.is_certain` is never wrong. An earlier process of this node may have applied all that is in the log
-  at a start, but for what `unapplied_from` says. The runtime keeps that durably, before any answer leaves.
+- `RaftCore.is_unfit` is true while the state is unusable, and `RaftCore.is_suspended` while the node has
+  stopped applying entries at `applied_index`. An apply error suspends the node, and the partially modified
+  state is not read until it has been rebuilt.
+- `Failure.is_certain` is never wrongly true. An earlier process of this node may have applied any entry that
+  was in the log at startup, except those from `unapplied_from` on. The runtime persists that index before it
+  sends any reply.
 """
 
 from __future__ import annotations
@@ -42,7 +44,7 @@ _UNLOGGED_MAX = 16
 
 @final
 class Fitness:
-    """The fitness of one node."""
+    """The health of one node's state machine, and the progress of its recovery."""
 
     __slots__ = (
         "_applied_before",
@@ -88,59 +90,61 @@ class Fitness:
         self._reads = reads
         self._now_ms = self._asked_ms = 0
         self._asked: tuple[NodeId | None, Term, Failure | None] = (None, Term(0), None)
-        """The leader that was asked last, its term, and the reason."""
+        """The leader, term and failure of the last resync request."""
         self._suspended_by: tuple[NodeId | None, Term] = (None, Term(0))
-        """The leader, and its term, for whose table this node waits."""
+        """The leader, and its term, whose snapshot this node is waiting for."""
         self._suspended_ms = 0
         self._waits = False
-        """Whether it does."""
+        """Whether this node has stopped applying entries to wait for that leader's snapshot."""
         self._has_table = False
-        """Whether that table has arrived, and is about to replace this node's."""
+        """Whether the snapshot has arrived, and is about to replace the local state."""
         self.wrong = ""
-        """Why the table is wrong; empty if it is not."""
+        """The reason why the state is considered diverged; empty if it is not."""
         self.is_copy = False
-        """Whether the table came from another node, and nobody has compared it since. The runtime keeps this
-        over restarts."""
+        """Whether the state was copied from a peer and no consistency check has verified it since. The
+        runtime persists this flag.
+        """
         self.replaced_ms: int | None = None
-        """When the table was last replaced, by this process's clock; None for never."""
+        """The local time of the last resync of a diverged state; None if there was none."""
         self.failure: Failure | None = None
-        """The entry that this node could not apply; None if there is none."""
+        """The entry that this node failed to apply, or None."""
         self.error: Exception | None = None
-        """The error that came then."""
+        """The exception that caused `failure`."""
         self.failed_ms = 0
-        """The first tick since then."""
+        """The local time of the first tick after `failure`; 0 before that tick."""
         self.is_whole = True
-        """Whether the table is as of `applied_index`. An error leaves one that is half changed."""
+        """Whether the state matches `applied_index`. An apply error leaves it partially modified."""
         self.tainted = ""
-        """Why the table cannot be rebuilt from this node's snapshot (see `taint`); empty if it can."""
+        """Why the state cannot be rebuilt from this node's snapshot (see `taint`); empty if it can."""
         self._applied_before = int(core.last_index)
-        """What earlier processes may have applied."""
+        """The highest index that an earlier process of this node may have applied."""
         self.unapplied_from = 0
-        """The first index of an entry that no process of this node has applied; 0 if it is not known."""
+        """The first index of an entry that no process of this node has applied; 0 if unknown."""
         self.unlogged: deque[tuple[str, Exception | None]] = deque(maxlen=_UNLOGGED_MAX)
-        """Why the table became unusable, and the error if there was one, until the runtime logs it. The node
-        may have recovered by then. The oldest items are dropped when the queue is full."""
+        """Each reason why the state became unusable, with its exception if any, until the runtime logs it.
+        The node may have recovered by then. The oldest items are dropped when the queue is full.
+        """
 
     @property
     def why(self) -> str:
-        """Why the table cannot be used; empty if it can."""
+        """The reason why the state is unusable; empty if it is usable."""
         return self.wrong or self.tainted or (str(self.failure) if self.failure is not None else "")
 
     @property
     def has_right_table(self) -> bool:
-        """Whether others may have the table, although this node may not get on with it."""
+        """Whether the state is correct, so peers may copy it, even if this node is stuck at an entry."""
         return self.is_whole and not self.wrong
 
     def _settle(self) -> None:
-        """Tell the core."""
+        """Update the core's `is_unfit` and `is_suspended` flags."""
         has_failed = self.failure is not None
         self._core.is_unfit = has_failed or bool(self.wrong)
         self._core.is_suspended = has_failed or self._waits
 
-    # --- what the leader says --------------------------------------------------------------------
+    # --- the leader's verdict --------------------------------------------------------------------
 
     def judged(self, leader: Peer, message: Judged) -> None:
-        """Take the leader's judgement of this node's table."""
+        """Handle the current leader's verdict on this node's state."""
         if (leader.peer, message.term) != (self._core.leader_id, self._core.term):
             return
         if not message.is_wrong:
@@ -153,7 +157,7 @@ class Fitness:
             self._moments.wait(_PURPOSE, message.moment_ms, self._suspend)
 
     def distrust(self, why: str) -> None:
-        """Answer nothing from the table any more."""
+        """Mark the state as diverged, and stop serving results from it."""
         if why != self.wrong:
             self.unlogged.append((why, None))
         was_right, self.wrong = not self.wrong, why
@@ -164,7 +168,7 @@ class Fitness:
             self._reads.lose_all()
 
     def trust(self) -> None:
-        """Use the table again, unless there is an entry that cannot be applied to it."""
+        """Clear the diverged mark. The state is usable again unless an apply error remains."""
         self._moments.cancel(_PURPOSE)
         self._waits = self._has_table = False
         self.wrong = ""
@@ -175,10 +179,10 @@ class Fitness:
         self._suspended_ms = self._now_ms
         self._settle()
 
-    # --- entries that cannot be applied ----------------------------------------------------------
+    # --- apply errors ----------------------------------------------------------------------------
 
     def recall(self, unapplied_from: int) -> None:
-        """Take `unapplied_from` as the last process of this node has left it."""
+        """Restore `unapplied_from` as the previous process of this node persisted it."""
         self.unapplied_from = unapplied_from
         if unapplied_from:
             self._applied_before = min(self._applied_before, unapplied_from - 1)
@@ -186,8 +190,11 @@ class Fitness:
     def failed(
         self, entry: Entry, skipped: Skipped | None, left_out: int, error: Exception
     ) -> None:
-        """Stop at an entry. skipped: the commands without which it can perhaps be applied; None if none is to
-        blame. left_out: how many of its commands were skipped already."""
+        """Stop applying entries, because `entry` raised `error`.
+
+        skipped: the commands whose removal may let the entry apply; None if no command caused the error.
+        left_out: the number of the entry's commands that were already skipped.
+        """
         is_certain = entry.first > self._applied_before
         cause = f"{type(error).__name__}: {error}"[: limits.FAILURE_CHARACTERS_MAX]
         self.failure = Failure(entry.first, entry.last, skipped, cause, is_certain, left_out)
@@ -199,7 +206,7 @@ class Fitness:
         self._reads.lose_all()
 
     def require_resync(self, skipped: Skipped) -> None:
-        """Wait for another node's table, because this node's snapshot contains a skipped command.
+        """Wait for a resync, because this node's snapshot contains a skipped command.
 
         The failure then blames no command: a leader expects a node to recover by itself from a skipped one.
         """
@@ -210,17 +217,16 @@ class Fitness:
         self.unlogged.append((self.tainted, None))
 
     def passed(self, entry: Entry) -> None:
-        """Note that an entry was applied."""
+        """Record that an entry was applied successfully."""
         if entry.last >= self.unapplied_from:
             self.unapplied_from = 0
 
     def rebuilt(self) -> None:
-        """Note that the table was made anew, as of `applied_index`."""
+        """Record that the state was rebuilt up to `applied_index`."""
         self.is_whole = True
 
     def go_on(self) -> None:
-        """Apply the log again if the commands that this node could not apply are skipped, or others of the
-        same entry."""
+        """Resume applying entries once the failing command, or another one in its entry, is skipped."""
         failure, core = self.failure, self._core
         if failure is None or failure.skipped is None or not self.is_whole:
             return
@@ -235,14 +241,14 @@ class Fitness:
         self.tainted = ""
         self._settle()
 
-    # --- the table of another node ---------------------------------------------------------------
+    # --- resync ----------------------------------------------------------------------------------
 
     def wants(self, meta: SnapshotMeta) -> bool:
-        """Return whether this node waits for the table of such a snapshot."""
+        """Return whether this node is waiting for a resync that this snapshot can provide."""
         return self.can_use(meta) and not self._has_table
 
     def can_use(self, meta: SnapshotMeta) -> bool:
-        """Return whether the table of a snapshot can replace this node's, though the log has all of it."""
+        """Return whether a snapshot can replace the local state, even though the log already covers it."""
         return self._core.is_suspended and meta.index >= self._wanted_index
 
     @property
@@ -252,15 +258,15 @@ class Fitness:
         return self.failure.last
 
     def arrived(self) -> None:
-        """Note that such a table has arrived."""
+        """Record that a snapshot for the resync has arrived."""
         self._has_table = True
 
     def missed(self) -> None:
-        """Note that the table which has arrived is not used: ask for another one."""
+        """Record that the received snapshot was not usable, so that another one is requested."""
         self._has_table = False
 
     def replaced(self) -> None:
-        """Note that the table was replaced."""
+        """Record that a peer's snapshot has replaced the local state."""
         self.is_copy = self.is_whole = True
         if self.wrong:
             self.replaced_ms = self._now_ms
@@ -270,13 +276,13 @@ class Fitness:
 
     @property
     def was_replaced_lately(self) -> bool:
-        """Whether the table was replaced within the last limits.REPLACED_AGAIN_MS_MIN."""
+        """Whether a diverged state was resynced within the last `limits.REPLACED_AGAIN_MS_MIN`."""
         if self.replaced_ms is None:
             return False
         return self._now_ms - self.replaced_ms < limits.REPLACED_AGAIN_MS_MIN
 
     def tick(self, now_ms: int) -> None:
-        """Let time pass: ask the leader for its table, or go on if it does not come."""
+        """Request a resync while the state is unusable. Resume applying if no snapshot comes in time."""
         self._now_ms = now_ms
         if self.failure is not None and not self.failed_ms:
             self.failed_ms = now_ms
@@ -301,12 +307,12 @@ class Fitness:
             leader.send(self.wish())
 
     def wish(self) -> TableWanted:
-        """Return the request for another table."""
+        """Return the resync request to send."""
         core = self._core
         return TableWanted(core.term, self._wanted_index, core.is_suspended, self.failure)
 
     def _tell_usable(self) -> None:
-        """Tell the leader, if it was told something else."""
+        """Withdraw the resync request, if one was sent to the current leader."""
         id, term, _ = self._asked
         if id is not None:
             self._asked = None, Term(0), None

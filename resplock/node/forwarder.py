@@ -1,7 +1,7 @@
-"""What a node does while another one leads: it passes on what its clients ask, and takes the answers.
+"""The follower's role: forwards its clients' requests to the leader, and relays the results.
 
-Pure. A request is repeated when it certainly had no effect, or has none (a query). The outcome of a command
-that the leader may have proposed is InDoubt when its answer is lost.
+Pure. A request is retried if it certainly had no effect, or is idempotent (a query or an operator request).
+If the reply to a command is lost and the local log does not show its outcome, the result is `InDoubt`.
 """
 
 from __future__ import annotations
@@ -51,7 +51,7 @@ _NO_NAME = LockName(b"\0")
 
 @final
 class Forwarder:
-    """The requests of this node's clients to the leader."""
+    """Forwards the requests of local clients to the leader, and tracks them until they are resolved."""
 
     __slots__ = (
         "_admission",
@@ -97,9 +97,9 @@ class Forwarder:
         self.reads = reads
         self.disconnects = disconnects
         self.queries: dict[int, list[Asked]] = {}
-        """The queries that the leader has not answered yet, by the serial of their message, in order."""
+        """The forwarded queries that await a reply, by message serial number, in order."""
         self.requests: dict[int, PendingRequest] = {}
-        """The same, of operators' requests."""
+        """The forwarded operator requests that await a reply, by message serial number."""
         self._settings = settings
         self._peers = peers
         self.answers = answers
@@ -107,25 +107,25 @@ class Forwarder:
         self._view: tuple[NodeId | None, Term] = (None, core.term)
         """The leader and term that `queries` and `requests` were sent to."""
         self.rejected_by: tuple[NodeId | None, Term] | None = None
-        """The leader and term that took nothing from this node: that node does not lead."""
+        """The node and term that rejected a request because that node was not the leader."""
         self._oldest_command = AnswerTimeout()
         self._oldest_question = AnswerTimeout()
         self._stale_since_ms: int | None = None
         self._applied = 0
-        """How far the log was applied at the last tick."""
+        """The applied index at the last tick."""
         self._round = 0
-        """How many times the leader has sent commands back, because this node's users were outdated."""
+        """How many times the leader has sent commands back because this node's ACL rules were outdated."""
         self._users_needed = 0
-        """The change of users that this node must follow before it forwards more commands."""
+        """The log index of the user change that this node must apply before it forwards again."""
 
     @property
     def last_serial(self) -> int:
-        """The serial of the last message to a leader."""
+        """The serial number of the last message to a leader."""
         return self._serial
 
     @property
     def can_ask(self) -> bool:
-        """Whether there is a link to the leader, which takes commands from this node."""
+        """Whether this node has a link to the leader, and the leader accepts its commands."""
         rejected = (self.core.leader_id, self.core.term) == self.rejected_by
         return not rejected and self._knows_users and self._peers.leader() is not None
 
@@ -136,7 +136,7 @@ class Forwarder:
     # --- requests --------------------------------------------------------------------------------
 
     def ask_leader(self) -> None:
-        """Send the leader what was submitted since the last turn, or tell the clients to do so."""
+        """Forward the requests submitted since the last turn, or redirect their clients to the leader."""
         view = self.core.leader_id, self.core.term
         if view != self._view:
             self.ask_again()
@@ -154,7 +154,7 @@ class Forwarder:
         self.backlog.limit()
 
     def forward(self, leader: Peer) -> None:
-        """Send all queries and commands to the leader, unless this node lacks a change of users."""
+        """Forward all queries and commands, unless this node must first apply a user change."""
         if not self._knows_users:
             return
         term = self.core.term
@@ -169,7 +169,7 @@ class Forwarder:
             self._forward_batch(self.backlog.take_batch(), leader)
 
     def _forward_batch(self, batch: Batch, leader: Peer) -> None:
-        """Send a batch to the leader, with the leading tries that it may refuse without an entry."""
+        """Forward a batch, and mark the commands that the leader may reject without a log entry."""
         if self.pipeline.commands + len(batch.operations) > limits.PROPOSALS_QUEUED_MAX:
             self.pipeline.refused(batch, Busy("too many commands wait for the leader"))
             return
@@ -193,7 +193,7 @@ class Forwarder:
             is_named=self.table.feature_level >= levels.RELEASE_0_3 and not self.core.is_unfit,
         )
         senders = None
-        if leader.level >= levels.RELEASE_0_4:  # it logs them if the feature level allows
+        if leader.level >= levels.RELEASE_0_4:  # it logs senders if the feature level allows
             senders = senders_of(batch)
         forward = Forward(
             self.core.term, serial, logged, tries, batch.users_at, self._round, senders
@@ -201,9 +201,9 @@ class Forwarder:
         leader.send(forward)
 
     def redirect(self, leader: Peer) -> None:
-        """Answer all queries and commands with the leader's address, after the answers to earlier commands.
+        """Reply MOVED to all queries and commands, after the replies to earlier commands.
 
-        Only what this node itself has to log about clients that have disconnected is forwarded.
+        Only the node's internal commands, such as disconnects, are still forwarded.
         """
         address = self._client_address(leader.peer)
         if self.backlog.may_leave():
@@ -229,11 +229,10 @@ class Forwarder:
         return ""
 
     def _forward_requests(self, leader: Peer) -> None:
-        """Send the requests of operators to the leader, even if clients are redirected.
+        """Forward operator requests to the leader, even in redirect mode.
 
-        This node decides whether a transfer is done, because it sees who leads. If each new leader took the
-        request up, one that is already carrying out a contrary transfer would move the leadership back, and
-        the two requests would do so for ever.
+        This node decides whether a transfer is complete, because it sees the current leader. If every new
+        leader took over the request, two opposing transfers could move leadership back and forth forever.
         """
         for pending in self.backlog.requests:
             request = pending.request = with_leader(pending.request, leader.peer)
@@ -256,7 +255,10 @@ class Forwarder:
         self.backlog.requests = []
 
     def _cannot_raise_level(self, leader: Peer) -> Result | None:
-        """Return the reply to RAFT.UPGRADE if the leader may not know a higher level: it would reply OK."""
+        """Return the error for RAFT.UPGRADE if the leader may support no higher level, or None.
+
+        Such a leader would wrongly reply OK.
+        """
         if leader.level <= self.core.configuration.level < levels.NEWEST:
             return CommandError(
                 f"not upgraded: {leader.peer} leads and runs an earlier release: update it first"
@@ -266,7 +268,7 @@ class Forwarder:
         return None
 
     def _confirm_own_removal(self) -> None:
-        """Answer requests to remove this node once that is committed: no leader talks to it any more."""
+        """Reply to requests to remove this node once that is committed: no leader contacts it again."""
         if self.core.is_removed:
             requests, self.backlog.requests = self.backlog.requests, []
             for pending in requests:
@@ -279,14 +281,13 @@ class Forwarder:
         self._serial += 1
         return self._serial
 
-    # --- answers ---------------------------------------------------------------------------------
+    # --- replies ---------------------------------------------------------------------------------
 
     def take_results(self, serial: int, results: list[Result]) -> None:
-        """Deliver the leader's answers to the message `serial`. Their outcome is InDoubt if the number of
-        answers is wrong.
+        """Deliver the leader's results for the message `serial`, or `InDoubt` if their number is wrong.
 
-        The leader answers queries in their order. So if an earlier message is unanswered, its answer was
-        lost, and all queries are repeated.
+        The leader replies to queries in order. If an earlier query message is still outstanding, its reply
+        was lost, and all queries are retried.
         """
         if serial in self.queries:
             if serial != next(iter(self.queries)):
@@ -305,7 +306,7 @@ class Forwarder:
             self.pipeline.answered(serial, results)
 
     def take_rejection(self, serial: int) -> None:
-        """Stop asking a node that does not lead in the term which the message `serial` named."""
+        """Handle `NotProposed`: stop forwarding to a node that is not the leader of the message's term."""
         if serial in self.queries or serial in self.requests:
             self.rejected_by = self._view
             self.ask_again()
@@ -313,7 +314,9 @@ class Forwarder:
             self.rejected_by = batch.leader_id, batch.term
 
     def take_outdated(self, serial: int, users_at: int) -> None:
-        """Take back the queries, or the commands from the message `serial` on. They had no effect."""
+        """Handle `Outdated`: requeue the queries, or the commands from the message `serial` on. None of them
+        had any effect.
+        """
         self._users_needed = max(self._users_needed, users_at)
         if serial in self.queries:
             self.ask_queries_again()
@@ -321,29 +324,30 @@ class Forwarder:
             self._round += 1
 
     def link_up(self, peer: NodeId) -> None:
-        """Find out what has become of the commands that were forwarded to the leader on an earlier link.
+        """Resolve the commands that were forwarded to the leader over a previous link.
 
-        Their fate is settled once a later command is done, which may be this one (see `outcomes`).
+        Their outcome is known once a later command completes (see `outcomes`), so this submits a no-op.
         """
         if self.pipeline and self.pipeline.view == (peer, self.core.term):
             self.backlog.batch.add(None, [NameOrigins()])
 
     def link_down(self, peer: NodeId) -> None:
-        """Give up the answers of a peer whose link has broken, except for those that the log will have."""
+        """Stop waiting for replies over a broken link. Commands whose outcome the log will not show get
+        `InDoubt`; queries and operator requests are retried.
+        """
         if self.pipeline and self.pipeline.view[0] == peer:
             self.pipeline.mark_in_doubt(but_for_named=True)
         if self._view[0] == peer:
             self.ask_again()
 
     def ask_again(self) -> None:
-        """Put unanswered queries and requests of operators back, in front of newer ones. Both can be
-        repeated."""
+        """Requeue outstanding queries and operator requests ahead of newer ones. Both are idempotent."""
         self.ask_queries_again()
         self.backlog.requests[:0] = self.requests.values()
         self.requests.clear()
 
     def ask_queries_again(self) -> None:
-        """Put unanswered queries back, in front of newer ones."""
+        """Requeue outstanding queries ahead of newer ones."""
         again = [asked for part in self.queries.values() for asked in part]
         self.reads.asked[:0] = again
         self.queries.clear()
@@ -351,11 +355,11 @@ class Forwarder:
     # --- timeouts --------------------------------------------------------------------------------
 
     def resolve_stale(self, now_ms: int) -> None:
-        """Bound how long commands that an earlier leader was asked for hold up newer ones.
+        """Limit how long commands that were sent to a previous leader can block newer ones.
 
-        What this node proposed while it led is resolved by what the next leader commits, and so is what it
-        forwarded if the log names that. As long as this node still applies what is committed, that may come.
-        Otherwise another former leader answers at once, if it still can.
+        The next leader's commits resolve the batches that this node proposed, and forwarded batches whose
+        origin is logged. These get two election timeouts, extended while this node is catching up. Any other
+        batch gets one tick, because the previous leader replies immediately if it still can.
         """
         core, pipeline = self.core, self.pipeline
         if not pipeline or pipeline.view == (core.leader_id, core.term):
@@ -372,10 +376,10 @@ class Forwarder:
             pipeline.mark_in_doubt()
 
     def resolve_unanswered(self, now_ms: int) -> None:
-        """Bound how long the leader's answer is waited for: it may be lost, although the link is up.
+        """Time out requests to the leader, because a reply can be lost even while the link is up.
 
-        A link has two connections, and what was sent on a broken one is lost. This end may notice the break
-        and repeat a request before the other end has noticed it and sends the answer there.
+        A link has two connections, and messages sent on a broken one are lost. This node may notice the break
+        and retry a request while the peer still sends its reply on the broken connection.
         """
         if self._oldest_command.is_overdue(self.pipeline.serial, now_ms):
             self.pipeline.mark_in_doubt()
@@ -385,6 +389,6 @@ class Forwarder:
 
 
 def _slot_of(command: Operation | Query) -> int:
-    """Return the hash slot that a redirection names; 0 for a command that names no single lock."""
+    """Return the hash slot for a MOVED reply; 0 for a command that does not have exactly one key."""
     query = command.query if isinstance(command, Look) else command
     return hash_slot(getattr(query, "name", _NO_NAME))

@@ -1,9 +1,9 @@
-"""What the log has to be told of the items that were taken from lists for this node's clients.
+"""Tracks the items that blocking pops took for local clients, until their outcome is logged.
 
-Pure. `resplock.state.redis.blocking_pops` describes the ways of an item. `Disconnects` submits the reports
-until they are known to be applied: a repetition changes nothing.
+Pure. `resplock.state.redis.blocking_pops` describes an item's life cycle. `Disconnects` retries the reports,
+which are idempotent, until they are known to be applied.
 
-Invariant: an item that a client was sent is never reported as returned.
+Invariant: an item that was sent to a client is never reported as returned.
 """
 
 from __future__ import annotations
@@ -17,7 +17,10 @@ from resplock.operations import ReportItems
 
 @final
 class ItemReports:
-    """The reports that are not known to be applied. Items are named by the tickets of their commands."""
+    """The item reports that are not yet known to be applied.
+
+    An item is identified by its ticket, the log index of the command that asked for it.
+    """
 
     __slots__ = (
         "_aging",
@@ -34,19 +37,20 @@ class ItemReports:
     def __init__(self) -> None:
         self._claimed: dict[int, None] = {}
         self._open: dict[int, None] = {}
-        """Items that were claimed, and are not handed over or returned yet."""
+        """Items that are claimed, but not yet delivered or returned."""
         self._returned: dict[int, None] = {}
         self._returning = 0
-        """The number of returned items whose report is under way."""
+        """The number of returned items whose report is in flight."""
         self._delivered: dict[int, None] = {}
-        """Items that were delivered since `_aging` was last moved on."""
+        """Items that were delivered in the current reporting interval."""
         self._aging: dict[int, None] = {}
-        """Items that were delivered in the interval before. They are not reported yet, because a turn may be
-        interrupted before their connections say that they were closed."""
+        """Items that were delivered in the previous interval. They are not reported yet, because a turn may
+        be interrupted before their connections report that they had closed.
+        """
         self._old: dict[int, None] = {}
-        """Items that were delivered before those. Only the memory of the table depends on their report."""
+        """Delivered items that are ready to report. The report only frees memory in the state machine."""
         self._submitted: dict[int, None] = {}
-        """Delivered items whose report is under way."""
+        """Delivered items whose report is in flight."""
         self._next_ms = 0
 
     def __bool__(self) -> bool:
@@ -54,11 +58,11 @@ class ItemReports:
         return bool(self._claimed or self._returned or self._old)
 
     def __len__(self) -> int:
-        """Return the number of items that only this node can hand over or return."""
+        """Return the number of items that only this node can deliver or return."""
         return len(self._open) + len(self._returned) + self._returning
 
     def is_settled(self, ticket: int) -> bool:
-        """Return whether an item was delivered or returned, and the table may not know it."""
+        """Return whether an item was delivered or returned, but its report may not be applied yet."""
         return any(
             ticket in settled
             for settled in (
@@ -75,39 +79,39 @@ class ItemReports:
         self._claimed[ticket] = self._open[ticket] = None
 
     def end(self, ticket: int) -> None:
-        """Note that a wait has ended: its item is handed over now, or has returned."""
+        """Record that a wait has ended: its item is being delivered, or is back in its key."""
         self._open.pop(ticket, None)
 
     def forget_claims(self) -> None:
-        """Forget what was claimed: a snapshot has replaced the table, and shows what is still offered."""
+        """Drop all claims after a snapshot has replaced the state. The new state lists the open offers."""
         self._claimed.clear()
         self._open.clear()
 
     def deliver(self, ticket: int) -> None:
-        """Note that a client is being sent its item."""
+        """Record that an item is being sent to its client."""
         self._delivered[ticket] = None
 
     def give_back(self, ticket: int) -> None:
-        """Return an item whose client cannot get it."""
+        """Queue the return of an item that its client cannot receive."""
         self._delivered.pop(ticket, None)
         self._aging.pop(ticket, None)
         self._returned[ticket] = None
 
     def tick(self, now_ms: int) -> None:
-        """Let time pass, so that delivered items are reported now and then."""
+        """Age the delivered items, so that they are reported periodically."""
         if now_ms >= self._next_ms and (self._delivered or self._aging):
             self._next_ms = now_ms + ITEMS_REPORTED_EVERY_MS
             self._old.update(self._aging)
             self._aging, self._delivered = self._delivered, {}
 
     def take(self) -> ReportItems:
-        """Return the next report, which has to be submitted."""
+        """Remove and return the next report. The caller must submit it."""
         self._submitted, returned = _first_of(self._old), _first_of(self._returned)
         self._returning = len(returned)
         return ReportItems(tuple(_first_of(self._claimed)), tuple(returned), tuple(self._submitted))
 
     def resolve(self, report: ReportItems, *, is_applied: bool) -> None:
-        """Take the result of a report. One that may not be applied has to be submitted again."""
+        """Handle the result of a report. Requeue the report if it may not have been applied."""
         self._submitted, self._returning = {}, 0
         if not is_applied:
             self._claimed.update(dict.fromkeys(report.claimed))
@@ -116,7 +120,7 @@ class ItemReports:
 
 
 def _first_of(tickets: dict[int, None]) -> dict[int, None]:
-    """Take the first tickets, as many as one report may have."""
+    """Remove and return the first tickets, up to `ITEMS_PER_REPORT`."""
     first = dict.fromkeys(islice(tickets, ITEMS_PER_REPORT))
     for ticket in first:
         del tickets[ticket]

@@ -1,4 +1,4 @@
-"""The changes of users that are in a node's log, and not applied yet.
+"""Finds ACL user changes that are in the local log but not yet applied.
 
 Pure.
 """
@@ -20,7 +20,7 @@ from resplock.types import Index
 
 
 def unapplied_changes(core: RaftCore, end: int) -> Iterator[tuple[int, PutUser | DeleteUsers]]:
-    """Yield the changes that are not applied, up to the index `end`, each with its entry's first index."""
+    """Yield the unapplied user changes before the index `end`, each with its entry's first index."""
     index = core.applied_index + 1
     while index < end:
         entry = core.log.entry_at(Index(index))
@@ -39,7 +39,7 @@ def changes_users(operations: Sequence[Operation]) -> bool:
 
 
 def _operations_in(entry: Entry, core: RaftCore) -> Sequence[Operation]:
-    """Return the commands of an entry that will be applied; none if they cannot be read: see `fitness`."""
+    """Return the commands of an entry that will be applied; none if decoding fails (see `fitness`)."""
     try:
         return operations_in(entry, core.skips.within(entry, core.last_index))[0]
     except msgspec.MsgspecError:
@@ -47,9 +47,9 @@ def _operations_in(entry: Entry, core: RaftCore) -> Sequence[Operation]:
 
 
 def last_known(core: RaftCore, table: LockTable) -> Users:
-    """Return the users as of the end of the log. Their last changes may not be committed.
+    """Return the users as of the end of the log, including changes that may not be committed.
 
-    If much of the log is still to be applied, return those that are in the table.
+    If more than `limits.BEHIND_MAX` commands are unapplied, return the applied users instead.
     """
     users = Users()
     users.restore(table.users.all(), table.users.changed_at)

@@ -1,8 +1,7 @@
-"""What a node does while it leads: it proposes the commands of one turn as one log entry.
+"""The leader's role: proposes the commands of each turn as one log entry.
 
-Pure. The way of a command: `Leader.propose_backlog` takes all that were submitted since the last turn,
-`Leader.propose` appends them to the log as one entry, and `Node.advance` applies the entry and answers once
-a quorum has it.
+Pure. `Leader.propose_backlog` takes all commands submitted since the last turn, and `Leader.propose` appends
+them to the log. Once a quorum has the entry, `Node.advance` applies it and produces the results.
 """
 
 from __future__ import annotations
@@ -42,7 +41,7 @@ from resplock.types import StampMs
 
 @final
 class Leader:
-    """The leader's part of a node. It does nothing while another node leads."""
+    """The leader-only logic of a node. It is idle while the node is not the leader."""
 
     __slots__ = (
         "_admission",
@@ -104,21 +103,21 @@ class Leader:
         self._proposed_ms = 0
         """When the last batch was proposed, on the replicated clock."""
         self._slow_commits = 0
-        """How many of the last batches took limits.SLOW_COMMIT_MS or more, one after the other."""
+        """The number of consecutive recent batches that took at least `limits.SLOW_COMMIT_MS` to commit."""
         self.announced_index = 0
         """The commit index as of the last Ready. No follower has learned a higher one from this node."""
         self._scanned_index = 0
         """The index up to which `raise_users_barrier` has inspected the proposed batches."""
 
     def use(self, table: LockTable) -> None:
-        """Replace the table: a snapshot was installed."""
+        """Switch to a new state machine, after a snapshot install or a rebuild."""
         self.table = table
         self._refusals.use(table)
 
-    # --- the path of a command -------------------------------------------------------------------
+    # --- the write path --------------------------------------------------------------------------
 
     def propose_backlog(self, stamp_ms: StampMs, unix_ms: int) -> None:
-        """Propose what was submitted since the last turn as one entry, and start its queries."""
+        """Propose the commands submitted since the last turn as one entry, and start the queued reads."""
         if self.announced_index > self.core.applied_index:
             self.raise_users_barrier()
         self._renew_unix_offset(stamp_ms, unix_ms)
@@ -149,8 +148,11 @@ class Leader:
         self._scanned_index = self.announced_index
 
     def propose(self, batch: Batch, stamp_ms: StampMs) -> None:
-        """Append a batch to the log as one entry, except for what is refused without one: commands that a
-        member could not apply, and tries."""
+        """Append a batch to the log as one entry, or as several if it is too large.
+
+        Commands that a member could not apply (`admission`) and acquires that find their lock held
+        (`refusals`) are rejected and left out.
+        """
         unfit = self._admission.refused(batch.operations)
         if unfit:
             batch.refused = unfit
@@ -183,13 +185,13 @@ class Leader:
         self.pipeline.proposed(batch, core.id, entry)
 
     def waits_for_more(self) -> bool:
-        """Return whether to let more commands gather, because enough are being committed already.
+        """Return whether to delay the proposal and accumulate a larger batch.
 
-        The cost of an entry for leader, followers and disks hardly depends on how many commands it has. So
-        while some are being committed, the next ones gather until they are twice as many, or enough
-        (limits.GATHERED_ENOUGH), or until the earlier ones are done. A single client never waits. (With three
-        nodes on two cores this takes a tenth to a third off the cost of a command.) If commits are slow,
-        they gather only until the clock moves on.
+        The cost of an entry for the leader, followers and disks barely depends on its number of commands. So
+        while commands are in flight, new ones accumulate until there are twice as many or
+        `limits.GATHERED_ENOUGH`, or until the in-flight ones complete. A single client never waits. With
+        three nodes on two cores, this cuts the cost per command by 10% to 33%. If commits are slow, commands
+        accumulate only until the clock advances.
         """
         under_way = self.pipeline.commands
         if len(self.backlog.batch.operations) >= min(2 * under_way, limits.GATHERED_ENOUGH):
@@ -199,20 +201,21 @@ class Leader:
         return self.core.clock_ms <= self._proposed_ms
 
     def committed(self, stamp_ms: int) -> None:
-        """Note that a batch which was proposed at `stamp_ms` is being applied."""
+        """Track the commit latency of a batch that was proposed at `stamp_ms` and has now been applied."""
         is_slow = self.core.clock_ms - stamp_ms >= limits.SLOW_COMMIT_MS
         self._slow_commits = self._slow_commits + 1 if is_slow else 0
 
     @property
     def commits_slowly(self) -> bool:
-        """Whether entries take so long to be committed that no command should wait for an earlier one's."""
+        """Whether commits are so slow that commands should not wait for earlier entries to commit."""
         return self._slow_commits >= limits.SLOW_COMMITS
 
     def _renew_unix_offset(self, stamp_ms: StampMs, unix_ms: int) -> None:
-        """Propose the offset between the replicated clock and unix time, if the logged one is off.
+        """Propose a new offset between the replicated clock and Unix time if the logged one has drifted.
 
-        It goes in front of all other commands, because an expiry in unix time means nothing before the first
-        offset. So it waits until commands may leave: until then, older ones may come back and go in front.
+        The offset goes ahead of all other commands, because an expiry in Unix time is meaningless before the
+        first offset. It therefore waits for `Backlog.may_leave`: until then, returned commands could be
+        requeued ahead of it.
         """
         offset_ms = unix_ms - stamp_ms
         if abs(offset_ms - self.table.unix_offset_ms) <= limits.UNIX_OFFSET_DRIFT_MS:
@@ -223,14 +226,16 @@ class Leader:
             batch.put_first(SetUnixOffset(offset_ms))
 
     def _count_refusals(self, stamp_ms: StampMs) -> None:
-        """Submit the number of tries that were refused without an entry, for the totals in the log."""
+        """Submit the number of rejections that had no log entry, to add it to the replicated totals."""
         if count := self._refusals.take_uncounted(stamp_ms):
             self.backlog.batch.add(None, [AddRefusals(count)])
 
     def _propose_clock(self, stamp_ms: StampMs) -> None:
-        """Propose an entry that only carries the clock, if a hold or wait must end and no command is there
-        to carry the clock to its end, if members wait for an entry from this moment on, or if the last logged
-        stamp grows old."""
+        """Propose a CLOCK entry, which only advances the replicated clock, if one is needed.
+
+        One is needed if a hold or wait is due to expire, if an action in `Moments` is due, or if deadlines
+        are pending and the last logged timestamp is getting old.
+        """
         if self._clock_is_proposed:
             return
         table = self.table
@@ -241,13 +246,13 @@ class Leader:
         self._clock_is_proposed = self.core.propose_clock(stamp_ms) is not None
 
     def clock_applied(self) -> None:
-        """Note that an entry which only carries the clock was applied: another may be proposed."""
+        """Record that the CLOCK entry was applied, so that another one may be proposed."""
         self._clock_is_proposed = False
 
     # --- operators and peers ---------------------------------------------------------------------
 
     def administer(self, now_ms: int) -> None:
-        """Take over the requests of operators, and take the next step of a change of membership."""
+        """Dispatch the queued operator requests, and take the next step of any membership change."""
         requests = self.backlog.requests
         if requests:
             for pending in requests:
@@ -263,14 +268,14 @@ class Leader:
             self.keeper.work(now_ms)
 
     def serve(self, link: Peer, message: Forward | Ask | Administer) -> None:
-        """Take what a peer forwards, if this node is the leader of the term that the peer names."""
+        """Accept a forwarded request, or reject it if this node is not the leader of the request's term."""
         if not self.core.is_leader or message.term != self.core.term:
             link.send(NotProposed(message.serial))
             return
         match message:
             case Forward(_, serial, operations, leading_tries, users_at, round, senders):
                 if senders is not None and senders.operations != len(operations):
-                    senders = None  # nothing depends on them but what people are shown
+                    senders = None  # senders are only informational
                 batch = RemoteBatch(link, serial, leading_tries, users_at, round, senders)
                 if not batch.is_sent_back(self.table.users.changed_at):
                     self.backlog.batch.add(batch, operations)
@@ -295,7 +300,7 @@ class Leader:
         reads.asked = [asked for asked in reads.asked if not isinstance(asked[0], RemoteReads)]
 
     def end_absent_nodes(self, now_ms: int) -> None:
-        """Submit a NodeGone for each node that is gone and has clients in the table, whenever that is due."""
+        """Periodically submit a `NodeGone` for each failed node that has clients in the state machine."""
         if not self.failure_detector.is_due(now_ms):
             return
         peers = self._peers
@@ -305,26 +310,26 @@ class Leader:
         for gone in self.failure_detector.find_gone(self.table.attached_lives(), heard, now_ms):
             self.backlog.batch.add(None, [gone])
 
-    # --- the leadership --------------------------------------------------------------------------
+    # --- leadership changes ----------------------------------------------------------------------
 
     def begin(self, now_ms: int) -> None:
-        """Start the clock: this node was elected."""
+        """Take over as the leader after an election, and start the replicated clock."""
         self.table.begin_to_lead()
         self.clock.start(self.core.term, self.core.clock_ms, now_ms)
-        # The previous leader may have committed these, although this one does not know it yet.
+        # The previous leader may have committed user changes that this node does not know to be committed.
         self.backlog.users_barrier = self.core.term_start - 1 if self.has_changes_of_users() else 0
 
     def has_changes_of_users(self) -> bool:
-        """Return whether the log may hold changes of users that this node has not applied yet."""
+        """Return whether the log may contain user changes that this node has not applied yet."""
         core = self.core
         if core.behind > limits.BEHIND_MAX:
             return True
         return next(unapplied_changes(core, core.term_start), None) is not None
 
     def step_down(self) -> None:
-        """Stop leading: leave what was not proposed yet to the next leader.
+        """Give up the leader's role, and leave all unproposed requests to the next leader.
 
-        Peers are told to ask that one. Commands that were proposed may still be committed: see Pipeline.
+        Peers are told to resend their requests. Proposed commands may still commit: see `Pipeline`.
         """
         self.clock.stop()
         self.upgrade.stop()

@@ -1,17 +1,18 @@
-"""Changes of the cluster's membership: those that operators request, and those that follow automatically.
+"""Drives membership changes, both those that operators request and automatic ones.
 
-Pure. This is the leader's work. It makes one change at a time, as the core demands (thesis 4.1):
+Pure, and runs on the leader. It makes one change at a time, as the core requires (Raft thesis, section 4.1),
+in this order of priority:
 
-1. operators' requests, in their order, each answered once it is committed;
-2. a server whose data directory was wiped (a known id with a new uuid) replaces the old one as a learner:
-   the old one, which may have voted and acknowledged entries, never counts again; a server that has moved
-   gets its new addresses;
-3. a learner that has caught up is promoted;
-4. the feature level is raised once all members know a newer one (see `upgrade`).
+- Operator requests, in order. Each gets its reply once it is committed.
+- A server whose data directory was wiped (a known ID with a new UUID) replaces the old member as a learner.
+  The old member may have voted and acknowledged entries, so it never counts again. A server that has moved
+  gets its addresses updated.
+- A learner that has caught up is promoted.
+- The feature level is raised once all members support a newer one (see `upgrade`).
 
-Requests are idempotent, so requests that a change of leader interrupts are made again to the next leader.
-The old leader answers only those that are committed by then: it may have removed itself, and hear of no
-other leader.
+Requests are idempotent, so after a leader change they are resubmitted to the new leader. The old leader
+replies to those that are already committed, because it may have removed itself and never hear from another
+leader.
 """
 
 from __future__ import annotations
@@ -48,11 +49,11 @@ _PATIENT = frozenset(
         ChangeRefusal.NO_MAJORITY,
     }
 )
-"""Refusals that may pass without anybody's help, so that the leader tries again."""
+"""Transient reasons for rejecting a change, after which the leader retries."""
 
 
 class PendingRequest:
-    """An operator's request that is not answered yet."""
+    """An operator request that awaits its reply."""
 
     __slots__ = ("client", "deadline_ms", "has_begun", "is_tried", "refusal", "request")
 
@@ -60,18 +61,18 @@ class PendingRequest:
         self.client = client
         self.request = request
         self.is_tried = False
-        """Whether a leader was asked to carry out the request, and may have done so."""
+        """Whether the request has reached a leader, and may therefore have taken effect."""
         self.deadline_ms: int | None = None
-        """When this leader gives up."""
+        """The local time at which the request times out on this leader."""
         self.has_begun = False
-        """Whether the core of this leader has begun the transfer that is requested."""
+        """Whether this leader's core has started the requested transfer."""
         self.refusal: ChangeRefusal | None = None
-        """The reason why the change was not proposed when it was last tried."""
+        """The reason why the core rejected the change on the last attempt."""
 
 
 @final
 class MembershipKeeper:
-    """The membership changes that a node makes while it leads."""
+    """Proposes membership changes while this node is the leader."""
 
     __slots__ = ("_answers", "_core", "_requests", "_seen", "_upgrade", "is_due")
 
@@ -82,23 +83,22 @@ class MembershipKeeper:
         self._requests: deque[PendingRequest] = deque()
         self._seen: dict[NodeId, Member] = {}
         self.is_due = False
-        """Whether anything has happened that calls for `work`."""
+        """Whether `work` needs to be called."""
 
     def ask(self, pending: PendingRequest) -> None:
-        """Accept an operator's request."""
+        """Queue an operator request."""
         pending.is_tried, pending.deadline_ms, pending.has_begun = True, None, False
         self._requests.append(pending)
         self.is_due = True
 
     def seen(self, member: Member) -> None:
-        """Note the identity that a server has shown in a handshake."""
+        """Record the identity that a server presented in a handshake."""
         if member.uuid and self._seen.get(member.id) != member:
             self._seen[member.id] = member
             self.is_due = True
 
     def take_requests(self) -> list[PendingRequest]:
-        """Remove and return the unanswered requests, because this node does not lead any more. Those that
-        are committed are answered."""
+        """Reply to the committed requests after a loss of leadership. Remove and return the others."""
         core = self._core
         committed = core.membership.committed(core.commit_index)
         taken: list[PendingRequest] = []
@@ -113,7 +113,7 @@ class MembershipKeeper:
     # --- on the leader ---------------------------------------------------------------------------
 
     def work(self, now_ms: int) -> None:
-        """Take the next step."""
+        """Take one step on the oldest request or, if there is none, on an automatic change."""
         self.is_due = False
         if self._requests:
             self._work_on_request(self._requests[0], now_ms)
@@ -140,8 +140,10 @@ class MembershipKeeper:
             self.is_due = True
 
     def _transfer(self, pending: PendingRequest, transfer: Transfer) -> Done | CommandError | None:
-        """Begin to transfer the leadership. If this succeeds, this node does not lead any more, and another
-        answers."""
+        """Start or poll a leadership transfer. Return None while it is in progress.
+
+        After a successful transfer, this node is no longer the leader, and the reply comes from elsewhere.
+        """
         core = self._core
         if transfer.is_done(core.id):
             return Done()
@@ -156,7 +158,7 @@ class MembershipKeeper:
     def change(
         self, pending: PendingRequest, request: AddServer | RemoveServer
     ) -> Done | CommandError | None:
-        """Propose the requested change unless it is in effect. Return Done once that is committed."""
+        """Propose the requested change unless it is in effect. Return `Done` once it is committed."""
         core = self._core
         wanted = _wanted(core.configuration, request)
         if isinstance(request, AddServer):
@@ -171,7 +173,7 @@ class MembershipKeeper:
         return _not_changed(pending.refusal)
 
     def _raise_on_request(self, pending: PendingRequest) -> Done | CommandError | None:
-        """Raise the level without waiting for upgrade_after_ms. Return Done once that is committed."""
+        """Raise the level without waiting for `upgrade_after_ms`. Return `Done` once that is committed."""
         core = self._core
         if core.membership.index > core.commit_index:
             return None
@@ -189,9 +191,9 @@ class MembershipKeeper:
         return self._core.propose_configuration(raised)
 
     def _moved(self) -> Configuration | None:
-        """Return the next configuration if this server has other addresses than its configuration says.
+        """Return a configuration with this server's current addresses, or None if they are unchanged.
 
-        A lone server may start at another address each time, and a server that is added must find it there.
+        A single node may start at a different address each time, and a new member must be able to reach it.
         """
         configuration, id = self._core.configuration, self._core.id
         known, mine = _find(configuration, id), self._seen.get(id)
@@ -200,9 +202,9 @@ class MembershipKeeper:
         return configurations.with_addresses(configuration, mine)
 
     def _take_seen(self) -> bool:
-        """Replace a server that has lost its data, and update the addresses of one that has moved.
+        """Replace a member that has lost its data, or update the addresses of one that has moved.
 
-        Return whether such a change was proposed, or has to be before any other.
+        Return whether such a change was proposed, or is pending and must precede any other.
         """
         configuration = self._core.configuration
         for _, member in sorted(self._seen.items()):
@@ -225,8 +227,9 @@ class MembershipKeeper:
 
 
 def _given_up(refusal: ChangeRefusal | None) -> CommandError:
-    """Return the answer to a request that has timed out. If its change waits for an earlier one, it may
-    still be made."""
+    """Return the error for a request that has timed out. A change that was waiting for an earlier one may
+    still take effect.
+    """
     if refusal is None or refusal is ChangeRefusal.CHANGE_IN_FLIGHT:
         return CommandError("the request timed out, but may still be carried out: repeat it")
     return _not_changed(refusal)
@@ -237,8 +240,7 @@ def _not_changed(refusal: ChangeRefusal) -> CommandError:
 
 
 def _wanted(configuration: Configuration, request: Request) -> Configuration | None:
-    """Return the next configuration on the way to the requested one; the same configuration if that is
-    reached.
+    """Return the configuration that the request leads to next; the same one if it is already satisfied.
 
     Return None for a request that does not change the membership.
     """
@@ -255,7 +257,7 @@ def _wanted(configuration: Configuration, request: Request) -> Configuration | N
 
 
 def _added(configuration: Configuration, member: Member) -> Configuration:
-    """Return the next configuration on the way to having the server."""
+    """Return the configuration in which `member` is added, replaces a wiped member, or is updated."""
     known = _find(configuration, member.id)
     if known is None:
         return configurations.with_learner(configuration, member)

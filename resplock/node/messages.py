@@ -1,12 +1,11 @@
-"""The messages between nodes besides those of Raft: forwarded commands, questions about clients, and the
-answers to both.
+"""Peer messages other than Raft's: forwarded requests, client queries, consistency checks and resyncs.
 
-Pure. Messages are delivered in order and at most once while a link is up. When a link breaks, the outcome
-of unanswered requests is unknown. `decode` returns only messages whose fields are in range, or raises
-PeerError.
+Pure. While a link is up, messages are delivered in order and at most once. When a link breaks, the outcome of
+outstanding requests is unknown. `decode` returns only messages whose fields are in range, and otherwise
+raises `PeerError`.
 
-The tags and the order of the fields are the wire format. Fields are only added at the end, with a default
-that means "as before".
+The tags and the field order are the wire format. New fields are only appended, with a default that preserves
+the old behavior.
 """
 
 from __future__ import annotations
@@ -40,16 +39,16 @@ from resplock.types import LockName, Natural
 
 
 class _Ask(msgspec.Struct, frozen=True, gc=False, array_like=True):
-    """A request to the leader of `term`. The answer names the request by its serial."""
+    """A request to the leader of `term`. The reply refers to it by `serial`."""
 
     term: Natural
     serial: Natural
 
 
 class Forward(_Ask, frozen=True, gc=False, array_like=True, tag=1):
-    """Asks the leader of `term` to propose these operations, in this order.
+    """Asks the leader of `term` to propose these operations, in order.
 
-    It may refuse some of the `leading_tries` instead, which are given as (position, number): see
+    The leader may reject operations in `leading_tries`, given as (position, count), without a log entry: see
     `resplock.node.refusals`.
     """
 
@@ -58,29 +57,29 @@ class Forward(_Ask, frozen=True, gc=False, array_like=True, tag=1):
         tuple[tuple[Natural, Natural], ...], Meta(max_length=BATCH_COMMANDS_MAX)
     ] = ()
     users_at: Natural = 0
-    """The log index of the last change of users that the sender had applied when it checked the commands."""
+    """The log index of the last user change that the sender had applied when it checked permissions."""
     round: Natural = 0
-    """How many times the sender has begun again after an `Outdated`."""
+    """How many times the sender has resubmitted its commands after an `Outdated`."""
     senders: Senders | None = None
-    """Who has sent the operations."""
+    """The identities of the clients that sent the operations."""
 
 
 class Ask(_Ask, frozen=True, gc=False, array_like=True, tag=2):
-    """Asks the leader of `term` to answer these queries, in this order."""
+    """Asks the leader of `term` to evaluate these queries, in order."""
 
     queries: Annotated[list[Query], Meta(min_length=1, max_length=READS_FORWARDED_MAX)]
     users_at: Natural = 0
-    """As in Forward."""
+    """See `Forward.users_at`."""
 
 
 class Administer(_Ask, frozen=True, gc=False, array_like=True, tag=3):
-    """Asks the leader of `term` to carry out an operator's request."""
+    """Asks the leader of `term` to execute an operator request."""
 
     request: Request
 
 
 class PackedError(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=30):
-    """A CommandError on the wire."""
+    """The wire form of a `CommandError`."""
 
     code: str
     text: str
@@ -90,24 +89,24 @@ _Packed: TypeAlias = Answer | NotDone | PackedError
 
 
 class Results(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=4):
-    """The answers to the request `serial`; see `pack` and `unpack`."""
+    """The results of the request `serial`; see `pack` and `unpack`."""
 
     serial: Natural
     packed: Annotated[list[_Packed], Meta(min_length=1, max_length=BATCH_COMMANDS_MAX)]
 
 
 class NotProposed(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=5):
-    """Rejects the request `serial`, because its sender does not lead in the term that the request named.
+    """Rejects the request `serial`, because the receiver was not the leader of the request's term.
 
-    Commands and queries had certainly no effect. An operator's request may have been begun.
+    Commands and queries certainly had no effect. An operator request may have been started.
     """
 
     serial: Natural
 
 
 class Outdated(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=8):
-    """Rejects the request `serial`, because it was checked by the rules of users before their change at
-    `users_at`. If it is a Forward, all later ones of its round are rejected, too.
+    """Rejects the request `serial`, because its permissions were checked before the user change at
+    `users_at`. For a `Forward`, all later ones of the same round are rejected too.
     """
 
     serial: Natural
@@ -115,61 +114,63 @@ class Outdated(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=8):
 
 
 class AskClients(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=6):
-    """Asks another node to run a command about its own clients, such as CLIENT LIST."""
+    """Asks a peer to run a command about its own clients, such as CLIENT LIST."""
 
     serial: Natural
     argv: Annotated[list[bytes], Meta(min_length=1, max_length=ARGUMENTS_MAX)]
 
 
 class ClientsAnswer(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=7):
-    """Answers the question `serial`. What the answer contains depends on the command."""
+    """The reply to the `AskClients` with this `serial`. Its content depends on the command."""
 
     serial: Natural
     answer: msgspec.Raw
 
 
 class TakeDigest(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=9):
-    """Asks for a digest of the receiver's table as of the first entry whose stamp is at least `moment_ms`.
+    """Requests a digest of the receiver's state as of the first entry stamped `moment_ms` or later.
 
-    Only nodes that tell their release (`Upgrade.releases`) understand this message and the next.
+    Only nodes that announce their release (`Upgrade.releases`) support this message and `Digested`.
     """
 
     term: Natural
     serial: Natural
     moment_ms: Natural
     buckets: Annotated[tuple[Natural, ...], Meta(max_length=BUCKETS)] = ()
-    """The buckets of keys that the answer has to list, see `resplock.state.digests`."""
+    """The buckets whose keys the reply must list; see `resplock.state.digests`."""
 
 
 class Digested(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=10):
-    """Answers a TakeDigest with the same term and serial."""
+    """The reply to the `TakeDigest` with the same term and serial number."""
 
     term: Natural
     serial: Natural
     version: Natural = 0
-    """How the digest was made; only equal versions can be compared. 0 if there is none, because the message
-    came too late."""
+    """The version of the digest algorithm; only equal versions are comparable. 0 if there is no digest, for
+    example because the request arrived too late.
+    """
     index: Natural = 0
-    """The last index of the entry."""
+    """The last index of the entry at which the state was hashed."""
     buckets: bytes = b""
-    """The digests of all buckets of keys, one after the other."""
+    """The concatenated digests of all key buckets."""
     others: Annotated[tuple[tuple[str, bytes], ...], Meta(max_length=64)] = ()
-    """The digests of what is not a key, with titles for people."""
+    """(title, digest) for each part of the state other than keys. The titles are shown to operators."""
     keys: Annotated[
         tuple[tuple[Natural, tuple[tuple[LockName, Natural], ...]], ...], Meta(max_length=BUCKETS)
     ] = ()
-    """The keys in the wanted buckets, with their digests. Buckets are left out if they have too many."""
+    """The keys in the requested buckets, with their digests. Buckets with too many keys are omitted."""
     was_replaced: bool = False
-    """Whether the sender's table was replaced within the last limits.REPLACED_AGAIN_MS_MIN."""
+    """Whether the sender resynced a diverged state within the last `limits.REPLACED_AGAIN_MS_MIN`."""
     is_copy: bool = False
-    """Whether the sender's table came from another node, and was not compared since."""
+    """Whether the sender's state was copied from a peer and has not been verified since."""
 
 
 class Judged(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=11):
-    """Tells a member whether its table is wrong, because it differs from the one of the majority.
+    """The leader's verdict on whether a member's state has diverged from the majority.
 
-    Unless `moment_ms` is 0, the member waits for the leader's table from the first entry on whose stamp is at
-    least that. Only nodes that tell their release understand this message and the next.
+    If `moment_ms` is not 0, the member stops applying after the first entry stamped `moment_ms` or later, and
+    waits for the leader's snapshot. Only nodes that announce their release support this message and
+    `TableWanted`.
     """
 
     term: Natural
@@ -178,18 +179,20 @@ class Judged(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=11):
 
 
 class Failure(msgspec.Struct, frozen=True, gc=False, array_like=True):
-    """An entry that a node could not apply, because of an unexpected error."""
+    """Describes an entry that a node failed to apply because of an internal error."""
 
     first: Natural
     last: Natural
-    """The indexes of the entry."""
+    """The entry covers the indexes `first` to `last`."""
     skipped: tuple[Natural, Natural] | None
-    """The first and the last command to blame; None if none is, but the time that has passed."""
+    """The first and last index of the commands that caused the error; None if no command did, as when
+    processing expiries fails.
+    """
     cause: Annotated[str, Meta(max_length=FAILURE_CHARACTERS_MAX)]
     is_certain: bool
-    """Whether the node has certainly never applied this entry, also before its last restart."""
+    """Whether the node has certainly never applied this entry, not even before its last restart."""
     left_out: Natural = 0
-    """How many commands of the entry were skipped already."""
+    """The number of the entry's commands that were already skipped."""
 
     def __str__(self) -> str:
         what = (
@@ -199,19 +202,20 @@ class Failure(msgspec.Struct, frozen=True, gc=False, array_like=True):
 
 
 class TableWanted(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=12):
-    """Tells the leader of `term` that the sender cannot use its own table, and wants one as of `index` or
-    later."""
+    """A resync request in `term`: the sender's state is unusable, and it needs a snapshot at `index` or
+    later.
+    """
 
     term: Natural
     index: Natural
     is_waiting: bool
-    """Whether the sender applies nothing until it has another table."""
+    """Whether the sender has stopped applying entries until the snapshot arrives."""
     failure: Failure | None = None
-    """The reason, unless the table is wrong."""
+    """The apply error behind the request; None if the state has diverged instead."""
 
 
 class TableUsable(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=13):
-    """Tells the leader of `term` that the sender can use its own table again."""
+    """Tells the leader of `term` that the sender's state is usable again."""
 
     term: Natural
 
@@ -231,16 +235,16 @@ NodeMessage: TypeAlias = (
 )
 """The messages that a `Node` sends and receives."""
 SurveyMessage: TypeAlias = AskClients | ClientsAnswer
-"""The messages between the servers around the nodes, which know the clients."""
+"""The messages that the server layer exchanges directly, because only it knows the connections."""
 
 
 def pack(results: Sequence[Result]) -> list[_Packed]:
-    """Convert results to the form in which they are sent."""
+    """Convert results to their wire form."""
     return [_pack(result) for result in results]
 
 
 def unpack(packed: Sequence[_Packed]) -> list[Result]:
-    """Convert received results back; the reverse of `pack`."""
+    """Convert results from their wire form; the inverse of `pack`."""
     return [_unpack(result) for result in packed]
 
 

@@ -1,8 +1,8 @@
-"""What a node does at moments that the leader has named ahead.
+"""Schedules actions that all members run at the same log position.
 
-Pure. A moment is a time on the replicated clock. It has come with the first entry whose stamp is not before
-it. That is the same entry on every member, so all of them do something as of the same place in the log. The
-leader sees to it that there is such an entry.
+Pure. A moment is a future time on the replicated clock, chosen by the leader. It is reached by the first
+entry whose timestamp is at or after it, which is the same entry on every member. The leader makes sure that
+such an entry gets logged.
 """
 
 from __future__ import annotations
@@ -16,31 +16,34 @@ NEVER: Final = INTEGER_MAX
 
 
 class Moments:
-    """The moments that a node waits for: one for each purpose."""
+    """The scheduled actions of one node, at most one per purpose."""
 
     __slots__ = ("_actions", "next_ms")
 
     def __init__(self) -> None:
         self._actions: dict[str, tuple[int, Callable[[int], None]]] = {}
         self.next_ms = NEVER
-        """The next moment."""
+        """The earliest scheduled moment, or `NEVER`."""
 
     def wait(self, purpose: str, moment_ms: int, action: Callable[[int], None]) -> None:
-        """Call `action` with the last index of the entry that brings the moment, right after it was applied.
+        """Schedule `action` to run right after the first entry stamped `moment_ms` or later is applied.
 
-        If it came with a snapshot, call it with 0. It replaces what was planned for this purpose before.
+        The action receives that entry's last index, or 0 if a snapshot install passed over the entry. It
+        replaces any earlier action for `purpose`.
         """
         self._actions[purpose] = moment_ms, action
         self._find_next()
 
     def cancel(self, purpose: str) -> None:
-        """Forget what was planned for this purpose."""
+        """Cancel the action that is scheduled for `purpose`, if any."""
         if self._actions.pop(purpose, None) is not None:
             self._find_next()
 
     def reached(self, stamp_ms: int, index: int) -> None:
-        """Do what was planned, now that an entry with this stamp was applied, which ends at `index`; 0 if it
-        came with a snapshot."""
+        """Run the actions that are due at `stamp_ms`.
+
+        index: the last index of the entry that was just applied; 0 after a snapshot install.
+        """
         due = [purpose for purpose, (when, _) in self._actions.items() if when <= stamp_ms]
         actions = [self._actions.pop(purpose)[1] for purpose in due]
         self._find_next()

@@ -1,8 +1,8 @@
-"""One node: the turn that joins the consensus core, the lock table and the clients.
+"""`Node`: runs the turn that connects the Raft core, the state machine and the clients.
 
-Pure. The package's docstring says how a node is driven. In each turn `Node.gather` has its `Leader` propose
-what clients have submitted, or its `Forwarder` send it to the leader, and `Node.advance` applies what was
-committed, which answers the clients.
+Pure. The package docstring describes how to drive a node. In each turn, `Node.gather` has the `Leader`
+propose the submitted commands, or the `Forwarder` send them to the leader. `Node.advance` then applies the
+committed entries, which produces the clients' results.
 """
 
 from __future__ import annotations
@@ -93,10 +93,10 @@ _ACKNOWLEDGEMENTS = (AppendReply, HeartbeatReply)
 
 
 class Hindrance(NamedTuple):
-    """The reason why a node must not serve clients, whatever its core says."""
+    """A reason why a node must not serve clients, regardless of its Raft state."""
 
     state: str
-    """One word for the reason, see `resplock.server.health`."""
+    """The node state to report, as one word; see `resplock.server.health`."""
     why: str
     advice: str
 
@@ -106,7 +106,7 @@ def _never() -> bool:
 
 
 class _LongEntry(NamedTuple):
-    """An entry that is applied in pieces."""
+    """An expensive entry that is applied incrementally, possibly over several turns."""
 
     batch: Batch | None
     operations: Sequence[Operation]
@@ -114,10 +114,11 @@ class _LongEntry(NamedTuple):
     pieces: Generator[None, None, Sequence[Result]]
 
 
-_BATCH: Final = EntryKind.BATCH  # each command needs it, and to look it up takes long
+_BATCH: Final = EntryKind.BATCH  # cached: the enum lookup is slow on the hot path
 _Applied: TypeAlias = tuple[Batch | None, Sequence[Operation], Sequence[Result]]
-"""What came of an entry: its operations and their outcomes, and the same commands with their clients, if
-this node proposed them. Every entry has one, and a named tuple takes longer."""
+"""An applied entry: its batch if this node proposed it, its operations, and their outcomes. A plain tuple,
+because one is created per entry and a named tuple is slower.
+"""
 _NO_COMMANDS: _Applied = (None, (), ())
 _SKIPPED = CommandError(
     "the command had no effect: an unexpected error came up on every node, so it was skipped"
@@ -125,12 +126,12 @@ _SKIPPED = CommandError(
 
 
 class _AppliedAll(Exception):
-    """This node has applied a command that the others have skipped."""
+    """This node has applied a command that a committed SKIP entry leaves out."""
 
 
 @final
 class Node:
-    """One node of a cluster. The package's docstring says how it is driven."""
+    """One node of a cluster. The package docstring describes how to drive it."""
 
     def __init__(
         self,
@@ -140,9 +141,9 @@ class Node:
         snapshot: SnapshotMeta,
         incarnation: int,
     ) -> None:
-        """Create a node from its table as of `snapshot`, which is also where the core's log begins.
+        """Create a node from its state as of `snapshot`, which is also where the core's log starts.
 
-        incarnation: a number, not 0, that no other process of this node has had or will have.
+        incarnation: a nonzero number that is unique among all past and future processes of this node.
         """
         self.core = core
         self.table = table
@@ -150,21 +151,21 @@ class Node:
         self.snapshot = snapshot
         self._snapshot_bytes = 0
         self._logged_bytes = 0
-        """The length of the entries that were applied since the last snapshot was begun."""
+        """The payload bytes applied since the last snapshot was started."""
         self.incarnation = incarnation
         self.hindrance: Hindrance | None = None
-        """While there is one, no command is decided here, and clients are told the reason."""
+        """While this is set, the node as leader proposes no commands, and rejects them with this reason."""
         self._is_abreast = False
         self._committed_at_start = 0
-        """The first commit index that this node has heard from a leader that knows it; 0 before."""
+        """The first reliable commit index that a leader reported after startup; 0 until then."""
         self.applied_term = snapshot.term
         self.applied_configuration: Configuration = core.membership.steps[0][1]
         self._now_ms = 0
         self._applied_at_ms = 0
-        """When the table was last changed, by this process's clock."""
+        """The local time at which an entry was last applied."""
         self._next_tick_ms: int | None = None
         self._is_preparing = False
-        """Whether very many locks end soon, so that each tick sorts some of them."""
+        """Whether very many deadlines are near, so that each tick sorts some of them in advance."""
         self._turn_began_at = core.applied_index
         self._is_late = False
         self._unserved_since_ms: int | None = None
@@ -172,10 +173,10 @@ class Node:
         self._events: list[Event | Published] = []
         self._installing: list[tuple[SnapshotMeta, LockTable]] = []
         self._replacement: tuple[SnapshotMeta, LockTable] | None = None
-        """A table that replaces this node's own one in the next turn."""
+        """A received snapshot that replaces the local state in the next turn."""
         self._replaced: SnapshotMeta | None = None
         self._long_entry: _LongEntry | None = None
-        """The next entry, if a part of it is applied."""
+        """The next entry, if it is partially applied."""
         self._rebuilding: Rebuilding | None = None
         self._snapshot_taint = SnapshotTaint(core)
         self._snapshot_taint.loaded(table, snapshot.index)
@@ -230,63 +231,64 @@ class Node:
         )
 
     def begin(self, configuration: Configuration) -> None:
-        """Become a member of a new cluster; see `RaftCore.begin`."""
+        """Join a new cluster at bootstrap; see `RaftCore.begin`."""
         self.core.begin(configuration)
         self.applied_configuration = configuration
         self.upgrade.hurry()
 
-    # --- requests of clients ---------------------------------------------------------------------
+    # --- client requests -------------------------------------------------------------------------
 
     def submit(self, client: Client | None, operations: Sequence[Operation]) -> None:
-        """Submit one client's operations for the next entry. `take_answers` has their results.
+        """Submit one client's operations for the next entry. `take_answers` returns their results.
 
-        They stay together: at most limits.PIPELINE_DEPTH_MAX of them.
+        The operations stay in one entry. There may be at most `limits.PIPELINE_DEPTH_MAX` of them.
         """
         self.backlog.batch.add(client, operations)
 
     def submit_one(self, alone: tuple[Client | None, int], operation: Operation) -> None:
-        """Submit one operation, where `alone` is (client, 1): as `submit`, but faster."""
+        """Submit one operation, as a faster form of `submit`. `alone` is the tuple (client, 1)."""
         batch = self.backlog.batch
         batch.operations.append(operation)
         batch.clients.append(alone)
 
     def submit_waiting(self, client: Client, operation: Operation) -> None:
-        """Submit an operation that may have to wait in a lock's queue.
+        """Submit an operation that may block.
 
-        Its options name the client (`client_id`), which submits nothing more until it is answered.
+        The operation must carry the client's `client_id`, and the client must submit nothing else until it
+        has the result.
         """
         self.backlog.batch.add(client, [operation])
         self.backlog.batch.may_block = True
 
     def client_id(self, serial: int) -> ClientId:
-        """Return the id in the log of one of this node's clients. Each `serial` is used once."""
+        """Return the cluster-wide ID of a local client. A `serial` must never be reused."""
         return ClientId(self.core.id, self.incarnation, serial)
 
     def disconnect(self, id: ClientId) -> None:
-        """End what a client waits for and what it holds ONCLOSE, because its connection has closed.
+        """End a client's waits and ONCLOSE holds, because its connection has closed.
 
-        Must be called once for each client that the options of an operation have named.
+        Must be called once for each client whose ID was used in an operation.
         """
         self._disconnects.add(id)
         self.waiters.disconnected(id)
         self._submit_disconnects()
 
     def give_back(self, wanted: Acquire | AcquireAll, granted: Granted) -> None:
-        """Release what `take_answers` granted to a client that had waited, but could not be told."""
+        """Release a grant from `take_answers` that could not be delivered to the waiting client."""
         self._disconnects.add_undelivered(
             Undelivered(names_of(wanted), wanted.owner, granted.version, wanted.request)
         )
 
     def return_item(self, ticket: int) -> None:
-        """Return an item of a list that `take_answers` had for a client which could not be told."""
+        """Put a popped item from `take_answers` back into its key, because it could not be delivered."""
         self._disconnects.return_item(ticket)
 
     def ask(self, client: Client, query: Query) -> None:
-        """Submit a query. `take_answers` has its result."""
+        """Submit a query. `take_answers` returns its result."""
         self._reads.asked.append((client, query))
 
     def peek(self, query: Query) -> Result:
-        """Answer a query from this node's own state, which may be a little behind (READONLY)."""
+        """Evaluate a query on the local state, which may be stale (READONLY)."""
         if self.hindrance is not None:
             return NoLeader(self.hindrance.why)
         if self.core.is_unfit:
@@ -296,16 +298,16 @@ class Node:
         )
 
     def administer(self, client: Client, request: Request) -> None:
-        """Submit an operator's request. `take_answers` has its result."""
+        """Submit an operator request. `take_answers` returns its result."""
         self.backlog.requests.append(PendingRequest(client, request))
 
-    # --- other nodes -----------------------------------------------------------------------------
+    # --- peers -----------------------------------------------------------------------------------
 
     def step(self, message: Message) -> None:
-        """Take a Raft message from a peer.
+        """Handle a Raft message from a peer.
 
-        An acknowledgement counts only if it comes from the very server that the configuration names. A
-        server whose data directory was wiped has the same id, but nothing of what was acknowledged before.
+        An acknowledgment counts only if the sender's UUID matches the configuration. A server whose data
+        directory was wiped keeps its ID, but has lost the entries that it acknowledged.
         """
         if type(message) in _ACKNOWLEDGEMENTS and self._peers.is_stranger(message.from_id):
             return
@@ -314,9 +316,9 @@ class Node:
             self._hear_commit(message)
 
     def _hear_commit(self, message: Heartbeat) -> None:
-        """Note how much was committed when this node started, if the sender of the message knows it.
+        """Record the commit index that this node must reach after startup, if the leader knows it.
 
-        A new leader does not know everything that is committed until an entry of its own term is.
+        A new leader does not know the full commit index until it has committed an entry of its own term.
         """
         if (message.from_id, message.term) == (self.core.leader_id, self.core.term):
             if message.commit_term == message.term:
@@ -324,9 +326,8 @@ class Node:
 
     @property
     def is_abreast(self) -> bool:
-        """Whether this node has applied, since it started, everything that was committed at that time.
-
-        It stays true from then on.
+        """Whether this node has applied everything that was committed when it started. Once true, it stays
+        true.
         """
         if not self._is_abreast:
             core = self.core
@@ -338,8 +339,7 @@ class Node:
 
     @property
     def has_whole_log(self) -> bool:
-        """Whether this node's log has all that was committed when it started, whether it is applied or
-        not."""
+        """Whether this node's log has everything that was committed when it started, applied or not."""
         core = self.core
         if core.is_leader:
             return core.term_start <= core.commit_index
@@ -348,10 +348,11 @@ class Node:
     def link_up(
         self, peer: NodeId, incarnation: int, level: int = levels.FIRST, release: str = ""
     ) -> None:
-        """Use a link to a peer that has come up.
+        """Start using a new link to a peer.
 
-        incarnation: tells the peer's process from its earlier ones. level: the newest feature level that the
-        peer knows. release: the version that it runs; empty for 0.3.0 and earlier ones.
+        incarnation: identifies the peer's current process.
+        level: the newest feature level that the peer supports.
+        release: the peer's version; empty for 0.3.0 and older.
         """
         self.link_down(peer)
         former = self._peers.connect(peer, incarnation, level, release)
@@ -363,19 +364,19 @@ class Node:
         self._forwarder.link_up(peer)
 
     def link_down(self, peer: NodeId) -> None:
-        """Stop using a link that has broken. The outcome of unanswered messages on it is unknown."""
+        """Stop using a broken link. The outcome of its outstanding requests is unknown."""
         if self._peers.disconnect(peer):
             self.upgrade.unlinked(peer)
             self.core.report_link_down(peer)
             self._forwarder.link_down(peer)
 
     def member_seen(self, member: Member) -> None:
-        """Note the identity that a server has shown in a handshake, before the `link_up` with its id."""
+        """Record the identity that a server presented in a handshake. Call this before `link_up`."""
         self._peers.identify(member)
         self._leader.keeper.seen(member)
 
     def receive(self, peer: NodeId, message: NodeMessage) -> None:
-        """Take a message of this package from a peer. It is ignored if the link is down."""
+        """Handle a non-Raft message from a peer. It is ignored if the link is down."""
         link = self._peers.links.get(peer)
         if link is None:
             return
@@ -406,12 +407,13 @@ class Node:
         rules_changed_at: Callable[[Client], int],
         by_present_rules: Callable[[Client, Operation], Operation] = as_it_is,
     ) -> None:
-        """Refuse the commands and queries that were checked by former rules of their clients.
+        """Reject the queued commands and queries that were checked against outdated ACL rules.
 
-        rules_changed_at: returns the log index at which the permissions of a client changed last; that of
-        an earlier change if it may still send all that it has sent.
-        by_present_rules: returns an operation of a client as it has to be now.
-        Call this when users have changed, before the next `gather`.
+        Call this after a user change is applied, and before the next `gather`.
+
+        rules_changed_at: returns the log index of the last change to a client's permissions, or of an earlier
+        change if all its submitted commands are still permitted.
+        by_present_rules: returns a client's operation, adjusted to the current rules.
         """
         before = self.backlog.users_at
         users_at = self.table.users.changed_at
@@ -422,23 +424,23 @@ class Node:
             self.answers.append((client, [CommandError(RULES_CHANGED.what, "BUSY")]))
 
     def take_faults(self) -> list[Exception]:
-        """Return the unexpected errors of queries since the last call, to be logged."""
+        """Return the internal errors that queries have raised since the last call, for logging."""
         faults = self._reads.faults
         if faults:
             self._reads.faults = []
         return faults
 
     def take_messages(self) -> list[tuple[NodeId, NodeMessage]]:
-        """Return the messages to send to other nodes, in order, after the answers were delivered."""
+        """Return the messages to send to peers, in order. Call this after delivering the results."""
         return self._peers.take_messages()
 
     # --- the turn --------------------------------------------------------------------------------
 
     def tick(self, now_ms: int) -> None:
-        """Let time pass. Calls may be irregular; a long gap counts as one tick, not as many.
+        """Advance timers. Calls may be irregular; a long gap counts as a single Raft tick.
 
-        A node whose loop has stalled must first read what arrived meanwhile: only then may it conclude that
-        its leader is silent.
+        A node whose event loop has stalled must read its pending messages before it may conclude that the
+        leader is silent.
         """
         if self._next_tick_ms is None:
             self._next_tick_ms = now_ms + self.settings.tick_ms
@@ -471,9 +473,9 @@ class Node:
             self._repairs.tick(now_ms, clock_ms)
 
     def _hand_over(self, now_ms: int) -> None:
-        """Let another node lead, because this one cannot use its table.
+        """Transfer leadership, because this node's state is unusable.
 
-        If it could not apply an entry, the others first have time to say whether they can.
+        After an apply error, first give the other members two ticks to report whether they fail too.
         """
         failure, failed_ms = self.fitness.failure, now_ms - self.fitness.failed_ms
         if failure is None or failed_ms >= 2 * self.settings.tick_ms:
@@ -483,13 +485,13 @@ class Node:
             # The dropped batches can no longer be inspected for user changes.
             self.backlog.users_barrier = self.core.last_index
         if self.fitness.tainted and not self.core.is_transferring:
-            # A stuck node accepts no transfer, but is elected once there is no leader. It has a correct
-            # table and can skip its command; this node can neither skip for it nor send it a table.
+            # A stuck node accepts no transfer, but is elected once there is no leader. It has a correct state
+            # and can skip its command; this node can neither skip for it nor send it a snapshot.
             if self.skipping.has_stuck_successor:
                 self.core.step_down()
 
     def gather(self, now_ms: int, unix_ms: int) -> None:
-        """Begin a turn: propose what was submitted, or forward it to the leader."""
+        """Start a turn: propose the submitted requests, or forward them to the leader."""
         self._now_ms = self.waiters.now_ms = now_ms
         self._turn_began_at = self.core.applied_index
         self._is_late = False
@@ -514,7 +516,7 @@ class Node:
             leader.propose_backlog(stamp_ms, unix_ms)
 
     def _watch_leadership(self, now_ms: int) -> None:
-        """Take up or lay down the leadership after an election."""
+        """Take over or give up the leader's role if the core's role or term has changed."""
         leader = self._leader
         term = self.core.term if self.core.is_leader else 0
         if term == leader.clock.term:
@@ -526,25 +528,25 @@ class Node:
             leader.begin(now_ms)
 
     def _submit_disconnects(self) -> None:
-        """Submit what the log has to know of clients that have disconnected, behind their own commands."""
+        """Submit the cleanup for disconnected clients, after those clients' own commands."""
         if self._disconnects.is_due:
             self.submit(self._disconnects, self._disconnects.take())
 
     def has_ready(self) -> bool:
-        """Return whether `ready` has anything to hand out."""
+        """Return whether `ready` has any work to return."""
         return self.core.has_ready()
 
     def ready(self) -> Ready:
-        """Return what to do next, in the order that `Ready` prescribes."""
+        """Return the pending work, which must be done in the order of the fields of `Ready`."""
         ready = self.core.ready()
         self._leader.announced_index = self.core.commit_index
         return ready
 
     def advance(self, ready: Ready, is_late: Callable[[], bool] = _never) -> None:
-        """Apply what `ready` has committed, now that all of it is durable and sent.
+        """Apply the committed entries of `ready`. Its writes must be durable and its messages sent.
 
-        is_late: called between entries, and after each piece of a long one. Once it returns True, the rest
-        is left for the next turn, because the length of an entry does not tell how much work it is.
+        is_late: called between entries, and after each piece of an expensive entry. Once it returns True, the
+        rest is left for the next turn. An entry's size does not predict how long it takes to apply.
         """
         if ready.installed is not None:
             self.install(ready.installed)
@@ -561,7 +563,7 @@ class Node:
             self._applied_at_ms = self._now_ms
         for read in ready.reads:
             if read.index > self.core.applied_index:
-                break  # an entry was left for the next turn, and so are the reads that depend on it
+                break  # this read depends on an entry that was left for the next turn
             self.pipeline.confirmed(read.read_id)
             names = self._reads.finish(read, self.table, self.clock_ms, self.answers)
             if names is not None:
@@ -570,14 +572,14 @@ class Node:
             self._reads.lose(ready.reads_lost)
 
     def take_answers(self) -> Answers:
-        """Return the answers since the last call, in order. Skip those for a client of None."""
+        """Return the results produced since the last call, in order. Skip those for a client of None."""
         answers = self.answers[:]
         self.answers.clear()
         return answers
 
     @property
     def keeps_events(self) -> bool:
-        """Whether events are kept for `take_events`. It may be set at any time."""
+        """Whether events are collected for `take_events`. It may be set at any time."""
         return self.table.keeps_events
 
     @keeps_events.setter
@@ -585,30 +587,30 @@ class Node:
         self.table.keeps_events = keeps
 
     def take_events(self) -> list[Event | Published]:
-        """Return what happened to locks since the last call, in the order of the log, as applied here.
+        """Return the events of the entries applied since the last call, in log order.
 
-        Events before an installed snapshot are missing if they were not applied here.
+        Entries that this node received only as part of a snapshot produce no events.
         """
         events, self._events = self._events, []
         return events
 
     @property
     def has_long_entry(self) -> bool:
-        """Whether a part of the next entry is applied, and the rest waits for the next turns."""
+        """Whether the next entry is partially applied, with the rest left for later turns."""
         return self._long_entry is not None
 
     @property
     def has_applied_enough(self) -> bool:
-        """Whether this turn must end, though more may be ready: heartbeats, elections and clients wait.
+        """Whether this turn must end even if more is ready, to serve heartbeats, elections and clients.
 
-        The next turn goes on with the rest, which is why `busy` asks for one.
+        `busy` then requests another turn for the rest.
         """
         applied = self.core.applied_index - self._turn_began_at
         return self._is_late or applied >= limits.APPLIED_PER_TURN
 
     @property
     def busy(self) -> bool:
-        """Whether another turn has work to do at once."""
+        """Whether another turn should run immediately."""
         if self.pipeline.returned or self._disconnects.is_due or self.has_applied_enough:
             return True
         backlog = self.backlog
@@ -618,12 +620,17 @@ class Node:
 
     @property
     def gathers_briefly(self) -> bool:
-        """Whether commands are to be proposed when the clock moves on, even if nothing else happens then."""
+        """Whether commands are accumulating only until the clock advances, so that the runtime must schedule
+        a turn even if no event arrives.
+        """
         leader = self._leader
         return leader.commits_slowly and self.core.is_leader and bool(self.backlog.batch.clients)
 
     def rest_ms(self, now_ms: int) -> int:
-        """Return how long `tick` has nothing to do if no request comes; 0 while any is unanswered."""
+        """Return how long the runtime may go without calling `tick` if no request arrives.
+
+        Return 0 while any request is outstanding.
+        """
         core, forwarder = self.core, self._forwarder
         if (
             core.has_unsynced
@@ -647,17 +654,17 @@ class Node:
             rest_ms = min(rest_ms, end_ms - self._leader.clock.read(now_ms))
         return max(rest_ms, 0)
 
-    # --- entries ---------------------------------------------------------------------------------
+    # --- applying entries ------------------------------------------------------------------------
 
     def apply(self, entry: Entry, is_late: Callable[[], bool]) -> bool:
-        """Apply a committed entry, and answer the clients whose commands are in it.
+        """Apply a committed entry, and queue the results for its local and forwarded commands.
 
-        Return False if a part of it is left: then this must be called with the same entry again.
+        Return False if the entry is not fully applied. The next call must then pass the same entry.
         """
         batch = self.pipeline.take(entry) if self.pipeline and self._long_entry is None else None
         try:
             applied = self._change_table(entry, batch, is_late)
-        except Exception as error:  # noqa: BLE001 - it may come on one node alone: see `fitness`
+        except Exception as error:  # noqa: BLE001 - the error may be specific to this node: see `fitness`
             self._stop_at(entry, error)
             return False
         if applied is None:
@@ -684,16 +691,17 @@ class Node:
 
     @property
     def _asked(self) -> int:
-        """The serial of the last message to the leader; 0 when no answer is outstanding."""
+        """The serial number of the last message to the leader; 0 if no batch awaits a reply."""
         return self._forwarder.last_serial if self.pipeline.serial else 0
 
     def _change_table(
         self, entry: Entry, batch: Batch | None, is_late: Callable[[], bool]
     ) -> _Applied | None:
-        """Apply an entry to the table: at once, or in pieces if it may take long. Return None if a part is
-        left. Any error may be raised, and leaves the table half changed.
+        """Apply an entry to the state machine, in pieces if it may be slow. Return None if pieces remain.
 
-        batch: the same commands with their clients, if this node proposed them.
+        Any exception may be raised, and leaves the state partially modified.
+
+        batch: the entry's commands with their clients, if this node proposed it.
         """
         skipped: Sequence[int] = ()
         if self.core.skips:
@@ -726,7 +734,7 @@ class Node:
         return batch, operations, outcomes
 
     def _stop_at(self, entry: Entry, error: Exception) -> None:
-        """Apply nothing more, because of an unexpected error. The table may be half changed."""
+        """Stop applying entries after an internal error. The state may be partially modified."""
         skipped = blamed_for(error, entry, self.table)
         if isinstance(error, _AppliedAll):
             skipped = self._taint_before(entry)
@@ -737,9 +745,9 @@ class Node:
         self._check_stopped_table()
 
     def _take_outcomes(self, applied: _Applied) -> None:
-        """Answer the clients whose commands are in an entry, with their outcomes."""
+        """Pass the outcomes of an applied entry to the batches that await them."""
         batch, operations, outcomes = applied
-        if self.core.is_unfit:  # they may be wrong
+        if self.core.is_unfit:  # the outcomes may be wrong
             if batch is not None:
                 batch.results = batch.all(InDoubt())
                 self.pipeline.settle()
@@ -752,7 +760,7 @@ class Node:
                     self.pipeline.found(origin, outcomes)
 
     def _apply_pieces(self, entry: _LongEntry, is_late: Callable[[], bool]) -> _Applied | None:
-        """Apply the next pieces of a long entry. Return None if a part is left."""
+        """Apply the next pieces of an expensive entry. Return None if pieces remain."""
         while True:
             try:
                 next(entry.pieces)
@@ -766,37 +774,38 @@ class Node:
                 return None
 
     def _apply_internal(self, entry: Entry) -> None:
-        """Apply an entry without commands: a configuration, a clock, or the first one of a term."""
+        """Apply an entry without commands: a configuration, a clock, a skip, or a term's first entry."""
         self.table.apply(entry.first, entry.stamp_ms, ())
         if entry.kind is EntryKind.CONFIG:
             self.table.raise_level(configuration_of(entry).level)
 
     def _applied_internal(self, entry: Entry) -> None:
-        """Follow an entry without commands that was applied to the table."""
+        """Update the node after an entry without commands has been applied."""
         if entry.kind is EntryKind.CONFIG:
             self.applied_configuration = configuration_of(entry)
             self._leader.keeper.is_due = True
         elif entry.kind is EntryKind.CLOCK:
             self._leader.clock_applied()
 
-    # --- skipped commands that were applied: see `taint` -----------------------------------------
+    # --- tainted state: see `taint` --------------------------------------------------------------
 
     def _taint_before(self, entry: Entry) -> Skipped | None:
-        """Return commands that the table contains although a committed entry skips them, or None.
+        """Return commands that the state contains although a committed entry skips them, or None.
 
-        entry: the next one to apply. If it is applied in part, its own commands count too.
+        entry: the next one to apply. If it is partially applied, its own commands count too.
         """
         index = entry.first - 1 if self._long_entry is None else entry.last
         return self.core.skips.find_applied(index, self.table.skipped, self.core.commit_index)
 
     def _is_table_tainted(self, end: int) -> bool:
-        """Return whether the table, between two entries, contains a command that an entry up to `end`
-        skips."""
+        """Return whether the state contains a command that an entry up to `end` skips. Valid only between
+        entries.
+        """
         core = self.core
         return core.skips.find_applied(core.applied_index, self.table.skipped, end) is not None
 
     def _check_stopped_table(self) -> None:
-        """Discard a tainted table that has stopped at an entry, and resync if the snapshot is tainted too."""
+        """Discard the state of a stuck node if it is tainted, and resync if the snapshot is tainted too."""
         fitness, commit_index = self.fitness, self.core.commit_index
         if fitness.failure is None or fitness.tainted or self._rebuilding is not None:
             return
@@ -807,9 +816,9 @@ class Node:
 
     @property
     def _has_outdated_taint(self) -> bool:
-        """Whether the snapshot is tainted but the table is not, so that a new snapshot should replace it.
+        """Whether the snapshot is tainted but the state is not, so that a new snapshot should replace it.
 
-        This happens if a snapshot was still being written when the table was rebuilt from the previous one.
+        This happens if a snapshot was still being written when the state was rebuilt from the previous one.
         """
         core = self.core
         if self._snapshot_taint.find(core.commit_index) is None:
@@ -818,7 +827,7 @@ class Node:
 
     @property
     def may_send_snapshot(self) -> bool:
-        """Whether other nodes may be sent this node's newest snapshot."""
+        """Whether this node's newest snapshot may be sent to peers."""
         if not self.fitness.has_right_table:
             return False
         return self._snapshot_taint.find(self.core.last_index) is None
@@ -827,10 +836,11 @@ class Node:
 
     @property
     def snapshot_due(self) -> bool:
-        """Whether enough was applied since the last snapshot to take another.
+        """Whether a snapshot should be taken: a resync needs one, or enough was applied since the last.
 
-        That is as much as the table has, so that snapshots never cost more than the commands did. There is
-        none while a long log is applied after a start, because a snapshot would hold that up.
+        The thresholds scale with the size of the state, so that snapshots never cost more than the commands
+        did. The default command threshold is ignored while a long log is replayed at startup, because a
+        snapshot would delay the replay.
         """
         if self.core.is_suspended and not self.fitness.has_right_table:
             return False
@@ -851,13 +861,13 @@ class Node:
 
     @property
     def is_between_entries(self) -> bool:
-        """Whether the table is as of `applied_index` and not tainted, so that a snapshot can be begun."""
+        """Whether the state matches `applied_index` and is not tainted, so that a snapshot can start."""
         if self.core.is_suspended and not self.fitness.has_right_table:
             return False
         return self._long_entry is None and not self._is_table_tainted(self.core.last_index)
 
     def begin_snapshot(self) -> tuple[SnapshotMeta, TableSnapshot]:
-        """Freeze the table as it is now. Call `snapshot_taken` once the snapshot is durable."""
+        """Freeze the current state for a snapshot. Call `snapshot_taken` once the snapshot is durable."""
         assert self.is_between_entries, "a snapshot of half an entry"
         meta = SnapshotMeta(
             self.core.applied_index,
@@ -873,14 +883,14 @@ class Node:
 
     @property
     def dispensable(self) -> Index:
-        """The index up to which the log may be dropped once a newer snapshot is durable.
+        """The index up to which the log may be compacted once a newer snapshot is durable.
 
-        What came after the last one stays: if the new file is damaged, both still give the whole table.
+        Entries after the current snapshot are kept, so the state is recoverable if the new file is corrupt.
         """
         return self._retention.dispensable(self.snapshot.index, self._snapshot_every_bytes)
 
     def snapshot_taken(self, meta: SnapshotMeta, length: int) -> None:
-        """Drop the log up to a snapshot of `length` bytes, which is durable now."""
+        """Record that a snapshot of `length` bytes is durable, and report the compaction to the core."""
         if meta.index > self.snapshot.index:
             self.snapshot = meta
             self._snapshot_bytes = length
@@ -888,11 +898,10 @@ class Node:
             self.core.compacted(meta)
 
     def snapshot_received(self, meta: SnapshotMeta, table: LockTable) -> bool:
-        """Adopt a snapshot from the leader, which was verified and made durable, with its table.
+        """Accept a verified, durable snapshot from a peer. Return False if it is no longer needed.
 
-        The next Ready has it as `installed`. If the log has all of it, but this node waits for another table,
-        only that is replaced in the next turn, and `take_replaced` tells. Return False if this node does not
-        need it any more.
+        The next `Ready` normally lists it as `installed`. If the log already covers the snapshot but this
+        node awaits a resync, the next turn replaces only the state, and `take_replaced` reports that.
         """
         if self.core.restore(meta):
             self._installing.append((meta, table))
@@ -904,35 +913,35 @@ class Node:
         return True
 
     def wants_snapshot(self, meta: SnapshotMeta) -> bool:
-        """Return whether this node needs a snapshot that it is offered."""
+        """Return whether this node needs the snapshot that a peer offers."""
         return meta.index > self.core.commit_index or self.fitness.wants(meta)
 
     def sends_snapshot(self, id: NodeId) -> SnapshotMeta:
-        """Return the snapshot to send to another member. Call `snapshot_sent` when that has ended."""
+        """Return the snapshot to send to a member. Call `snapshot_sent` when the transfer ends."""
         self._retention.sending(id, self.snapshot.index)
         return self.snapshot
 
     def snapshot_sent(self, id: NodeId, index: Index, ok: bool) -> None:
-        """Note that a snapshot has arrived at another member, or could not be sent."""
+        """Record that a snapshot transfer to a member has succeeded or failed."""
         self._retention.sent(id)
         self.core.report_snapshot(id, index, ok)
         if ok:
             self._repairs.sent(id)
 
     def take_recipients(self) -> list[NodeId]:
-        """Return the members to which to send the newest snapshot, because they need another table."""
+        """Return the members that need the newest snapshot for a resync."""
         return self._repairs.take_recipients()
 
     def take_replaced(self) -> SnapshotMeta | None:
-        """Return the snapshot from which the table was replaced since the last call, or None.
+        """Return the snapshot from which this node has resynced since the last call, or None.
 
-        Its file is the one to start from. Older snapshots have the former table, and must be deleted.
+        The node must restart from that file. Older snapshots contain the discarded state and must be deleted.
         """
         replaced, self._replaced = self._replaced, None
         return replaced
 
     def _replace_table(self, meta: SnapshotMeta, table: LockTable) -> None:
-        """Replace the table by that of the leader, and go on behind it. The log stays."""
+        """Resync: replace the state with a received snapshot, and resume after it. The log is kept."""
         self._replacement = None
         core = self.core
         taint = find_taint(table, meta.index, core.skips, core.last_index)
@@ -943,13 +952,13 @@ class Node:
             self.fitness.missed()
 
     def install(self, meta: SnapshotMeta) -> None:
-        """Replace the table by that of a received snapshot, which the log now begins after."""
+        """Replace the state with a received snapshot, after which the log now starts."""
         while self._installing[0][0] != meta:
             del self._installing[0]
         self._adopt(*self._installing.pop(0))
 
     def _adopt(self, meta: SnapshotMeta, table: LockTable) -> None:
-        """Use the table of another node, which is as of `meta`."""
+        """Switch to a peer's state machine, which is as of `meta`."""
         self._long_entry = None
         if self._rebuilding is not None:
             self._rebuilding.is_needless = True
@@ -970,15 +979,15 @@ class Node:
         self._leader.use(table)
         self.waiters.use(table, self._asked)
 
-    # --- a table that is half changed ------------------------------------------------------------
+    # --- rebuilding after an apply error ---------------------------------------------------------
 
     @property
     def needs_rebuilding(self) -> bool:
-        """Whether an error has left the table half changed, and nobody makes it anew yet."""
+        """Whether an apply error has left the state partially modified, and a rebuild should start."""
         return not self.fitness.is_whole and self._rebuilding is None and not self.fitness.tainted
 
     def rebuild(self, table: LockTable, index: int) -> Rebuilding:
-        """Begin to make the table anew, from that of the newest snapshot, which is at `index`.
+        """Start rebuilding the state from `table`, which was loaded from the newest snapshot, at `index`.
 
         Call `Rebuilding.work` until it is complete, and then `rebuilt`.
         """
@@ -992,7 +1001,7 @@ class Node:
         return rebuilding
 
     def rebuilt(self, rebuilding: Rebuilding) -> bool:
-        """Use a table that was made anew. Return False if it is outdated: see `needs_rebuilding` then."""
+        """Switch to the rebuilt state. Return False if it is obsolete; then check `needs_rebuilding`."""
         if rebuilding is not self._rebuilding:
             return False
         self._use(rebuilding.table)
@@ -1001,22 +1010,22 @@ class Node:
         return True
 
     def give_up_rebuilding(self) -> None:
-        """Begin again later: the table could not be made."""
+        """Abandon a failed rebuild, so that it is retried later."""
         self._rebuilding = None
 
     # --- state -----------------------------------------------------------------------------------
 
     @property
     def clock_ms(self) -> StampMs:
-        """The replicated clock as far as this node knows it."""
+        """The replicated clock: the current time on a leader, otherwise the last applied timestamp."""
         clock = self._leader.clock
         return clock.read(self._now_ms) if clock.term else self.table.clock_ms
 
     @property
     def script_time_offset_ms(self) -> int | None:
-        """How far TIME in scripts is ahead of this process's clock; None while it is unix time.
+        """How far TIME in scripts is ahead of the local clock; None while TIME returns Unix time.
 
-        A follower estimates it by when it applied the last entry.
+        A follower estimates the offset from the time at which it applied the last entry.
         """
         table, clock = self.table, self._leader.clock
         if table.script_clock is None:
@@ -1026,17 +1035,17 @@ class Node:
 
     @property
     def proposals(self) -> Counts:
-        """The numbers of commands that were proposed or forwarded so far, by their outcome."""
+        """The counts of proposed and forwarded commands, by outcome."""
         return self.pipeline.counts
 
     @property
     def unresolved(self) -> int:
-        """The number of commands that were proposed or forwarded, and are not answered yet."""
+        """The number of proposed or forwarded commands that have no result yet."""
         return self.pipeline.commands
 
     @property
     def answered(self) -> int:
-        """The number of commands that were proposed or forwarded, and are answered."""
+        """The number of proposed or forwarded commands that are resolved."""
         return self.proposals.added - self.unresolved
 
     @property
@@ -1046,21 +1055,20 @@ class Node:
 
     @property
     def departing(self) -> int:
-        """The number of clients that have disconnected, and of items that come too late for theirs, of which
-        the log does not know yet."""
+        """The number of disconnects and item reports that are not yet known to be logged."""
         return len(self._disconnects)
 
     @property
     def is_loading(self) -> bool:
-        """Whether so much of the log is still to be applied that the table of this node is out of date.
+        """Whether more than `limits.BEHIND_MAX` commands remain to be applied, as after a restart.
 
-        This is so for a while after a start. A follower's clients need not notice: the leader answers.
+        A follower can still serve its clients meanwhile, by forwarding to the leader.
         """
         return self.core.behind > limits.BEHIND_MAX
 
     @property
     def has_no_leader(self) -> bool:
-        """Whether no leader could serve clients of this node for two election timeouts."""
+        """Whether no leader has been able to serve this node's clients for two election timeouts."""
         since_ms, patience_ms = self._unserved_since_ms, 2 * self.settings.election_timeout_ms
         return since_ms is not None and self._now_ms - since_ms >= patience_ms
 
@@ -1070,7 +1078,7 @@ class Node:
 
     @property
     def is_cut_off(self) -> bool:
-        """Whether there has been no leader for so long that the leader may believe that this node is gone."""
+        """Whether this node has been without a leader for so long that it may have been declared gone."""
         since_ms = self._unserved_since_ms
         if since_ms is None or self.core.is_leader:
             return False
@@ -1078,7 +1086,7 @@ class Node:
 
     @property
     def _can_serve(self) -> bool:
-        """Whether this node leads and has applied the log, or can ask the node that leads."""
+        """Whether this node is a caught-up leader with usable state, or can forward to the leader."""
         if self.hindrance is not None:
             return False
         if self.core.is_leader:
@@ -1086,7 +1094,7 @@ class Node:
         return self._forwarder.can_ask
 
     def refuse_unserved(self, now_ms: int) -> None:
-        """Refuse what was submitted once no leader could serve it for two election timeouts."""
+        """Reject the queued requests once no leader has been available for two election timeouts."""
         if self._can_serve:
             self._unserved_since_ms = None
             return
@@ -1099,16 +1107,16 @@ class Node:
         self.answers.extend((client, [reason]) for client, _ in self._reads.asked)
         self._reads.asked = []
         if self.core.is_leader:
-            return  # the next turn takes the requests of operators: they may be what helps
+            return  # keep operator requests for the next turn: they may fix the problem
         for pending in self.backlog.requests:
             result = InDoubt() if pending.is_tried else reason
             self.answers.append((pending.client, [result]))
         self.backlog.requests = []
 
     def _reason_unserved(self) -> NoLeader | Loading:
-        """Return the answer to requests that no leader can serve.
+        """Return the error for requests that no leader can serve.
 
-        A server that is not a member never hears of a leader.
+        A server that is not a member never hears from a leader.
         """
         if self.hindrance is not None:
             return NoLeader(self.hindrance.why)
@@ -1122,5 +1130,5 @@ class Node:
 
 
 def _without(outcomes: Sequence[Result], skipped: Sequence[int]) -> Sequence[Result]:
-    """Return the outcomes of an entry, in which the commands at some positions were skipped."""
+    """Return an entry's outcomes, with an error at each position in `skipped`."""
     return [_SKIPPED if position in skipped else each for position, each in enumerate(outcomes)]

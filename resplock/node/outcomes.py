@@ -1,17 +1,17 @@
-"""The outcomes of forwarded commands, as this node's own log shows them, should the leader not answer.
+"""Determines the outcomes of forwarded commands from the local log, in case the leader does not reply.
 
-Pure. From feature level RELEASE_0_3 on, each entry names the forwarded batches that are in it
-(`origins_of`), and every node finds its own among them when it applies the entry. The fate of all batches up
-to a point is settled as soon as
+Pure. From feature level RELEASE_0_3 on, each entry lists the forwarded batches that it contains
+(`origins_of`), and a node recognizes its own when it applies the entry. The outcome of a batch is final once
+either of these happens:
 
-- this node applies an entry of a later term: a leader takes forwarded commands only in the term that their
-  message names, and never proposes them in another one;
-- or the leader has answered a later batch whose entry this node has applied, since messages and entries keep
-  their order.
+- This node applies an entry of a later term. A leader proposes forwarded commands only in the term given in
+  their message.
+- The leader has replied to a later batch, and this node has applied that batch's entry. Messages and entries
+  both preserve order.
 
-Commands that are in no entry by then have had no effect. `resolve` decides what becomes of them.
+Commands that are in no entry by then had no effect. `resolve` either resubmits or rejects them.
 
-Invariants: no command that is in the log is submitted again, and none is submitted after a later one of the
+Invariants: a logged command is never resubmitted, and no command is resubmitted after a later command of the
 same client that may have taken effect.
 """
 
@@ -28,7 +28,7 @@ OVERTAKEN: Final = Busy("the leader lost this command, but took a later one of t
 
 
 def origins_of(batch: Batch) -> NameOrigins | None:
-    """Return the operation that names the forwarded batches in the entry of `batch`, if there are any."""
+    """Return the operation that lists the forwarded batches in the entry for `batch`, or None."""
     origins: list[Origin] = []
     position = begin = 0
     refused = batch.refused
@@ -44,8 +44,8 @@ def origins_of(batch: Batch) -> NameOrigins | None:
 
 
 def outcomes_of(batch: Batch, origin: Origin, outcomes: Sequence[Result]) -> Sequence[Result]:
-    """Return the outcomes of a batch's commands, given those of its whole entry. For what the leader has left
-    out, it is OVERTAKEN."""
+    """Extract a batch's outcomes from those of its entry. Commands that the leader left out get
+    `OVERTAKEN`."""
     count = len(batch.logged)
     if not origin.left_out:
         return batch.completed(outcomes[origin.begin : origin.begin + count])
@@ -56,10 +56,12 @@ def outcomes_of(batch: Batch, origin: Origin, outcomes: Sequence[Result]) -> Seq
 
 
 def resolve(batches: Sequence[Batch], later: Iterable[Batch]) -> list[Batch]:
-    """Resolve batches whose fate is settled, and return them. One may have become two.
+    """Resolve batches whose outcome is final, and return them. A batch may be split in two.
 
-    Commands without an effect are to be submitted again, unless the same client has later ones that may have
-    taken effect. later: the batches behind these.
+    Commands that had no effect are marked for resubmission, unless a later command of the same client may
+    have taken effect.
+
+    later: the batches that follow `batches` in the pipeline.
     """
     ahead: set[Client | None] = {client for batch in later for client, _ in batch.clients}
     resolved: list[Batch] = []
@@ -79,9 +81,10 @@ def resolve(batches: Sequence[Batch], later: Iterable[Batch]) -> list[Batch]:
 
 
 def _resolved(batch: Batch, ahead: set[Client | None]) -> list[Batch]:
-    """Return the commands that are answered now, and those that are to be submitted again.
+    """Resolve one batch into the commands that get their results now and those to resubmit.
 
-    ahead: the clients with later commands that may have taken effect. Those of this batch are added.
+    ahead: the clients with later commands that may have taken effect. This function adds the clients whose
+    commands in this batch took effect.
     """
     results = batch.outcomes or batch.all(OVERTAKEN)
     end = len(results)
@@ -104,7 +107,7 @@ def _resolved(batch: Batch, ahead: set[Client | None]) -> list[Batch]:
 
 
 def _parted(batch: Batch, results: Sequence[Result], again: set[int]) -> list[Batch]:
-    """Part a batch: these shares are submitted again, and the others have their results."""
+    """Split a batch: the shares at the positions in `again` are resubmitted, the others get results."""
     answered, returned = batch.like(), batch.like()
     kept: list[Result] = []
     begin = 0

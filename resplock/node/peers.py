@@ -1,8 +1,8 @@
-"""The other servers: links to them, and the requests that they forward for their own clients.
+"""Links to peers, and the requests that peers forward on behalf of their clients.
 
-Pure. To the leader, RemoteBatch and RemoteReads are clients like any connection, but their answers leave
-as messages. An answer for a link that is down is dropped: the peer learns from the broken link, or from a
-timeout (`AnswerTimeout`), that the outcome of its request is unknown.
+Pure. The leader treats `RemoteBatch` and `RemoteReads` like any other client, but their results are sent as
+messages. A reply for a broken link is dropped: the peer learns from the broken link, or from a timeout
+(`AnswerTimeout`), that the outcome of its request is unknown.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ from resplock.types import NodeId
 
 
 class Peer:
-    """A working link to another node, until it breaks."""
+    """One link to a peer. A reconnect creates a new instance."""
 
     __slots__ = ("_outbox", "incarnation", "is_up", "level", "peer", "reads", "release", "round")
 
@@ -35,15 +35,16 @@ class Peer:
         level: int = levels.FIRST,
         release: str = "",
     ) -> None:
-        """level: the newest feature level that the peer knows. release: the version that it runs; empty for
-        0.3.0 and earlier ones."""
+        """level: the newest feature level that the peer supports.
+        release: the peer's version; empty for 0.3.0 and older.
+        """
         self.peer = peer
         self.incarnation = incarnation
         self.level = level
         self.release = release
         self.is_up = True
         self.round = 0
-        """The first round of forwarded commands that this node takes: see `messages.Outdated`."""
+        """The lowest `Forward.round` that this node accepts: see `messages.Outdated`."""
         self.reads = RemoteReads(self)
         self._outbox = outbox
 
@@ -53,10 +54,10 @@ class Peer:
             self._outbox.append((self.peer, message))
 
     def give_back_reads(self) -> None:
-        """Tell the peer that its unanswered queries will not be answered, so that it asks another leader.
+        """Reject the peer's outstanding queries, so that it resends them to the next leader.
 
-        Answers to them that this node has yet to deliver go to the old RemoteReads, so that they are not
-        taken for answers to later queries.
+        Results that are still to be delivered go to the old `RemoteReads`, so that they are not mistaken for
+        the results of later queries.
         """
         reads, self.reads = self.reads, RemoteReads(self)
         reads.give_back()
@@ -70,7 +71,7 @@ class Peer:
 
 @final
 class Peers:
-    """The other servers, as this node knows them."""
+    """The links to all peers, and the messages to send over them."""
 
     __slots__ = ("_core", "_incarnations", "_outbox", "_rounds", "_uuids", "links")
 
@@ -79,14 +80,14 @@ class Peers:
         self.links: dict[NodeId, Peer] = {}
         """The links that are up."""
         self._incarnations: dict[NodeId, int] = {}
-        """The process that each server was last linked from."""
+        """Each peer's incarnation on its most recent link."""
         self._rounds: dict[NodeId, int] = {}
-        """The `Peer.round` of each server's last link, since older messages may still arrive on the next."""
+        """The `Peer.round` of each peer's last link, because older messages may arrive on the next link."""
         self._uuids: dict[NodeId, str] = {}
         self._outbox: list[tuple[NodeId, NodeMessage]] = []
 
     def connect(self, id: NodeId, incarnation: int, level: int, release: str) -> int:
-        """Add a link that has come up, and return the incarnation that the server had before."""
+        """Add a new link. Return the peer's previous incarnation, or `incarnation` if there was none."""
         link = self.links[id] = Peer(id, incarnation, self._outbox, level, release)
         former = self._incarnations.get(id, incarnation)
         self._incarnations[id] = incarnation
@@ -95,7 +96,7 @@ class Peers:
         return former
 
     def disconnect(self, id: NodeId) -> bool:
-        """Remove a link that has broken, and return whether there was one."""
+        """Remove a broken link, and return whether it existed."""
         link = self.links.pop(id, None)
         if link is None:
             return False
@@ -104,17 +105,17 @@ class Peers:
         return True
 
     def identify(self, member: Member) -> None:
-        """Note the uuid of the server that the next link with this id leads to."""
+        """Record the UUID of the server behind the next link with this ID."""
         self._uuids[member.id] = member.uuid
 
     def is_stranger(self, id: NodeId) -> bool:
-        """Return whether the linked server is not the member of this id that this leader replicates to."""
+        """Return whether the connected server has a different UUID than the member with its ID."""
         progress = self._core.progress.get(id)
         uuid = self._uuids.get(id)
         return bool(uuid and progress and progress.uuid and progress.uuid != uuid)
 
     def is_silent(self, id: NodeId) -> bool:
-        """Return whether a member no longer answers this leader. It may hang while its link is up."""
+        """Return whether a member has stopped responding to this leader, even if its link is up."""
         progress = self._core.progress.get(id)
         return progress is not None and not (
             is_active(self._core, progress) or self.is_stranger(id)
@@ -135,7 +136,7 @@ class Peers:
 
 
 class Remote:
-    """A peer as a client of this node."""
+    """A `Client` that stands for a peer."""
 
     __slots__ = ("_link",)
 
@@ -145,11 +146,11 @@ class Remote:
         self._link = link
 
     def deliver(self, results: Sequence[Result]) -> None:
-        """Send the peer the answers to its oldest requests."""
+        """Send the peer the results of its oldest requests."""
         raise NotImplementedError
 
     def give_back(self) -> None:
-        """Tell the peer that its requests were not carried out, so that it asks another leader."""
+        """Tell the peer that its requests were not executed, so that it resends them to the next leader."""
         raise NotImplementedError
 
     def abort(self) -> None:
@@ -157,7 +158,7 @@ class Remote:
 
 
 class RemoteBatch(Remote):
-    """A batch of commands, or an operator's request, that a peer forwarded: answered in one message."""
+    """A batch or an operator request that a peer forwarded. Its results are sent in one message."""
 
     __slots__ = ("_round", "_serial", "_users_at", "leading_tries", "senders")
 
@@ -176,7 +177,7 @@ class RemoteBatch(Remote):
         self._users_at = users_at
         self._round = round
         self.leading_tries = leading_tries
-        """The leading tries that the peer found in the batch."""
+        """The commands that the peer marked as eligible for rejection without a log entry."""
         self.senders = senders
 
     def deliver(self, results: Sequence[Result]) -> None:
@@ -186,16 +187,15 @@ class RemoteBatch(Remote):
         self._link.send(NotProposed(self._serial))
 
     def origin(self, begin: int, left_out: tuple[int, ...]) -> Origin:
-        """Return the name of this batch in an entry, where it begins at the position `begin`."""
+        """Return the `Origin` of this batch in an entry where its commands start at position `begin`."""
         link = self._link
         return Origin(link.peer, link.incarnation, self._serial, begin, left_out)
 
     def is_sent_back(self, users_at: int) -> bool:
-        """Send the batch back if the peer has checked it by rules from before the change at `users_at`, and
-        return whether that was so.
+        """Reject the batch if its permissions were checked before the user change at `users_at`.
 
-        Once it was, nothing is taken from the peer until it has heard of that and begins its next round: it
-        submits everything again that it has sent meanwhile.
+        Return whether it was rejected. After a rejection, all batches of the same round are rejected too. The
+        peer starts a new round, and resubmits everything that it has sent meanwhile.
         """
         link = self._link
         if self._round >= link.round and self._users_at >= users_at:
@@ -206,7 +206,7 @@ class RemoteBatch(Remote):
 
 
 class RemoteReads(Remote):
-    """All queries that a peer forwarded. They count as one client's, so that their answers stay in order."""
+    """All queries forwarded by one peer. They count as one client, so that their results stay in order."""
 
     __slots__ = ("_expected", "_results")
 
@@ -216,7 +216,7 @@ class RemoteReads(Remote):
         self._results: list[Result] = []
 
     def expect(self, serial: int, count: int) -> None:
-        """Expect `count` answers for the message `serial`."""
+        """Expect `count` results for the message `serial`."""
         self._expected.append((serial, count))
 
     def deliver(self, results: Sequence[Result]) -> None:
@@ -232,7 +232,7 @@ class RemoteReads(Remote):
         self._expected.clear()
 
     def reject_outdated(self, users_at: int) -> None:
-        """Reject all unanswered queries as checked against the permissions from before `users_at`."""
+        """Reject all outstanding queries, because their permissions were checked before `users_at`."""
         for serial, _ in self._expected:
             self._link.send(Outdated(serial, users_at))
         self._expected.clear()
@@ -240,7 +240,7 @@ class RemoteReads(Remote):
 
 @final
 class AnswerTimeout:
-    """Measures how long the oldest request to the leader has been unanswered."""
+    """Measures how long the oldest request to the leader has been waiting for its reply."""
 
     __slots__ = ("_serial", "_since_ms")
 
@@ -249,9 +249,9 @@ class AnswerTimeout:
         self._since_ms = 0
 
     def is_overdue(self, serial: int, now_ms: int) -> bool:
-        """Return whether the leader has left `serial`, the oldest request, unanswered for ANSWER_MS_MAX.
+        """Return whether the oldest request has had no reply for `ANSWER_MS_MAX`.
 
-        serial: 0 when no request is unanswered.
+        serial: the serial number of that request; 0 if none is outstanding.
         """
         if serial != self._serial:
             self._serial, self._since_ms = serial, now_ms

@@ -1,22 +1,22 @@
-"""Batches that were proposed or forwarded, in order, until their outcome is known.
+"""Tracks in-flight batches, proposed or forwarded, until their outcome is known.
 
-Pure. A batch is resolved when its entry is applied or when the leader answers. A forwarded one without an
-answer is resolved by this node's own log (see `outcomes`). If none of this can happen in time, its outcome is
-InDoubt.
+Pure. A batch is resolved when its entry is applied or when the leader replies. A forwarded batch without a
+reply is resolved from the local log (see `outcomes`). If none of this happens in time, its result is
+`InDoubt`. To "return" a batch is to hand it back to the `Backlog` for resubmission.
 
 Invariants:
 
-- Results leave in the order in which the batches were added.
-- All batches belong to one view, which is a leader and its term. Until they are resolved, nothing is
-  proposed or forwarded in another view, so that a client's commands cannot overtake each other.
-- A batch of refused tries has no entry. The refusals are confirmed by a ReadIndex round, or by applying any
-  entry that was proposed after them (see `resplock.node.refusals`).
-- A batch is returned, to be proposed again, only if it certainly never takes effect: its entry was
-  overwritten, or its leader says that it was not proposed.
-- Then no later batch of that view takes effect either: the entries that would have to follow it in the log
-  cannot be there, and a leader that has lost its leadership takes no more batches. So all of them are
-  returned, and a client's commands are proposed again in their order. Only when a link breaks, later messages
-  may reach a leader that earlier ones have not; `outcomes` sees to the order then.
+- Results are delivered in the order in which the batches were added.
+- All batches belong to one view, which is a leader and its term. Until they are resolved, nothing is proposed
+  or forwarded in another view, so a client's commands cannot overtake each other.
+- A batch that was rejected entirely has no entry. Its rejections are confirmed by a ReadIndex round, or by
+  applying any entry that was proposed later (see `resplock.node.refusals`).
+- A batch is returned only if it certainly never takes effect: its entry was overwritten, or its leader
+  reports that it was not proposed.
+- In that case, no later batch of the view takes effect either: the later entries cannot be in the log, and a
+  deposed leader accepts no more batches. So all later batches are returned too, and each client's commands
+  are resubmitted in order. Only after a broken link can later messages reach a leader that earlier ones did
+  not; `outcomes` preserves the order in that case.
 """
 
 from __future__ import annotations
@@ -51,7 +51,7 @@ class Pipeline:
     )
 
     def __init__(self, answers: Answers, waiters: Waiters) -> None:
-        """`answers` receives the results, except for those of clients that have to wait for a lock."""
+        """answers: receives all results except those of commands that block, which go to `waiters`."""
         self.batches: list[Batch] = []
         self._answers = answers
         self._waiters = waiters
@@ -59,10 +59,11 @@ class Pipeline:
         self.commands = 0
         """The number of commands in the pipeline."""
         self.returned: list[Batch] = []
-        """Batches that may be proposed again, in order."""
+        """The batches that are ready for resubmission, in order."""
         self.is_returning = False
-        """Whether batches are to be returned once those before them are answered. No later commands may leave
-        until then: they would take effect first."""
+        """Whether some batches will be returned once the earlier ones are resolved. Until then, no newer
+        command may be proposed or forwarded, because it would take effect first.
+        """
 
     def __bool__(self) -> bool:
         return bool(self.batches)
@@ -74,14 +75,14 @@ class Pipeline:
 
     @property
     def serial(self) -> int:
-        """The number of the message whose answer the oldest batch waits for; 0 if it waits for no other
-        node."""
+        """The serial number of the message that forwarded the oldest batch; 0 if there is none."""
         return self.batches[0].serial if self.batches else 0
 
     @property
     def changing_clients(self) -> set[Client | None]:
-        """The clients with unresolved commands that may change something. What they ask next must not be
-        decided before these."""
+        """The clients with unresolved commands that may modify the state. Their next commands must not be
+        evaluated before those.
+        """
         return {
             client for batch in self.batches if not batch.read_id for client, _ in batch.clients
         }
@@ -111,13 +112,12 @@ class Pipeline:
     def refused_without_entry(
         self, batch: Batch, leader_id: NodeId, term: Term, read_id: int
     ) -> None:
-        """Add a batch that this node has refused as a whole, if the ReadIndex round of `read_id` confirms
-        that."""
+        """Add a batch that this leader rejected entirely, pending the ReadIndex round `read_id`."""
         batch.leader_id, batch.term, batch.read_id = leader_id, term, read_id
         self._add(batch)
 
     def refused(self, batch: Batch, result: Result) -> None:
-        """Refuse a batch, and with it the earlier ones that are about to be returned."""
+        """Reject a batch with `result`, along with the earlier batches that were about to be returned."""
         for earlier in self.batches:
             if earlier.is_returned:
                 earlier.is_returned = False
@@ -126,7 +126,7 @@ class Pipeline:
         self.answer_in_turn(batch, batch.all(result))
 
     def answer_in_turn(self, batch: Batch, results: Sequence[Result]) -> None:
-        """Add a batch that is not proposed, to answer it after the answers to earlier batches."""
+        """Add a batch that is not proposed, so that its results follow those of all earlier batches."""
         batch.results = results
         if self.batches:
             batch.leader_id, batch.term = self.view
@@ -141,11 +141,10 @@ class Pipeline:
     # --- resolving --------------------------------------------------------------------------------
 
     def take(self, entry: Entry) -> Batch | None:
-        """Return the batch that became `entry`, which is being applied; None if it is not this node's.
+        """Return the batch that this node proposed as `entry`, which is being applied, or None.
 
-        If another entry has taken the place of the oldest batch's, that batch will never be applied, and
-        all are returned. An entry of a later term settles what was forwarded. Must not be called when the
-        pipeline is empty.
+        If another entry has overwritten the oldest batch's entry, all batches are returned for resubmission.
+        An entry of a later term resolves the forwarded batches. The pipeline must not be empty.
         """
         batch = self.batches[0]
         if batch.serial:
@@ -164,7 +163,7 @@ class Pipeline:
         return None
 
     def applied(self, batch: Batch, results: Sequence[Result]) -> None:
-        """Answer the batch that `take` has returned."""
+        """Deliver the results of the oldest batch, whose entry has just been applied."""
         self.pop()
         self._answer(batch, results, is_applied=True)
         self.counts.successful += len(results)
@@ -172,15 +171,14 @@ class Pipeline:
             self.settle()
 
     def confirmed(self, read_id: int) -> None:
-        """Answer refusals, now that the ReadIndex round of `read_id` has shown that the node led when it
-        refused."""
+        """Deliver the rejections for which the ReadIndex round `read_id` has confirmed the leadership."""
         self._prove([batch for batch in self.batches if batch.read_id == read_id != 0])
 
     def confirmations_lost(self) -> None:
-        """Return the refused batches at the end of the pipeline: their ReadIndex rounds were lost with the
+        """Resubmit the rejected batches at the end of the pipeline, whose ReadIndex rounds were lost with the
         leadership.
 
-        Other refused batches are confirmed by an entry behind them, or returned with it.
+        Other rejected batches are confirmed by a later entry, or resubmitted with it.
         """
         count = 0
         for batch in reversed(self.batches):
@@ -191,8 +189,9 @@ class Pipeline:
             self.return_from(len(self.batches) - count)
 
     def answered(self, serial: int, results: Sequence[Result]) -> None:
-        """Take the leader's answer to a forwarded batch. It answers in order, so missing earlier answers
-        were lost."""
+        """Handle the leader's reply to a forwarded batch. Replies come in order, so any missing earlier reply
+        was lost.
+        """
         position = self.position_of(serial)
         if position == _NOWHERE:
             return
@@ -206,9 +205,9 @@ class Pipeline:
         self.settle()
 
     def found(self, origin: Origin, outcomes: Sequence[Result]) -> None:
-        """Take the outcomes of a forwarded batch from its entry, which this node is applying.
+        """Record the outcomes of a forwarded batch from its entry, which this node is applying.
 
-        outcomes: those of the whole entry.
+        outcomes: the outcomes of the whole entry.
         """
         position = self.position_of(origin.serial)
         if position == _NOWHERE:
@@ -229,8 +228,11 @@ class Pipeline:
             self.settle()
 
     def _answers_lost(self, position: int) -> None:
-        """Resolve the batches before this one, whose answers were lost, as far as the log can tell their fate
-        already. The others are InDoubt, unless it will."""
+        """Handle the lost replies to the batches before `position`.
+
+        If the batch at `position` is applied, the log has settled their outcomes. Otherwise, the batches that
+        the log will not identify get `InDoubt`.
+        """
         if self.batches[position].is_applied:
             self._resolve(position)
             return
@@ -239,30 +241,32 @@ class Pipeline:
                 earlier.results = earlier.all(InDoubt())
 
     def _resolve(self, count: int) -> None:
-        """Resolve the oldest batches, whose fate is settled; see `outcomes`."""
+        """Resolve the oldest `count` batches, whose outcomes are final; see `outcomes`."""
         batches = self.batches
         self.batches = [*resolve(batches[:count], batches[count:]), *batches[count:]]
         self.settle()
 
     def position_of(self, serial: int) -> int:
-        """Return the position of the forwarded batch with this serial, or _NOWHERE."""
+        """Return the position of the forwarded batch with this serial number, or `_NOWHERE`."""
         for position, batch in enumerate(self.batches):
             if batch.serial == serial != 0:
                 return position
         return _NOWHERE
 
     def rejected(self, serial: int) -> Batch | None:
-        """Return a forwarded batch that its leader has not proposed, with all later ones. The result is
-        None if the batch was resolved before."""
+        """Resubmit a forwarded batch that the leader did not propose, and all later ones.
+
+        Return that batch, or None if it was already resolved.
+        """
         batch = self.find(serial)
         if batch is not None:
             self.return_from(self.batches.index(batch))
         return batch
 
     def mark_in_doubt(self, *, but_for_named: bool = False) -> None:
-        """Answer InDoubt to all unresolved batches, because their outcome will not be known in time.
+        """Resolve all pending batches as `InDoubt`, because their outcome will not be known in time.
 
-        but_for_named: leave out those whose fate this node's log will show.
+        but_for_named: keep waiting for the batches whose outcome the local log will show.
         """
         for batch in self.batches:
             if batch.results is None and not batch.is_returned:
@@ -271,10 +275,11 @@ class Pipeline:
         self.settle()
 
     def distrust_table(self) -> None:
-        """Take no more outcomes from this node: only the leader can tell those of forwarded batches now.
+        """Stop using outcomes from the local state. Only the leader can resolve forwarded batches now.
 
-        What this node has refused as the leader is InDoubt. It must not be returned, because this node may go
-        on leading, and other nodes would submit their later commands to it again, too.
+        Unconfirmed rejections that this node made as the leader become `InDoubt`. They must not be
+        resubmitted, because this node may remain the leader, and peers would resend their later commands to
+        it too.
         """
         for batch in self.batches:
             batch.is_named = False
@@ -283,8 +288,9 @@ class Pipeline:
         self.settle()
 
     def mark_in_doubt_through(self, index: Index) -> None:
-        """Answer InDoubt to the batches with entries up to `index`: they came with a snapshot, which does
-        not show their outcomes. Only the leader can tell those of forwarded ones now."""
+        """Resolve the batches with entries up to `index` as `InDoubt`, because a snapshot covers them and
+        does not show their outcomes. Only the leader can resolve forwarded batches now.
+        """
         for batch in self.batches:
             batch.is_named = False
         for batch in self.batches:
@@ -299,7 +305,7 @@ class Pipeline:
         self.settle()
 
     def find(self, serial: int) -> Batch | None:
-        """Return the forwarded batch with this serial if it is unresolved."""
+        """Return the forwarded batch with this serial number, or None if it is already resolved."""
         position = self.position_of(serial)
         if position != _NOWHERE:
             batch = self.batches[position]
@@ -308,7 +314,7 @@ class Pipeline:
         return None
 
     def return_from(self, position: int) -> None:
-        """Return all batches from this position on, the refused ones included: none of them takes effect."""
+        """Resubmit all batches from `position` on, including rejected ones. None of them takes effect."""
         for batch in islice(self.batches, position, None):
             batch.is_returned = True
             batch.results = None
@@ -316,7 +322,7 @@ class Pipeline:
         self.settle()
 
     def settle(self) -> None:
-        """Remove the oldest batches that are resolved, and answer or return them."""
+        """Remove the resolved batches at the front, and deliver their results or resubmit them."""
         while self.batches:
             batch = self.batches[0]
             if batch.is_returned:

@@ -1,12 +1,11 @@
-"""Queries on the leader: one ReadIndex round for all queries of a turn, and no answer shows an overdue
-hold.
+"""Linearizable reads on the leader, with one ReadIndex round for all queries of a turn.
 
-Pure. A query is answered from the applied state, once a quorum has confirmed the leader after the query was
-submitted (thesis 6.4). If the query meets a hold that has expired by the clock, but not in the log, it is
-answered after an entry has ended that hold. So once one client has seen a hold end, it has ended for all
-clients.
+Pure. A query is evaluated on the applied state once a quorum has confirmed the leader after the query was
+submitted (Raft thesis, section 6.4). A hold is overdue if it has expired by the clock but not yet in the log.
+A query that would see an overdue hold is deferred until an entry has ended that hold. So once one client has
+seen a hold expire, it has expired for all clients.
 
-Invariant: the answers to one client are in the order of its queries.
+Invariant: each client gets its results in the order of its queries.
 """
 
 from __future__ import annotations
@@ -34,31 +33,31 @@ Asked: TypeAlias = tuple[Client, Query]
 
 @final
 class Reads:
-    """The unanswered queries of one node."""
+    """The outstanding queries of one node."""
 
     __slots__ = ("_deferred", "_rounds", "_serial", "asked", "faults")
 
     def __init__(self) -> None:
         self.asked: list[Asked] = []
-        """Queries that wait for the next round of this node, or to be forwarded to the leader."""
+        """The queries that wait for the next ReadIndex round, or to be forwarded to the leader."""
         self._rounds: dict[int, list[Asked]] = {}
         self._serial = 0
         self._deferred: dict[Client, deque[tuple[Query, StampMs]]] = {}
         self.faults: list[Exception] = []
-        """Unexpected errors that the runtime has not logged yet."""
+        """Internal errors that the runtime has not logged yet."""
 
     @property
     def are_waiting(self) -> bool:
-        """Whether any query is unanswered."""
+        """Whether any query is outstanding."""
         return bool(self.asked or self._rounds or self._deferred)
 
     @property
     def are_deferred(self) -> bool:
-        """Whether any query waits for an overdue hold to be ended."""
+        """Whether any query is waiting for an entry to end an overdue hold."""
         return bool(self._deferred)
 
     def withdraw(self, is_withdrawn: Callable[[Client], bool]) -> list[Client]:
-        """Forget the queries of some clients, and return the client of each of them."""
+        """Drop the queries of the clients that match `is_withdrawn`. Return one client per dropped query."""
         withdrawn: list[Client] = []
         for asked in (self.asked, *self._rounds.values()):
             withdrawn += [client for client, _ in asked if is_withdrawn(client)]
@@ -68,14 +67,15 @@ class Reads:
         return withdrawn
 
     def start(self, core: RaftCore) -> None:
-        """Begin a ReadIndex round for all queries since the last turn."""
+        """Start one ReadIndex round for all queued queries."""
         if core.read_index(self._serial + 1):
             self._serial += 1
             self._rounds[self._serial], self.asked = self.asked, []
 
     def prove(self, core: RaftCore) -> int:
-        """Begin a ReadIndex round without queries, to confirm that this node leads. Return its read id, or
-        0 if no round can begin now."""
+        """Start a ReadIndex round without queries, to confirm this node's leadership. Return the read ID, or
+        0 if no round can start now.
+        """
         if not core.read_index(self._serial + 1):
             return 0
         self._serial += 1
@@ -84,11 +84,11 @@ class Reads:
     def finish(
         self, read: ReadState, table: LockTable, stamp_ms: StampMs, answers: Answers
     ) -> list[LockName] | None:
-        """Answer the queries of a round. Return the locks to settle for those that met an overdue hold;
-        None if no query did.
+        """Evaluate the queries of a confirmed round, and defer those that would see an overdue hold.
 
-        There are at most limits.SETTLED_AT_ONCE locks, each once. Every entry ends some overdue holds, so
-        queries about other locks are answered a little later.
+        Return the overdue locks to expire with `Settle`, or None if no query saw any. The list has no
+        duplicates and at most `limits.SETTLED_AT_ONCE` names. Every entry ends some overdue holds, so queries
+        about the remaining locks complete slightly later.
         """
         names: dict[LockName, None] = {}
         any_overdue = False
@@ -104,7 +104,7 @@ class Reads:
         return list(names) if any_overdue else None
 
     def finish_deferred(self, table: LockTable, stamp_ms: StampMs, answers: Answers) -> None:
-        """Answer queries that waited for overdue holds, if these have been ended."""
+        """Evaluate the deferred queries whose overdue holds have ended."""
         for client in list(self._deferred):
             waiting = self._deferred[client]
             while waiting and not _is_overdue(table, *waiting[0]):
@@ -114,7 +114,7 @@ class Reads:
                 del self._deferred[client]
 
     def answer(self, table: LockTable, query: Query, stamp_ms: StampMs) -> Result:
-        """Do what the function does. An unexpected error concerns only this query, which changes nothing."""
+        """Evaluate a query. An internal error fails only this query, because a query modifies nothing."""
         try:
             return answer(table, query, stamp_ms)
         except Exception as error:  # noqa: BLE001 - the runtime logs it
@@ -123,12 +123,12 @@ class Reads:
             return CommandError(f"an unexpected error, which is a fault of resplock: {what}")
 
     def lose(self, read_ids: Iterable[int]) -> None:
-        """Submit the queries of lost rounds again, in front of newer ones."""
+        """Requeue the queries of lost rounds, ahead of newer ones."""
         again = [asked for read_id in read_ids for asked in self._rounds.pop(read_id, ())]
         self.asked[:0] = again
 
     def lose_all(self) -> None:
-        """Submit all queries again in their old order, because this node does not lead any more."""
+        """Requeue all started queries in their original order, because this node cannot complete them."""
         deferred = [
             (client, query) for client, waiting in self._deferred.items() for query, _ in waiting
         ]
@@ -138,7 +138,7 @@ class Reads:
 
 
 def answer(table: LockTable, query: Query, stamp_ms: StampMs) -> Result:
-    """Return the answer from applied state, or the query's error."""
+    """Evaluate a query on the applied state. Return a `CommandError` instead of raising it."""
     try:
         return queries.answer(table, query, stamp_ms)
     except CommandError as refused:
@@ -146,8 +146,7 @@ def answer(table: LockTable, query: Query, stamp_ms: StampMs) -> Result:
 
 
 def _is_overdue(table: LockTable, query: Query, stamp_ms: StampMs) -> bool:
-    """Return whether the query meets a hold that has expired by the clock and was not ended by an entry
-    yet."""
+    """Return whether the query would see a hold that has expired by the clock but not yet in the log."""
     names = names_in(query)
     if not names:
         return table.end_due(stamp_ms)
@@ -157,7 +156,7 @@ def _is_overdue(table: LockTable, query: Query, stamp_ms: StampMs) -> bool:
 def _add_overdue(
     names: dict[LockName, None], table: LockTable, query: Query, stamp_ms: StampMs
 ) -> None:
-    """Add the query's overdue locks to those that are to be settled, as far as there is room."""
+    """Add the query's overdue locks to `names`, up to `limits.SETTLED_AT_ONCE` in total."""
     for name in names_in(query):
         if len(names) >= limits.SETTLED_AT_ONCE:
             return

@@ -1,17 +1,18 @@
-"""Tries that the leader refuses without a log entry.
+"""The fast path for contended locks: the leader rejects a failing acquire without a log entry.
 
-Pure. A try is a command that changes nothing when it finds the lock held, or a script that finds nothing to
-do. Such a try is a read: the leader answers what `apply` would answer from the state that it has applied, if
+Pure. A "try" is a command that changes nothing if it finds the lock held, such as LOCK.ACQUIRE or SET NX, or
+a script that finds nothing to do. A failing try is really a read, so the leader computes its result with a
+dry run on the applied state, provided that:
 
-- it has applied every entry whose outcome any client may know (`RaftCore.has_applied_all`);
-- none of the locks that the try names has an overdue end, by the replicated clock as of now;
-- the try is a leading try: no earlier command of its client that may change something is unresolved,
-  because a client's commands take effect in order. Only a follower knows what is unresolved of its own
-  clients, so it names the leading tries in `Forward.leading_tries`;
-- a quorum confirms afterwards that this node led. A batch that is refused as a whole has a ReadIndex round
-  of its own. The refusals of any other batch are sent when its entry is applied, which proves the same: a
-  log that holds an entry of this term, appended after the refusal, cannot hold anything that the leader of
-  a later term committed before the refusal.
+- The leader has applied every entry whose outcome any client may know (`RaftCore.has_applied_all`).
+- None of the try's locks has an overdue deadline by the current replicated time.
+- The try is a "leading try": its client has no earlier unresolved command that may modify the state, because
+  a client's commands take effect in order. Only a follower knows this about its own clients, so it marks
+  their leading tries in `Forward.leading_tries`.
+- A quorum confirms the leadership afterward. A batch that is rejected entirely gets its own ReadIndex round.
+  For any other batch, the rejections are sent when its entry is applied, which proves the same: a log with an
+  entry of this term, appended after the rejection, cannot contain anything that a later leader committed
+  before the rejection.
 
 All other tries are proposed.
 """
@@ -35,7 +36,7 @@ from resplock.types import StampMs
 
 @final
 class Refusals:
-    """Refuses tries on the leader, and counts those that the totals in the log do not include yet."""
+    """Rejects tries on the leader, and counts the rejections that the replicated totals still lack."""
 
     __slots__ = (
         "_contended_ms",
@@ -54,22 +55,22 @@ class Refusals:
         self._pipeline = pipeline
         self._reads = reads
         self.uncounted = 0
-        """Tries that were refused since `take_uncounted`."""
+        """The number of tries rejected since the last `take_uncounted`."""
         self._counted_ms = 0
         self._seen = 0
         self._contended_ms = 0
-        """When a try was last known to be refused, with or without an entry."""
+        """The replicated time of the last known rejection, with or without a log entry."""
         self.use(table)
 
     def use(self, table: LockTable) -> None:
-        """Answer from this table from now on."""
+        """Switch to a new state machine."""
         self._table = table
         self._dry_run = DryRun(table)
 
     def refuse(self, batch: Batch, stamp_ms: StampMs) -> bool:
-        """Refuse the leading tries of a batch that would change nothing.
+        """Reject the leading tries of a batch that would change nothing.
 
-        Return whether these are the whole batch, so that there is nothing to propose.
+        Return whether the whole batch was rejected, so that there is nothing to propose.
         """
         core = self._core
         if not core.has_applied_all or not self._is_worthwhile(batch, stamp_ms):
@@ -89,14 +90,14 @@ class Refusals:
         return True
 
     def count(self) -> None:
-        """Count the tries that were refused in the last batch, now that they are certain to be answered."""
+        """Count the last batch's rejections, once it is certain that they will be used."""
         self.uncounted += self._dry_run.totals.refusals
 
     def take_uncounted(self, stamp_ms: StampMs) -> int:
-        """Return how many refusals to add to the totals in the log now: 0 until REFUSALS_TOLD_EVERY_MS has
-        passed since the last time.
+        """Return the number of rejections to add to the replicated totals now. It is 0 until
+        `REFUSALS_TOLD_EVERY_MS` has passed since the last report.
 
-        Refusals that are not in the log when their leader is lost are never counted.
+        Rejections that are still unreported when the leader fails are never counted.
         """
         if stamp_ms - self._counted_ms < limits.REFUSALS_TOLD_EVERY_MS:
             return 0
@@ -104,7 +105,7 @@ class Refusals:
         return uncounted
 
     def _is_worthwhile(self, batch: Batch, stamp_ms: StampMs) -> bool:
-        """Return whether a search for tries to refuse is likely to pay off: see limits.SEARCHED_ALWAYS."""
+        """Return whether searching the batch for tries is likely to pay off: see `limits.SEARCHED_ALWAYS`."""
         refusals = self._table.totals.refusals + self.uncounted
         if refusals != self._seen:
             self._seen, self._contended_ms = refusals, stamp_ms
@@ -114,8 +115,8 @@ class Refusals:
 
 
 def leading_tries_of(batch: Batch, pipeline: Pipeline, table: LockTable) -> LeadingTries:
-    """Return the leading tries of a batch, but for those that a quick look expects to succeed."""
-    looked: list[tuple[int, int, int]] = []  # position of the share, first operation, count
+    """Return the leading tries of a batch, except those that a quick check expects to succeed."""
+    looked: list[tuple[int, int, int]] = []  # (share, first operation, count)
     tries: list[tuple[int, int]] = []
     begin = 0
     operations = batch.operations
@@ -133,15 +134,16 @@ def leading_tries_of(batch: Batch, pipeline: Pipeline, table: LockTable) -> Lead
 
 
 def _within_share(tries: LeadingTries, begin: int, count: int) -> LeadingTries:
-    """Return a peer's leading tries by their positions in the whole batch, in which its share begins at
-    `begin` and has `count` commands."""
+    """Convert a peer's leading tries to positions in the whole batch, in which the peer's `count` commands
+    start at `begin`.
+    """
     return tuple((begin + at, number) for at, number in tries if at + number <= count)
 
 
 def first_of_their_clients(
     batch: Batch, pipeline: Pipeline, shares: Sequence[tuple[int, int, int]]
 ) -> LeadingTries:
-    """Return those of the shares that have no unresolved command of the same client before them."""
+    """Return (position, count) for each share whose client has no earlier unresolved command."""
     changing = pipeline.changing_clients
     firsts = {client: share for share, (client, _) in reversed(list(enumerate(batch.clients)))}
     return tuple(
@@ -154,9 +156,9 @@ def first_of_their_clients(
 def refused_tries(
     batch: Batch, tries: LeadingTries, dry_run: DryRun, stamp_ms: StampMs
 ) -> Mapping[int, Answer]:
-    """Return the answers to the leading tries that change nothing, by position in the batch.
+    """Return the results of the leading tries that change nothing, by position in the batch.
 
-    Of each client these end before the first command that may change something.
+    For each client, the dry run stops at the first command that may modify the state.
     """
     dry_run.begin(stamp_ms)
     answers: dict[int, Answer] = {}
@@ -164,7 +166,7 @@ def refused_tries(
         for position in range(begin, begin + count):
             try:
                 answer = dry_run.answer(batch.operations[position])
-            except Exception:  # noqa: BLE001 - it comes again when the command is applied: see `fitness`
+            except Exception:  # noqa: BLE001 - the error recurs when the command is applied: see `fitness`
                 answer = None
             if answer is None:
                 break

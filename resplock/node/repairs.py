@@ -1,11 +1,12 @@
-"""The leader's table for members that cannot use their own (`fitness`), one after the other.
+"""Resyncs members with unusable state (`fitness`) from the leader's snapshot.
 
-Pure. This is the leader's work, once a comparison has found which tables are right. A leader whose own table
-is wrong hands over first. It tells a member from which moment on to wait, and takes a snapshot at the same
-place in the log. The member asks for that until it has it.
+Pure, and runs on the leader. Once a consistency check has found the correct state, diverged members are
+resynced one at a time. A leader that has diverged itself transfers leadership first. The leader tells the
+member at which replicated time to stop applying, and takes a snapshot at the same log position. The member
+requests that snapshot until it arrives.
 
-Invariant: no table is replaced unless a majority holds the same as the leader, or an operator has said that
-the leader is right.
+Invariant: a diverged state is replaced only if a majority is consistent with the leader, or an operator has
+declared the leader's state correct.
 """
 
 from __future__ import annotations
@@ -28,7 +29,7 @@ _PURPOSE = "snapshot"
 
 @final
 class Repairs:
-    """The repairs that a node makes while it leads."""
+    """Schedules the resyncs of other members from this node's snapshot."""
 
     __slots__ = (
         "_awaited",
@@ -61,21 +62,21 @@ class Repairs:
         self._fitness = fitness
         self._now_ms = 0
         self._last: Finding | None = None
-        """The last finding that was acted on."""
+        """The last check result that was acted on."""
         self._recipients: list[NodeId] = []
         self.repaired: NodeId | None = None
-        """The member that gets this node's table."""
+        """The diverged member that is being resynced."""
         self._unfit_ms: dict[NodeId, int] = {}
-        """When members last said that they cannot use their tables."""
+        """The local time at which each member last reported an unusable state."""
         self._wishes: dict[NodeId, TableWanted] = {}
-        """What they have asked for, and not got yet."""
+        """The resync requests that have not been served yet."""
         self._awaited: set[NodeId] = set()
-        """Those for whom a snapshot is being taken."""
+        """The members for which a snapshot is being taken."""
         self.needs_snapshot = False
-        """Whether a member waits for a snapshot that is still to be taken."""
+        """Whether a snapshot must be taken, usually because a member is waiting for it."""
 
     def stop(self) -> None:
-        """Forget everything, because this node does not lead any more."""
+        """Reset after a loss of leadership."""
         self._last = self.repaired = None
         self.needs_snapshot = False
         self._unfit_ms.clear()
@@ -85,20 +86,20 @@ class Repairs:
         self._moments.cancel(_PURPOSE)
 
     def take_recipients(self) -> list[NodeId]:
-        """Return the members to which to send the newest snapshot."""
+        """Return the members that need the newest snapshot, and clear the list."""
         recipients, self._recipients = self._recipients, []
         return recipients
 
     def ask(self, pending: PendingRequest, request: CompareTables) -> None:
-        """Compare the tables for an operator. If this node's is right in his eyes, it is used again."""
+        """Handle RAFT.COMPARE. If the operator trusts this node, first mark its state as usable again."""
         if request.trusted == self._core.id:
             self._fitness.trust()
         self._comparison.ask(pending, request)
 
     def hand_over(self, now_ms: int) -> None:
-        """Transfer the leadership to a member whose table can be used, as far as this node knows.
+        """Transfer leadership to a voter that is not known to have an unusable state.
 
-        One whose table is known to be right comes first: the others may run 0.3.0, and were not compared.
+        Prefer a voter whose state was verified: the others may run 0.3.0, which the check excludes.
         """
         core, found = self._core, self._comparison.last
         if core.is_transferring:
@@ -118,13 +119,13 @@ class Repairs:
                 return
 
     def tick(self, now_ms: int, clock_ms: int) -> None:
-        """Act on what the last comparison has found."""
+        """Act on the result of the last consistency check, once."""
         found = self._comparison.last
         if found is None or found is self._last:
             return
         self._last = found
         if any(self.repaired in group for group in found.groups) or self._is_gone(self.repaired):
-            self.repaired = None  # otherwise it still waits
+            self.repaired = None  # otherwise it is still waiting for the snapshot
         if not found.is_decided:
             return
         if self._core.id in found.differing:
@@ -139,7 +140,7 @@ class Repairs:
         return id is not None and id not in self._peers.links
 
     def _judge(self, id: NodeId, found: Finding, clock_ms: int) -> None:
-        """Tell a member whether its table is right, and have it wait for another one if not."""
+        """Send a member its verdict. If it has diverged and may resync now, schedule the snapshot."""
         link = self._peers.links.get(id)
         if link is None or not link.release:
             return
@@ -158,22 +159,22 @@ class Repairs:
         self.needs_snapshot = True
 
     def wanted(self, id: NodeId, message: TableWanted) -> None:
-        """Take the request of a member, or of a leader that stands still while this node may not."""
+        """Record a resync request from a member, or from a stuck leader that this node may be ahead of."""
         core = self._core
         if message.term == core.term and (core.is_leader or id == core.leader_id):
             self._unfit_ms[id] = self._now_ms
             self._wishes[id] = message
 
     def forget(self, id: NodeId) -> None:
-        """Note that a member can use its own table."""
+        """Record that a member's state is usable again."""
         self._unfit_ms.pop(id, None)
         self._wishes.pop(id, None)
         self._awaited.discard(id)
 
     def grant(self, now_ms: int, snapshot_index: int) -> None:
-        """Let time pass: give members the tables that they have asked for, as soon as this node has them.
+        """Serve the pending resync requests, and order a new snapshot where the newest is too old.
 
-        snapshot_index: that of this node's newest snapshot.
+        snapshot_index: the index of this node's newest snapshot.
         """
         self._now_ms = now_ms
         if not self._wishes or not self._fitness.has_right_table:
@@ -182,7 +183,7 @@ class Repairs:
         for id, wish in list(self._wishes.items()):
             skipped = wish.failure.skipped if wish.failure is not None else None
             if skipped is not None and core.skips.has(skipped[0], core.commit_index):
-                del self._wishes[id]  # it can go on by itself
+                del self._wishes[id]  # the member recovers by itself
             elif wish.failure is None and (id != self.repaired or not wish.is_waiting):
                 del self._wishes[id]
                 if self._comparison.last is None:
@@ -196,6 +197,6 @@ class Repairs:
                 self.needs_snapshot = True
 
     def sent(self, id: NodeId) -> None:
-        """Note that a member has the snapshot: compare again."""
+        """Record that a member has received the snapshot, and verify its resync with a new check."""
         if id == self.repaired:
             self._comparison.hurry(self._now_ms)

@@ -1,7 +1,7 @@
-"""Applies entries for what they do to a lock table, without any clients.
+"""Replays log entries on a state machine, without producing results for clients.
 
-Pure. A node that could not apply an entry has a table that is half changed. `Rebuilding` makes it anew, from
-the last snapshot and the log behind that.
+Pure. An apply error leaves the state partially modified. `Rebuilding` reconstructs it from the last snapshot
+and the entries after it.
 """
 
 from __future__ import annotations
@@ -19,14 +19,14 @@ from resplock.types import Index
 
 _PAGE_BYTES = 1 << 20
 NOTHING: Final = NameOrigins()
-"""What takes the place of a command that is left out."""
+"""The no-op that replaces a skipped or dropped command."""
 
 
 def operations_in(entry: Entry, skipped: Sequence[int]) -> tuple[list[Operation], Senders | None]:
-    """Return the commands of an entry, and who has sent them.
+    """Return the commands of an entry and their senders, with no-ops in place of skipped commands.
 
-    skipped: the positions of commands that are left out. Raises msgspec.DecodeError if the others cannot be
-    read.
+    skipped: the positions of the skipped commands. Raises `msgspec.DecodeError` if the entry cannot be
+    decoded, unless all its commands are skipped.
     """
     if len(skipped) > entry.last - entry.first:
         return [NOTHING] * len(skipped), None
@@ -37,14 +37,16 @@ def operations_in(entry: Entry, skipped: Sequence[int]) -> tuple[list[Operation]
 
 
 def blamed_for(error: Exception, entry: Entry, table: LockTable) -> Skipped | None:
-    """Return the commands without which an entry can perhaps be applied, after an error in `replay` or
-    `LockTable.apply`; None if no command is to blame."""
+    """Return the commands that caused an error in `replay` or `LockTable.apply`, or None if none did.
+
+    Skipping those commands may let the entry apply.
+    """
     if entry.kind is not EntryKind.BATCH:
         return None
     if entry.first <= table.applying <= entry.last:
         return Skipped(table.applying, table.applying)
     if isinstance(error, msgspec.MsgspecError):
-        return Skipped(entry.first, entry.last)  # its commands cannot be read
+        return Skipped(entry.first, entry.last)  # the entry cannot be decoded
     return None
 
 
@@ -57,7 +59,7 @@ def record_skips(table: LockTable, entry: Entry, skipped: Sequence[int]) -> None
 
 
 def replay(table: LockTable, entry: Entry, skipped: Sequence[int]) -> Generator[None]:
-    """Apply an entry to a table, and yield now and then. skipped: as for `operations_in`."""
+    """Apply an entry to `table`, yielding between pieces. skipped: as for `operations_in`."""
     operations, senders = (
         operations_in(entry, skipped) if entry.kind is EntryKind.BATCH else ([], None)
     )
@@ -72,22 +74,22 @@ def replay(table: LockTable, entry: Entry, skipped: Sequence[int]) -> Generator[
 
 
 class Rebuilding:
-    """A table that is being made, up to what its node has applied. No entry may be applied meanwhile."""
+    """A rebuild of the state up to the node's applied index. The node must apply no entry meanwhile."""
 
     def __init__(self, core: RaftCore, table: LockTable, index: int) -> None:
-        """table: that of a snapshot at `index`, which no later one has replaced."""
+        """table: loaded from the node's newest snapshot, which is at `index`."""
         self.table = table
         self.is_needless = False
-        """Whether the node has got another table meanwhile."""
+        """Whether the rebuild is obsolete, because the node's state or snapshot has changed meanwhile."""
         self._core = core
         self._skips = (
             core.skips.copy()
-        )  # a snapshot that is ready meanwhile lets the core forget some
+        )  # a snapshot that completes meanwhile makes the core drop old skips
         self._commit_index = core.commit_index  # later entries of the copy may still be truncated
         self._pieces = self._replay_all(index)
 
     def work(self, is_late: Callable[[], bool]) -> bool:
-        """Go on until `is_late` returns True, or there is nothing left to do. Return whether that is so."""
+        """Replay until `is_late` returns True or the rebuild is finished. Return whether it is finished."""
         return self.is_needless or all(not is_late() for _ in self._pieces)
 
     def _replay_all(self, index: int) -> Generator[None]:

@@ -1,10 +1,10 @@
-"""How much of the log a leader keeps behind its newest snapshot, for members that are not that far yet.
+"""Limits log compaction on the leader, to keep the entries that lagging members still need.
 
-Pure. A member that is sent a snapshot then needs all that was logged meanwhile. If newer snapshots had cut
-that off, it would need another one, and on a busy cluster with a slow network it would never catch up.
+Pure. A member that receives a snapshot then needs all entries logged during the transfer. If those were
+compacted, it would need another snapshot, and on a busy cluster with a slow network it would never catch up.
 
-Invariant: what is kept is at most limits.LOG_KEPT_SNAPSHOTS times what is logged between two snapshots. A
-member to which a snapshot takes longer than that could not keep up anyway.
+Invariant: the retained log is at most `limits.LOG_KEPT_SNAPSHOTS` times the bytes logged between two
+snapshots. A member whose transfer takes longer than that could not keep up anyway.
 """
 
 from __future__ import annotations
@@ -19,35 +19,36 @@ from resplock.types import Index, NodeId
 
 
 class Retention:
-    """What one node keeps of its log."""
+    """Computes how far one node's log may be compacted."""
 
     __slots__ = ("_bytes", "_core", "_earlier", "_sent")
 
     def __init__(self, core: RaftCore) -> None:
         self._core = core
         self._sent: dict[NodeId, Index] = {}
-        """The snapshots that are on their way to members."""
+        """The index of the snapshot that is being sent to each member."""
         self._earlier: deque[tuple[int, int]] = deque()
-        """The indexes of this node's snapshots, with the bytes that were logged up to them."""
+        """The index of each recent local snapshot, with the total bytes logged up to it."""
         self._bytes = 0
 
     def sending(self, id: NodeId, index: int) -> None:
-        """Note that a snapshot is being sent. One that is sent already goes on instead."""
+        """Record the start of a snapshot transfer. A transfer in progress continues and keeps its index."""
         self._sent.setdefault(id, Index(index))
 
     def sent(self, id: NodeId) -> None:
-        """Note that a transfer has ended."""
+        """Record the end of a snapshot transfer."""
         self._sent.pop(id, None)
 
     def begun(self, index: int, logged_bytes: int) -> None:
-        """Note that a snapshot at `index` is being taken, so many bytes of commands after the one before."""
+        """Record the start of a snapshot at `index`, `logged_bytes` after the previous one."""
         self._bytes += logged_bytes
         self._earlier.append((index, self._bytes))
 
     def dispensable(self, snapshot: int, interval_bytes: int) -> Index:
-        """Return up to where the log may be dropped, once a newer snapshot than this one is durable.
+        """Return the index up to which the log may be compacted once a newer snapshot is durable.
 
-        interval_bytes: how much is logged between two snapshots.
+        snapshot: the index of the current snapshot.
+        interval_bytes: the bytes logged between two snapshots.
         """
         room = limits.LOG_KEPT_SNAPSHOTS * interval_bytes
         while self._earlier and self._bytes - self._earlier[0][1] > room:
@@ -55,11 +56,11 @@ class Retention:
         first = self._earlier[0][0] if self._earlier else snapshot
         needed = [self._reached(progress) for progress in self._core.progress.values()]
         end = min([index for index in needed if index >= first], default=snapshot + 1)
-        # The entry at `end` stays: its term shows that the logs agree.
+        # Keep the entry at `end`: its term is needed for the log matching check.
         return Index(max(min(snapshot, end - 1), 0))
 
     def _reached(self, progress: Progress) -> Index:
-        """Return the index behind which a member needs the log; the end of the log for one that is away."""
+        """Return the index after which a member needs entries; the last index if the member is inactive."""
         if progress.id in self._sent:
             return self._sent[progress.id]
         if not is_active(self._core, progress):

@@ -1,12 +1,11 @@
-"""Marks `SET NX` commands that a client may repeat: the same value for the same key is the same request.
+"""Makes `SET NX` idempotent under a key prefix: the same key and value count as the same request.
 
-Pure. A client that does not hear whether `SET k token NX` was done sends it again, as many client libraries
-do by themselves, and is refused because of its own hold. An operator can declare that values under a prefix
-are unique to their client (`--retry-safe-prefix`). Then the repeated command gets the answer of the first
-one.
+Pure. Many client libraries automatically retry `SET k token NX` if the reply is lost, and the retry is then
+rejected because of the client's own hold. With `--retry-safe-prefix`, an operator declares that values under
+a prefix are unique per client. A retry then gets the same reply as the first attempt.
 
-The prefix is a setting of the node that the client is connected to, and `apply` knows no settings. So the
-node marks the commands before they are proposed or forwarded, and every replica obeys the mark.
+The prefix is a setting of the client's node, and `apply` must not depend on settings. So the node flags the
+commands before it proposes or forwards them, and every replica follows the flag.
 """
 
 from __future__ import annotations
@@ -19,7 +18,7 @@ from resplock.operations import Execute, Operation, SetString
 
 
 def mark_repeatable(batch: Batch, prefix: bytes) -> None:
-    """Mark the `SET NX` commands of this node's own clients for keys that begin with the prefix."""
+    """Flag the `SET NX` commands of local clients as repeatable if their key starts with `prefix`."""
     operations = batch.operations
     position = 0
     for client, count in batch.clients:

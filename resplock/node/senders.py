@@ -1,7 +1,7 @@
-"""Collects who has sent the commands of a batch, for its entry in the log.
+"""Collects the identities of the clients that sent a batch's commands, for its log entry.
 
-Pure. From feature level RELEASE_0_4 on, holds name their clients. Only the node that took a command knows its
-client, and may die, so it has to be in the log.
+Pure. From feature level RELEASE_0_4 on, a hold records its client. Only the node that received a command
+knows the client, and that node may fail, so the identity must be logged.
 """
 
 from __future__ import annotations
@@ -12,7 +12,7 @@ from resplock.operations import Operation, Release, Senders
 
 
 def senders_of(batch: Batch) -> Senders | None:
-    """Return the senders of the commands of a batch that are logged; None if nobody need be known."""
+    """Return the senders of a batch's logged commands, or None if no sender needs to be recorded."""
     if len(batch.clients) == 1 and not batch.refused:
         [(client, count)] = batch.clients
         if type(client) is RemoteBatch:
@@ -43,7 +43,7 @@ def senders_of(batch: Batch) -> Senders | None:
 
 
 def _of_one(client: Client | None, operation: Operation) -> bytes:
-    """Return who has sent one command. Of a release, which makes no hold, nobody need know it."""
+    """Return the sender of one command; empty for a release, which creates no hold."""
     if client is None or type(operation) is Release:
         return b""
     if type(client) is RemoteBatch:

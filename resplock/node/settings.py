@@ -11,23 +11,24 @@ from resplock import levels, limits
 
 
 class NodeSettings(msgspec.Struct, frozen=True):
-    """The settings of one node. None of them changes what `apply` does."""
+    """The settings of one node. None of them affects the result of `apply`."""
 
     snapshot_entries: int = 0
-    """The number of commands after which a snapshot is taken; 0 to go by the size of the table."""
+    """The number of commands between snapshots; 0 to derive it from the size of the state."""
     election_timeout_ms: int = limits.ELECTION_TIMEOUT_MS_DEFAULT
     redirects: bool = False
-    """Whether to answer -MOVED with the leader's address instead of forwarding commands to the leader."""
+    """Whether to reply -MOVED with the leader's address instead of forwarding commands."""
     retry_safe_prefix: bytes = b""
-    """The prefix of the keys for which `SET NX` may be repeated, see `retries`; empty for no keys."""
+    """The key prefix under which `SET NX` is idempotent (see `retries`); empty to disable."""
     newest_level: int = levels.NEWEST
-    """The newest feature level that this node knows."""
+    """The newest feature level that this node supports."""
     upgrade_after_ms: int = 0
-    """How long all members must have known a newer feature level before it is raised. If this is negative,
-    the level is raised only when an operator asks for it."""
+    """How long all members must have supported a newer feature level before it is raised. If negative, the
+    level is raised only at an operator's request.
+    """
 
     compare_every_ms: int = limits.COMPARED_EVERY_MS
-    """How often this node compares the tables of all members while it leads; 0 for never."""
+    """The interval between consistency checks while this node is the leader; 0 for no periodic checks."""
 
     @property
     def tick_ms(self) -> int:

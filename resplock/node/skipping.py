@@ -1,19 +1,20 @@
-"""Skips a command that no node can apply, so that the log goes on behind it.
+"""Skips a command that no node can apply, so that the cluster can apply the entries after it.
 
-Pure. This is the leader's work, when it cannot apply an entry itself. Each member that cannot either says so
-(`fitness`). If any member can, it takes the lead over, and the others get its table. Only if none can, the
-leader appends an entry that leaves out the command. Its client gets an error, and all others true answers.
+Pure, and runs on a leader that has failed to apply an entry. Every member that fails too reports its failure
+(`fitness`). If any member can apply the entry, it takes over leadership and the others resync from it. Only
+if none can does the leader append a SKIP entry. The skipped command's client gets an error, and all other
+clients get their normal results.
 
-One command is skipped and not its whole entry, which has those of other clients: they have done nothing
-wrong. Nobody was told anything of the entry, because it is answered as a whole. So it does not matter if
-another node stops at another command of it.
+Only the failing command is skipped, because its entry also contains other clients' valid commands. An entry's
+results are sent together, so no client has seen any of them. It therefore does not matter if another node
+fails on a different command of the same entry.
 
-Invariant: no command is skipped whose outcome anybody may have been told. That is certain if all members say
-that they have never applied the entry, and have been members since before it. Otherwise an operator has to
-decide.
+Invariant: the leader never skips a command on its own if a client may have seen its outcome. That is ruled
+out if all members report that they have never applied the entry, and the membership has not changed since the
+entry. Otherwise an operator must decide.
 
-A member that does not follow all the same, because it was missing when the operator decided, notices when it
-learns of the entry that skips the command: see `taint`.
+A member that did apply the command, because it was unreachable when the operator decided, detects this when
+it receives the SKIP entry: see `taint`.
 """
 
 from __future__ import annotations
@@ -38,7 +39,7 @@ from resplock.types import NodeId
 
 @final
 class Skipping:
-    """What the leader knows of an entry that it cannot apply."""
+    """Decides on the leader whether to skip a command that it cannot apply."""
 
     __slots__ = (
         "_answers",
@@ -60,21 +61,21 @@ class Skipping:
         self._upgrade = upgrade
         self._answers = answers
         self._reports: dict[NodeId, tuple[Peer, TableWanted]] = {}
-        """What members have said, with the links over which they did."""
+        """Each member's last failure report, with the link on which it arrived."""
         self._asked_ms = 0
         self._requests: list[PendingRequest] = []
 
     def report(self, link: Peer, message: TableWanted) -> None:
-        """Note what a member cannot apply."""
+        """Record a member's report of an entry that it cannot apply."""
         if message.failure is not None:
             self._reports[link.peer] = link, message
 
     def forget(self, id: NodeId) -> None:
-        """Note that a member can apply everything again."""
+        """Record that a member can apply entries again."""
         self._reports.pop(id, None)
 
     def ask(self, pending: PendingRequest, request: SkipCommand) -> None:
-        """Skip a command for an operator, who knows that nobody was told its outcome."""
+        """Handle RAFT.SKIP, with which an operator asserts that no client has seen the command's outcome."""
         refusal = self._refusal(request.index)
         if refusal:
             self._answers.append((pending.client, [CommandError(f"not skipped: {refusal}")]))
@@ -82,7 +83,7 @@ class Skipping:
             self._requests.append(pending)
 
     def _refusal(self, index: int) -> str:
-        """Return why an operator cannot skip this command; empty if he can."""
+        """Return why an operator may not skip the command at `index`; empty if it may be skipped."""
         failure = self._fitness.failure
         if failure is None:
             return "the leader can apply all commands"
@@ -91,13 +92,13 @@ class Skipping:
         return self._lack() or self._possible()
 
     def stop(self) -> list[PendingRequest]:
-        """Forget everything, because this node does not lead any more. Return the unanswered requests."""
+        """Reset after a loss of leadership, and return the pending requests."""
         self._reports.clear()
         unanswered, self._requests = self._requests, []
         return unanswered
 
     def tick(self, now_ms: int) -> None:
-        """Skip the command that no member can apply, if that is certain or an operator has said so."""
+        """Propose a SKIP entry if no member can apply the command, and the skip is safe or was requested."""
         failure, core = self._fitness.failure, self._core
         if self._requests:
             self._answer_requests()
@@ -106,7 +107,7 @@ class Skipping:
         if core.skips.has(failure.skipped[0], core.last_index):
             return
         if core.transferee in self._failures():
-            core.give_up_transfer()  # it cannot apply the entry either
+            core.give_up_transfer()  # the transferee is stuck too
         if now_ms - self._asked_ms >= limits.TABLE_WANTED_EVERY_MS:
             self._asked_ms = now_ms
             self._ask_for_table(failure)
@@ -115,18 +116,19 @@ class Skipping:
         core.propose_skip(Skipped(*failure.skipped))
 
     def _ask_for_table(self, failure: Failure) -> None:
-        """Ask a member for its table that has applied the entry, but cannot lead: it stands still at a later
-        one, or is a learner."""
+        """Request a snapshot from a member that may have applied the entry but cannot become the leader,
+        because it is stuck at a later entry or is a learner.
+        """
         known, links = self._failures(), self._peers.links
         learners = [member.id for member in self._core.configuration.learners]
         ahead = [id for id, other in known.items() if other.first > failure.first]
-        ahead.sort(key=lambda id: known[id].skipped is None)  # those may have no usable table
+        ahead.sort(key=lambda id: known[id].skipped is None)  # last: their state may be unusable
         for id in ahead or [id for id in learners if id in links and id not in known]:
             links[id].send(self._fitness.wish())
             return
 
     def _answer_requests(self) -> None:
-        """Answer the operators whose commands are skipped, or can be applied by now."""
+        """Reply to the RAFT.SKIP requests whose skip is committed, or is no longer allowed."""
         waiting = []
         for pending in self._requests:
             assert isinstance(pending.request, SkipCommand)
@@ -139,7 +141,7 @@ class Skipping:
         self._requests = waiting
 
     def obstacle(self) -> str:
-        """Return what keeps the leader from skipping the command by itself; empty if nothing does."""
+        """Return why the leader cannot skip the command on its own; empty if it can."""
         return self._lack() or self._possible() or self._doubt()
 
     @property
@@ -158,10 +160,10 @@ class Skipping:
                     return True
         return False
 
-    # --- what is known of the members ------------------------------------------------------------
+    # --- preconditions for a skip ----------------------------------------------------------------
 
     def _lack(self) -> str:
-        """Return why nothing can be skipped at all; empty if it can."""
+        """Return why no skip is possible, even for an operator; empty if one is."""
         failure = self._fitness.failure
         if failure is not None and failure.skipped is None:
             return "no command is to blame"
@@ -170,7 +172,7 @@ class Skipping:
         return ""
 
     def _failures(self) -> dict[NodeId, Failure]:
-        """Return what the other members cannot apply, as far as they are connected and have said so."""
+        """Return the failures that members have reported in this term, over their current links."""
         links, term = self._peers.links, self._core.term
         return {
             id: said.failure
@@ -179,7 +181,7 @@ class Skipping:
         }
 
     def _possible(self) -> str:
-        """Return which members may still apply the entry; empty if none can."""
+        """Return a message listing the connected members that may still apply the entry; empty if none."""
         own, known = self._fitness.failure, self._failures()
         assert own is not None
         stuck = {
@@ -191,7 +193,7 @@ class Skipping:
         return f"{listed(tuple(able))} may be able to apply it" if able else ""
 
     def _doubt(self) -> str:
-        """Return why somebody may have been told the outcome of the command; empty if nobody was."""
+        """Return why a client may have seen the command's outcome; empty if that is ruled out."""
         own, known = self._fitness.failure, self._failures()
         assert own is not None
         missing = [id for id in self._upgrade.peers() if id not in known]

@@ -30,7 +30,7 @@ from resplock.state.table import LockTable
 
 
 def find_taint(table: LockTable, index: int, skips: Skips, end: int) -> Skipped | None:
-    """Return commands that a table contains although an entry up to `end` skips them, or None.
+    """Return commands that `table` contains although an entry up to `end` skips them, or None.
 
     table: freshly loaded from the snapshot at `index`.
     """
@@ -58,7 +58,7 @@ class SnapshotTaint:
         """The commands that the snapshot in progress leaves out."""
 
     def loaded(self, table: LockTable, index: int) -> None:
-        """Note that the node starts to use `table`, which was loaded from the snapshot at `index`."""
+        """Record that the node starts to use `table`, which was loaded from the snapshot at `index`."""
         _assume_skipped(table, index, self._core.skips)
         self._index, self._left_out = index, set(table.skipped)
 
@@ -68,11 +68,11 @@ class SnapshotTaint:
             table.skipped.update(self._left_out)
 
     def begun(self, table: LockTable) -> None:
-        """Note that a snapshot of `table` is in progress."""
+        """Record that a snapshot of `table` is in progress."""
         self._in_progress = set(table.skipped)
 
     def taken(self, index: int) -> None:
-        """Note that the snapshot in progress is durable, and is the newest one."""
+        """Record that the snapshot in progress is durable, and is now the newest one."""
         self._index, self._left_out = index, self._in_progress
 
     def find(self, end: int) -> Skipped | None:

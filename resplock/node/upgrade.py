@@ -1,10 +1,10 @@
-"""Raises the feature level once every member runs a release that knows the next one.
+"""Decides when to raise the feature level after a rolling upgrade.
 
-Pure. This is the leader's work. Links tell which levels the peers know. They tell it only of the present
-process, so a node that is down holds the level back: it might come back with its old release. Once all
-members know a newer level, the leader waits for NodeSettings.upgrade_after_ms, in which the update can
-still be undone, or for an operator's RaiseLevel. Then it raises the level for good, as a change of the
-configuration.
+Pure; the leader makes the decision. Each peer announces the newest level that it supports in its handshake.
+That applies only to its current process, so a node that is down blocks the raise: it might come back with its
+old release. Once all members support a newer level, the leader waits for `NodeSettings.upgrade_after_ms`,
+during which a rollback is still possible, or for an operator's `RaiseLevel`. It then raises the level
+permanently, with a configuration change.
 """
 
 from __future__ import annotations
@@ -19,45 +19,46 @@ from resplock.types import NodeId
 
 @final
 class Upgrade:
-    """The levels that the linked peers know, and the time since which all members have known a newer one."""
+    """Tracks the levels that connected peers support, and since when all members support a newer one."""
 
     __slots__ = ("_after_ms", "_core", "_now_ms", "_ready_since_ms", "known", "newest", "releases")
 
     def __init__(self, core: RaftCore, newest: int, after_ms: int) -> None:
-        """newest: the newest level that this node knows. after_ms: how long all members must have known a
-        level before it is raised; negative to wait for an operator."""
+        """newest: the newest level that this node supports.
+        after_ms: how long all members must have supported a level before it is raised; negative to wait for
+        an operator.
+        """
         self._core = core
         self.newest = newest
         self._after_ms = after_ms
         self.known: dict[NodeId, int] = {}
         self.releases: dict[NodeId, str] = {}
-        """The release that each connected peer runs; empty for 0.3.0 and earlier ones."""
+        """The release of each connected peer; empty for 0.3.0 and older."""
         self._now_ms = 0
         self._ready_since_ms: int | None = None
 
     def hurry(self) -> None:
-        """Raise the level as soon as all members know it, because the cluster is new and has no update to
-        undo."""
+        """Raise the level without delay, because a new cluster has no upgrade to roll back."""
         self._after_ms = 0
 
     def linked(self, peer: NodeId, level: int, release: str) -> None:
-        """Note the newest level that a connected peer knows, and its release."""
+        """Record a connected peer's newest supported level and its release."""
         self.known[peer] = level
         self.releases[peer] = release
 
     def unlinked(self, peer: NodeId) -> None:
-        """Forget the level of a peer that is no longer connected: it may come back with another release."""
+        """Forget a disconnected peer's level, because it may come back with a different release."""
         self.known.pop(peer, None)
         self.releases.pop(peer, None)
 
     @property
     def agreed(self) -> int:
-        """The newest level that this node and every other member know; 0 while any member is not linked."""
+        """The newest level that all members support; 0 while any member is disconnected."""
         common = min([self.newest, *[self.known.get(id, 0) for id in self.peers()]])
         return levels.newest_up_to(common)
 
     def look(self, now_ms: int) -> bool:
-        """Return whether the leader must raise the level to `agreed` now. Must be called at every tick."""
+        """Return whether the leader must raise the level to `agreed` now. Must be called on every tick."""
         self._now_ms = now_ms
         is_ready = self.agreed > self._core.configuration.level
         if self._older():
@@ -68,12 +69,11 @@ class Upgrade:
         return is_ready and since_ms is not None and 0 <= self._after_ms <= now_ms - since_ms
 
     def former_releases(self) -> tuple[NodeId, ...]:
-        """Return the other members that may run 0.3.0 or an earlier release. One that is not connected may
-        come back with it."""
+        """Return the other members that may run 0.3.0 or older, which includes all disconnected ones."""
         return tuple([id for id in self.peers() if not self.releases.get(id)])
 
     def needed(self, what: str, level: int) -> str:
-        """Return the error for something that needs a later feature level than the one in force."""
+        """Return the error text for a feature, `what`, that needs a higher level than the current one."""
         outlook = self.outlook()
         if outlook is None:
             why = "`resplock status` shows which nodes run an earlier release"
@@ -84,18 +84,17 @@ class Upgrade:
         return f"{what} needs feature level {level}: {why}"
 
     def stop(self) -> None:
-        """Start the waiting time anew with the next leadership."""
+        """Reset the delay after a loss of leadership."""
         self._ready_since_ms = None
 
     def status(self) -> UpgradeStatus | None:
-        """Return what the next level waits for; None if there is no newer level, or this node does not
-        lead."""
+        """Return what the next level is waiting for; None if there is none or this node is not the leader."""
         return self.outlook() if self._core.is_leader else None
 
     def outlook(self) -> UpgradeStatus | None:
-        """Return what the next level waits for, as far as this node knows; None if there is no newer level.
+        """Return what the next level is waiting for, as far as this node knows; None if there is none.
 
-        Only the leader knows how long it waits.
+        Only the leader knows the remaining delay.
         """
         if self.newest <= self._core.configuration.level:
             return None
@@ -106,7 +105,7 @@ class Upgrade:
         return UpgradeStatus(self.newest, unlinked, self._older(), wait_ms)
 
     def _older(self) -> tuple[NodeId, ...]:
-        """Return the linked members whose release does not know the newest level."""
+        """Return the connected members that do not support the newest level."""
         return tuple(id for id in self.peers() if 0 < self.known.get(id, 0) < self.newest)
 
     def peers(self) -> list[NodeId]:

@@ -1,4 +1,4 @@
-"""What the next feature level waits for, in words.
+"""Describes, for operators, what the next feature level is waiting for.
 
 Pure.
 """
@@ -11,17 +11,16 @@ from resplock.types import NodeId
 
 
 class UpgradeStatus(msgspec.Struct, frozen=True):
-    """The state of the next feature level, as the leader knows it."""
+    """The leader's view of the progress toward the next feature level."""
 
     level: int
-    """The newest level that this leader knows, which is not in force yet."""
+    """The newest level that this leader supports, which is not yet in effect."""
     unlinked: tuple[NodeId, ...]
-    """Members that hold the level back because they are not connected."""
+    """The members that block the level because they are disconnected."""
     older: tuple[NodeId, ...]
-    """Members that hold the level back because their release does not know it."""
+    """The members that block the level because their release does not support it."""
     wait_ms: int | None
-    """How long until the level is raised automatically; None while it is held back, or waits for an
-    operator."""
+    """The time until the level is raised automatically; None while it is blocked or needs an operator."""
 
     @property
     def is_held_back(self) -> bool:
@@ -41,12 +40,12 @@ class UpgradeStatus(msgspec.Struct, frozen=True):
 
 
 def listed(ids: tuple[NodeId, ...]) -> str:
-    """Return some nodes as a part of a sentence."""
+    """Join node IDs with "and", for use in a message."""
     return " and ".join(ids)
 
 
 def _shown(wait_ms: int) -> str:
-    """Return a time in words, in the largest unit of which it has at least two."""
+    """Format a duration in the largest unit (hours, minutes, seconds) that gives a value of at least 2."""
     seconds = -(-wait_ms // 1000)
     for unit, length in (("hours", 3600), ("minutes", 60)):
         if seconds >= 2 * length:

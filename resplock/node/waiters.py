@@ -1,21 +1,22 @@
-"""Clients that wait in a lock's queue. Each is answered when its own node applies the end of its wait.
+"""Tracks local clients that are blocked in a lock's queue or in a blocking pop.
 
-Pure. An operation that has to wait has the result Blocked, which is delivered to nobody. Its wait ends once,
-with an `Ended` that has the same ticket and comes from applying an entry. Every replica applies it, and each
-node answers its own clients, whichever node leads by then.
+Pure. An operation that must wait gets the result `Blocked`, which is never delivered. Its ticket is the
+operation's log index. The wait ends exactly once, when applying an entry produces an `Ended` with the same
+ticket. Every replica applies that entry, and each node replies to its own clients, whichever node is the
+leader by then.
 
-- A follower may apply the end of a wait before it has the leader's answer, Blocked. It keeps the end until
-  that answer comes, or until it is known that none will.
-- A node does not see the end of a wait if it came with a snapshot. The client is told InDoubt, because it may
-  have been granted the lock.
-- A client is also told InDoubt if its wait has not ended long after its timeout: this node, or every node,
-  may be cut off.
-- So is everybody who waits while the table of this node cannot be used; see `fitness`.
-- A client that has disconnected is told nothing. A grant that it cannot receive is released
-  (`Undelivered`) by `Disconnects`, and an item of a list returns there (`ReportItems`).
-- An item is first offered, and handed over once the claim that this node submits for it is applied.
+- A follower may apply the `Ended` before the leader's `Blocked` reply arrives. It keeps this "early end"
+  until the reply arrives, or is known to be lost.
+- A node does not see an `Ended` that a snapshot install passes over. The client gets `InDoubt`, because it
+  may have been granted the lock.
+- A client also gets `InDoubt` if its wait has not ended long after its timeout, because this node or all
+  nodes may be partitioned.
+- All waiters get `InDoubt` if the local state becomes unusable; see `fitness`.
+- A disconnected client gets no reply. `Disconnects` releases its undelivered grant (`Undelivered`), or puts
+  its item back (`ReportItems`).
+- An item is first offered, and is delivered once this node's claim for it has been applied.
 
-Invariant: each operation that was Blocked is answered once, unless its client has disconnected.
+Invariant: each `Blocked` operation gets exactly one reply, unless its client has disconnected.
 """
 
 from __future__ import annotations
@@ -51,35 +52,35 @@ WaitingOperation: TypeAlias = Acquire | AcquireAll | TakeItem
 
 
 def client_of(operation: WaitingOperation) -> ClientId | None:
-    """Return the client that an operation names."""
+    """Return the client ID that the operation carries, or None."""
     if isinstance(operation, TakeItem):
         return operation.client
     return None if operation.options is None else operation.options.client
 
 
 class Waiter:
-    """One client of this node that waits, and the operation that it waits with."""
+    """A blocked local client and its operation."""
 
     __slots__ = ("client", "deadline_ms", "operation")
 
     def __init__(
         self, client: Client | None, operation: WaitingOperation, deadline_ms: int
     ) -> None:
-        """deadline_ms: when to give up the wait if its end has not been seen; 0 for never."""
+        """deadline_ms: the local time at which to give up if the wait has not ended; 0 for never."""
         self.client = client
-        """None once the client has disconnected."""
+        """The blocked client; None once it has disconnected."""
         self.operation = operation
         self.deadline_ms = deadline_ms
 
     @property
     def id(self) -> ClientId | None:
-        """The client's id in the log."""
+        """The client's cluster-wide ID."""
         return client_of(self.operation)
 
 
 @final
 class Waiters:
-    """The waiting clients of one node, by their tickets."""
+    """The blocked clients of one node, indexed by ticket."""
 
     __slots__ = (
         "_by_client",
@@ -104,7 +105,7 @@ class Waiters:
         disconnects: Disconnects,
         answers: Answers,
     ) -> None:
-        """patience_ms: how long after the timeout of its wait a client is told InDoubt."""
+        """patience_ms: how long after its wait's timeout a client gets `InDoubt`."""
         self._core = core
         self._incarnation = incarnation
         self._patience_ms = patience_ms
@@ -113,26 +114,27 @@ class Waiters:
         self._by_ticket: dict[int, Waiter] = {}
         self._by_client: dict[ClientId, Waiter] = {}
         self._early_ends: dict[int, tuple[Ended, int]] = {}
-        """Ends of waits that this node does not know yet, by ticket, each with the serial of the last message
-        that had been forwarded by then."""
+        """The ends that were applied before their `Blocked` reply arrived, by ticket. Each has the serial
+        number of the last message forwarded by then.
+        """
         self._next_check_ms = 0
         self.now_ms = 0
         self.table = table
-        """The table that this node applies entries to."""
+        """The node's current state machine."""
 
     def __len__(self) -> int:
         return len(self._by_ticket)
 
-    # --- beginnings ------------------------------------------------------------------------------
+    # --- starting waits --------------------------------------------------------------------------
 
     def answers(
         self, batch: Batch, results: Sequence[Result], *, is_applied: bool
     ) -> Iterator[tuple[Client | None, Sequence[Result]]]:
-        """Yield the answers to a batch that may block, and let the clients of Blocked operations wait.
+        """Yield the results of a batch that may block, and register a waiter for each `Blocked` result.
 
-        is_applied: whether this node is applying the batch right now, so that the waits which the batch ends
-        are still to be taken from the table. Otherwise the results come from another node, which may be
-        ahead of this one or behind it.
+        is_applied: whether this node is applying the batch right now, so that the ends that it produces are
+        still to be collected. Otherwise the results come from the leader, which may be ahead of this node or
+        behind it.
         """
         for (client, share), (_, operations) in zip(
             batch.answers(results), batch.shares(), strict=True
@@ -150,7 +152,7 @@ class Waiters:
                 yield client, share
 
     def _taken_at_once(self, operation: WaitingOperation, ticket: int) -> None:
-        """Deliver an item that a client did not have to wait for, or return it if the client has gone."""
+        """Record the delivery of an item popped without waiting, or put it back if the client is gone."""
         self._early_ends.pop(ticket, None)
         if client_of(operation) in self._disconnects:
             self._disconnects.return_item(ticket)
@@ -160,7 +162,7 @@ class Waiters:
     def _begin(
         self, client: Client | None, operation: WaitingOperation, ticket: int, is_applied: bool
     ) -> Result | None:
-        """Let a client wait. Return its answer if the wait has already ended."""
+        """Register a waiter. Return its result instead if the wait has already ended."""
         waiter = Waiter(client, operation, self._deadline_ms(operation))
         if waiter.id in self._disconnects:
             waiter.client = None
@@ -176,7 +178,7 @@ class Waiters:
         return None
 
     def _deadline_ms(self, operation: WaitingOperation) -> int:
-        """Return when to give up a wait that begins now; 0 for never."""
+        """Return the local time at which to give up a wait that starts now; 0 for never."""
         if isinstance(operation, TakeItem):
             wait_ms = operation.wait_ms
             if not wait_ms:
@@ -185,14 +187,14 @@ class Waiters:
             wait_ms = operation.options.wait_ms if operation.options else 0
         return self.now_ms + wait_ms + self._patience_ms
 
-    # --- ends ------------------------------------------------------------------------------------
+    # --- ending waits ----------------------------------------------------------------------------
 
     def ended(self, ends: Sequence[Ended | Offered], asked: int) -> bool:
-        """Answer the clients whose waits an entry has ended, and claim the items that it offers to clients.
+        """Reply to the clients whose waits an entry has ended, and claim the items that it offers.
 
-        Return whether any is another node's client.
+        Return whether any of the clients belongs to another node.
 
-        asked: the serial of the last message to the leader; 0 when no answer is outstanding.
+        asked: the serial number of the last message to the leader; 0 if no batch awaits a reply.
         """
         has_others = False
         for ended in ends:
@@ -222,7 +224,7 @@ class Waiters:
         return has_others
 
     def _claim(self, offered: Offered) -> bool:
-        """Claim an item for a client of this node. Return False if it is another node's client."""
+        """Claim an offered item for a local client. Return False if the client belongs to another node."""
         id = offered.client
         if id.node != self._core.id:
             return False
@@ -233,7 +235,7 @@ class Waiters:
         return True
 
     def end(self, waiter: Waiter, ended: Ended) -> Result | None:
-        """Return the answer to a client whose wait has ended; None if it has disconnected."""
+        """Return the result of a wait that has ended, or None if its client has disconnected."""
         if waiter.client is None:
             self.return_grant(ended)
             return None
@@ -242,7 +244,7 @@ class Waiters:
         return ended.outcome
 
     def return_grant(self, ended: Ended) -> None:
-        """Have the lock released, or the item returned, that a client got which has disconnected."""
+        """Release the lock, or put back the item, that a disconnected client was granted."""
         self._return_item(ended)
         if isinstance(ended.outcome, Granted):
             version = ended.outcome.version
@@ -251,7 +253,7 @@ class Waiters:
             )
 
     def _return_item(self, ended: Ended) -> None:
-        """Return the item that ended a wait, if it was one."""
+        """Put back the item that ended a wait, if there is one."""
         if isinstance(ended.outcome, Taken):
             self._disconnects.return_item(ended.ticket)
 
@@ -260,8 +262,10 @@ class Waiters:
             del self._by_client[waiter.id]
 
     def use(self, table: LockTable, asked: int) -> None:
-        """Replace the table by that of a snapshot. Waits that have ended in it are given up: their ends were
-        not seen. Items are still there if they are on their way to a client.
+        """Switch to a new state machine, and give up the waits that have already ended in it.
+
+        The ends of those waits were never seen. Items that are being delivered survive, because the state
+        tracks them.
 
         asked: as for `ended`.
         """
@@ -277,16 +281,16 @@ class Waiters:
         )
 
     def distrust_table(self) -> None:
-        """Give up all waits, because this node cannot see their ends."""
+        """Give up all waits, because this node can no longer see them end."""
         for ended, _ in self._early_ends.values():
             self._return_item(ended)
         self._early_ends.clear()
         self._give_up(list(self._by_ticket))
 
     def tick(self, now_ms: int, oldest: int) -> None:
-        """Let time pass: give up waits after their deadline, and early ends that no answer can name.
+        """Give up the waits that are past their deadline, and drop early ends that no reply can match.
 
-        oldest: the serial of the oldest unanswered message to the leader; 0 when there is none.
+        oldest: the serial number of the oldest outstanding message to the leader; 0 if there is none.
         """
         if now_ms < self._next_check_ms:
             return
@@ -304,7 +308,7 @@ class Waiters:
                 self._return_item(ended)
 
     def _give_up(self, tickets: Sequence[int]) -> None:
-        """Answer clients without having seen the ends of their waits."""
+        """Remove waiters whose `Ended` was not seen, and reply `InDoubt` to the connected ones."""
         for ticket in tickets:
             waiter = self._by_ticket.pop(ticket)
             self._forget(waiter)
@@ -312,8 +316,9 @@ class Waiters:
                 self.answers_due.append((waiter.client, [outcome]))
 
     def _end_unseen(self, waiter: Waiter, ticket: int) -> Result | None:
-        """Return the answer to a client whose wait has ended unseen. If the client has disconnected, have the
-        lock released in case it was granted."""
+        """Return `InDoubt` for a wait whose `Ended` was not seen. If the client has disconnected, return
+        None, and release the lock in case it was granted.
+        """
         if waiter.client is not None:
             return InDoubt()
         operation = waiter.operation
@@ -329,7 +334,7 @@ class Waiters:
     # --- disconnected clients --------------------------------------------------------------------
 
     def disconnected(self, id: ClientId) -> None:
-        """Deliver nothing to a client any more, because it has disconnected."""
+        """Stop delivering to a disconnected client, and release any grant in its early ends."""
         waiter = self._by_client.pop(id, None)
         if waiter is not None:
             waiter.client = None
