@@ -1,7 +1,7 @@
-"""What the page can ask the console, over HTTP.
+"""The console's HTTP API.
 
-    GET  /api/session     who is logged in; logs in by itself if the cluster has no password. The page sends a
-                          POST, because browsers then say by which address they have opened it
+    GET  /api/session     the current user; logs in automatically if the cluster has no password. The page
+                          uses POST, because browsers then send the Origin header
     POST /api/login       {"user": "", "password": ""}
     POST /api/logout
     GET  /api/overview    nodes, counters, the longest queues, and samples after the time `after`
@@ -9,8 +9,8 @@
     GET  /api/lock        one lock with its queue and its events: id
     POST /api/break       {"id": "orders%2F42", "version": 7, "reason": ""}
 
-Whoever is not logged in gets 401 and an error, and nothing else. An action needs the token that the page got
-with its session, see `people.Session`. A web server may put any path before these.
+A request without a session gets only a 401 error. Logging out and breaking a lock also need the session's
+CSRF token; see `people.Session`. A reverse proxy may add any path prefix.
 """
 
 from __future__ import annotations
@@ -71,8 +71,8 @@ class BreakForm(msgspec.Struct):
 def make_app(people: People, port: int, *, requires_login: bool = False) -> Starlette:
     """Return the console as an ASGI application.
 
-    port: where it listens, for the name of its cookie. requires_login: whether nobody is served while the
-    cluster has no password.
+    port: the listening port, which is part of the cookie's name.
+    requires_login: whether to deny all access while the cluster has no password.
     """
     console = Console(people, port, requires_login)
     routes = [
@@ -100,17 +100,17 @@ def make_app(people: People, port: int, *, requires_login: bool = False) -> Star
 
 
 class Console:
-    """Answers the page."""
+    """The HTTP request handlers."""
 
     def __init__(self, people: People, port: int, requires_login: bool) -> None:
         self._people = people
         self._requires_login = requires_login
         self._cookie = f"resplock_console_{port}"
-        """Browsers send the cookies of a host to all its ports."""
+        """The session cookie's name. It includes the port, because browsers share cookies across ports."""
 
     @asynccontextmanager
     async def lifespan(self, _: Starlette) -> AsyncIterator[None]:
-        """Run what runs beside the requests."""
+        """Run the background tasks for the lifetime of the application."""
         sweeper = asyncio.create_task(self._people.end_idle())
         self._people.observe_without_login()
         try:
@@ -120,20 +120,20 @@ class Console:
             await self._people.close()
 
     async def page(self, _: Request) -> Response:
-        """Return the page, which then asks for everything else."""
+        """Serve the HTML page, which loads all data through the API."""
         return FileResponse(_STATIC / "index.html")
 
     # --- sessions --------------------------------------------------------------------------------
 
     async def session(self, request: Request) -> Response:
-        """Return the session of this browser, or begin one if the cluster has no password."""
+        """Return this browser's session, or start one if the cluster has no password."""
         session = await self._people.find(request.cookies.get(self._cookie, ""))
         if session is not None:
             return reply(_described(session))
         return self._with_cookie(request, await self._log_in_without_password(request))
 
     async def _log_in_without_password(self, request: Request) -> Session:
-        """Begin a session of a cluster without a password. Raises HTTPException and what `log_in` raises."""
+        """Start a session without a password. Raises HTTPException, NotLoggedIn or Unreachable."""
         opened = await self._people.log_in(None)
         if reason := self._stranger(request):
             await self._people.log_out(opened)
@@ -143,7 +143,7 @@ class Console:
     async def log_in(self, request: Request) -> Response:
         """Log in as a user of the cluster."""
         form = await read_body(request, LoginForm)
-        if not form.password:  # redis-py would not log in at all
+        if not form.password:  # redis-py would skip authentication
             raise HTTPException(401, "the password is missing")
         if self._stranger(request):
             # A cluster without a password accepts any password for its default user.
@@ -163,7 +163,7 @@ class Console:
         return response
 
     async def turn_out(self, request: Request, error: Exception) -> Response:
-        """Answer a request whose login the cluster refuses, and end the sessions that have it."""
+        """Reply 401 because the cluster rejected the credentials, and end all sessions that use them."""
         session = await self._people.find(request.cookies.get(self._cookie, ""))
         if session is not None and not request.url.path.endswith("/api/login"):
             await self._people.turn_out(session.person)
@@ -187,7 +187,7 @@ class Console:
         return response
 
     async def _seeing(self, request: Request) -> Session:
-        """Return the session of a request. Raises HTTPException."""
+        """Return the session of a read-only request, and mark its page as open. Raises HTTPException."""
         session = await self._people.find(request.cookies.get(self._cookie, ""))
         if session is None:
             raise HTTPException(401, "log in first")
@@ -195,7 +195,7 @@ class Console:
         return session
 
     async def _acting(self, request: Request) -> Session:
-        """Return the session of a request that changes something. Raises HTTPException."""
+        """Return the session of a modifying request after checking its CSRF token. Raises HTTPException."""
         session = await self._seeing(request)
         token = request.headers.get(TOKEN_HEADER, "")
         if not secrets.compare_digest(token.encode(), session.action_token.encode()):
@@ -205,13 +205,13 @@ class Console:
     # --- the cluster and its locks ---------------------------------------------------------------
 
     async def overview(self, request: Request) -> Response:
-        """Return the cluster as a whole."""
+        """Return the cluster overview, and the samples taken after the time `after`."""
         after_ms = number(request, "after")
         observer = (await self._seeing(request)).person.observer
         return reply({"cluster": observer.overview, "samples": observer.samples.after(after_ms)})
 
     async def locks(self, request: Request) -> Response:
-        """Return a page of the locks that match."""
+        """Return one page of the locks that match the query."""
         client = (await self._seeing(request)).person.client
         given = request.query_params
         query = locks.Query(
@@ -229,7 +229,7 @@ class Console:
         return reply(page)
 
     async def lock(self, request: Request) -> Response:
-        """Return one lock, None if it is free, with its events."""
+        """Return one lock (None if it is free) and its events."""
         person = (await self._seeing(request)).person
         key = key_of(request.query_params.get("id", ""))
         lock = await locks.show(person.client, key)
@@ -238,7 +238,7 @@ class Console:
         )
 
     async def break_lock(self, request: Request) -> Response:
-        """Break a lock in the name of the person."""
+        """Break a lock as the logged-in user."""
         client = (await self._acting(request)).person.client
         form = await read_body(request, BreakForm)
         await locks.break_lock(client, key_of(form.id), form.version, form.reason)

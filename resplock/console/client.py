@@ -1,7 +1,7 @@
-"""Sends a person's commands to the cluster, whichever node is up.
+"""Sends one user's commands to the cluster, and fails over between nodes.
 
-Every node answers for the whole cluster, so that another one is asked when a node fails. There is one client
-for each person, with connections of its own, see the invariant of the package.
+Any node can serve the whole cluster, so a command is retried on another node if one fails. Each user has a
+separate client with its own connections; see the package's invariant.
 """
 
 from __future__ import annotations
@@ -28,39 +28,41 @@ from resplock.console.nodes import Node, Nodes
 
 Word: TypeAlias = str | bytes | int
 LockMessage: TypeAlias = tuple[bytes, bytes]
-"""The channel and the text of an event."""
+"""The channel and the payload of a lock event."""
 
 CONNECTIONS_MAX = 8
-"""Connections of one person to one node; further commands wait for one of them."""
+"""The maximum number of connections per user and node. Further commands wait for a free one."""
 _REPLY_TIMEOUT_S = 2.0
 _PATIENCE_S = 4.0
-"""How long a command is sent to one node after another. A new leader is elected within a second."""
+"""How long a command is retried across nodes. A new leader is elected within a second."""
 _PAUSE_S = 0.1
 _QUIET_S = 2.0
-"""How long a subscription may be silent before the node is asked for a sign of life."""
+"""How long a subscription may be silent before the node is checked with PING."""
 
 
 class Login(NamedTuple):
-    """What a person has logged in with."""
+    """A user's credentials."""
 
     user: str
     password: str
 
 
 class Unreachable(Exception):
-    """No node of the cluster answers, or none can for now. The text gives the last node's reason."""
+    """No node responds, or none can serve the command for now. The message is the last node's error."""
 
 
 class NotLoggedIn(Exception):
-    """The cluster wants a password, or another one."""
+    """The cluster requires a password, or has rejected the credentials."""
 
 
 class Refused(Exception):
-    """The cluster refuses the command."""
+    """The cluster rejected the command with an error that a retry would not fix."""
 
     def __init__(self, text: str, *, is_denied: bool = False, is_repeated: bool = False) -> None:
-        """text: the error reply. is_denied: the person may not do this. is_repeated: an earlier try got no
-        reply, and may have taken effect."""
+        """text: the error reply.
+        is_denied: whether the user lacks permission.
+        is_repeated: whether an earlier attempt got no reply, and may have taken effect.
+        """
         super().__init__(text)
         self.code = text.partition(" ")[0]
         self.is_denied = is_denied
@@ -68,21 +70,22 @@ class Refused(Exception):
 
 
 class Client(Protocol):
-    """What the console needs of a cluster. Tests have one without a server."""
+    """The console's interface to a cluster. Tests implement it without a server."""
 
     async def verify(self) -> None:
-        """Log in anew. Raises NotLoggedIn or Unreachable."""
+        """Check the credentials by authenticating again. Raises NotLoggedIn or Unreachable."""
 
     async def ask(self, *words: Word) -> Any:
-        """Return the reply to a command that may be repeated. Raises Unreachable, NotLoggedIn or Refused."""
+        """Execute a command that is safe to retry. Raises Unreachable, NotLoggedIn or Refused."""
 
     async def ask_node(self, node: Node, *words: Word) -> Any:
-        """Return the reply of one node, in the same way."""
+        """Execute a command on one specific node. Raises the same errors as `ask`."""
 
     def events(self, keys: Collection[bytes] | None) -> AsyncGenerator[LockMessage | None]:
-        """Subscribe to the events of these locks, or of all. Yield them, and None when nothing happens.
+        """Subscribe to the events of the locks in `keys`, or of all locks if it is None.
 
-        Ends when the connection is lost. Raises the same errors.
+        Yield each event, and None while there are none. The generator ends when the connection is lost.
+        Raises the same errors as `ask`.
         """
 
     async def close(self) -> None:
@@ -90,7 +93,7 @@ class Client(Protocol):
 
 
 class ClusterClient:
-    """A client that redis-py connects."""
+    """The redis-py implementation of `Client`."""
 
     def __init__(self, nodes: Nodes, login: Login | None) -> None:
         """login: None for a cluster without a password."""
@@ -100,17 +103,17 @@ class ClusterClient:
         self._subscriptions = 0
 
     async def verify(self) -> None:
-        """Log in over a new connection. Raises NotLoggedIn or Unreachable."""
+        """Authenticate on a new connection. Raises NotLoggedIn or Unreachable."""
         fresh = ClusterClient(self._nodes, self._login)
         try:
             await fresh.ask("PING")
         except Refused:
-            pass  # a user who may not send PING is logged in all the same
+            pass  # authenticated, but not permitted to run PING
         finally:
             await fresh.close()
 
     async def ask(self, *words: Word) -> Any:
-        """Return the reply of the first node that has one. Raises Unreachable, NotLoggedIn or Refused."""
+        """Try the nodes in turn, and return the first reply. Raises Unreachable, NotLoggedIn or Refused."""
         clock = asyncio.get_running_loop().time
         until = clock() + _PATIENCE_S
         is_repeated = False
@@ -130,8 +133,10 @@ class ClusterClient:
             await asyncio.sleep(_PAUSE_S)
 
     async def _nodes_to_ask(self) -> AsyncGenerator[Node]:
-        """Yield the preferred node, then the others as they answer a PING that all get at once: however many
-        machines are gone, they are waited for only once."""
+        """Yield the preferred node, then the others in the order in which they reply to PING.
+
+        The PINGs are concurrent, so any number of unreachable nodes costs only one timeout.
+        """
         preferred, *others = self._nodes.in_order()
         yield preferred
         pings = [asyncio.create_task(self._answering(node)) for node in others]
@@ -145,7 +150,7 @@ class ClusterClient:
                 task.cancel()
 
     async def _answering(self, node: Node) -> Node | None:
-        """Return the node if it answers, whatever it thinks of this person."""
+        """Return the node if it replies to PING, even with an authentication or permission error."""
         try:
             await self.ask_node(node, "PING")
         except Unreachable:
@@ -155,7 +160,7 @@ class ClusterClient:
         return node
 
     def _is_in_doubt(self, error: Exception, is_repeated: bool) -> bool:
-        """Return whether the command may have taken effect. Raises what no other node would change."""
+        """Return whether the command may have taken effect. Raise if a retry elsewhere would not help."""
         kind = _check(error, is_repeated)
         if isinstance(error, MovedError):
             self._nodes.prefer(Node(error.host, error.port))
@@ -170,7 +175,9 @@ class ClusterClient:
             raise Unreachable(_reason(error)) from error
 
     async def events(self, keys: Collection[bytes] | None) -> AsyncGenerator[LockMessage | None]:
-        """Yield the messages of one node, see Client. It is another node each time, and the leader last."""
+        """Yield events from one node; see `Client`. Successive calls rotate through the nodes, starting with
+        the least preferred, so that the leader is used last.
+        """
         nodes = self._nodes.in_order()
         self._subscriptions += 1
         node = nodes[-self._subscriptions % len(nodes)]
@@ -190,11 +197,11 @@ class ClusterClient:
                 _check(error)
 
     async def _check_life(self, node: Node) -> None:
-        """Raise Unreachable or NotLoggedIn unless the node answers."""
+        """Raise Unreachable or NotLoggedIn unless the node replies to PING."""
         try:
             await self.ask_node(node, "PING")
         except Refused:
-            pass  # it answers, whatever it thinks of this person
+            pass  # an error reply also shows that the node is alive
 
     async def close(self) -> None:
         """Close all connections."""
@@ -223,7 +230,7 @@ class ClusterClient:
 
 
 def _check(error: Exception, is_repeated: bool = False) -> ErrorKind:
-    """Return what the error says about its command, if another node may answer. Otherwise raise."""
+    """Classify an error after which another node may be tried. Otherwise raise NotLoggedIn or Refused."""
     if isinstance(error, AuthenticationError | AuthorizationError):
         raise NotLoggedIn(str(error)) from error
     kind = kind_of(error)
@@ -234,7 +241,7 @@ def _check(error: Exception, is_repeated: bool = False) -> ErrorKind:
 
 
 def _reason(error: Exception) -> str:
-    """Return the reason of a failure on one line."""
+    """Return a one-line description of an error."""
     cause = error.__cause__ or error.__context__
     if isinstance(cause, OSError) and cause.strerror:
         return cause.strerror.lower()

@@ -1,9 +1,8 @@
-"""The events of each lock, as far as they have been heard.
+"""Stores the recent events of each lock.
 
-Pure. The messages are kept as they came and read when somebody looks, because a busy cluster sends thousands
-a second.
+Pure. Messages are stored raw and parsed on demand, because a busy cluster sends thousands per second.
 
-Invariant: at most EVENTS_MAX events are kept. Those of the lock that has been quiet for longest go first.
+Invariant: at most `EVENTS_MAX` events are stored. The lock that has been idle longest is evicted first.
 """
 
 from __future__ import annotations
@@ -19,15 +18,15 @@ EVENTS_MAX = 200_000
 EVENTS_PER_LOCK_MAX = 100
 
 CHANNELS = b"__lock__:"
-"""What the channels of lock events begin with; the key follows."""
+"""The prefix of lock event channels. The lock's key follows it."""
 _RENEWED = b"event=renewed "
 
 
 class LockEvent(msgspec.Struct):
-    """One event, or several renewals in a row."""
+    """One event, or a run of consecutive renewals."""
 
     at_ms: int
-    """When the console heard of it, as a Unix timestamp in milliseconds."""
+    """When the console received the event, in Unix milliseconds."""
     event: str
     owner: str
     version: int
@@ -42,7 +41,7 @@ class _Heard(msgspec.Struct):
 
 
 class History:
-    """The events of the locks of one database."""
+    """The recent lock events of one database."""
 
     def __init__(self, database: int) -> None:
         self._wanted = b" db=%d " % database
@@ -50,7 +49,7 @@ class History:
         self._count = 0
 
     def add(self, channel: bytes, message: bytes, now_ms: int) -> None:
-        """Remember a message of the channel `__lock__:<key>`."""
+        """Store a message from the channel `__lock__:<key>`."""
         if self._wanted not in message:
             return
         key = channel[len(CHANNELS) :]
@@ -73,7 +72,7 @@ class History:
             self._count -= len(forgotten)
 
     def of(self, key: bytes) -> list[LockEvent]:
-        """Return the events of a lock, the newest first."""
+        """Return the events of a lock, newest first."""
         return [_read(heard) for heard in reversed(self._locks.get(key, ()))]
 
 

@@ -1,4 +1,4 @@
-"""The port for browsers, and the process that serves them."""
+"""Binds the console's port and runs its HTTP server."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from resplock.console.people import People, Person
 
 _BACKLOG = 128
 _FAREWELL_S = 2
-"""How long requests may take after the signal to end."""
+"""The grace period for in-flight requests after a shutdown signal."""
 
 
 def bind(host: str, port: int) -> socket.socket:
@@ -35,9 +35,10 @@ def serve(
     *,
     requires_login: bool,
 ) -> None:
-    """Serve browsers until SIGINT or SIGTERM.
+    """Serve the console until SIGINT or SIGTERM.
 
-    given: the nodes, each with redis-py's arguments of a connection. ready: called once browsers are served.
+    given: the seed nodes, each with its redis-py connection arguments.
+    ready: called just before the server starts; the socket is already listening.
     requires_login: see `make_app`.
     """
     nodes = Nodes(given)
@@ -56,5 +57,5 @@ def serve(
         timeout_graceful_shutdown=_FAREWELL_S,
     )
     ready()
-    with suppress(KeyboardInterrupt):  # uvicorn passes SIGINT on after it has ended
+    with suppress(KeyboardInterrupt):  # uvicorn re-raises SIGINT after it has shut down
         uvicorn.Server(config).run(sockets=[listener])

@@ -1,7 +1,8 @@
-"""Listens for the events of locks in the name of one person.
+"""Subscribes to lock events on behalf of one user.
 
-All events are heard while they are few. A busy cluster sends more than a page can ever show: then only
-the locks that somebody has opened lately are listened to. The same goes for a person who may not hear of all.
+While the event rate is low, the subscription covers all locks. A busy cluster sends more events than a page
+can show, so the subscription then narrows to recently opened locks. It also narrows for a user who lacks
+permission for all channels.
 """
 
 from __future__ import annotations
@@ -16,53 +17,53 @@ from resplock.console.client import Client, Refused
 from resplock.console.history import History, LockEvent
 
 BUSY_PER_S = 5000
-"""More events a second than this are too many to hear them all."""
+"""The number of events per second above which the subscription narrows."""
 _CALM_PER_S = BUSY_PER_S // 2
 OPENED_MAX = 20
-"""How many locks that were opened lately are listened to."""
+"""The number of recently opened locks that a narrowed subscription covers."""
 _RECONNECT_S = 0.5
 _REFUSED_S = 30.0
-"""When to subscribe again after the person was not allowed to."""
+"""The delay before subscribing again after a subscription was denied."""
 
 
 class Heard(msgspec.Struct):
-    """The events of one lock."""
+    """The received events of one lock, and the state of the subscription."""
 
     events: list[LockEvent]
-    """The newest comes first."""
+    """The events, newest first."""
     since_ms: int
-    """When the present subscription began; 0 while there is none. Earlier events may be missing."""
+    """When the current subscription started; 0 if there is none. Earlier events may be missing."""
     refusal: str
-    """Why this person may not have any."""
+    """The error with which the cluster denied the subscription; empty if it did not."""
 
 
 class LockEvents:
-    """The events that were heard, and the subscription that brings more."""
+    """One user's lock event subscription, and the events received so far."""
 
     def __init__(self, client: Client, database: int) -> None:
         self._client = client
         self._history = History(database)
         self._opened: dict[bytes, None] = {}
-        """The locks that were opened lately, the latest at the end."""
+        """The recently opened locks, most recent last."""
         self._is_busy = False
         self._may_hear_all = True
-        """Whether the person may subscribe to every lock, which takes permission for every channel."""
+        """Whether the user may subscribe to all locks, which requires permission for all channels."""
         self._keys: frozenset[bytes] | None = frozenset()
-        """The locks of the present subscription; None for all."""
+        """The locks that the current subscription covers; None for all."""
         self._is_outdated = asyncio.Event()
-        """Whether other locks are wanted than those of the subscription."""
+        """Set when the subscription must be replaced to cover different locks."""
         self._since_ms = 0
         self._refusal = ""
 
     def set_pace(self, events_per_s: int) -> None:
-        """Note how many events there are."""
+        """Narrow or widen the subscription according to the cluster's event rate, with hysteresis."""
         is_busy = events_per_s > (_CALM_PER_S if self._is_busy else BUSY_PER_S)
         if is_busy != self._is_busy:
             self._is_busy = is_busy
             self._is_outdated.set()
 
     def of(self, key: bytes) -> Heard:
-        """Return the events of a lock that somebody has opened."""
+        """Return the events of a lock, and mark the lock as recently opened."""
         self._opened.pop(key, None)
         self._opened[key] = None
         if len(self._opened) > OPENED_MAX:
@@ -73,7 +74,7 @@ class LockEvents:
         return Heard(self._history.of(key), self._since_ms if is_heard else 0, self._refusal)
 
     async def listen(self) -> None:
-        """Remember events until the connection is lost, or other locks are wanted.
+        """Record events until the connection is lost or the subscription must change.
 
         Raises Unreachable or NotLoggedIn.
         """

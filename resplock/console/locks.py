@@ -1,6 +1,6 @@
-"""Finding, showing and breaking locks.
+"""Searches, shows and breaks locks, and converts the replies from bytes to text for the page.
 
-Pure, but for the client and the clock that it is given. Replies have bytes, and the page gets text.
+Pure, except for the client and the clock that are passed in.
 """
 
 from __future__ import annotations
@@ -20,18 +20,19 @@ from resplock.resp.quoting import readable
 PAGE_LOCKS = 50
 CONTENDED_SHOWN = 10
 SHOWN_MAX = 100
-"""How many holders and waiters of one lock the page gets."""
+"""The maximum number of holders, and of waiters, that are shown for one lock."""
 _CONTESTED_AT_ONCE = 1000
 _SEARCH_S = 0.3
-"""How long to search before telling what was found so far. A filter may match few of many locks."""
+"""How long a search runs before it returns partial results. A filter may match few of many locks."""
 SHARE_MOST = 20
-"""A search is repeated after this many times its duration, so that it costs the cluster little."""
+"""The pause before a search is repeated, as a multiple of its duration, to limit the cluster's load."""
 _FIRST = b"0"
 _GLOB = "*?"
-"""What makes a search text a glob. Without it, the text may stand anywhere. Brackets alone do not, because
-many names have them."""
+"""The characters that make a search text a glob; any other text is a substring search. Brackets are excluded
+because many names contain them.
+"""
 _ESCAPE = re.compile(r"\\(?:x[0-9a-f]{2}|u[0-9a-f]{4}|U[0-9a-f]{8}|[nrt])")
-"""What the page shows for a character that cannot be seen, see `readable`."""
+"""Matches the escapes that the page shows for unprintable characters; see `readable`."""
 _FIELD = re.compile(r"(?:^|\s+)([^\s=]+)=")
 
 Reply: TypeAlias = dict[bytes, Any]
@@ -45,17 +46,17 @@ class Holder(msgspec.Struct):
     version: int
     acquired_at: int
     ttl_ms: int
-    """0 if it never expires."""
+    """The TTL; 0 if the hold never expires."""
     permits: int
     metadata: dict[str, str]
     slot: int | None = None
-    """The number of the hold, if it has one."""
+    """The semaphore slot of the hold, if it has one."""
     client: str = ""
-    """The client's name, its user and its address, as far as they are known."""
+    """The client's name, user and address, where known."""
 
 
 class Waiter(msgspec.Struct):
-    """One place in the queue of a lock."""
+    """One entry in a lock's queue."""
 
     owner: str
     client: str
@@ -69,7 +70,7 @@ class Lock(msgspec.Struct):
     """A lock as the page shows it."""
 
     id: str
-    """The key in a form that can be sent back."""
+    """The percent-encoded key, for use in later requests."""
     name: str
     mode: str
     limit: int
@@ -77,12 +78,12 @@ class Lock(msgspec.Struct):
     waiter_count: int
     holder_count: int
     holders: list[Holder]
-    """The oldest holds; in a list of locks only the first."""
+    """The oldest holds. In a list of locks, only the first one is included."""
     waiters: list[Waiter]
 
 
 class Query(msgspec.Struct):
-    """What somebody looks for. Empty fields match every lock."""
+    """A search filter. Empty fields match every lock."""
 
     name: str = ""
     owner: str = ""
@@ -90,7 +91,7 @@ class Query(msgspec.Struct):
     is_contested: bool = False
 
     def words(self) -> list[Word]:
-        """Return the arguments of LOCK.LIST. Raises ValueError for metadata that cannot be read."""
+        """Return the filter arguments for LOCK.LIST. Raises ValueError for malformed metadata."""
         words: list[Word] = []
         if self.name:
             words += ["MATCH", _glob(self.name)]
@@ -104,11 +105,11 @@ class Query(msgspec.Struct):
 
 
 class Page(msgspec.Struct):
-    """A part of the locks that match."""
+    """One page of search results."""
 
     locks: list[Lock]
     cursor: str
-    """Where the search goes on; empty after the last lock."""
+    """The cursor for the next page; empty after the last lock."""
     pause_ms: int
     """How long to wait before this search is repeated."""
 
@@ -116,9 +117,10 @@ class Page(msgspec.Struct):
 async def search(
     client: Client, query: Query, cursor: str, count: int, clock: Callable[[], float]
 ) -> Page:
-    """Return at most `count` locks from the cursor on, which is empty at the beginning. Raises ValueError.
+    """Return up to `count` matching locks with LOCK.LIST. Raises ValueError for a malformed filter.
 
-    There may be fewer, or none, without an end of the search: a page then asks again with the new cursor.
+    An empty `cursor` starts the search. A page may be short or empty before the search is complete; the
+    caller then continues with the returned cursor.
     """
     words = query.words()
     at = cursor.encode() or _FIRST
@@ -136,7 +138,7 @@ async def search(
 
 
 async def most_contended(client: Client) -> list[Lock]:
-    """Return the locks with the longest queues, the longest first."""
+    """Return the locks with the longest queues, longest first."""
     at = _FIRST
     top: list[Reply] = []
     while True:
@@ -150,15 +152,15 @@ async def most_contended(client: Client) -> list[Lock]:
 
 
 async def show(client: Client, key: bytes) -> Lock | None:
-    """Return one lock with its queue, or None if nobody holds it or waits for it."""
+    """Return one lock and its queue with LOCK.GET, or None if it has no holders or waiters."""
     reply = await client.ask("LOCK.GET", key, "WAITERS")
     return None if reply is None else lock_of(reply, SHOWN_MAX)
 
 
 async def break_lock(client: Client, key: bytes, version: int, reason: str) -> None:
-    """End the hold with this version. Raises Refused, also if it has ended already.
+    """End a hold with LOCK.BREAK. Raises Refused, including when the hold has already ended.
 
-    version: 0 for every hold of the lock.
+    version: the hold's fencing token; 0 for all holds of the lock.
     """
     words: list[Word] = ["LOCK.BREAK", key]
     if version:
@@ -168,13 +170,13 @@ async def break_lock(client: Client, key: bytes, version: int, reason: str) -> N
     try:
         await client.ask(*words)
     except Refused as error:
-        # The first try got no reply, but has ended the hold.
+        # After a retry, these errors suggest that the first attempt ended the hold and its reply was lost.
         if not (error.is_repeated and error.code in ("NOTHELD", "STALE")):
             raise
 
 
 def lock_of(reply: Reply, shown: int = 1) -> Lock:
-    """Return the lock of a reply. shown: how many of its holders and waiters to include."""
+    """Convert a reply to a `Lock`, with at most `shown` holders and `shown` waiters."""
     holders = reply.get(b"holders")
     if holders is None:
         holders = [reply] if reply[b"owner"] is not None else []
@@ -223,9 +225,9 @@ def _waiter(reply: Reply) -> Waiter:
 
 
 def _glob(text: str) -> str:
-    """Return the text as a glob: as it is if it is one, otherwise for names that have it anywhere.
+    """Convert a search text to a glob: unchanged if it has a wildcard, otherwise a substring match.
 
-    An escape may stand for a character, or for itself, so that it matches anything.
+    An escape sequence may stand for an unprintable character or for itself, so it becomes a wildcard.
     """
     if any(each in text for each in _GLOB):
         return text
@@ -234,13 +236,13 @@ def _glob(text: str) -> str:
 
 
 def _pairs(text: str) -> list[str]:
-    """Return fields and values in turn, of `host=web-1 "team=a b"`. Raises ValueError.
+    """Parse `host=web-1 "team=a b"` into alternating fields and values. Raises ValueError.
 
-    Without such quotes, a value ends before the next field: `note=it's me team=b`.
+    Without such quoting, a value extends to the next field: `note=it's me team=b`.
     """
     try:
         words = shlex.split(text)
-    except ValueError:  # a quotation mark of the value itself
+    except ValueError:  # an unbalanced quote is part of a value
         words = []
     if words and all(word.find("=") > 0 for word in words):
         return [part for word in words for part in word.split("=", 1)]

@@ -1,6 +1,6 @@
-"""The nodes of the cluster that are known, and in which order to ask them.
+"""The known nodes of the cluster, and the order in which to try them.
 
-Pure. Everybody who is logged in shares it: it has addresses, and nothing of any lock.
+Pure. All users share one instance, which contains only addresses and no lock data.
 """
 
 from __future__ import annotations
@@ -9,23 +9,23 @@ from collections.abc import Iterable, Mapping
 from typing import Any, NamedTuple
 
 _KNOWN_MAX = 100
-"""Addresses that are remembered besides the given ones. A cluster has far fewer nodes."""
+"""The maximum number of discovered addresses. A cluster has far fewer nodes."""
 
 
 class Node(NamedTuple):
-    """The address of a node for clients."""
+    """The client address of a node."""
 
     host: str
     port: int
 
 
 class Nodes:
-    """The nodes that were given, and those that they have told of."""
+    """The configured seed nodes, and the members discovered through them."""
 
     def __init__(self, given: Mapping[Node, Mapping[str, Any]]) -> None:
-        """given: at least one node, each with redis-py's arguments of a connection to it.
+        """given: at least one seed node, each with its redis-py connection arguments.
 
-        Nodes that are found later are reached with the arguments of the first one.
+        Discovered nodes use the arguments of the first seed node.
         """
         self._given = given
         self._shared = next(iter(given.values()))
@@ -33,17 +33,17 @@ class Nodes:
         self._first: Node = next(iter(given))
 
     def arguments(self, node: Node) -> dict[str, Any]:
-        """Return redis-py's arguments of a connection to a node."""
+        """Return the redis-py connection arguments for a node."""
         return {**self._given.get(node, self._shared), "host": node.host, "port": node.port}
 
     def in_order(self) -> list[Node]:
-        """Return the nodes in the order in which to ask them: the leader first, if it is known."""
+        """Return the nodes in the order in which to try them: the leader first, if it is known."""
         return list(dict.fromkeys((self._first, *self._found, *self._given)))
 
     def found(self, members: Iterable[Node]) -> None:
-        """Remember the members of the cluster instead of those found before."""
+        """Replace the discovered nodes with the cluster's current members."""
         self._found = tuple(members)[:_KNOWN_MAX]
 
     def prefer(self, node: Node) -> None:
-        """Ask this node first from now on: it leads, or it has answered when others did not."""
+        """Try this node first from now on, because it is the leader or replied when others did not."""
         self._first = node

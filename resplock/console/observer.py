@@ -1,8 +1,8 @@
-"""What one person sees of the cluster, kept up to date.
+"""Polls the cluster in the background, to keep one user's view of it up to date.
 
-Three tasks run from the login of the person until their last browser has logged out. One samples the nodes
-and the counters, one listens for lock events, and one looks for the longest queues while a page is open. A
-task that meets no node goes on trying. When the cluster no longer accepts the login, all of them end.
+Three tasks run from the user's login until their last session ends. One samples the nodes and counters, one
+receives lock events, and one searches for the longest queues while a page is open. A task that cannot reach
+any node keeps retrying. All three stop when the cluster rejects the credentials.
 """
 
 from __future__ import annotations
@@ -24,17 +24,17 @@ from resplock.console.samples import Sample, Samples
 
 _SAMPLE_EVERY_S = 2.0
 _VERIFY_EVERY = 15
-"""Samples between two logins, which show whether the password still holds."""
+"""The number of samples between checks that the credentials are still valid."""
 _CONTENDED_EVERY_S = 2.0
 _WATCHED_S = 10.0
-"""How long after its last question a page counts as open."""
+"""How long a page counts as open after its last request."""
 _RECONNECT_S = 0.5
 _EVENTS_PER_S = ("acquisitions_per_s", "releases_per_s")
-"""The fields of LOCK.STATS whose sum says how many events there are."""
+"""The LOCK.STATS fields whose sum estimates the event rate."""
 
 
 class NodeView(msgspec.Struct):
-    """One node of the cluster. Unknown numbers are None."""
+    """One node of the cluster, as the page shows it. Unknown numbers are None."""
 
     status: Row
     clients: int | None = None
@@ -42,10 +42,10 @@ class NodeView(msgspec.Struct):
 
 
 class Overview(msgspec.Struct):
-    """The cluster as a whole."""
+    """The cluster's status, as the overview page shows it."""
 
     problem: str = "not connected yet"
-    """Why no node can be asked; empty when all is well."""
+    """Why no node can be reached; empty if one can."""
     headline: str = ""
     can_decide: bool = False
     advice: list[str] = []
@@ -54,11 +54,11 @@ class Overview(msgspec.Struct):
     """The reply to LOCK.STATS; empty if there is none."""
     contended: list[Lock] = []
     refusals: dict[str, str] = {}
-    """What this person may not see, with the cluster's reason."""
+    """The commands that the cluster denies this user, with their error messages."""
 
 
 class Observer:
-    """Watches a cluster for one person."""
+    """Watches a cluster on behalf of one user."""
 
     def __init__(self, client: Client, nodes: Nodes, database: int) -> None:
         self._client = client
@@ -67,24 +67,25 @@ class Observer:
         self.samples = Samples()
         self.events = LockEvents(client, database)
         self._refusals: dict[str, str] = {}
-        """Commands that this person may not send, with the reason. They are tried again after a while only,
-        because the cluster logs each refusal."""
+        """The denied commands and their errors. They are retried only occasionally, because the cluster logs
+        every denial.
+        """
         self._seen_at = 0.0
         self._open = asyncio.Event()
 
     def look(self) -> None:
-        """Note that a page is open."""
+        """Record that a page is open."""
         self._seen_at = time.monotonic()
         self._open.set()
 
     async def run(self) -> None:
-        """Observe until the cluster refuses the login, then return."""
+        """Run the three tasks until the cluster rejects the credentials."""
         steps = (self._sample, self.events.listen, self._find_contended)
         tasks = [asyncio.create_task(self._repeat(step)) for step in steps]
         try:
             done, _ = await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
             for task in done:
-                task.result()  # which raises a bug of ours
+                task.result()  # re-raises an unexpected exception
         finally:
             for task in tasks:
                 task.cancel()
@@ -102,7 +103,7 @@ class Observer:
     # --- samples ---------------------------------------------------------------------------------
 
     async def _sample(self) -> None:
-        """Take samples, and log in anew from time to time."""
+        """Verify the credentials, then take `_VERIFY_EVERY` samples."""
         try:
             await self._client.verify()
             self._refusals = {}
@@ -127,7 +128,7 @@ class Observer:
         self.overview = view
 
     async def _stats(self) -> dict[str, int]:
-        """Return the reply to LOCK.STATS; empty if there is none, as without a majority of the nodes."""
+        """Return the reply to LOCK.STATS; empty if it is unavailable, for example without a quorum."""
         try:
             stats: dict[str, int] = _by_text(await self._permitted("LOCK.STATS") or {})
         except Unreachable:
@@ -135,7 +136,7 @@ class Observer:
         return stats
 
     async def _permitted(self, command: str, node: Node | None = None) -> Any:
-        """Return the reply, of one node if it is given, or None if this person may not have it."""
+        """Execute a command, on `node` if given. Return None if the cluster rejects it."""
         if command in self._refusals:
             return None
         try:
@@ -147,13 +148,13 @@ class Observer:
             return None
 
     async def _look_at_nodes(self, entry: NodeStatus, view: Overview, sample: Sample) -> bool:
-        """Ask all nodes, and return whether any of them knows a leader."""
+        """Poll all nodes to fill in `view` and `sample`. Return whether any node knows a leader."""
         members = {each["id"]: Node(*split_host(each["address"])) for each in entry["members"]}
         self._nodes.found(members.values())
         asked = await asyncio.gather(*(self._ask(node) for node in members.values()))
         answers: Answers = dict(zip(members, (status for status, _ in asked), strict=True))
         if isinstance(answers.get(entry["id"]), NoAnswer):
-            answers[entry["id"]] = entry  # it has answered, though not at the address that it tells
+            answers[entry["id"]] = entry  # it replied, though not at its advertised address
         cluster = ClusterStatus(entry, answers)
         view.headline, view.can_decide = cluster.headline, cluster.can_decide
         view.advice = [
@@ -172,7 +173,7 @@ class Observer:
         return cluster.leader_id is not None
 
     async def _ask(self, node: Node) -> tuple[NodeStatus | NoAnswer, dict[str, Any]]:
-        """Return the status and the INFO of a node."""
+        """Return a node's replies to RAFT.STATUS and INFO."""
         try:
             status = await self._permitted("RAFT.STATUS", node)
             info = await self._permitted("INFO", node)
@@ -183,7 +184,7 @@ class Observer:
     # --- contention ------------------------------------------------------------------------------
 
     async def _find_contended(self) -> None:
-        """Look for the locks with the longest queues, while a page is open."""
+        """Wait until a page is open, refresh the locks with the longest queues, then pause."""
         if time.monotonic() - self._seen_at > _WATCHED_S:
             self._open.clear()
             await self._open.wait()
@@ -202,7 +203,7 @@ def _now_ms() -> int:
 
 
 def _by_text(value: Any) -> Any:
-    """Return a reply with text instead of bytes."""
+    """Decode all byte strings in a reply, recursively."""
     match value:
         case bytes():
             return value.decode(errors="replace")

@@ -1,10 +1,10 @@
-"""Who is logged in: people, and the sessions of their browsers.
+"""Tracks logged-in users and their browser sessions.
 
-A person is one login, whose password is kept here and nowhere else, and only for as long as a browser is
-logged in. A cluster without a password has one person, who has no login and is there all the time.
+A `Person` represents one set of credentials. The password is kept only in memory, and only while a session
+uses it. A cluster without a password has one permanent `Person` without credentials.
 
-Invariants: a session ends when its person's login is refused, after SESSION_IDLE_S without a request, or
-when there are more than SESSIONS_MAX.
+Invariant: a session ends when the cluster rejects its credentials, after `SESSION_IDLE_S` without a request,
+or when it is the least recently used of more than `SESSIONS_MAX`.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ _TOKEN_BYTES = 32
 
 
 class Person:
-    """Somebody who is logged in, with everything that is known in their name."""
+    """A logged-in user, with their cluster client and the data fetched on their behalf."""
 
     def __init__(self, login: Login | None, client: Client, observer: Observer) -> None:
         """login: None for a cluster without a password."""
@@ -33,39 +33,39 @@ class Person:
         self.client = client
         self.observer = observer
         self.task: asyncio.Task[None] | None = None
-        """The task that observes the cluster, which ends when the login is refused."""
+        """The task that runs `observer`. It ends when the cluster rejects the credentials."""
 
     @property
     def is_refused(self) -> bool:
-        """Whether the cluster no longer accepts the login."""
+        """Whether the cluster no longer accepts the credentials."""
         return self.task is not None and self.task.done()
 
 
 class Session:
-    """One browser of a person."""
+    """One browser session of a user."""
 
     def __init__(self, person: Person) -> None:
         self.person = person
         self.cookie = secrets.token_urlsafe(_TOKEN_BYTES)
         self.action_token = secrets.token_urlsafe(_TOKEN_BYTES)
-        """What the page sends with each action. Pages of other origins cannot read it."""
+        """The CSRF token that the page sends with each action. Pages of other origins cannot read it."""
         self.used_at = time.monotonic()
 
 
 class People:
-    """Everybody who is logged in."""
+    """All logged-in users and their sessions."""
 
     def __init__(self, meet: Callable[[Login | None], Person]) -> None:
-        """meet: makes a person, who does not observe anything yet."""
+        """meet: creates a `Person` whose observer is not running yet."""
         self._meet = meet
         self._people: dict[Login | None, Person] = {}
         self._sessions: OrderedDict[str, Session] = OrderedDict()
 
     async def log_in(self, login: Login | None) -> Session:
-        """Begin a session. Raises NotLoggedIn or Unreachable."""
+        """Verify the credentials and start a session. Raises NotLoggedIn or Unreachable."""
         person = self._people.get(login) or self._meet(login)
         await person.client.verify()
-        person = self._people.setdefault(login, person)  # another browser may have been faster
+        person = self._people.setdefault(login, person)  # a concurrent login may have won
         self.observe(person)
         session = Session(person)
         self._sessions[session.cookie] = session
@@ -74,17 +74,17 @@ class People:
         return session
 
     def observe_without_login(self) -> None:
-        """Observe a cluster that has no password before anybody comes, so that its history begins now."""
+        """Start observing without credentials before the first visit, so that the history starts now."""
         self.observe(self._people.get(None) or self._meet(None))
 
     def observe(self, person: Person) -> None:
-        """Let a person observe the cluster, if they do not yet."""
+        """Register a user, and start their observer unless it is running."""
         self._people[person.login] = person
         if person.task is None or person.task.done():
             person.task = asyncio.create_task(person.observer.run())
 
     async def find(self, cookie: str) -> Session | None:
-        """Return the session of a cookie, or None if there is none any more."""
+        """Return the session for a cookie and mark it as used, or return None if it has ended."""
         session = self._sessions.get(cookie)
         if session is None:
             return None
@@ -96,7 +96,7 @@ class People:
         return session
 
     async def end_idle(self) -> None:
-        """End sessions that nobody uses any more, from time to time and for ever."""
+        """End idle sessions periodically, until canceled."""
         while True:
             await asyncio.sleep(_SWEEP_EVERY_S)
             oldest = time.monotonic() - SESSION_IDLE_S
@@ -104,12 +104,12 @@ class People:
                 await self.log_out(session)
 
     async def turn_out(self, person: Person) -> None:
-        """End all sessions of a person."""
+        """End all sessions of a user."""
         for session in [each for each in self._sessions.values() if each.person is person]:
             await self.log_out(session)
 
     async def log_out(self, session: Session) -> None:
-        """End a session, and forget the person's password if it was their last."""
+        """End a session, and discard the user's password if it was their last session."""
         self._sessions.pop(session.cookie, None)
         person = session.person
         if person.login is None or any(each.person is person for each in self._sessions.values()):
@@ -118,7 +118,7 @@ class People:
             await _part(person)
 
     async def close(self) -> None:
-        """End everything."""
+        """End all sessions, stop all observers, and close their connections."""
         self._sessions.clear()
         people, self._people = self._people, {}
         for person in people.values():

@@ -12,27 +12,27 @@ from itertools import dropwhile
 import msgspec
 
 SAMPLES_MAX = 450
-"""15 minutes, with a sample every two seconds."""
+"""15 minutes of history, at one sample every 2 s."""
 
 RATES = ("acquisitions", "refusals", "releases", "expired", "broken")
-"""The totals of LOCK.STATS that are shown as rates."""
+"""The LOCK.STATS totals that are shown as rates."""
 
 
 class Sample(msgspec.Struct):
-    """The cluster at one moment. What is not known is missing."""
+    """The cluster's metrics at one point in time. Unknown values are omitted."""
 
     at_ms: int
     rates: dict[str, float]
-    """How often something happened, a second, by the name of its total."""
+    """The increase per second of each total in `RATES`."""
     commands: dict[str, int]
-    """The commands of each node's clients, a second."""
+    """The client commands per second on each node."""
     lags: dict[str, int]
     """How many log entries each follower is behind."""
     waiters: int | None = None
 
 
 class Samples:
-    """The latest samples."""
+    """A ring buffer of the latest samples."""
 
     def __init__(self) -> None:
         self._kept: deque[Sample] = deque(maxlen=SAMPLES_MAX)
@@ -40,7 +40,7 @@ class Samples:
         self._totals_at_ms = 0
 
     def add(self, sample: Sample, totals: Mapping[str, int]) -> None:
-        """Keep a sample, with the rates since the totals before it. totals: empty if they are not known."""
+        """Store a sample, and compute its rates from the previous totals. totals: empty if unknown."""
         passed_s = (sample.at_ms - self._totals_at_ms) / 1000
         if totals and self._totals and passed_s > 0:
             sample.rates = {
@@ -52,5 +52,5 @@ class Samples:
         self._kept.append(sample)
 
     def after(self, at_ms: int) -> list[Sample]:
-        """Return the samples that were taken after a time."""
+        """Return the samples taken after `at_ms`."""
         return list(dropwhile(lambda sample: sample.at_ms <= at_ms, self._kept))

@@ -1,4 +1,4 @@
-"""Keys as ids in addresses of pages, from which their bytes can be had again.
+"""Encodes binary keys reversibly as IDs for use in URLs.
 
 Pure.
 """
@@ -9,10 +9,10 @@ from urllib.parse import quote_from_bytes, unquote_to_bytes
 
 
 def id_of(key: bytes) -> str:
-    """Return the bytes with percent signs, as in a URL."""
+    """Percent-encode a key."""
     return quote_from_bytes(key, safe="")
 
 
 def key_of(id: str) -> bytes:
-    """Return the bytes of an id."""
+    """Decode an ID to its key; the inverse of `id_of`."""
     return unquote_to_bytes(id)

@@ -1,4 +1,4 @@
-"""HTTP: the headers of every response, the bodies of requests, and errors as JSON."""
+"""HTTP helpers: security headers, reverse proxy support, request parsing, and JSON responses."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ Body = TypeVar("Body", bound=msgspec.Struct)
 BODY_BYTES_MAX = 64 * 1024
 
 _HEADERS = {
-    # Scripts and styles come from the page's own files alone, so that no name of a lock can become one.
+    # Allow scripts and styles only from the console's own files, so that a lock name cannot inject any.
     "Content-Security-Policy": "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; "
     "connect-src 'self'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'",
     "X-Content-Type-Options": "nosniff",
@@ -33,7 +33,7 @@ _HEADERS = {
 
 
 class SafeHeaders:
-    """Adds the headers that keep other pages and injected scripts out."""
+    """ASGI middleware that adds security headers against cross-origin access and script injection."""
 
     def __init__(self, app: ASGIApp) -> None:
         self._app = app
@@ -46,7 +46,7 @@ class SafeHeaders:
                 headers = MutableHeaders(scope=message)
                 for name, value in _HEADERS.items():
                     headers[name] = value
-                # Files are asked for again, with their ETag, so that an updated console shows no old page.
+                # Revalidate files by ETag, so that an upgraded console never shows a stale page.
                 headers.setdefault("Cache-Control", "no-cache")
             await send(message)
 
@@ -54,7 +54,7 @@ class SafeHeaders:
 
 
 class AnyPrefix:
-    """Finds the pages also behind a web server that puts a path before them, and leaves it there."""
+    """ASGI middleware that accepts any path prefix, for reverse proxies that do not strip theirs."""
 
     _PAGE = re.compile(r"(.*)(/|/api/[^/]*|/static/.*)")
 
@@ -69,11 +69,10 @@ class AnyPrefix:
 
 
 def why_foreign(request: Request) -> str:
-    """Return why a request may come from another machine, or from another's page; empty if it does not.
+    """Return why a request may come from another machine or origin; empty if it is local.
 
-    A web server on this machine that passes requests on may hide where they come from, and the name by which
-    the console was opened. Such a name may also belong to a page that has pointed it here, to read the
-    answers (DNS rebinding).
+    A local reverse proxy may hide the client's address and the host name that the browser used. That host
+    name may also belong to a hostile site that has pointed it here to read the responses (DNS rebinding).
     """
     headers = request.headers
     if request.client is not None and not is_loopback(request.client.host):
@@ -87,17 +86,17 @@ def why_foreign(request: Request) -> str:
     is_passed_on = request.scope["http_version"] == "1.0" or any(map(headers.get, _OF_PROXIES))
     if (
         is_passed_on and "X-Forwarded-For" not in headers
-    ):  # which would have given the client's address
+    ):  # that header would have supplied the client's address
         return "and a web server before the console does not say who connects (X-Forwarded-For)"
     return ""
 
 
 _OF_PROXIES = ("Via", "Forwarded", "X-Real-IP", "X-Forwarded-Proto", "X-Forwarded-Host")
-"""Headers that only web servers add. Browsers do not speak HTTP 1.0 either, but nginx does."""
+"""Headers that only reverse proxies add. HTTP 1.0 is another sign: nginx uses it, and browsers do not."""
 
 
 def reply(value: Any, status: int = 200) -> Response:
-    """Return a value as JSON. Nothing may keep a copy of it."""
+    """Return a JSON response that must not be cached."""
     return Response(
         msgspec.json.encode(value),
         status,
@@ -113,9 +112,9 @@ async def show_error(_: Request, error: Exception) -> Response:
 
 
 async def read_body(request: Request, kind: type[Body]) -> Body:
-    """Return the JSON body of a request. Raises HTTPException.
+    """Return the decoded JSON body of a request. Raises HTTPException.
 
-    Only a page of the console's own origin can send the type application/json.
+    The content type must be application/json, which only a same-origin page can send.
     """
     if request.headers.get("Content-Type", "").partition(";")[0].strip() != "application/json":
         raise HTTPException(415, "the body must have the type application/json")
@@ -131,7 +130,7 @@ async def read_body(request: Request, kind: type[Body]) -> Body:
 
 
 def number(request: Request, name: str, allowed: Sequence[int] = range(2**53)) -> int:
-    """Return a number of the query, 0 if it is missing. Raises HTTPException."""
+    """Return an integer query parameter, or 0 if it is missing. Raises HTTPException."""
     text = request.query_params.get(name, "0")
     if not (text.isdecimal() and len(text) < 17 and int(text) in allowed):
         raise HTTPException(400, f"{name}: {text!r} is not a number from 0 to {allowed[-1]}")
