@@ -1,9 +1,10 @@
-"""Views of the lock table for LOCK.GET and LOCK.LIST.
+"""Read-only views of the state machine, for LOCK.GET and LOCK.LIST.
 
 Pure.
 
-    element_info     a key with elements, such as a hash
-    plain_data       which keys are no locks
-    lock_info        the properties of one lock        lock_list      pages of locks, with a stable cursor
-    holding_client   who has a hold: user, client name and address
+    lock_info        the properties of one lock
+    lock_list        pages of locks, with a stable cursor
+    element_info     a collection key, such as a hash, presented as a lock
+    plain_data       heuristics for keys that are not locks
+    holding_client   the user, client name and address of a holder
 """

@@ -1,8 +1,8 @@
-"""A key that has elements, as LOCK.GET and LOCK.LIST show it: the elements are the holders of the lock.
+"""Presents a collection key as a lock for LOCK.GET and LOCK.LIST, with its elements as the holders.
 
-Pure. Lock libraries keep the holders of a lock as fields of a hash or as members of a set. Two words are no
-holders: the field `mode` of Redisson's read-write lock and the member `__write__` of Symfony's say that the
-lock is exclusive. `plain_data` says which keys are no locks at all.
+Pure. Lock libraries store a lock's holders as hash fields or set members. Two reserved names are not holders,
+and instead indicate whether the lock is exclusive: the `mode` field of Redisson's read-write lock, and the
+`__write__` member of Symfony's. `plain_data` identifies the keys that are not locks.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ from resplock.state.views.plain_data import MODE_FIELD, WRITE_MEMBER
 from resplock.types import LockName, UnixMs
 
 _HOLDS_MAX: Final = 1_000_000
-"""A larger number in a field does not count re-entrant holds."""
+"""The maximum reentrancy count to report from a hash field's value."""
 
 
 def element_info(
@@ -34,7 +34,7 @@ def element_info(
     *,
     hides_addresses: bool,
 ) -> LockInfo:
-    """Return a key with elements as a lock, in about `room` bytes of reply."""
+    """Describe a collection key as a lock, in about `room` bytes of reply."""
     ttl_ms = table.remaining_ms(hold, now_ms)
     expires_ms = hold.deadline_ms + table.unix_offset_ms if hold.deadline_ms else 0
     expires_at = UnixMs(min(expires_ms, limits.INTEGER_MAX))
@@ -66,7 +66,7 @@ def element_info(
 
 
 def _is_written(collection: Collection) -> bool:
-    """Return whether a reserved word says that the lock is exclusive."""
+    """Return whether a reserved element marks the lock as write-locked (exclusive)."""
     mode = collection.elements.get(MODE_FIELD)
     if collection.mode is Mode.HASH:
         return mode is not None and mode.value == b"write"
@@ -76,7 +76,7 @@ def _is_written(collection: Collection) -> bool:
 def _holders(
     collection: Collection, expires_at: UnixMs, ttl_ms: int, room: int, *, hides_addresses: bool
 ) -> Iterator[HoldInfo]:
-    """Yield the holders, the oldest first, as many as fit."""
+    """Yield as many holders as fit in `room` bytes, oldest first, and at least one if there are any."""
     reserved = MODE_FIELD if collection.mode is Mode.HASH else WRITE_MEMBER
     shown = 0
     for owner, each in collection.elements.items():
@@ -104,7 +104,7 @@ def _holders(
 
 
 def _holds(value: bytes | float) -> int:
-    """Return how often a re-entrant holder has the lock, if the value of its field says so."""
+    """Return the reentrancy count that a hash field's value encodes, or 1 if it is not a count."""
     if isinstance(value, bytes) and value.isdigit() and len(value) <= len(str(_HOLDS_MAX)):
         return min(max(int(value), 1), _HOLDS_MAX)
     return 1

@@ -1,4 +1,4 @@
-"""The client of a hold, as LOCK.GET and LOCK.LIST show it.
+"""The client details of a hold, as reported by LOCK.GET and LOCK.LIST.
 
 Pure.
 """
@@ -11,7 +11,7 @@ from resplock.operations import unpack_sender
 
 
 class ShownClient(NamedTuple):
-    """What is shown of a client. What is not known, or may not be shown, is None."""
+    """The reported details of a client. A field is None if it is unknown or hidden."""
 
     user: bytes | None = None
     client_name: bytes | None = None
@@ -19,11 +19,11 @@ class ShownClient(NamedTuple):
 
 
 NOBODY: Final = ShownClient(b"", b"", b"")
-"""A lock without an owner or with several, or whose client is not known, does not have these fields."""
+"""Omits the client fields from the reply, for a lock without a single owner or with an unknown client."""
 
 
 def shown_client(by: bytes, *, hides_addresses: bool) -> ShownClient:
-    """Return what is shown of the client that has a hold. by: as in `Hold`."""
+    """Return the reported details of a hold's client. by: the packed sender, as in `Hold.by`."""
     sender = unpack_sender(by)
     if sender is None:
         return ShownClient()

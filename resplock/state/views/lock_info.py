@@ -1,7 +1,7 @@
-"""The properties of a lock, as LOCK.GET and LOCK.LIST show them.
+"""The properties of a lock, as reported by LOCK.GET and LOCK.LIST.
 
-Pure. Times are shown as unix time. `now_ms` is the replicated clock as the reader knows it; it only decides
-how much of a TTL is left.
+Pure. Times are reported as Unix time. `now_ms` is the reader's view of the replicated clock, and is used only
+to compute remaining TTLs.
 """
 
 from __future__ import annotations
@@ -64,7 +64,7 @@ def lock_info(
 
 
 def _data_info(table: Ledger, name: LockName, lock: Lock, hold: Hold, now_ms: int) -> LockInfo:
-    """Return a key that is no lock: it has a version and an expiry, but no owner."""
+    """Describe a key that is not a lock. It has a fencing token and an expiry, but no owner."""
     return LockInfo(
         name=name,
         owner=None,
@@ -85,7 +85,7 @@ _NO_HOLD = Hold(b"", 0, 0, 0, 0, 0, 0)
 
 
 def _kind(table: Ledger, name: LockName, lock: Lock) -> tuple[Mode, int]:
-    """Return the mode and the permits of a lock; if nobody holds it, those that the waiter in front wants."""
+    """Return a lock's mode and permit limit. If it has no holder, return what the first waiter requests."""
     mode, limit = lock.mode, lock.limit
     if not lock.holds and (front := table.queues.front(name)) is not None:
         mode, limit = mode_of(front.options), front.options.limit
@@ -99,7 +99,7 @@ def _unix(moment_ms: int, offset_ms: int) -> UnixMs:
 def _holders(
     table: Ledger, lock: Lock, now_ms: int, room: int, *, hides_addresses: bool
 ) -> tuple[HoldInfo, ...]:
-    """Return the oldest holds, as many as fit; none for an exclusive lock, whose owner says enough."""
+    """Return the oldest holds that fit in `room` bytes. An exclusive lock reports only `owner` instead."""
     shown: list[HoldInfo] = []
     if lock.mode is Mode.EXCLUSIVE:
         return ()
@@ -129,7 +129,7 @@ def _holders(
 
 
 def _waiters(table: Ledger, name: LockName, room: int) -> tuple[WaiterInfo, ...]:
-    """Return the first places of the queue, as many as fit."""
+    """Return the first waiters that fit in `room` bytes, up to limits.WAITERS_LISTED_MAX."""
     shown: list[WaiterInfo] = []
     for position, place in enumerate(table.queues.waiters(name)):
         room -= 250 + len(place.owner)

@@ -1,6 +1,6 @@
-"""LOCK.LIST: pages of locks, with a cursor that stays valid while the table changes.
+"""LOCK.LIST: pages of locks, with a cursor that stays valid while the state changes.
 
-Pure. The order is by slot, and by name within a slot.
+Pure. Locks are ordered by hash slot, and by name within a slot.
 """
 
 from __future__ import annotations
@@ -20,14 +20,14 @@ from resplock.state.views.plain_data import is_plain_data
 from resplock.types import DB_PREFIXES, LockName, hash_slot, key_of
 
 LAST_PAGE = b"0"
-"""The cursor for the first page, and the one that the last page gives."""
+"""The cursor that requests the first page, and that the last page returns."""
 _FIRST = LockName(b"")
 _HOLD_STEPS = 12
-"""Filter steps charged for each hold of a lock after the first, which LIST_LOOKED_AT_MAX covers."""
+"""The filter steps charged for each of a lock's holds but the first, which LIST_LOOKED_AT_MAX covers."""
 
 
 class _Cursor(msgspec.Struct):
-    """The position where a page begins: in a slot, after a name, with the number of a sorting (0: none)."""
+    """The start of a page: a hash slot, the last name visited, and the ID of a `Sorting` (0 for none)."""
 
     slot: int = 0
     after: LockName = _FIRST
@@ -39,14 +39,13 @@ class _Cursor(msgspec.Struct):
 
 
 def page(table: Ledger, query: ListLocks, now_ms: int) -> LockPage:
-    """Return the next page. Raises CommandError for a cursor that no page gave.
+    """Return the next page. Raises CommandError if the cursor is invalid.
 
-    A lock that exists from the first page to the last is listed exactly once, whatever other locks come and
-    go.
+    A lock that exists throughout the iteration is listed exactly once, regardless of other changes.
 
-    No page blocks the server: it ends at COUNT locks, at limits.LIST_BYTES_MAX, after looking at
-    limits.LIST_LOOKED_AT_MAX locks, or when its filter has taken limits.LIST_STEPS_MAX steps. It may be
-    empty, but always makes progress: it looks at one lock at least, or sorts some names.
+    The work per page is bounded. A page ends after COUNT locks, limits.LIST_BYTES_MAX bytes,
+    limits.LIST_LOOKED_AT_MAX inspected locks, or limits.LIST_STEPS_MAX filter steps. It may be empty, but
+    always makes progress by inspecting at least one lock or sorting some names.
     """
     cursor = _read_cursor(query.cursor)
     wanted = _Filter(query, table)
@@ -78,7 +77,7 @@ def page(table: Ledger, query: ListLocks, now_ms: int) -> LockPage:
 
 
 def _locks_of(table: Ledger, cursor: _Cursor) -> Iterator[tuple[LockName, Lock]] | None:
-    """Return the locks of a slot behind the cursor, sorted; None while they are not sorted yet."""
+    """Return the slot's locks after the cursor, in order; None if the slot is still being sorted."""
     sorting = table.sortings.get(cursor.sorting)
     if sorting is None:
         cursor.sorting = 0
@@ -115,7 +114,7 @@ def _read_cursor(cursor: bytes) -> _Cursor:
 
 
 class _Filter:
-    """Decides which locks a listing wants, and counts the steps of that."""
+    """The predicate that selects locks for LOCK.LIST. It also counts the work that it does."""
 
     __slots__ = (
         "_is_about_holds",
@@ -133,7 +132,7 @@ class _Filter:
 
     def __init__(self, query: ListLocks, table: Ledger) -> None:
         self.steps = 0
-        """Steps as `glob.steps_per_byte` counts them; comparing two pairs of metadata is one."""
+        """The work so far, in `glob.steps_per_byte` units. Comparing two metadata pairs is one step."""
         self._query = query
         self._table = table
         self._prefix = DB_PREFIXES[query.db]
@@ -182,9 +181,9 @@ class _Filter:
 
 
 def _is_in_state(lock: Lock, query: ListLocks) -> bool:
-    """Return whether a lock is held and waited for as the listing wants.
+    """Return whether a lock passes the query's `held` and `contested` filters.
 
-    Locks that are only delayed are never shown.
+    A lock with neither holders nor waiters, such as one in its lock-delay, is never listed.
     """
     if query.held and not lock.holds:
         return False

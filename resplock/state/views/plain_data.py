@@ -1,10 +1,10 @@
-"""Which keys are no locks: what lock libraries keep beside their locks, and the data of programs.
+"""Heuristics for keys that are not locks: the bookkeeping keys of lock libraries, and application data.
 
-Pure. LOCK.GET shows such a key without an owner, and LOCK.LIST leaves it out. This concerns only what is
-shown: its elements have versions and events like any others.
+Pure. LOCK.GET reports such a key without an owner, and LOCK.LIST omits it. This affects only presentation:
+the key's elements still have fencing tokens and events.
 
-In a lock, the value of a hash's field is a number, such as how often its holder has it, and the score of a
-sorted set's member is a time. A string may be a lock whatever its value.
+A hash counts as a lock if its values are numbers, such as reentrancy counts, and a sorted set if its scores
+are timestamps. A string can be a lock regardless of its value.
 """
 
 from __future__ import annotations
@@ -19,9 +19,9 @@ from resplock.state.records import Lock, Mode
 from resplock.types import LockName, key_of
 
 MODE_FIELD: Final = b"mode"
-"""The field that says whether Redisson's read-write lock is exclusive."""
+"""The hash field that indicates whether Redisson's read-write lock is exclusive."""
 WRITE_MEMBER: Final = b"__write__"
-"""The member that says that Symfony's lock is exclusive."""
+"""The member that marks a Symfony lock as exclusive."""
 _LOCK_MODES: Final = (b"read", b"write")
 
 _REDISSON_PREFIXES: Final = (
@@ -30,23 +30,23 @@ _REDISSON_PREFIXES: Final = (
     b"redisson_lock_token:",
     b"redisson_unlock_latch:",
 )
-"""Redisson's records of who waits for a fair lock, of tokens and of releases."""
+"""The prefixes of Redisson's bookkeeping keys for fair lock waiters, fencing tokens and releases."""
 _READ_HOLD: Final = b":rwlock_timeout:"
-"""A part of the names in which Redisson keeps the expiry of each hold of a reader."""
+"""A substring of the key names in which Redisson stores the expiry of each read hold."""
 _LIMITER_PARTS: Final = (b":permits", b":value")
-"""What follows the name of a rate limiter of Redisson, in braces or not, in the keys that count its use."""
+"""The suffixes of a Redisson rate limiter's usage keys. The limiter's name may be in braces."""
 _SETTINGS: Final = ({b"rate", b"interval", b"type"}, {b"start", b"end", b"count"})
-"""The fields of the rate limiters of Redisson and Laravel."""
+"""The hash fields that identify a Redisson or Laravel rate limiter, respectively."""
 
 _NUMBER: Final = re.compile(rb"\d+(?:\.\d+)?")
 _EARLIEST_TIME: Final = 1_000_000_000.0
-"""A lower score is no unix time, not even in seconds."""
+"""The lowest score that is treated as a Unix timestamp, in seconds or any smaller unit."""
 _LOOKED_AT: Final = 10
-"""How many elements are looked at; the others are taken to be alike."""
+"""The number of elements to sample. The rest are assumed to be similar."""
 
 
 def is_plain_data(table: Ledger, name: LockName, lock: Lock) -> bool:
-    """Return whether a key that exists is no lock."""
+    """Return whether an existing key holds plain data instead of a lock."""
     key = key_of(name)
     if lock.mode in (Mode.SHARED, Mode.SEMAPHORE):
         return False
@@ -74,13 +74,13 @@ def _has_holders(collection: Collection | None) -> bool:
 
 
 def _is_of_lock(field: bytes, value: bytes | float) -> bool:
-    """Return whether a field is the holder of a lock, or says in which mode they hold it."""
+    """Return whether a hash field looks like a lock holder or the lock's mode."""
     assert isinstance(value, bytes), "a score in a hash"
     return value in _LOCK_MODES if field == MODE_FIELD else bool(_NUMBER.fullmatch(value))
 
 
 def _is_of_limiter(table: Ledger, name: LockName, key: bytes) -> bool:
-    """Return whether a rate limiter keeps in this key what has been used."""
+    """Return whether the key stores the usage of a Redisson rate limiter."""
     for part in _LIMITER_PARTS:
         limiter, found, _ = key.partition(part)
         if found:
