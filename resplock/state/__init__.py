@@ -1,47 +1,48 @@
-"""The replicated lock table: a deterministic state machine.
+"""The replicated state machine: locks, wait queues, Redis keys, scripts and users.
 
-Pure. `table.LockTable.apply` is the only way to change it, and `queries` the only way to read it.
+Pure and deterministic. All writes go through `table.LockTable.apply`, and all reads through `queries`.
+Modules marked "derived" hold state that is not stored in snapshots.
 
-    table.py          apply: operations in, answers out; operations on plain locks
-    ledger.py         the contents of the table, and the changes that keep them consistent
-    records.py        the frozen records that snapshots keep
-    hold_index.py     the holds of a lock that has many, indexed by owner and end time
+    table.py          `apply`: dispatches operations, with fast paths for plain locks
+    ledger.py         the stored state, and the mutations that keep its indexes consistent
+    records.py        the immutable records of locks, holds and waiters
+    hold_index.py     an index by owner and expiry, for locks with many holds
     collections.py    the elements of hashes, sets, sorted sets and lists
 
-    grants.py         whether a lock can be granted, why not, and the resulting hold
-    acquire.py        acquiring a lock, waiting in its queue, and giving the place up
-    handover.py       the ends of queue places, and the grant to the next waiter
-    releases.py       the ends of holds: release, expiry, operators, connections
-    disconnects.py    clients that disconnect, and grants that could not be delivered
-    deadlocks.py      the cycle that a wait would close
-    item_waits.py     clients that wait for elements, and elements on their way to clients
+    grants.py         compatibility rules, rejection details, and the creation of holds
+    acquire.py        acquiring a lock, joining its queue, and canceling a wait
+    handover.py       ending waits, and granting a lock to the next waiter
+    releases.py       ending holds: release, expiry, LOCK.BREAK and disconnect
+    disconnects.py    cleanup after disconnected clients and undelivered grants
+    deadlocks.py      deadlock detection in the wait-for graph
+    item_waits.py     clients blocked in BLPOP and similar commands, and their pending deliveries
 
-    redis/            Redis's commands: strings, keys, scripts, transactions
+    redis/            Redis commands: strings, keys, collections, scripts, transactions
     views/            LOCK.GET and LOCK.LIST
 
-    slotmap.py        a dict by hash slot that can be frozen without a pause
-    sorted_slots.py   the names of very full slots, sorted without a pause
-    queues.py         the queue of each lock                    (the places are records, the rest is derived)
-    timers.py         the next expiry of every lock and place   (derived)
-    groups.py         the locks of each owner or client         (derived)
-    sharing.py        one object for equal integers and owners of many locks
-    requests.py       answers to REQUEST ids
-    script_cache.py   the known scripts, by SHA1
-    script_clock.py   the clock of TIME
-    undo.py           what a script or a transaction has changed, should it reach a limit
-    libraries.py      the loaded libraries of functions
-    users.py          the users, and their permissions in scripts
-    backoff.py        mean hold times, and advice from them
-    rates.py          acquisitions and releases per second      (derived)
+    slotmap.py        a dict partitioned by hash slot, with copy-on-write views
+    sorted_slots.py   incremental sorting of very large hash slots
+    queues.py         the wait queue of each lock (derived, except for the waiter records)
+    timers.py         a timer wheel for expiries and timeouts (derived)
+    groups.py         compact multimaps, such as locks by owner (derived)
+    sharing.py        interning of integers and owners, to save memory
+    requests.py       cached replies that make REQUEST IDs idempotent
+    script_cache.py   the script cache, keyed by SHA1
+    script_clock.py   the clock that scripts read with TIME
+    undo.py           the undo log for scripts and transactions that exceed a limit
+    libraries.py      Redis function libraries
+    users.py          ACL users, and their permissions in scripts
+    backoff.py        mean hold times, and retry advice based on them
+    rates.py          acquisitions and releases per second (derived)
 
-    queries.py        answers to all queries
-    dry_run.py        runs a try without changing the table, to refuse it without a log entry
-    snapshots.py      the table as chunks of bytes, and back
-    chunks.py         what these chunks hold
-    digests.py        whether replicas hold the same
-    frozen_table.py   the table at one moment, for both
-    differences.py    the keys that differ between two tables
+    queries.py        evaluation of all queries
+    dry_run.py        read-only execution, to reject an acquire without a log entry
+    snapshots.py      snapshot encoding and restore
+    chunks.py         the chunk types of the snapshot format
+    digests.py        state digests, to detect diverged replicas
+    frozen_table.py   a point-in-time view of the state, for snapshots and digests
+    differences.py    a key-by-key diff of two states
 
-Rules for everything here: no clock, no randomness, no floats, no hash() or id(), no iteration over an
-unsorted set. Every limit that `apply` reads is a constant of the format (see `resplock.limits`).
+Code in this package must not use clocks, randomness, floats, hash() or id(), and must not iterate over an
+unsorted set. Every limit that `apply` reads is a constant of the log format (see `resplock.limits`).
 """

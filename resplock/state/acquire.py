@@ -1,9 +1,11 @@
-"""Acquiring a lock: being granted it, taking a place in its queue, and giving the place up.
+"""Acquiring a lock: granting it immediately, joining its wait queue, and canceling a wait.
 
-Pure. An owner has one place for each lock. When it asks again it takes the place over, and the command that
-was blocked for it before is told so. A wait that would close a cycle of blocked owners is refused, and leaves
-no place. That is so even if the owner had a place that no command was blocked for: an owner who is told that
-it does not wait would not learn of the grant.
+Pure. An owner has at most one waiter (`Place`) per lock. A second waiting acquire takes over that waiter, and
+the previously blocked command is unblocked.
+
+A wait that would close a cycle of blocked owners is rejected as a deadlock, and its waiter is removed. This
+includes an existing non-blocking waiter: an owner that was told it is not waiting would never learn of the
+grant.
 """
 
 from __future__ import annotations
@@ -53,11 +55,11 @@ from resplock.state.ledger import Ledger
 from resplock.state.records import Hold, Lock, Place, mode_of
 from resplock.types import LockName
 
-# --- asking --------------------------------------------------------------------------------------
+# --- acquiring ------------------------------------------------------------------------------------
 
 
 def acquire_or_queue(ledger: Ledger, operation: Acquisition, index: int) -> Answer:
-    """Acquire one lock or several. `LockTable` has short paths for the simple cases."""
+    """Apply LOCK.ACQUIRE, LOCK.MACQUIRE or LOCK.ENQUEUE. `LockTable` has fast paths for simple cases."""
     names, options = names_of(operation), operation.options or NO_OPTIONS
     place = settled_place(ledger, names, operation.owner, index)
     if place is not None:
@@ -87,14 +89,14 @@ def acquire_or_queue(ledger: Ledger, operation: Acquisition, index: int) -> Answ
 def settled_place(
     ledger: Ledger, names: Sequence[LockName], owner: bytes, index: int
 ) -> Place | None:
-    """End what is overdue on these locks, and return the owner's place in one of their queues, or None."""
+    """Process overdue expiries on these locks, then return the owner's waiter for any of them, or None."""
     for name in names:
         releases.settle(ledger, name, index)
     return _place_of(ledger, names, owner, index)
 
 
 def _place_of(ledger: Ledger, names: Sequence[LockName], owner: bytes, index: int) -> Place | None:
-    """Return the owner's place in one of these queues, unless it has ended."""
+    """Return the owner's waiter for any of these locks, or None. Overdue waiters are ended first."""
     place = ledger.queues.place_of(names, owner)
     if place is None or place.ends_ms > ledger.clock_ms:
         return place
@@ -104,14 +106,14 @@ def _place_of(ledger: Ledger, names: Sequence[LockName], owner: bytes, index: in
 
 
 def _hold_of(ledger: Ledger, name: LockName, lock: Lock | None, owner: bytes) -> Hold | None:
-    """Return the owner's hold. Without one, the search among many holds is skipped."""
+    """Return the owner's hold, or None. The owner index avoids a search if the owner has no hold."""
     if lock is None or not ledger.owners.has(owner, name):
         return None
     return lock.hold_of(owner)
 
 
 def _may_block(options: Options) -> bool:
-    """Return whether a connection waits for the answer, and may have closed when it comes."""
+    """Return whether the command may block, so that its client may disconnect before the reply."""
     return options.blocking and options.wait_ms > 0
 
 
@@ -125,9 +127,9 @@ def _extend_all(
     held: list[tuple[LockName, Lock, Hold]],
     operation: Acquisition,
 ) -> Answer:
-    """Extend the holds of an owner who has the lock already. Of several locks it must have all, by one grant.
+    """Extend the holds of an owner that acquires locks it already holds.
 
-    The answer has the TTL of the hold that ends first.
+    The owner must hold all of the locks, from a single grant. The reply has the shortest remaining TTL.
     """
     versions = {hold.version for _, _, hold in held}
     if len(held) < len(names) or len(versions) > 1:
@@ -142,7 +144,7 @@ def _refuse(ledger: Ledger, names: Sequence[LockName], options: Options) -> Held
     return obstacle(ledger, names, options)
 
 
-# --- taking a place ------------------------------------------------------------------------------
+# --- joining a queue ------------------------------------------------------------------------------
 
 
 def _enqueue(
@@ -167,7 +169,7 @@ def _enqueue(
 def _place(
     ledger: Ledger, names: tuple[LockName, ...], operation: Acquisition, index: int
 ) -> Place:
-    """Return the place that a command asks for."""
+    """Build the waiter record for an acquire."""
     options = operation.options or NO_OPTIONS
     return Place(
         index=index,
@@ -185,7 +187,7 @@ def _place(
 
 
 def _answer(ledger: Ledger, place: Place) -> Blocked | Queued:
-    """Return the first answer to a command that took a place."""
+    """Return the initial reply for a new waiter: `Blocked`, or `Queued` if it does not block."""
     if place.ticket:
         return Blocked(place.ticket)
     position = max(ledger.queues.position(name, place) for name in place.names)
@@ -193,7 +195,7 @@ def _answer(ledger: Ledger, place: Place) -> Blocked | Queued:
 
 
 def _estimated_wait_ms(ledger: Ledger, place: Place) -> int:
-    """Return the longest of the waits that the mean hold times of the place's locks suggest."""
+    """Estimate the wait from mean hold times, as the maximum over the waiter's locks."""
     waits: list[int] = []
     for name in place.names:
         lock = ledger.locks.get(name)
@@ -204,7 +206,10 @@ def _estimated_wait_ms(ledger: Ledger, place: Place) -> int:
 
 
 def _acquire_again(ledger: Ledger, place: Place, operation: Acquisition, index: int) -> Answer:
-    """Answer an owner who has a place already: a wait takes it over, and a try leaves it unchanged."""
+    """Handle an acquire by an owner that is already in the queue.
+
+    A waiting acquire takes over the existing waiter. A non-waiting acquire leaves it unchanged.
+    """
     options = operation.options or NO_OPTIONS
     if names_of(operation) != place.names:
         return Refused("the owner waits for this lock already, together with other locks")
@@ -226,13 +231,13 @@ def _acquire_again(ledger: Ledger, place: Place, operation: Acquisition, index: 
         refuse(ledger, newer, b"deadlock", index)
         return Deadlock(cycle)
     answer = _answer(ledger, newer)
-    if newer.options.limit > place.options.limit:  # there may be a free number now
+    if newer.options.limit > place.options.limit:  # a slot may be free now
         promote(ledger, newer.names, index, ledger.clock_ms + 1)
     return answer
 
 
 def _differs(options: Options, others: Options) -> bool:
-    """Return whether these options ask for another kind of hold. Those with numbers may differ in LIMIT."""
+    """Return whether two sets of options request different kinds of hold. With SLOT, LIMIT may differ."""
     if mode_of(options) is not mode_of(others) or options.numbered is not others.numbered:
         return True
     if options.numbered or not options.limit:
@@ -241,10 +246,10 @@ def _differs(options: Options, others: Options) -> bool:
 
 
 def answer_former(ledger: Ledger, place: Place, newer: Place, index: int) -> None:
-    """Tell the command that was blocked for the place that another command has taken it over.
+    """Unblock the command that was blocked on `place`, because a newer command has taken over the waiter.
 
-    If both have the same REQUEST, they are one attempt: its client has changed its connection, or this is a
-    late copy from the former one. A client that still listens there is told to ask again.
+    Commands with the same REQUEST ID are the same attempt: either the client has reconnected, or the newer
+    command is a delayed duplicate from its old connection. A client that is still blocked is told to retry.
     """
     if place.request and place.request == newer.request:
         ledger.end_ticket(place, Unblocked("disconnected"))
@@ -254,11 +259,11 @@ def answer_former(ledger: Ledger, place: Place, newer: Place, index: int) -> Non
     remember(ledger, place, outcome, index)
 
 
-# --- operations on places ------------------------------------------------------------------------
+# --- operations on waiters ------------------------------------------------------------------------
 
 
 def cancel(ledger: Ledger, operation: Cancel, index: int) -> Cancelled | NotWaiting:
-    """LOCK.CANCEL: give up the owner's place, in all its queues."""
+    """Apply LOCK.CANCEL: remove the owner's waiter from all of its queues."""
     place = settled_place(ledger, (operation.name,), operation.owner, index)
     if place is None:
         return NotWaiting(operation.name)
@@ -267,7 +272,7 @@ def cancel(ledger: Ledger, operation: Cancel, index: int) -> Cancelled | NotWait
 
 
 def unblock(ledger: Ledger, operation: Unblock, index: int) -> Cancelled:
-    """CLIENT UNBLOCK: end the wait that a connection is blocked in."""
+    """Apply CLIENT UNBLOCK: end the lock wait that a connection is blocked on."""
     for number in ledger.queues.by_client.members_of(operation.client):
         place = ledger.queues.places[number]
         if not place.ticket:

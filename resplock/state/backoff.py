@@ -1,7 +1,7 @@
-"""Backoff advice: when to try again, from how long a lock is really held.
+"""Backoff advice: when to retry an acquire, based on observed hold times.
 
-Pure and deterministic: integers only, and a bounded map that is part of snapshots. A TTL says how long a lock
-may be held; the mean of the hold times says how long it usually is.
+Pure and deterministic: it uses only integers and a bounded map that is stored in snapshots. A TTL is only an
+upper bound, so the mean hold time is a better predictor of when a lock becomes free.
 """
 
 from __future__ import annotations
@@ -15,21 +15,21 @@ FREE = Advice(retry_after_ms=0)
 """The advice for a free lock."""
 
 _WEIGHT_SHIFT = 3
-"""A new hold time has a weight of 1/2^3 in the mean."""
+"""The weight of a new sample in the moving average is 1/2^3."""
 _INITIAL_US = 50_000
-"""The mean that is assumed before the first release."""
+"""The mean hold time to assume before the first release."""
 _MAX_MS_LEAST = 1_000
 _MAX_MS_MOST = 60_000
 
 
 class HoldMeans:
-    """The mean hold times of the locks that differ from the mean over all locks.
+    """Exponentially weighted mean hold times, in microseconds: overall and per lock.
 
-    A lock whose hold times are near the overall mean has no entry, because that mean serves it as well. So
-    the map stays small, and a steady load of many short locks does not touch it.
+    A lock gets its own entry only when a hold time differs greatly from the overall mean. The map therefore
+    stays small, and a steady load of short holds never modifies it.
 
-    `means` is in the order in which the entries were made. Replicas make them in the same order and snapshots
-    keep it, so all replicas drop the same entry when there are too many.
+    `means` is in insertion order, which is the same on all replicas and is preserved by snapshots. All
+    replicas therefore evict the same entry when the map is full.
     """
 
     __slots__ = ("_totals", "means")
@@ -39,8 +39,8 @@ class HoldMeans:
         self.means: dict[LockName, int] = {}
 
     def observe(self, name: LockName, held_ms: int) -> None:
-        """Count a hold that its owner released after `held_ms`."""
-        held_us = held_ms * 1000 + 500  # the clock counts whole milliseconds: take their middle
+        """Record a hold that its owner released after `held_ms`."""
+        held_us = held_ms * 1000 + 500  # midpoint of the clock's 1 ms resolution
         overall = self._totals.hold_mean_us
         if overall:
             overall += (held_us - overall) >> _WEIGHT_SHIFT
@@ -59,15 +59,15 @@ class HoldMeans:
         self.means[name] = mean_us
 
     def mean_ms(self, name: LockName) -> int:
-        """Return the mean hold time of this lock, or else of all locks, in whole milliseconds, at least 1."""
+        """Return the lock's mean hold time, or else the overall mean, rounded up to at least 1 ms."""
         mean_us = self.means.get(name) or self._totals.hold_mean_us or _INITIAL_US
         return -(-mean_us // 1000)
 
     def wait_ms(self, name: LockName, lock: Lock, ahead: int, stamp_ms: int) -> int:
-        """Return the expected wait of an owner with `ahead` places ahead of its own, at least 1.
+        """Return the expected wait in ms, at least 1, for an owner behind `ahead` waiters.
 
-        A hold is expected to last as long as this lock's holds usually do, but not beyond its TTL. A
-        semaphore has as many holds at once as it has permits.
+        Each hold is expected to last for the lock's mean hold time, and the current hold no longer than its
+        TTL. A semaphore serves as many waiters concurrently as it has permits.
         """
         mean_ms = self.mean_ms(name)
         first_ms = mean_ms
@@ -80,10 +80,10 @@ class HoldMeans:
     def advice(
         self, name: LockName, lock: Lock, ahead: int, stamp_ms: int, left_ms: int = 0
     ) -> Advice:
-        """Return advice for a lock that was not granted, with `ahead` places ahead.
+        """Return backoff advice for a rejected acquire that has `ahead` waiters in front of it.
 
-        left_ms: when the obstacle ends by itself; 0 for never. The situation changes then, however long the
-        queue is, so the advice is never to wait longer.
+        left_ms: the time until the blocking hold, waiter or delay expires; 0 for never. It caps the advised
+        wait, because the lock's state changes at that time regardless of the queue length.
         """
         mean_ms = self.mean_ms(name)
         wait_ms = self.wait_ms(name, lock, ahead, stamp_ms)

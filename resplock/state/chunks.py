@@ -1,6 +1,7 @@
-"""The chunks of a snapshot, as msgpack has them.
+"""The msgpack chunk types of a snapshot.
 
-Pure. This is a durable format: what `snapshots.FORMAT` says holds for all of these.
+Pure. This is a durable format, versioned by `snapshots.FORMAT`. Feature levels (see `levels`) ensure that a
+release never receives a chunk type that it does not know.
 """
 
 from __future__ import annotations
@@ -18,24 +19,27 @@ from resplock.types import LockName, Natural
 
 
 class LocksChunk(msgspec.Struct, frozen=True, array_like=True, tag=1):
-    """Some of the locks."""
+    """A batch of locks."""
 
     items: list[tuple[LockName, Lock]]
 
 
 class AnswersChunk(msgspec.Struct, frozen=True, array_like=True, tag=2):
-    """Some of the remembered answers to REQUEST ids."""
+    """A batch of cached replies to REQUEST IDs."""
 
     items: list[tuple[LockName, Remembered]]
 
 
 class StoredPlace(Place, frozen=True, gc=False, array_like=True):
-    """A place as it is read. Those of AcquireHold have HoldOptions, and the others are shorter."""
+    """The decoding schema for a `Place`.
+
+    Waiters created by `AcquireHold` have `HoldOptions`. All others have `Options`, a prefix of those fields.
+    """
 
     options: HoldOptions
 
     def as_made(self) -> Place:
-        """Return the place as it was when the snapshot was taken."""
+        """Return the original `Place`, with the original type of its options."""
         options: Options = self.options
         if not options.at_least_ms and not options.numbered:
             options = Options(*astuple(options)[: len(Options.__struct_fields__)])
@@ -44,75 +48,75 @@ class StoredPlace(Place, frozen=True, gc=False, array_like=True):
 
 
 class PlacesChunk(msgspec.Struct, frozen=True, array_like=True, tag=4):
-    """Some of the places in queues, in the order of their indexes."""
+    """A batch of lock waiters, in log index order."""
 
     items: list[StoredPlace]
 
 
 class DepartingChunk(msgspec.Struct, frozen=True, array_like=True, tag=5):
-    """Disconnected clients that still have places or holds."""
+    """Disconnected clients that still have waiters or holds."""
 
     items: list[ClientId]
 
 
 class ScriptsChunk(msgspec.Struct, frozen=True, array_like=True, tag=6):
-    """Some of the known scripts, from the least recently used on."""
+    """A batch of cached scripts, least recently used first."""
 
     sources: list[bytes]
 
 
 class LibrariesChunk(msgspec.Struct, frozen=True, array_like=True, tag=8):
-    """The sources of some of the libraries of functions, in their order."""
+    """The sources of a batch of function libraries, in load order."""
 
     sources: list[bytes]
 
 
 class WatchedChunk(msgspec.Struct, frozen=True, array_like=True, tag=7):
-    """Some of the watched keys, the least recently watched first, with the numbers of their changes."""
+    """A batch of watched keys with their change numbers, least recently watched first."""
 
     items: list[tuple[LockName, int]]
 
 
 class ScriptClockChunk(msgspec.Struct, frozen=True, array_like=True, tag=10):
-    """The clock of TIME. Older releases never get one: see `levels`."""
+    """The clock that scripts read with TIME."""
 
     clock: ScriptClock
 
 
 class UsersChunk(msgspec.Struct, frozen=True, array_like=True, tag=20):
-    """Some of the users. Older releases never get one: see `levels`."""
+    """A batch of ACL users."""
 
     items: list[User]
     changed_at: Natural = 0
-    """Only in the first chunk: the log index of the last change of any user, who may be deleted."""
+    """The log index of the last change to any user, including deletions. Set only in the first chunk."""
 
 
 class CollectionsChunk(msgspec.Struct, frozen=True, array_like=True, tag=9):
-    """Some of the hashes, sets, sorted sets and lists. Older releases never get one: see `levels`."""
+    """A batch of hashes, sets, sorted sets and lists."""
 
     items: list[CollectionRecord]
 
 
 class ItemWaitsChunk(msgspec.Struct, frozen=True, array_like=True, tag=11):
-    """Some of the clients that wait for lists, in the order of the log. Older releases never get one."""
+    """A batch of clients that are blocked on lists or sorted sets, in log order."""
 
     items: list[ItemWait]
 
 
 class DeliveriesChunk(msgspec.Struct, frozen=True, array_like=True, tag=12):
-    """Some of the items on their way to clients. Older releases never get one: see `levels`."""
+    """A batch of pending deliveries: items that were popped for clients."""
 
     items: list[Delivery]
 
 
 class MeansChunk(msgspec.Struct, frozen=True, array_like=True, tag=3):
-    """Mean hold times in microseconds, in the order of their entries."""
+    """Per-lock mean hold times in microseconds, in insertion order."""
 
     items: list[tuple[LockName, int]]
 
 
 class SkippedChunk(msgspec.Struct, frozen=True, array_like=True, tag=21):
-    """The indexes of skipped commands whose SKIP entries come after the snapshot. From format 4 on."""
+    """The indexes of skipped commands whose SKIP entries come after the snapshot. Added in format 4."""
 
     items: list[Natural]
 
@@ -147,7 +151,7 @@ TITLES: Final[dict[type[Chunk], str]] = {
     WatchedChunk: "watched keys",
     MeansChunk: "mean hold times",
 }
-"""What people call what a table has besides keys."""
+"""Display names for the parts of the state other than keys."""
 
 head_decoder = msgspec.msgpack.Decoder(Head)
 chunk_decoder = msgspec.msgpack.Decoder(Chunk)

@@ -1,14 +1,14 @@
-"""Hashes, sets, sorted sets and lists: the elements of the keys that have several.
+"""Storage for the elements of hashes, sets, sorted sets and lists.
 
-Pure and deterministic. The key itself is a lock like any other (`ledger.locks`), with a mode of its own and
-one hold that stands for the whole: it carries the expiry, and the name and version of the oldest element.
+Pure and deterministic. The key itself is stored as a lock in `ledger.locks`, with a collection mode and a
+single hold. That hold carries the key's expiry, and the name and fencing token of the oldest element.
 
 Invariants:
 
-- a key is in `Collections` exactly when its lock has such a mode, and a collection is never empty;
-- elements keep the order of their insertion, which snapshots keep too: every replica answers scripts alike;
-- an element gets a version when it appears and keeps it until it is removed;
-- an object that a snapshot may still read is copied before it is changed.
+- a key is in `Collections` if and only if its lock has a collection mode, and no collection is empty;
+- elements stay in insertion order, including in snapshots, so scripts get the same replies on all replicas;
+- an element gets a fencing token when it is added, and keeps it until it is removed;
+- a collection that a snapshot may still read is copied before it is modified.
 """
 
 from __future__ import annotations
@@ -33,12 +33,12 @@ MODES: Final[dict[CollectionType, Mode]] = {
     "list": Mode.LIST,
 }
 ELEMENT_BYTES: Final = 16
-"""What each element counts besides its name and its value."""
+"""The overhead charged per element, in addition to its name and value."""
 
 
 Elements: TypeAlias = dict[bytes, Element]
 ElementValues: TypeAlias = dict[bytes, bytes | float]
-"""The value or score of each element, in their order; b"" in a set."""
+"""The value or score of each element, in element order. Set members have the value b""."""
 
 _TOO_MANY: Final = Refused(f"a key has at most {limits.ELEMENTS_MAX} elements")
 _TOO_LONG: Final = Refused(
@@ -46,45 +46,45 @@ _TOO_LONG: Final = Refused(
 )
 
 LIMITS: Final[tuple[Refused, ...]] = (_TOO_MANY, _TOO_LONG)
-"""Why a change of a key may be refused that Redis would carry out."""
+"""The size-limit errors, which reject writes that Redis would accept."""
 
 
 def refusal_of_size(elements: int, size: int) -> Refused | None:
-    """Return why a key cannot have so many elements, with so many bytes as `size` counts them, or None."""
+    """Return the error for a collection with this element count and byte size, or None if it is allowed."""
     if elements > limits.ELEMENTS_MAX:
         return _TOO_MANY
     return _TOO_LONG if size > limits.COLLECTION_BYTES_MAX else None
 
 
 def size_of(values: ElementValues) -> int:
-    """Return about how many bytes these elements have."""
+    """Return the approximate size of these elements in bytes."""
     return sum(map(len, values)) + sum(map(_length, values.values())) + ELEMENT_BYTES * len(values)
 
 
 class Changes:
-    """What collections were like before they were changed; see `resplock.state.undo`."""
+    """The undo log for collections; see `resplock.state.undo`."""
 
     __slots__ = ("elements", "items", "keys", "steps")
 
     def __init__(self) -> None:
         self.steps = 0
-        """Steps that scripts have to count, because undoing a removal restores the order of all elements."""
+        """Steps to charge to the script, because undoing a removal has to reorder all elements."""
         self.keys: list[tuple[LockName, Collection | None]] = []
-        """Keys, each with what it had before."""
+        """Added or removed keys, each with its previous collection, or None."""
         self.elements: list[tuple[Collection, bytes, Element | None]] = []
-        """Names of elements, each with the element that it had before."""
+        """Changed elements, as (collection, name, previous element or None)."""
         self.items: list[tuple[Collection, int, int, list[bytes]]] = []
-        """Parts of lists: the position, how many items are there now, and those that were there before."""
+        """List splices, as (collection, position, number of inserted items, removed items)."""
 
     def clear(self) -> None:
-        """Forget all changes, because they are kept."""
+        """Discard the undo records, because the changes are final."""
         self.keys.clear()
         self.elements.clear()
         self.items.clear()
 
 
 class Collection:
-    """The elements of one key. A list has `items` instead."""
+    """The contents of one key. A list uses `items`, and all other types use `elements`."""
 
     __slots__ = (
         "_names",
@@ -104,26 +104,26 @@ class Collection:
         self.elements: Elements = {}
         self.items: list[bytes] = []
         self.order: list[tuple[float, bytes]] = []
-        """The (score, member) of a sorted set, in order."""
+        """The (score, member) pairs of a sorted set, ascending."""
         self.size = 0
-        """About how many bytes the elements have."""
+        """The approximate size of the contents in bytes."""
         self.era = 0
-        """How many snapshots had been begun when this object was made."""
+        """The copy-on-write generation: the count of `Collections.freeze` calls when this was stored."""
         self.changes: Changes | None = None
-        """Where changes are noted, or None."""
+        """The undo log that records changes, or None."""
         self.shrunk_in: Changes | None = None
-        """Where it was noted last that elements were removed."""
+        """The last undo log that was charged for a removal, so that each log is charged only once."""
         self._names: list[bytes] | None = None
         """The cache of `names`. It is local to this node, and no result depends on whether it exists."""
         self._removals_left = 0
-        """How many more removals update `_names` before it is dropped."""
+        """The number of further removals that update `_names` before the cache is dropped."""
 
     def __len__(self) -> int:
         return len(self.items) or len(self.elements)
 
     @classmethod
     def of(cls, mode: Mode, elements: Elements, items: list[bytes]) -> Collection:
-        """Return a collection of these elements or items, which it keeps."""
+        """Return a collection that takes ownership of `elements` and `items`, without copying them."""
         made = cls(mode)
         made.elements, made.items = elements, items
         made._derive()
@@ -139,16 +139,16 @@ class Collection:
             )
 
     def copy(self) -> Collection:
-        """Return a copy that can be changed without this one."""
+        """Return an independent copy."""
         copy = Collection(self.mode)
         copy.elements, copy.items = self.elements.copy(), self.items.copy()
         copy.order, copy.size = self.order.copy(), self.size
         return copy
 
     def names(self) -> list[bytes]:
-        """Return the names of the elements, oldest first. The caller must not change or keep the list.
+        """Return the element names, oldest first. The caller must not modify or keep the list.
 
-        It is built on first use and then kept up to date, so that access by position is O(1).
+        The list is built on first use and then kept up to date, so that access by position is O(1).
         """
         names = self._names
         if names is None:
@@ -157,11 +157,11 @@ class Collection:
         return names
 
     def position_of(self, version: int) -> int:
-        """Return the position in `names` of the first element that has at least this version."""
+        """Return the position in `names` of the first element whose fencing token is at least `version`."""
         return self._bisect(self.names(), version)
 
     def has_version(self, version: int) -> bool:
-        """Return whether an element has this version."""
+        """Return whether an element has this fencing token."""
         names = self.names()
         position = self._bisect(names, version)
         return position < len(names) and self.elements[names[position]].version == version
@@ -189,7 +189,7 @@ class Collection:
         return self.elements.pop(name)
 
     def put(self, name: bytes, element: Element) -> None:
-        """Add an element, or replace it in its place."""
+        """Add an element, or replace an existing one without changing its position."""
         before = self.elements.get(name)
         if self.changes is not None:
             self.changes.elements.append((self, name, before))
@@ -206,7 +206,7 @@ class Collection:
             insort(self.order, (element.value, name))
 
     def remove(self, name: bytes) -> Element | None:
-        """Remove an element, if it is there."""
+        """Remove and return an element, or return None if it is absent."""
         if name not in self.elements:
             return None
         element = self._pop(name)
@@ -218,7 +218,7 @@ class Collection:
         return element
 
     def remove_ranked(self, begin: int, end: int) -> list[tuple[bytes, Element]]:
-        """Remove the members of a sorted set with these ranks, and return them in their order."""
+        """Remove and return the sorted set members with ranks in [begin, end), in rank order."""
         gone = [(name, self._pop(name)) for _, name in self.order[begin:end]]
         if self.changes is not None:
             self._note_removal(self.changes)
@@ -233,14 +233,14 @@ class Collection:
             changes.steps += len(self.elements) // limits.SCRIPT_SEARCHED_PER_STEP
 
     def insert(self, position: int, item: bytes) -> None:
-        """Insert an item into a list, at most behind the last one."""
+        """Insert an item into a list. `position` must not exceed the list's length."""
         if self.changes is not None:
             self.changes.items.append((self, position, 1, []))
         self.items.insert(position, item)
         self.size += len(item) + ELEMENT_BYTES
 
     def take(self, position: int) -> bytes:
-        """Remove an item of a list, and return it."""
+        """Remove and return the list item at `position`."""
         item = self.items.pop(position)
         if self.changes is not None:
             at = position if position >= 0 else len(self.items) + 1 + position
@@ -249,7 +249,7 @@ class Collection:
         return item
 
     def take_many(self, count: int, *, from_front: bool) -> list[bytes]:
-        """Remove items from an end of a list, at most all, and return them as if taken one by one."""
+        """Pop up to `count` items from one end of a list, and return them in pop order."""
         begin = 0 if from_front else max(len(self.items) - count, 0)
         taken = self.items[begin : begin + count]
         if self.changes is not None:
@@ -259,7 +259,7 @@ class Collection:
         return taken if from_front else taken[::-1]
 
     def push(self, items: Sequence[bytes], *, to_front: bool) -> None:
-        """Add items to an end of a list, in the order that results from adding them one by one."""
+        """Push items onto one end of a list, as if pushed one at a time."""
         added = list(items)
         if to_front:
             added.reverse()
@@ -279,7 +279,7 @@ class Collection:
         return gone
 
     def undo_elements(self, before: dict[bytes, Element | None]) -> None:
-        """Give names the elements again that they had before, or None for none."""
+        """Restore each name to its element in `before`. None means that the name was absent."""
         self.changes = None
         self._names = None
         is_moved, are_many = False, _MANY * len(before) > len(self.elements)
@@ -301,12 +301,12 @@ class Collection:
             self._derive()
 
     def undo_items(self, position: int, count: int, before: list[bytes]) -> None:
-        """Put the items that were there before in the place of `count` others."""
+        """Undo a list splice: replace the `count` items at `position` with `before`."""
         self._splice(position, count, before)
 
     @property
     def oldest(self) -> tuple[bytes, int]:
-        """The oldest element and its version; nobody and 0 for a list."""
+        """The name and fencing token of the oldest element; (b"", 0) for a list."""
         for name, element in self.elements.items():
             return name, element.version
         return b"", 0
@@ -317,7 +317,7 @@ class Collection:
 
     @property
     def encoding(self) -> bytes:
-        """What OBJECT ENCODING says of it in Redis, with the default settings."""
+        """The OBJECT ENCODING that Redis would report with its default settings."""
         if self.mode is Mode.LIST:
             return b"listpack" if _fits_listpack(self.items) else b"quicklist"
         count = len(self.elements)
@@ -330,7 +330,7 @@ class Collection:
         return b"skiplist" if self.mode is Mode.SORTED_SET else b"hashtable"
 
     def check(self) -> None:
-        """Recompute what is derived and compare; for tests."""
+        """Assert the invariants by recomputing all derived state. Slow; for tests only."""
         assert len(self) > 0, "an empty collection is kept"
         assert len(self) <= limits.ELEMENTS_MAX, "too many elements"
         assert not (self.items and self.elements), "a list with named elements"
@@ -344,10 +344,11 @@ class Collection:
 
 
 _MANY: Final = 8
-"""When more than 1/8 of the elements are put back, the size and the order are computed anew."""
+"""If an undo restores more than 1/8 of the elements, the size and order are recomputed from scratch."""
 _CACHED_REMOVALS_MAX: Final = 32
-"""The cache of `Collection.names` is dropped after this many removals without a read. Updating it for them
-costs about as much as rebuilding it for the largest key."""
+"""The cache of `Collection.names` is dropped after this many removals without a read. That many updates cost
+about as much as rebuilding the cache for the largest key.
+"""
 
 
 def _by_version(pair: tuple[bytes, Element]) -> int:
@@ -379,7 +380,7 @@ def _fits_listpack(items: list[bytes]) -> bool:
 
 
 def _packed_length(item: bytes) -> int:
-    """Return how many bytes an item takes in a listpack, where integers are shorter."""
+    """Return an item's size in a listpack, in bytes. Integers have a shorter encoding."""
     if _is_integer(item):
         bits = int(item).bit_length() + 1
         return next(size + 2 for size in (0, 1, 2, 3, 4, 8) if bits <= _BITS_BY_SIZE[size])
@@ -397,23 +398,23 @@ _INTSET_MAX: Final = 512
 
 
 class Collections:
-    """All collections, by the names of their keys."""
+    """All collections, by key name."""
 
     def __init__(self) -> None:
         self._all: SlotMap[Collection] = SlotMap()
         self._era = 0
         self.changes: Changes | None = None
-        """Where changes are noted while they may have to be undone, else None."""
+        """The undo log of the running script or transaction, or None."""
 
     def __len__(self) -> int:
         return len(self._all)
 
     def get(self, name: LockName) -> Collection | None:
-        """Return a collection to be read, or None."""
+        """Return a collection for reading only, or None."""
         return self._all.get(name)
 
     def writable(self, name: LockName) -> Collection:
-        """Return a collection to be changed at once, not kept. It must exist."""
+        """Return an existing collection for immediate modification. The caller must not keep it."""
         slot = self._all.writable(name)
         collection = slot[name]
         if self._all.is_frozen and collection.era < self._era:
@@ -423,7 +424,7 @@ class Collections:
         return collection
 
     def add(self, name: LockName, collection: Collection) -> None:
-        """Put in a collection under a name that has none."""
+        """Store a collection under a name that is not in use."""
         slot = self._all.writable(name)
         assert name not in slot, "the key has a collection already"
         collection.era = self._era
@@ -432,14 +433,14 @@ class Collections:
             self.changes.keys.append((name, None))
 
     def remove(self, name: LockName) -> Collection:
-        """Take out a collection, which is not to be changed any more."""
+        """Remove and return a collection. The caller must not modify it."""
         collection = self._all.writable(name).pop(name)
         if self.changes is not None:
             self.changes.keys.append((name, collection))
         return collection
 
     def undo(self, keys: int, elements: int, items: int) -> None:
-        """Undo the noted changes, but for so many of each kind."""
+        """Roll back the undo log until only `keys`, `elements` and `items` records of each kind remain."""
         changes = self.changes
         assert changes is not None, "no changes were noted"
         for name, collection in reversed(changes.keys[keys:]):
@@ -458,7 +459,7 @@ class Collections:
         del changes.keys[keys:], changes.elements[elements:], changes.items[items:]
 
     def freeze(self) -> Frozen[Collection]:
-        """Return a view of all collections as they are now; see `SlotMap.freeze`."""
+        """Return a point-in-time view of all collections; see `SlotMap.freeze`."""
         self._era += 1
         return self._all.freeze()
 
@@ -468,7 +469,7 @@ class Collections:
 
 
 def dump_elements(collection: Collection) -> bytes:
-    """Return a collection as DUMP does."""
+    """Serialize a collection in the format of DUMP."""
     count, elements = len(collection), collection.elements
     if collection.mode is Mode.LIST:
         return dump_words("list", collection.items, count)
@@ -482,13 +483,13 @@ def dump_elements(collection: Collection) -> bytes:
 
 
 def record_of(name: LockName, collection: Collection) -> CollectionRecord:
-    """Return a collection as snapshots keep it."""
+    """Convert a collection to its snapshot record."""
     elements = list(collection.elements.items())
     return CollectionRecord(name, collection.mode, elements, collection.items)
 
 
 def restored(record: CollectionRecord) -> Collection:
-    """Return the collection that a record was made of."""
+    """Rebuild a collection from its snapshot record."""
     collection = Collection(record.mode)
     for name, element in record.elements:
         collection.put(name, element)

@@ -1,13 +1,13 @@
-"""Deadlocks: finding the cycle that a wait would close.
+"""Deadlock detection: search the wait-for graph for a cycle that a new wait would close.
 
-Pure. The graph has an edge from each blocked owner to the holders of the lock, and to the owners ahead in its
-queue. Two kinds of waits have no edges: those for a semaphore of several permits, since any holder may make
-room, and those that no command is blocked for, since their owners can do something else. In a queue it is
-enough to follow the nearest blocked place ahead, which waits for all others ahead: a long queue is a chain.
+Pure. The graph has edges from each blocked owner to the lock's holders, and to the owners ahead of it in the
+queue. Two kinds of waits have no edges: waits for a semaphore with several permits, because any holder can
+make room, and non-blocking waits, because their owners can still make progress. Within a queue, edges stop at
+the nearest blocked waiter ahead, which itself waits for the rest, so a long queue forms a chain.
 
-Places of several locks have one index in all their queues, so they never wait for each other in a circle. An
-owner with several connections may wait on one and release on another. Its cycle is not a real one, but is
-refused as well.
+A multi-lock waiter has the same index in all of its queues, so such waiters never form a cycle among
+themselves. False positives are possible: an owner with several connections can wait on one and release on
+another, but its cycle is still rejected.
 """
 
 from __future__ import annotations
@@ -21,14 +21,14 @@ from resplock.state.records import Place
 from resplock.types import LockName
 
 Step = tuple[LockName, bytes]
-"""A lock that is waited for, and the owner who is in the way there."""
+"""An edge of the wait-for graph: the awaited lock, and the owner that blocks it."""
 
 
 def cycle(ledger: Ledger, place: Place) -> tuple[Step, ...] | None:
-    """Return the cycle that a blocked place closes, from its owner back to it, or None.
+    """Return the cycle that a blocked waiter closes, from its owner back to its owner, or None.
 
-    The place must be in its queues already. After limits.DEADLOCK_STEPS_MAX steps the search ends without a
-    result: the wait is admitted, and ends by its timeout.
+    The waiter must already be in its queues. The search gives up after limits.DEADLOCK_STEPS_MAX steps; the
+    wait is then allowed, and any deadlock ends with its timeout.
     """
     origin = place.owner
     if not place.ticket or not may_be_waited_for(ledger, place):
@@ -54,10 +54,10 @@ def cycle(ledger: Ledger, place: Place) -> tuple[Step, ...] | None:
 
 
 def may_be_waited_for(ledger: Ledger, place: Place) -> bool:
-    """Return whether anybody may wait for the owner of the place. This is quick, and nearly always False.
+    """Return whether another owner may be waiting for this waiter's owner. Fast, and almost always False.
 
-    A place behind one for a single lock waits for the same holders anyway, so its cycle would have existed
-    before. Behind a place for several locks, it now waits for more.
+    Waiters behind a single-lock waiter can be ignored: they wait for the same holders, so their cycle would
+    have existed before. Waiters behind a multi-lock waiter now also wait for its other locks.
     """
     queues = ledger.queues
     if queues.by_owner.count(place.owner) > 1:
@@ -72,7 +72,7 @@ def may_be_waited_for(ledger: Ledger, place: Place) -> bool:
 
 
 def waits_for(ledger: Ledger, owner: bytes) -> Iterator[Step]:
-    """Yield the owners that an owner waits for, with the locks."""
+    """Yield the owner's outgoing edges in the wait-for graph."""
     queues = ledger.queues
     for index in queues.by_owner.members_of(owner):
         place = queues.places[index]
@@ -86,11 +86,11 @@ def waits_for(ledger: Ledger, owner: bytes) -> Iterator[Step]:
             for ahead in queues.waiters_ahead(name, place):
                 yield name, ahead.owner
                 if ahead.ticket and ahead.options.limit <= 1:
-                    break  # it waits for all places ahead of it
+                    break  # that waiter has edges to the rest of the queue
 
 
 def path_of(reached_by: dict[bytes, tuple[bytes, LockName]], origin: bytes) -> tuple[Step, ...]:
-    """Return the cycle that was found."""
+    """Reconstruct the cycle from the search's predecessor map."""
     steps: list[Step] = []
     owner = origin
     while True:

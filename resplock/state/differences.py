@@ -1,6 +1,7 @@
-"""The keys that are not the same in two lock tables, as plain values for people and programs.
+"""A key-by-key diff of two state machines, as JSON-compatible values.
 
-Pure. Neither table may change meanwhile. Keys, values and owners are text, with escapes for what is none.
+Pure. Neither state may change during the comparison. Keys, values and owners are converted to text, with
+escapes for binary data.
 """
 
 from __future__ import annotations
@@ -18,7 +19,10 @@ from resplock.types import LockName, key_of
 def differences(
     one: LockTable, other: LockTable, text: Callable[[bytes], str]
 ) -> Iterator[dict[str, Any]]:
-    """Yield each key that differs, with what both tables have. text: makes text of a client's bytes."""
+    """Yield each key that differs, with its contents in `one` ("before") and in `other` ("after").
+
+    text: converts client-supplied bytes to text.
+    """
     for number in range(SLOTS):
         names = dict.fromkeys([name for name, _ in one.locks.records(number)])
         names.update(dict.fromkeys([name for name, _ in other.locks.records(number)]))
@@ -47,7 +51,7 @@ def _have_same_elements(one: Collection | None, other: Collection | None) -> boo
 
 
 def _content(table: LockTable, name: LockName, text: Callable[[bytes], str]) -> Any:
-    """Return what a table has under a name; None if there is nothing."""
+    """Describe the contents of a key, or return None if it is absent."""
     lock, collection = table.locks.get(name), table.collections.get(name)
     if lock is None:
         return None
@@ -68,7 +72,7 @@ def _content(table: LockTable, name: LockName, text: Callable[[bytes], str]) -> 
 
 
 def _shown(hold: Hold, text: Callable[[bytes], str]) -> dict[str, Any]:
-    """Return a hold. The value of a string key is its owner."""
+    """Describe a hold. For a string key, the owner is the key's value."""
     return {
         "owner": text(hold.owner),
         "version": hold.version,

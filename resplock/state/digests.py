@@ -1,17 +1,14 @@
-"""Digests of the lock table, by which nodes find out whether they hold the same.
+"""Digests of the state machine, which nodes compare to detect divergence.
 
-Pure. A digest is made of what the table means, not of its bytes: a later release may write the same record
-with one more field. So fields at the end of a record that have their default are left out. Counters and mean
-hold times are left out, too, because only advice depends on them.
+Pure. A digest covers the logical state, not its encoding. A later release may append a field to a record, so
+trailing fields with default values are omitted. Counters and mean hold times are omitted because only advice
+depends on them, and client descriptions (`by`) because nothing depends on them.
 
-Every key has a digest of its own. The keys are spread over BUCKETS, and the digest of a bucket is the
-exclusive or of those of its keys. To name the keys that differ, two nodes need to list only the keys of the
-buckets that differ.
+Each key has its own digest. Keys are hashed into BUCKETS buckets, and a bucket's digest is the XOR of its
+keys' digests. To identify diverged keys, nodes need to list only the buckets that differ.
 
-Clients are left out: nothing depends on them.
-
-Invariant: two replicas that have applied the same entries have the same digests, whether their tables were
-restored from a snapshot or not.
+Invariant: replicas that have applied the same entries have the same digests, whether or not they were
+restored from a snapshot.
 """
 
 from __future__ import annotations
@@ -36,38 +33,40 @@ from resplock.state.table import LockTable
 from resplock.types import LockName
 
 VERSION: Final = 1
-"""Rises when a release gives the same table another digest. Only equal versions are compared."""
+"""The digest version. Increment it if the same state gets a new digest. Only equal versions are compared."""
 BUCKETS: Final = 4096
 DIGEST_BYTES: Final = 7
-"""Machine code has short integers for so many."""
+"""The digest size. Seven bytes fit in an unboxed integer in the compiled build."""
 
 _encode = msgspec.msgpack.Encoder().encode
 _PIECE: Final = 256
-"""So many records are digested at once: half a millisecond of work."""
+"""The number of records to hash per step, about 0.5 ms of work."""
 
 
 class TableDigest:
-    """The digests of the table as it was when this was made. Call `step` until they are complete."""
+    """Incrementally computes the digests of the state at construction time. Call `step` until it is done."""
 
     __slots__ = ("_content", "_listed_bytes", "_steps", "buckets", "keys", "others")
 
     def __init__(self, table: LockTable, listed: Sequence[int] = ()) -> None:
-        """listed: the buckets whose keys to list."""
+        """Freeze the state. listed: the buckets for which to collect per-key digests in `keys`."""
         self.buckets = [0] * BUCKETS
         self.others: dict[str, bytes] = {}
-        """The digests of what is not a key, by its title."""
+        """The digests of the state other than keys, by title (see `chunks.TITLES`)."""
         self.keys: dict[int, dict[LockName, int]] = {bucket: {} for bucket in listed}
-        """The digests of the keys in the listed buckets. If these have too many, some are left out."""
+        """The per-key digests of the listed buckets. Buckets are dropped above
+        limits.COMPARED_KEYS_BYTES_MAX.
+        """
         self._listed_bytes = 0
         self._content = FrozenTable(table)
         self._steps = self._digested(self._content)
 
     def step(self) -> bool:
-        """Digest some more, and return whether anything is left."""
+        """Hash the next piece, and return whether more work remains."""
         return next(self._steps, False)
 
     def close(self) -> None:
-        """Give the digests up."""
+        """Abort the computation, and release the frozen state."""
         self._content.close()
 
     def _digested(self, content: FrozenTable) -> Iterator[bool]:
@@ -117,7 +116,7 @@ class TableDigest:
         self.others[TITLES[AnswersChunk]] = digest.digest()
 
     def _add_in_pieces(self, name: LockName, lock: Lock) -> Iterator[bool]:
-        """Add the digest that `_of_lock` would return, with pauses, for a lock with many holds."""
+        """Add the same digest as `_of_lock`, but incrementally, for a lock with many holds."""
         holds: list[msgspec.Raw] = []
         spent: list[msgspec.Raw] = []
         yield from _encode_in_pieces(lock.holds, holds)
@@ -126,7 +125,7 @@ class TableDigest:
         self._add(name, _of_lock(name, replace(lock, holds=_joined(holds), extra=extra)))
 
     def _add(self, name: LockName, digest: bytes) -> None:
-        """Add the digest of a key's lock, or of its elements."""
+        """XOR the digest of a key's lock or elements into its bucket."""
         bucket, number = crc32(name) % BUCKETS, int.from_bytes(digest, "big")
         self.buckets[bucket] ^= number
         listed = self.keys.get(bucket)
@@ -141,7 +140,7 @@ class TableDigest:
 
 
 def _of_lock(name: LockName, lock: Lock) -> bytes:
-    """Return the digest of a lock. Nearly all are plain, and are done faster."""
+    """Return the digest of a lock, with a fast path for plain locks."""
     if lock.extra is None:
         hold = lock.holds[0]
         encoded = _encode(
@@ -163,7 +162,7 @@ def _of_lock(name: LockName, lock: Lock) -> bytes:
 
 
 def _encode_in_pieces(records: Iterable[Any], encoded: list[msgspec.Raw]) -> Iterator[bool]:
-    """Append the encoded `meaning` of each record to `encoded`, and pause after each piece."""
+    """Append the encoded `meaning` of each record to `encoded`, and yield after each piece."""
     for record in records:
         encoded.append(msgspec.Raw(_encode(meaning(record))))
         if len(encoded) % _PIECE == 0:
@@ -171,12 +170,12 @@ def _encode_in_pieces(records: Iterable[Any], encoded: list[msgspec.Raw]) -> Ite
 
 
 def _joined(encoded: list[msgspec.Raw]) -> Any:
-    """Return encoded records as one array that `meaning` leaves as it is. No records stay the default."""
+    """Join encoded records into one array that `meaning` passes through, or return the default `()`."""
     return msgspec.Raw(_encode(encoded)) if encoded else ()
 
 
 def _pieces_of(collection: Collection) -> Iterator[Iterable[Any]]:
-    """Yield the elements or items of a key, some at a time."""
+    """Yield a collection's items or elements in batches."""
     items, elements = collection.items, list(collection.elements.items())
     for begin in range(0, len(items), _PIECE):
         yield items[begin : begin + _PIECE]
@@ -188,7 +187,7 @@ def _pieces_of(collection: Collection) -> Iterator[Iterable[Any]]:
 
 
 def meaning(value: Any) -> Any:
-    """Return a record as plain values, without the defaults at its end, and without advice."""
+    """Return a record's canonical form: plain values, without trailing defaults, advice or `by`."""
     if isinstance(value, msgspec.Struct):
         if isinstance(value, Advice):
             return None

@@ -1,8 +1,9 @@
-"""Clients that disconnect: their waits, and the holds that are tied to their connection.
+"""Cleanup after disconnected clients: their waiters, ONCLOSE RELEASE holds and undelivered grants.
 
-Pure. A place without a REQUEST is given up at once. A place with one stays for limits.WAITER_GRACE_MS,
-without a client. If its owner asks again in that time it keeps its position, or takes the grant that was made
-meanwhile; if not, the place or the grant is given up.
+Pure. A waiter without a REQUEST ID is removed immediately. A waiter with an ID stays queued, without a
+client, for a grace period of limits.WAITER_GRACE_MS. If the owner retries within that time, it keeps its
+position or claims the grant that was made in the meantime. Otherwise, the waiter is removed or the grant is
+released.
 """
 
 from __future__ import annotations
@@ -22,20 +23,20 @@ from resplock.types import LockName
 
 
 def disconnect(ledger: Ledger, clients: Iterable[ClientId], index: int) -> None:
-    """End what belongs to these connections: now, or partly in later entries if it is too much."""
+    """End these clients' waits and tied holds. Work beyond the entry's budget continues in later entries."""
     waiting, tied = ledger.queues.by_client, ledger.tied
     ledger.add_departing([each for each in clients if waiting.count(each) or tied.count(each)])
     end_departing(ledger, index)
 
 
 def node_gone(ledger: Ledger, operation: NodeGone, index: int) -> None:
-    """Disconnect all clients of a node, except those of its present incarnation."""
+    """Disconnect all clients of a node, except those of its current incarnation."""
     attached = {*ledger.queues.by_client.keyed, *ledger.tied.keyed}
     disconnect(ledger, gone_of(attached, operation), index)
 
 
 def gone_of(clients: Iterable[ClientId], operation: NodeGone) -> list[ClientId]:
-    """Return those of the clients that a NodeGone disconnects, sorted."""
+    """Return the subset of `clients` that a `NodeGone` disconnects, sorted."""
     return sorted(
         client
         for client in clients
@@ -45,13 +46,13 @@ def gone_of(clients: Iterable[ClientId], operation: NodeGone) -> list[ClientId]:
 
 
 def end_departing(ledger: Ledger, index: int) -> None:
-    """End what belongs to disconnected clients, as far as `ledger.ends_left` allows.
+    """End the waits and tied holds of disconnected clients, within the `ledger.ends_left` budget.
 
-    A client that has disconnected must not be granted what another one leaves. So first all their waits end,
-    from the back of the queues, and then their holds.
+    A lock that one disconnected client frees must not be granted to another. All of their waits therefore end
+    first, starting from the tail of the queues, and their holds end afterward.
     """
     keys = ledger.departing_places
-    # Stale keys differ between replicas, so they must not decide whether the budget was enough.
+    # Stale keys differ between replicas, so they must not affect whether the budget suffices.
     stale = 0
     while stale < len(keys) and departing_place(ledger, keys[stale]) is None:
         stale += 1
@@ -74,7 +75,7 @@ def end_departing(ledger: Ledger, index: int) -> None:
 
 
 def departing_place(ledger: Ledger, key: int) -> Place | None:
-    """Return the place for a key of `ledger.departing_places`, or None if the key is stale."""
+    """Return the waiter for a key in `ledger.departing_places`, or None if the key is stale."""
     place = ledger.queues.places.get(index_in(key))
     if place is None or place.client not in ledger.departing:
         return None
@@ -82,7 +83,7 @@ def departing_place(ledger: Ledger, key: int) -> Place | None:
 
 
 def lose_client(ledger: Ledger, place: Place, index: int) -> None:
-    """End the place of a disconnected client, or leave it without a client for a while."""
+    """Remove a disconnected client's waiter, or start its grace period if it has a REQUEST ID."""
     if not place.request:
         leave(ledger, place, "disconnected", index)
         return
@@ -97,7 +98,7 @@ def lose_client(ledger: Ledger, place: Place, index: int) -> None:
 
 
 def undelivered(ledger: Ledger, operation: Undelivered, index: int) -> None:
-    """Take back a grant that ended a wait, because its client had disconnected before it was told."""
+    """Revoke a grant to a waiter whose client disconnected before it received the reply."""
     for name in operation.names:
         releases.settle(ledger, name, index)
         lock = ledger.locks.get(name)
@@ -107,13 +108,14 @@ def undelivered(ledger: Ledger, operation: Undelivered, index: int) -> None:
 
 
 def is_unconfirmed(hold: Hold, version: int) -> bool:
-    """Return whether this is the grant, and no command of its owner has come since."""
+    """Return whether the hold has this fencing token, and its owner has sent no command since the grant."""
     return hold.version == version and hold.terms is not None and hold.terms.is_unconfirmed
 
 
 def take_back(
     ledger: Ledger, name: LockName, lock: Lock, hold: Hold, operation: Undelivered, index: int
 ) -> None:
+    """Release an undelivered grant, or give it a claim deadline if a REQUEST retry can still claim it."""
     answer = ledger.requests.get(operation.owner, operation.request) if operation.request else None
     if answer is not None and isinstance(answer.outcome, Granted):
         assert hold.terms is not None, "an unconfirmed hold has terms"

@@ -1,11 +1,11 @@
-"""Runs a try on the lock table without changing it, to answer refused tries without a log entry.
+"""Read-only execution of operations, so that a failed acquire can be rejected without a log entry.
 
-Pure. A `DryRun` is a lock table that reads from another one. The operations run on it as they are, so that
-there is one set of rules; as soon as one is about to change something it is stopped with `WouldChange`, and
-has to go through the log.
+Pure. A `DryRun` is a `LockTable` that reads from another one. It runs the regular operation code, so there is
+only one set of rules. The first attempted write raises `WouldChange`, and the operation then has to go
+through the log.
 
-Invariant: the table that a `DryRun` reads is never changed, its totals included. So every method of `Ledger`
-that changes the table is overridden here, and the parts of the table are replaced by views that only read.
+Invariant: the underlying state, including its totals, is never modified. Every mutating method of `Ledger` is
+therefore overridden here, and its components are replaced with read-only views.
 """
 
 from __future__ import annotations
@@ -42,15 +42,15 @@ from resplock.state.undo import Savepoint
 from resplock.types import LockName, StampMs
 
 TRIES: Final = frozenset({Acquire, AcquireHold, SetString, AcquireAll, Evaluate})
-"""The operations that may change nothing because a lock is held."""
+"""The operation types that may have no effect because a lock is held."""
 
 
 class WouldChange(Exception):
-    """Stops an operation that is about to change the table."""
+    """Raised to abort an operation that is about to modify the state."""
 
 
 def looks_refused(table: LockTable, operation: Operation) -> bool:
-    """Return whether a `DryRun` is likely to refuse this. Quick, and False for most tries that succeed."""
+    """Return whether a `DryRun` is likely to reject the operation. Fast, and False for most that succeed."""
     kind = type(operation)
     if kind is Acquire or kind is AcquireHold:
         operation = cast(Acquire, operation)
@@ -70,7 +70,7 @@ def looks_refused(table: LockTable, operation: Operation) -> bool:
 
 
 def _looks_idle(table: LockTable, script: Evaluate) -> bool:
-    """Return whether a script is read-only, or has the key of a lock whose owner is not an argument."""
+    """Return whether a script is read-only, or names a held lock whose owner is not among its arguments."""
     if script.read_only:
         return True
     for name in script.names:
@@ -81,7 +81,7 @@ def _looks_idle(table: LockTable, script: Evaluate) -> bool:
 
 
 def is_try(operation: Operation) -> bool:
-    """Return whether an operation may change nothing: it neither queues nor has a REQUEST id."""
+    """Return whether an operation is eligible for a dry run: it neither queues nor has a REQUEST ID."""
     if isinstance(operation, Acquire | AcquireAll):
         options = operation.options
         if options is not None and (options.wait_ms or not options.blocking):
@@ -93,7 +93,7 @@ def is_try(operation: Operation) -> bool:
 
 
 class CopiedLocks(SlotMap[Lock]):
-    """The locks of a table. A slot that is asked for to be written is a copy with the one lock."""
+    """A view of the locks whose `writable` returns a scratch slot that contains only the requested lock."""
 
     def __init__(self, locks: SlotMap[Lock]) -> None:
         self._all = locks
@@ -109,7 +109,7 @@ class CopiedLocks(SlotMap[Lock]):
         return slot
 
     def were_unchanged(self) -> bool:
-        """Return whether no copy that was made since the last call has been changed."""
+        """Return whether all scratch slots created since the last call are unmodified."""
         copies, self._copies = self._copies, []
         return all(
             slot.get(name) is lock and len(slot) == (lock is not None)
@@ -118,7 +118,7 @@ class CopiedLocks(SlotMap[Lock]):
 
 
 class ReadOnlyCollections(Collections):
-    """The elements of the keys of a table."""
+    """A read-only view of the collections."""
 
     def __init__(self, collections: Collections) -> None:
         self._known = collections
@@ -137,7 +137,7 @@ class ReadOnlyCollections(Collections):
 
 
 class ReadOnlyMeans(HoldMeans):
-    """The mean hold times of a table."""
+    """A read-only view of the mean hold times."""
 
     def __init__(self, means: HoldMeans) -> None:
         self._all = means
@@ -152,7 +152,7 @@ class ReadOnlyMeans(HoldMeans):
 
 
 class ReadOnlyOwners(Groups[bytes, LockName]):
-    """The locks of each owner of a table."""
+    """A read-only view of the index of locks by owner."""
 
     def __init__(self, owners: Groups[bytes, LockName]) -> None:
         self._all = owners
@@ -162,7 +162,7 @@ class ReadOnlyOwners(Groups[bytes, LockName]):
 
 
 class ReadOnlyClients(ClientGroups[Any]):
-    """The holds or places of each client of a table."""
+    """A read-only view of an index of holds or waiters by client."""
 
     def __init__(self, clients: ClientGroups[Any]) -> None:
         self._all = clients
@@ -172,7 +172,7 @@ class ReadOnlyClients(ClientGroups[Any]):
 
 
 class ReadOnlyScripts(ScriptCache):
-    """The known scripts of a table. Running one in a `DryRun` does not count as a use."""
+    """A read-only view of the script cache. Lookups do not update the LRU order."""
 
     def __init__(self, known: ScriptCache) -> None:
         self._all = known
@@ -185,7 +185,7 @@ class ReadOnlyScripts(ScriptCache):
 
 
 class ReadOnlyQueues(Queues):
-    """The queues of a table."""
+    """A read-only view of the wait queues."""
 
     def __init__(self, queues: Queues) -> None:
         self._all = queues
@@ -208,7 +208,7 @@ class ReadOnlyQueues(Queues):
 
 
 class DryRun(LockTable):
-    """Answers operations as `LockTable.apply` would, as long as they change nothing."""
+    """Computes the same replies as `LockTable.apply`, for operations that modify nothing."""
 
     def __init__(self, table: LockTable) -> None:
         self._table = table
@@ -235,7 +235,7 @@ class DryRun(LockTable):
         }
 
     def begin(self, stamp_ms: StampMs) -> None:
-        """Begin an entry at this moment, with its budgets. `totals` counts from 0 what it would add."""
+        """Start a simulated entry at `stamp_ms`. Reset the budgets, and reset `totals` to collect deltas."""
         self.feature_level = self._table.feature_level
         self.last_version = self._table.last_version
         self.unix_offset_ms = self._table.unix_offset_ms
@@ -248,10 +248,10 @@ class DryRun(LockTable):
         self.totals = Totals()
 
     def answer(self, operation: Operation) -> Answer | None:
-        """Return what `apply` would answer, or None if the operation might change anything.
+        """Return the reply that `apply` would give, or None if the operation might modify the state.
 
-        Also None once the scripts of this entry have taken limits.SCRIPT_STEPS_TRIED steps, or its answers
-        or keys are used up.
+        Also return None once the entry has exhausted its budget of script steps (limits.SCRIPT_STEPS_TRIED),
+        reply bytes or keys.
         """
         if not is_try(operation) or self.script_steps_left <= 0:
             return None
@@ -272,14 +272,14 @@ class DryRun(LockTable):
             return None
 
     def savepoint(self) -> Savepoint | None:
-        """Return None: there will be nothing to undo."""
+        """Return None, because a dry run has nothing to roll back."""
         return None
 
     def count_keys(self, db: int) -> int:
         """Defer to `apply`, which removes expired keys before it counts."""
         raise WouldChange
 
-    # --- the changes of a Ledger -----------------------------------------------------------------
+    # --- mutating methods of Ledger ---------------------------------------------------------------
 
     def next_version(self, index: int) -> int:
         raise WouldChange

@@ -1,6 +1,6 @@
-"""The content of the lock table at one moment, to be read little by little while commands are applied.
+"""A point-in-time view of the state machine, which can be read incrementally while entries are applied.
 
-Pure. Snapshots and digests are made of it.
+Pure. Snapshots and digests are built from it.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ from resplock.state.table import LockTable
 
 
 class FrozenTable:
-    """What the table contained when this was made. Call `close` after reading it."""
+    """The state at construction time. Call `close` after reading it."""
 
     __slots__ = (
         "answers",
@@ -64,10 +64,10 @@ class FrozenTable:
             WatchedChunk: list(table.watched.items()),  # see limits.WATCHED_MAX
             LibrariesChunk: [each.source for each in table.libraries],  # see limits.LIBRARIES_MAX
         }
-        """Everything else, by the kind of chunk that snapshots have for it."""
+        """All remaining records, by snapshot chunk type."""
 
     def close(self) -> None:
-        """Give the content up: the table stops saving what it had at that moment."""
+        """Release the view, so that the state machine stops copying on write for it."""
         self.locks.close()
         self.answers.close()
         self.collections.close()

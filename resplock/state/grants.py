@@ -1,7 +1,7 @@
-"""Granting: whether a lock can be granted, why not, and the resulting hold.
+"""Granting a lock: the compatibility rules, the details of a rejection, and the creation of holds.
 
-Pure. One rule of compatibility serves all kinds of locks: `fits`. And one rule of precedence: no acquisition
-passes a place of equal or higher priority, even if the lock is free at that moment.
+Pure. One compatibility rule, `fits`, covers all lock types. An acquire never overtakes a waiter of equal or
+higher priority, even if the lock is currently free.
 """
 
 from __future__ import annotations
@@ -44,7 +44,7 @@ from resplock.state.records import (
 from resplock.types import LockName
 
 NO_OPTIONS = Options()
-"""The options of an acquisition that has none."""
+"""The default options, for an acquire that specifies none."""
 
 _WRONG_TYPE = Refused("Operation against a key holding the wrong kind of value", "WRONGTYPE")
 
@@ -52,22 +52,22 @@ Acquisition = Acquire | AcquireAll
 
 
 def names_of(operation: Acquisition) -> tuple[LockName, ...]:
-    """Return the locks that an operation asks for, each once."""
+    """Return the locks that an operation requests, without duplicates."""
     if isinstance(operation, Acquire):
         return (operation.name,)
     return tuple(dict.fromkeys(operation.names))
 
 
-# --- may it be granted? --------------------------------------------------------------------------
+# --- compatibility --------------------------------------------------------------------------------
 
 
 def fits(lock: Lock | None, options: Options) -> bool:
-    """Return whether the holds of the lock, spent ones too, leave room for one more with these options."""
+    """Return whether the lock's holds, including spent holds, leave room for a hold with these options."""
     return lock is None or (not _has_max_holders(lock) and _is_compatible(lock, options))
 
 
 def _has_max_holders(lock: Lock) -> bool:
-    """Return whether the lock has as many holds as one lock may have. Spent holds count."""
+    """Return whether the lock has reached limits.HOLDERS_PER_LOCK, counting spent holds."""
     extra = lock.extra
     return len(lock.holds) + (0 if extra is None else len(extra.spent)) >= limits.HOLDERS_PER_LOCK
 
@@ -92,7 +92,7 @@ def _is_compatible(lock: Lock, options: Options) -> bool:
 
 
 def _fits_beside_spent(lock: Lock, extra: Extra, options: Options) -> bool:
-    """Return the same for a lock that has spent holds. What they are may differ from what is held now."""
+    """Implement `_is_compatible` for a lock with spent holds, whose kinds may differ from the live holds'."""
     mode = mode_of(options)
     if mode is Mode.EXCLUSIVE or (lock.holds and mode is not lock.mode):
         return False
@@ -110,12 +110,12 @@ def _fits_beside_spent(lock: Lock, extra: Extra, options: Options) -> bool:
 
 
 def is_numbered(lock: Lock) -> bool:
-    """Return whether the holds of a lock have numbers. They all have, or none has."""
+    """Return whether a held lock uses semaphore slots. Either all of its holds have a slot, or none does."""
     return lock.holds[0].number is not None
 
 
 def is_free_for(ledger: Ledger, name: LockName, options: Options) -> bool:
-    """Return whether a new acquisition can be granted: there is room, no delay, and no waiter ahead."""
+    """Return whether a new acquire can be granted: it fits, with no lock-delay and no waiter ahead of it."""
     lock = ledger.locks.get(name)
     if lock is None:
         return True
@@ -128,7 +128,7 @@ def is_free_for(ledger: Ledger, name: LockName, options: Options) -> bool:
 
 
 def can_be_granted(ledger: Ledger, place: Place) -> bool:
-    """Return whether a place can be granted: in each of its queues it is in front, and there is room."""
+    """Return whether a waiter is at the head of all its queues, and each of its locks can be granted."""
     for name in place.names:
         lock = ledger.locks.get(name)
         if lock is None or lock.delayed_until_ms or ledger.queues.front(name) is not place:
@@ -139,7 +139,10 @@ def can_be_granted(ledger: Ledger, place: Place) -> bool:
 
 
 def contradiction(lock: Lock | None, hold: Hold | None, options: Options) -> Refused | None:
-    """Return why these options contradict the present holds, regardless of the queue; None if they do not."""
+    """Return an error if the options are invalid or contradict the current holds, else None.
+
+    The queue is not considered.
+    """
     if lock is not None and lock.mode >= Mode.HASH:
         return _WRONG_TYPE
     if options.limit and options.permits > options.limit:
@@ -172,17 +175,17 @@ def _kind(mode: Mode) -> str:
     }[mode]
 
 
-# --- why not? ------------------------------------------------------------------------------------
+# --- rejections -----------------------------------------------------------------------------------
 
 
 def obstacle(
     ledger: Ledger, names: Sequence[LockName], options: Options, place: Place | None = None
 ) -> Held:
-    """Return why these locks are not granted, and when to try again.
+    """Build the `Held` reply, which reports what blocks these locks and when to retry.
 
-    It is for a new acquisition with these options, or for `place` if that is given. The first lock with an
-    obstacle decides: a hold, else the waiter in front, else a delay or a spent hold. There may be no obstacle
-    if the place has timed out before it could be granted.
+    The reply is for `place` if given, and otherwise for a new acquire with these options. It describes the
+    first blocked lock: its oldest hold, else the head of its queue, else its lock-delay or spent hold. A
+    waiter that timed out before it could be granted may have no blocker.
     """
     for name in names:
         lock = ledger.locks.get(name)
@@ -229,9 +232,10 @@ def grant(
     ticket: int = 0,
     claim_ms: int = 0,
 ) -> Granted:
-    """Grant locks that are free for this operation or place, all with one version.
+    """Grant these locks to an acquire or a waiter, all with one fencing token. They must be grantable.
 
-    ticket: the log index of a command whose client may have disconnected before it is answered, or 0.
+    ticket: the log index of a blocking command, whose client may disconnect before the reply; otherwise 0.
+    claim_ms: the deadline by which the owner must claim the hold; 0 for none.
     """
     options = operation.options or NO_OPTIONS
     ttl_ms = operation.ttl_ms
@@ -250,14 +254,14 @@ def grant(
 
 
 def _granted(hold: Hold, ttl_ms: int, waiters: int) -> Granted:
-    """Return the answer to an owner who has this hold."""
+    """Build the success reply for this hold."""
     if (number := hold.number) is not None:
         return GrantedNumber(hold.version, ttl_ms, waiters, number)
     return Granted(hold.version, ttl_ms, waiters)
 
 
 def waiters_of(ledger: Ledger, names: Sequence[LockName]) -> int:
-    """Return the number of places in the queues of these locks."""
+    """Return the total length of these locks' queues."""
     return sum(ledger.queues.count(name) for name in names)
 
 
@@ -279,9 +283,9 @@ def _terms(options: Options, ticket: int, claim_ms: int, number: int | None) -> 
 def extend(
     ledger: Ledger, name: LockName, lock: Lock, hold: Hold, operation: Acquisition, *, counts: bool
 ) -> Granted:
-    """Extend the hold of an owner who acquires the lock again. The version stays, and it never ends earlier.
+    """Extend a hold whose owner acquires the lock again. Keep its fencing token, and never shorten it.
 
-    counts: whether a re-entrant hold counts this as one more acquisition.
+    counts: whether to increment the reentrancy count if the acquire is REENTRANT.
     """
     ttl_ms = operation.ttl_ms
     deadline_ms = ledger.end_after(ttl_ms)
@@ -298,9 +302,9 @@ def extend(
 
 
 def claim(ledger: Ledger, name: LockName, hold: Hold, options: Options) -> None:
-    """Mark a hold as confirmed, because a command of its owner has come.
+    """Mark a hold as confirmed, because its owner has sent a command.
 
-    With ONCLOSE it is tied to the connection of that command.
+    With ONCLOSE RELEASE, the hold is also tied to that command's connection.
     """
     terms, by = renewed_terms(hold.terms, options, counts=False), ledger.by or hold.by
     if terms != hold.terms or by != hold.by:
@@ -310,7 +314,7 @@ def claim(ledger: Ledger, name: LockName, hold: Hold, options: Options) -> None:
 
 
 def renewed_terms(terms: HoldTerms | None, options: Options, *, counts: bool) -> HoldTerms | None:
-    """Return the terms of a hold after another acquisition by its owner. Options that are not given stay."""
+    """Return a hold's terms after its owner acquires it again. Omitted options keep their values."""
     terms = terms or USUAL_TERMS
     return terms_or_none(
         HoldTerms(

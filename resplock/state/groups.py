@@ -1,8 +1,8 @@
-"""Groups: the locks that an owner holds, the places of a client.
+"""Compact multimaps for secondary indexes, such as locks by owner and waiters by client.
 
-Pure, derived: rebuilt from the records on restore. Most owners hold one lock, and a set for each would take
-more memory than the lock. So a single member is stored as it is, and only two or more make a set (a dict
-whose values are None, which the garbage collector need not walk).
+Pure and derived: rebuilt from the records on restore. Most owners hold one lock, and a set per owner would
+use more memory than the lock itself. A single member is therefore stored directly. Two or more are stored as
+the keys of a dict, which the garbage collector does not need to traverse, unlike a set.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ from resplock.operations import ClientId
 from resplock.types import LockName, NodeId
 
 Holding: TypeAlias = tuple[LockName, bytes]
-"""A hold, as the name of its lock and its owner."""
+"""Identifies a hold as (lock name, owner)."""
 
 
 class Sortable(Protocol):
@@ -28,7 +28,7 @@ Member = TypeVar("Member", bound=Sortable)
 
 
 class Groups(Generic[Key, Member]):
-    """The members of each key. A key without members is absent."""
+    """A multimap from keys to sets of members. Keys without members are removed."""
 
     __slots__ = ("_members",)
 
@@ -40,11 +40,10 @@ class Groups(Generic[Key, Member]):
 
     @property
     def keyed(self) -> KeysView[Key]:
-        """The keys that have members. Their order differs between replicas: sort them."""
+        """The keys that have members. Their order differs between replicas, so callers must sort them."""
         return self._members.keys()
 
     def add(self, key: Key, member: Member) -> None:
-        """Add a member to a key."""
         members = self._members.get(key)
         if members is None:
             self._members[key] = member
@@ -54,7 +53,7 @@ class Groups(Generic[Key, Member]):
             self._members[key] = {members: None, member: None}
 
     def remove(self, key: Key, member: Member) -> None:
-        """Remove a member from a key."""
+        """Remove a member, which must be present."""
         members = self._members[key]
         if isinstance(members, dict):
             del members[member]
@@ -63,7 +62,6 @@ class Groups(Generic[Key, Member]):
         del self._members[key]
 
     def has(self, key: Key, member: Member) -> bool:
-        """Return whether a key has this member."""
         members = self._members.get(key)
         return member in members if isinstance(members, dict) else member == members
 
@@ -89,13 +87,13 @@ class Groups(Generic[Key, Member]):
         return members if isinstance(members, dict) else (members,)
 
     def oldest_of(self, key: Key) -> Member:
-        """Return the member that was added to a key before all others. The key must have one."""
+        """Return the key's earliest added member. The key must have at least one member."""
         members = self._members[key]
         return next(iter(members)) if isinstance(members, dict) else members
 
 
 class ClientGroups(Groups[ClientId, Member]):
-    """The members of each client, and the number of such clients in each life of a node."""
+    """A multimap keyed by client that also counts its clients per node incarnation."""
 
     __slots__ = ("lives",)
 

@@ -1,10 +1,11 @@
-"""Handing over: how places end, and the grant to the next waiter.
+"""Ending waits, and handing a lock over to the next waiter.
 
-Pure. Each place has exactly one end: granted, timed out, cancelled, unblocked, disconnected, or refused to
-the command that took it over. Each command that was answered `Blocked` has exactly one `Ended`: that of its
-place, or `Unblocked` if the place goes on without it. The answer to a REQUEST is remembered once it is final.
+Pure. Each waiter ends exactly once: it is granted, timed out, canceled, unblocked or disconnected, or the
+command that takes it over is rejected. Each command that was answered `Blocked` gets exactly one `Ended`: its
+waiter's outcome, or `Unblocked` if the waiter continues without that command. The reply to a REQUEST ID is
+cached once it is final.
 
-A handover costs the same however long the queue is, because `promote` looks only at its front.
+The cost of a handover is independent of the queue length, because `promote` inspects only the head.
 """
 
 from __future__ import annotations
@@ -26,12 +27,12 @@ from resplock.types import LockName
 
 
 def promote(ledger: Ledger, names: Iterable[LockName], index: int, before_ms: int) -> bytes | None:
-    """Grant these locks to the waiters in front, as far as there is room.
+    """Grant these locks to as many waiters as fit, in queue order. Return the first new owner, or None.
 
-    Return the first new owner, or None. Called whenever a hold, a delay or the place in front has ended.
+    Call this whenever a hold, a lock-delay or the waiter at the head of a queue has ended.
 
-    before_ms: places that end before this moment have timed out. They may still be there, because timed ends
-    are carried out in order and limited per entry.
+    before_ms: waiters with an earlier deadline have timed out. They may still be queued, because timeouts are
+    processed in order and limited per entry.
     """
     first: bytes | None = None
     pending = deque(names)
@@ -50,17 +51,14 @@ def promote(ledger: Ledger, names: Iterable[LockName], index: int, before_ms: in
 
 
 def hand_over(ledger: Ledger, place: Place, index: int) -> None:
-    """End a wait with a grant. Only a place with a ticket has a client: see `HoldTerms`."""
+    """End a wait by granting its locks. If a command was blocked on it, the hold starts unconfirmed."""
     ledger.remove_place(place)
     granted = grant(ledger, place.names, place, index, ticket=place.ticket, claim_ms=place.grace_ms)
     _finish(ledger, place, granted, index)
 
 
 def end_by_time(ledger: Ledger, place: Place, index: int) -> None:
-    """End a place that has timed out, or whose client did not come back.
-
-    The next waiter is not served yet.
-    """
+    """End a wait whose timeout or grace period has expired. The caller must promote the next waiter."""
     if place.has_lost_its_client:
         end_place(ledger, place, Unblocked("disconnected"), b"disconnected", index)
     else:
@@ -68,7 +66,7 @@ def end_by_time(ledger: Ledger, place: Place, index: int) -> None:
 
 
 def time_out(ledger: Ledger, place: Place, index: int) -> None:
-    """End a place as timed out. The next waiter is not served yet."""
+    """End a wait as timed out. The caller must promote the next waiter."""
     held = obstacle(ledger, place.names, place.options, place)
     waiters = held.waiters - 1
     outcome: TimedOut
@@ -82,18 +80,21 @@ def time_out(ledger: Ledger, place: Place, index: int) -> None:
 
 
 def leave(ledger: Ledger, place: Place, reason: str, index: int) -> None:
-    """Give up a place for this reason, and serve the next waiter."""
+    """End a wait as `Unblocked` with this reason, and promote the next waiter."""
     unqueue(ledger, place, reason, index)
     promote(ledger, place.names, index, ledger.clock_ms + 1)
 
 
 def unqueue(ledger: Ledger, place: Place, reason: str, index: int) -> None:
-    """Give up a place for this reason. The next waiter is not served yet."""
+    """End a wait as `Unblocked` with this reason. The caller must promote the next waiter."""
     end_place(ledger, place, Unblocked(reason), reason.encode(), index)
 
 
 def refuse(ledger: Ledger, place: Place, reason: bytes, index: int) -> None:
-    """Remove a place whose new command is refused: that is its answer. The next waiter is served."""
+    """Remove a waiter whose new command is rejected, and promote the next waiter.
+
+    No `Ended` is recorded, because the caller returns the rejection as the command's reply.
+    """
     _withdraw(ledger, place, reason)
     promote(ledger, place.names, index, ledger.clock_ms + 1)
 
@@ -110,18 +111,18 @@ def _withdraw(ledger: Ledger, place: Place, reason: bytes) -> None:
 
 
 def _finish(ledger: Ledger, place: Place, outcome: Answer, index: int) -> None:
-    """Answer the command that is blocked for a place, and remember the answer."""
+    """Reply to the command that is blocked on a waiter, and cache the reply for its REQUEST ID."""
     ledger.end_ticket(place, outcome)
     if outcome != _GIVEN_UP:
         remember(ledger, place, outcome, index)
 
 
 _GIVEN_UP = Unblocked("disconnected")
-"""An end that no client was told of. It is not remembered, so that the same REQUEST can wait again."""
+"""An outcome that no client receives. It is not cached, so that the same REQUEST ID can wait again."""
 
 
 def remember(ledger: Ledger, place: Place, outcome: Answer, index: int) -> None:
-    """Remember the answer to the place's REQUEST, unless it has one."""
+    """Cache the reply for the waiter's REQUEST ID, unless a reply is already cached."""
     if place.request and ledger.requests.get(place.owner, place.request) is None:
         ledger.requests.remember(
             place.owner,

@@ -1,14 +1,14 @@
 """The holds or spent holds of one lock, as an immutable sequence that is cheap to search and to update.
 
-Pure. A few holds are a tuple. From limits.HOLDS_INDEXED_MIN on they are a `HoldIndex`. The functions below
-accept both, and choose the representation of their result. It is local to a node: snapshots, digests and
-comparisons see the same sequence in either.
+Pure. A short sequence is a tuple, and one with limits.HOLDS_INDEXED_MIN or more holds is a `HoldIndex`. The
+functions below accept both, and choose the representation of their result. The choice is local to a node:
+snapshots, digests and comparisons see the same sequence either way.
 
 A `HoldIndex` is a persistent data structure. An update copies one block, at most one shard of the owner
-index, and the lists of blocks and shards, and shares the rest with the original. So snapshots, undo and dry
-runs can keep a lock record without copying it, as they do for a tuple.
+index, and the lists of blocks and shards, and shares the rest with the original. Snapshots, undo and dry runs
+can therefore keep a lock record without copying it, as they do with a tuple.
 
-Invariants (`HoldIndex.check` recomputes them):
+Invariants (verified by `HoldIndex.check`):
 
 - keys increase along the sequence, and no block is empty;
 - the end times, the owner index and the counts agree with the holds.
@@ -64,8 +64,9 @@ class _Block(msgspec.Struct, Generic[Item], frozen=True, gc=False):
 class HoldIndex(Sequence[Item]):
     """A sequence of holds, indexed by owner and by end time.
 
-    Each hold has a key, which it keeps while others come and go. Private methods that modify the index are
-    called only on a new copy, and replace what they change in a block or shard, because those are shared.
+    Each hold has an integer key that is stable until the index is rebuilt. Private mutating methods are
+    called only on a new copy. They replace blocks and shards instead of modifying them, because those are
+    shared.
     """
 
     __slots__ = ("_blocks", "_count", "_ends_ms", "_shards", "_starts", "permits_by_kind")
@@ -77,12 +78,12 @@ class HoldIndex(Sequence[Item]):
     _ends_ms: list[int]
     """For each block, its earliest end time."""
     _shards: list[dict[bytes, tuple[int, ...]]]
-    """The owner index: the keys for each `lookup_key`, sharded by checksum. Spent holds can share one."""
+    """The owner index: the keys for each `lookup_key`, sharded by CRC. Only spent holds can have several."""
     permits_by_kind: dict[int, int]
     """The total permits of each `kind` of hold that is present."""
 
     def __init__(self, holds: Iterable[Item]) -> None:
-        """holds: at least one."""
+        """Build an index of `holds`, which must not be empty."""
         self._build(list(holds))
 
     def _build(self, holds: list[Item]) -> None:
@@ -233,7 +234,7 @@ class HoldIndex(Sequence[Item]):
         self._add_to_totals(hold, -1)
 
     def _copy_shard(self, lookup_key: bytes) -> dict[bytes, tuple[int, ...]]:
-        """Replace the shard of a lookup key by a copy, and return that to be modified."""
+        """Replace the shard for a lookup key with a copy, and return the copy for modification."""
         shards = self._shards = self._shards.copy()
         number = crc32(lookup_key) % len(shards)
         shard = shards[number] = shards[number].copy()
@@ -264,7 +265,7 @@ class HoldIndex(Sequence[Item]):
         )
 
     def check(self) -> None:
-        """Recompute everything that is derived, and compare. Raises AssertionError. Slow: for tests."""
+        """Assert the invariants by recomputing all derived state. Slow; for tests only."""
         by_owner: dict[bytes, list[int]] = {}
         previous = -1
         for block, start, first_ms in zip(self._blocks, self._starts, self._ends_ms, strict=True):
@@ -305,7 +306,7 @@ def lookup(holds: Sequence[Item], lookup_key: bytes) -> list[Item]:
 
 
 def find_version(holds: Sequence[Item], version: int) -> Item | None:
-    """Return the hold with this version, or None. Not for spent holds, which are not sorted by version."""
+    """Return the hold with this fencing token, or None. Not for spent holds, which are unsorted."""
     if type(holds) is HoldIndex:
         number = bisect_right(holds._blocks, version, key=lambda block: block.holds[0].version)
         holds = holds._blocks[max(number - 1, 0)].holds
@@ -314,7 +315,7 @@ def find_version(holds: Sequence[Item], version: int) -> Item | None:
 
 
 def earliest(holds: Sequence[Item]) -> int:
-    """Return when the first of these holds ends; 0 if none ends by time."""
+    """Return the earliest end time of these holds; 0 if none expires."""
     first_ms = _NEVER
     if type(holds) is HoldIndex:
         first_ms = min(holds._ends_ms)
@@ -338,7 +339,7 @@ def permits_by_kind(holds: Sequence[Item]) -> dict[int, int]:
 
 
 def unshared(holds: Sequence[Item], others: Sequence[Item]) -> Sequence[Item]:
-    """Return `holds` without the blocks that it shares with `others`, an earlier or later state of it."""
+    """Return `holds` without the blocks that it shares with `others`, an earlier or later copy of it."""
     if type(holds) is not HoldIndex or type(others) is not HoldIndex:
         return holds
     shared = {block.keys[0]: block for block in others._blocks}
@@ -350,7 +351,7 @@ def unshared(holds: Sequence[Item], others: Sequence[Item]) -> Sequence[Item]:
 
 
 def indexed(holds: Sequence[Item]) -> Sequence[Item]:
-    """Return the same holds in the representation that suits their number."""
+    """Return the holds as a tuple or a `HoldIndex`, depending on their count."""
     return tuple(holds) if len(holds) < limits.HOLDS_INDEXED_MIN else HoldIndex(holds)
 
 
@@ -375,7 +376,7 @@ def replaced(holds: Sequence[Item], old: Item, new: Item) -> Sequence[Item]:
 
 
 def removed(holds: Sequence[Item], gone: Sequence[Item]) -> Sequence[Item]:
-    """Return the holds without those in `gone`. If there are several, versions must be unique."""
+    """Return the holds that are not in `gone`. To remove several, fencing tokens must be unique."""
     if len(gone) == len(holds):
         return ()
     if type(holds) is HoldIndex:
@@ -388,7 +389,7 @@ def removed(holds: Sequence[Item], gone: Sequence[Item]) -> Sequence[Item]:
 
 
 def split_due(holds: Sequence[Item], moment_ms: int) -> tuple[list[Item], Sequence[Item]]:
-    """Return the holds that end by `moment_ms`, and the others."""
+    """Partition the holds into those that end by `moment_ms` and the rest."""
     if type(holds) is HoldIndex:
         keys = holds._keys_due(moment_ms)
         return [holds._at(key) for key in keys], holds._without(keys)

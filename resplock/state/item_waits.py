@@ -1,12 +1,12 @@
-"""The clients that wait for elements of lists and sorted sets, and what is on its way to clients.
+"""Clients that are blocked on lists and sorted sets (BLPOP and similar commands), and pending deliveries.
 
-Pure. Snapshots keep both kinds of records; all else is derived from them, and rebuilt on restore.
-`resplock.state.redis.blocking_pops` has the rules.
+Pure. Snapshots store the waits and the deliveries. Everything else is derived, and rebuilt on restore.
+`resplock.state.redis.blocking_pops` implements the commands.
 
-Invariants (`check` recomputes the indexes):
+Invariants (`check` verifies the indexes):
 
-- a client that waits is in the queue of each of its keys, in the order of the log;
-- what was taken for a client is in `deliveries` until the client's node has said what became of it.
+- a blocked client is in the queue of each of its keys, in log order;
+- an item that was popped for a client stays in `deliveries` until the client's node reports the outcome.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ from resplock.types import LockName, Natural
 
 
 class ItemWait(msgspec.Struct, frozen=True, gc=False, array_like=True):
-    """A client that waits for an item. `ticket` is the log index of its command; `deadline_ms` 0 is never."""
+    """A blocked pop. `ticket` is the log index of its command, and `deadline_ms` is 0 for no timeout."""
 
     ticket: Natural
     client: ClientId
@@ -37,10 +37,10 @@ class ItemWait(msgspec.Struct, frozen=True, gc=False, array_like=True):
 
 
 class Delivery(msgspec.Struct, frozen=True, gc=False, array_like=True):
-    """An item that was taken from an end of a list for a client. `popped` is as in Taken.
+    """An item that was popped for a client but may not have reached it yet. `popped` is as in `Taken`.
 
-    - `expires_ms`: when the list would have expired; 0 for never.
-    - `is_claimed`: the client's node has been told to hand it over, so that only this node can return it.
+    - `expires_ms`: when the source key would have expired; 0 for never.
+    - `is_claimed`: the client's node may have delivered the item, so only that node can return it to the key.
     """
 
     ticket: Natural
@@ -54,29 +54,29 @@ class Delivery(msgspec.Struct, frozen=True, gc=False, array_like=True):
 
     @property
     def taken(self) -> Taken:
-        """What the client is told."""
+        """The reply for the client."""
         return Taken(self.name, self.item, self.ticket, self.popped)
 
 
 class ItemWaits:
-    """All waits and deliveries of the lock table."""
+    """All blocked pops and pending deliveries."""
 
     __slots__ = ("_queues", "by_client", "deliveries", "places", "ready", "timers", "waits")
 
     def __init__(self) -> None:
         self.waits: dict[int, ItemWait] = {}
-        """By ticket, in the order of the log."""
+        """The blocked pops by ticket, in log order."""
         self._queues: dict[tuple[CollectionType, LockName], OrderedDict[int, None]] = {}
-        """The tickets of those that wait for a key of some type, in the order of the log."""
+        """The tickets that wait on each (type, key), in log order."""
         self.places = 0
-        """The places in all queues together. A wait has one for each of its keys."""
+        """The total length of all queues. A wait counts once for each of its keys."""
         self.by_client: ClientGroups[int] = ClientGroups()
         """The tickets of each client's waits and deliveries."""
         self.timers: Timers[int] = Timers(self.deadline_of)
         self.deliveries: dict[int, Delivery] = {}
-        """By ticket."""
+        """The pending deliveries by ticket."""
         self.ready: list[LockName] = []
-        """Keys that the present operation has created while clients wait for keys of their names."""
+        """Keys that the current operation has created and that clients are blocked on."""
 
     def __len__(self) -> int:
         """Return the number of records in a snapshot."""
@@ -85,7 +85,7 @@ class ItemWaits:
     # --- waits -----------------------------------------------------------------------------------
 
     def add(self, wait: ItemWait) -> None:
-        """Add a wait, which has to be newer than all others."""
+        """Add a wait, which must be newer than all others."""
         self.waits[wait.ticket] = wait
         for name in wait.wanted.sources:
             queue = self._queues.setdefault((wait.wanted.kind, name), OrderedDict())
@@ -109,17 +109,17 @@ class ItemWaits:
             self.timers.remove(wait.ticket, wait.deadline_ms)
 
     def count(self, kind: CollectionType, name: LockName) -> int:
-        """Return how many clients wait for a key of this type."""
+        """Return the number of clients that are blocked on this key and type."""
         queue = self._queues.get((kind, name))
         return len(queue) if queue is not None else 0
 
     def front(self, kind: CollectionType, name: LockName) -> ItemWait | None:
-        """Return the first wait for a key of this type, or None."""
+        """Return the oldest wait on this key and type, or None."""
         queue = self._queues.get((kind, name))
         return self.waits[next(iter(queue))] if queue is not None else None
 
     def key_created(self, name: LockName) -> None:
-        """Note that a key has elements now. Clients may wait for it."""
+        """Add a newly created collection key to `ready` if clients are blocked on it."""
         if self.waits and not self._queues.keys().isdisjoint((("list", name), ("zset", name))):
             self.ready.append(name)
 
@@ -130,19 +130,19 @@ class ItemWaits:
     # --- deliveries ------------------------------------------------------------------------------
 
     def put_delivery(self, delivery: Delivery) -> None:
-        """Add a delivery, or replace the one with its ticket."""
+        """Add a delivery, or replace the delivery with the same ticket."""
         self.deliveries[delivery.ticket] = delivery
         self.by_client.add(delivery.client, delivery.ticket)
 
     def take_delivery(self, ticket: int) -> Delivery | None:
-        """Remove a delivery and return it; None if it is not there any more."""
+        """Remove and return a delivery, or return None if it no longer exists."""
         delivery = self.deliveries.pop(ticket, None)
         if delivery is not None:
             self.by_client.remove(delivery.client, ticket)
         return delivery
 
     def check(self) -> None:
-        """Recompute what is derived, and compare. Raises AssertionError. Slow: for tests."""
+        """Assert the invariants by recomputing all derived state. Slow; for tests only."""
         assert not self.ready, "a list with items was left to the next operation"
         queues: dict[tuple[CollectionType, LockName], list[int]] = {}
         by_client: dict[ClientId, list[int]] = {}

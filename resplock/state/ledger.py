@@ -1,18 +1,18 @@
-"""The contents of the lock table, and the changes that keep them consistent.
+"""The data of the state machine, and the mutations that keep its indexes consistent.
 
-Pure and deterministic. `table.LockTable` adds the operations. Rules that need more than a few lines are in
-modules of their own (`grants`, `acquire`, `handover`, `releases`, `disconnects`, `deadlocks`); they take the
-ledger, and change it through the methods below.
+Pure and deterministic. `table.LockTable` extends `Ledger` with the operations. The longer rules are in
+`grants`, `acquire`, `handover`, `releases`, `disconnects` and `deadlocks`, which modify the ledger only
+through the methods below.
 
-Invariants (`check` recomputes them; tests and the simulator call it):
+Invariants (verified by `check`, which tests and the simulator call):
 
-- a lock in the table is held, waited for or kept closed; others take no memory;
-- its holds are compatible: one exclusive hold, or only shared ones, or those of a semaphore within its limit;
-- no two holds of a lock have one number, spent ones included;
-- an owner has at most one hold of a lock, and then no place in its queue;
-- no place in front could be granted: what frees a lock also grants it, in the same entry;
-- each granted version is above all earlier ones, over the whole table and for ever;
-- timers, owners, queues, clients and counts agree with the records.
+- a stored lock has a hold, a waiter, a spent hold or a lock-delay; free locks use no memory;
+- a lock's holds are compatible: one exclusive hold, only shared holds, or semaphore holds within the limit;
+- semaphore slots are unique among a lock's holds, including spent holds;
+- an owner has at most one hold on a lock, and never both holds it and waits for it;
+- the head of a queue is never grantable: the log entry that frees a lock also grants it to the next waiter;
+- each fencing token is greater than all earlier tokens, across all locks;
+- the timers, queues, counts and indexes by owner and client agree with the records.
 """
 
 from __future__ import annotations
@@ -62,26 +62,26 @@ from resplock.state.users import Users
 from resplock.types import LockName, StampMs
 
 _OF_PLACES = ("queued", "cancelled")
-"""Events that do not concern a hold."""
+"""The kinds of events that concern a waiter instead of a hold."""
 _ENDS = ("released", "expired", "broken", "deleted")
-"""Events that tell the end of a hold."""
+"""The kinds of events that report the end of a hold."""
 
 Slot = dict[LockName, Lock]
 """The locks of one hash slot."""
 
 
 def deadline_at(moment_ms: int) -> int:
-    """Return a moment as a deadline: at least 1, since 0 is never, and within 64 bits. It may be past."""
+    """Clamp a time, which may be in the past, to a valid deadline: at least 1 (0 means never), in 64 bits."""
     return min(max(moment_ms, 1), limits.INTEGER_MAX)
 
 
 class Ledger:
-    """All locks and places, and everything that is derived from them."""
+    """All locks, keys and waiters, and the indexes derived from them."""
 
     def __init__(self) -> None:
         self.locks: SlotMap[Lock] = SlotMap()
         self.collections = Collections()
-        """The elements of the keys that have several."""
+        """The elements of all hashes, sets, sorted sets and lists."""
         self.item_waits = ItemWaits()
         self.queues = Queues()
         self.requests = Requests()
@@ -89,93 +89,95 @@ class Ledger:
         self.libraries = Libraries()
         self.users = Users()
         self.script_steps_left = 0
-        """Steps that the scripts of the present entry may still take."""
+        """The current entry's remaining budget of script steps."""
         self.keys_left = 0
-        """Keys that commands on several keys may still name in the present entry."""
+        """The current entry's remaining budget of keys for multi-key commands."""
         self.answer_bytes_left = 0
-        """Bytes of values that the answers of the present entry may still have."""
+        """The current entry's remaining budget of value bytes in replies."""
         self.watched: OrderedDict[LockName, int] = OrderedDict()
-        """The number of the last change of each key that was watched lately; see `redis.transactions`."""
+        """The latest change number of each recently watched key; see `redis.transactions`."""
         self.changes = 0
-        """The largest of these numbers so far."""
+        """The highest change number in `watched`."""
         self.transaction_steps_left = 0
-        """Steps that the transactions of the present entry may still take."""
+        """The current entry's remaining budget of transaction steps."""
         self.totals = Totals()
         self.means = HoldMeans(self.totals)
         self.rates = Rates(self.totals)
         self.shared = Shared()
-        """The integers and owners of locks that were granted lately."""
+        """Interns the integers and owners of recently granted locks."""
         self.owners: Groups[bytes, LockName] = Groups()
         """The locks that each owner holds."""
         self.tied: ClientGroups[Holding] = ClientGroups()
-        """The holds that end together with each client's connection."""
+        """Each client's ONCLOSE RELEASE holds, which end when its connection closes."""
         self.departing: dict[ClientId, None] = {}
-        """Disconnected clients that still have places or holds, in the order in which they disconnected."""
+        """Disconnected clients that still have waiters or holds, in order of disconnection."""
         self.departing_places: list[int] = []
-        """The `sort_key` of each place of these clients, ascending and unique. It may also have stale keys,
-        of places that have ended or have another client now."""
+        """The `sort_key` of each waiter of a `departing` client, ascending and unique. It may include stale
+        keys, of waiters that have ended or that now belong to another client.
+        """
         self.skipped: set[int] = set()
-        """The indexes of the commands that were left out and whose SKIP entries are not applied yet. The node
-        maintains it (`resplock.node.taint`). No command depends on it, and digests ignore it."""
+        """The indexes of skipped commands whose SKIP entries have not been applied yet. The node maintains
+        this set (`resplock.node.taint`). No command depends on it, and digests ignore it.
+        """
         self.applying = 0
-        """The index of the command that is being applied, or was last; 0 before the first one of an entry."""
+        """The log index of the current or most recent command; 0 before an entry's first command."""
         self.ends_left = 0
-        """Holds and places that may still be ended in the present entry."""
+        """The current entry's remaining budget for ending holds and waits (limits.ENDS_PER_ENTRY)."""
         self.timers: Timers[LockName] = Timers(self.deadline_of)
         self.locks_by_db = [0] * limits.DATABASES
         """The number of held locks in each database."""
         self.endless_by_db = [0] * limits.DATABASES
-        """The number of held locks that never expire. They are rare, so that counting them costs little."""
+        """The number of held locks without an expiry, by database. They are rare, so this is cheap."""
         self.clock_ms = StampMs(0)
         self.unix_offset_ms = 0
         self.now = Now(0, 0)
-        """`clock_ms`, also as unix time."""
+        """The current entry's time: `clock_ms` and the corresponding Unix time."""
         self.by = b""
-        """The client whose command is being applied, see `operations.senders`."""
+        """The client whose command is being applied; see `operations.senders`."""
         self.script_clock: ScriptClock | None = None
-        """The clock of TIME; None while it is unix time, as always below feature level RELEASE_0_3."""
+        """The clock for TIME in scripts. None while TIME is Unix time, as it always is below RELEASE_0_3."""
         self.last_version = 0
         self.feature_level = levels.FIRST
-        """The rules of `apply` that are in force; see `levels`."""
+        """The feature level, which selects the rules that `apply` follows; see `levels`."""
         self.keeps_events = False
         """Whether `events` are collected. Local to this node."""
         self.sortings = Sortings()
-        """The sorted names that LOCK.LIST keeps between pages. Local to this node."""
+        """The sorted names that LOCK.LIST caches between pages. Local to this node."""
         self.scans = Scans()
-        """The sorted names that SCAN keeps between pages. Local to this node; see `begin_to_lead`."""
+        """The sorted names that SCAN caches between pages. Local to this node; see `begin_to_lead`."""
         self.draws = 0
-        """The number of random keys and elements that this node drew for its own queries."""
+        """Counts this node's random draws for queries, and seeds the next one. Local to this node."""
         self.drawn = 0
-        """The number of random choices that the log has made in the present entry."""
+        """Counts the random draws by logged commands in the current entry, to give each its own seed."""
         self.change_steps = 0
-        """Steps of scripts for the elements that were added, changed or removed since they last counted."""
+        """Steps for element changes that have not yet been charged to the script or transaction."""
         self.undo: Undo | None = None
-        """What the present script or transaction has changed; None for all other commands."""
+        """The undo log of the running script or transaction; None for all other commands."""
         self.events: list[Event | Published] = []
         self.ends_untold = 0
-        """How many holds have ended together whose events are still to come."""
+        """The number of holds that ended together and whose events have not been emitted yet."""
         self.ended: list[Ended | Offered] = []
 
     def count_keys(self, db: int) -> int:
         """Return the number of keys in a database, for DBSIZE in a script."""
         return self.locks_by_db[db]
 
-    # --- changes ---------------------------------------------------------------------------------
+    # --- mutations --------------------------------------------------------------------------------
 
     def savepoint(self) -> Savepoint | None:
-        """Begin to note changes, so that those of a script or a transaction can be undone; see `undo`.
+        """Start recording changes, so that a script or transaction can be rolled back; see `undo`.
 
-        Return None below the feature level that asks for it.
+        Return None below feature level RELEASE_0_3, which introduced rollback.
         """
         return begin(self) if self.feature_level >= levels.RELEASE_0_3 else None
 
     def set_clock(self, stamp_ms: int) -> None:
-        """Set the replicated clock to `stamp_ms`, and compute `now` by the present `unix_offset_ms`."""
+        """Set the replicated clock to `stamp_ms`, and recompute `now` with the current `unix_offset_ms`."""
         self.clock_ms = StampMs(stamp_ms)
         self.now = Now(stamp_ms, stamp_ms + self.unix_offset_ms)
 
     def adjust_unix_time(self, offset_ms: int) -> None:
-        """Set the difference between unix time and the replicated clock."""
+        """Set the offset of Unix time from the replicated clock."""
         if self.script_clock is not None:
             time_offset_ms = min(self.time_offset_ms, offset_ms)
             has_keys = any(self.locks_by_db)
@@ -185,19 +187,19 @@ class Ledger:
 
     @property
     def time_offset_ms(self) -> int:
-        """The difference between TIME and the replicated clock."""
+        """The offset of TIME in scripts from the replicated clock."""
         if self.script_clock is None:
             return self.unix_offset_ms
         return self.script_clock.offset_at(self.clock_ms, self.unix_offset_ms)
 
     def raise_level(self, level: int) -> None:
-        """Follow the rules of a newer level from the next entry on."""
+        """Raise the feature level, effective from the next entry."""
         assert self.feature_level <= level, "a feature level never falls"
         assert level in levels.KNOWN, levels.why_unknown(level)
         self.feature_level = level
 
     def end_after(self, ttl_ms: int) -> int:
-        """Return the deadline of a hold that gets this TTL now; 0 if it never expires."""
+        """Return the deadline for a TTL that starts now; 0 (no expiry) if the TTL is 0."""
         return deadline_at(self.clock_ms + ttl_ms) if ttl_ms else 0
 
     def expiry_ms(self, hold: Hold) -> int:
@@ -216,7 +218,7 @@ class Ledger:
         return max(expiry_ms - now_ms, 1) if expiry_ms else 0
 
     def next_version(self, index: int) -> int:
-        """Return a new fencing version: above all earlier ones, and not below the log index."""
+        """Allocate a fencing token that exceeds all earlier tokens and is at least the log index."""
         version = self.last_version + 1
         if version < index:
             version = index
@@ -224,7 +226,7 @@ class Ledger:
         return version
 
     def put(self, name: LockName, before: Lock | None, after: Lock) -> None:
-        """Replace the record of a lock, with its timer and counts. A free lock leaves the table."""
+        """Replace a lock's record, and update its timer and the counts. A free lock is deleted."""
         slot = self.locks.writable(name)
         after_ms = after.next_deadline_ms
         before_ms = before.next_deadline_ms if before is not None else 0
@@ -244,14 +246,14 @@ class Ledger:
             self.timers.add(name, after_ms)
 
     def put_hold(self, name: LockName, lock: Lock, old: Hold, new: Hold) -> None:
-        """Replace a hold by one with the same owner and permits."""
+        """Replace hold `old` with `new`, which must have the same owner and permits."""
         if old.terms != new.terms:
             self._untie(name, old)
             self._tie(name, new)
         self.put(name, lock, with_changed(lock, old, new))
 
     def add_hold(self, name: LockName, before: Lock | None, after: Lock, hold: Hold) -> None:
-        """Replace a lock by `after`, which has one more hold."""
+        """Store `after`, which is `before` plus `hold`. Update the indexes and emit the `acquired` event."""
         extra = after.extra
         if extra is not None and extra.spent and self.feature_level >= levels.RELEASE_0_5:
             after = without_repeatable_release(after, hold.owner)
@@ -264,14 +266,14 @@ class Ledger:
     def take_holds(
         self, name: LockName, lock: Lock, gone: list[Hold], spent: Sequence[SpentHold] = ()
     ) -> Lock:
-        """Remove holds from a lock, and return the lock without them. The caller adds an event for each.
+        """Remove holds from a lock, and return the updated lock. The caller emits an event for each hold.
 
-        spent: what is left of them.
+        spent: the spent holds that the removed holds leave behind.
         """
         if lock.mode >= Mode.HASH:
             self.collections.remove(name)
         for hold in gone:
-            if lock.mode < Mode.HASH:  # elements are no owners: nobody renews all holds of one
+            if lock.mode < Mode.HASH:  # collections are not in the owner index
                 self.owners.remove(hold.owner, name)
             self._untie(name, hold)
         if self.keeps_events:
@@ -281,7 +283,7 @@ class Ledger:
         return after
 
     def put_back(self, name: LockName, before: Lock | None) -> None:
-        """Replace the present record of a lock by an earlier one, with all that is derived from it."""
+        """Roll a lock back to an earlier record, and update all derived indexes."""
         lock = self.locks.get(name)
         if lock is before:
             return
@@ -298,9 +300,9 @@ class Ledger:
                 self._tie(name, hold)
 
     def add_plain(self, slot: Slot, name: LockName, lock: Lock) -> None:
-        """Add a lock with one hold, without options, to the table, where its name must be free.
+        """Add a lock that has one hold and no options. The name must not be in use.
 
-        It is a plain one (`Lock.extra` is None), or the key of a hash, whose elements are no owners.
+        The lock is either plain (`Lock.extra` is None) or a collection key, which is not indexed by owner.
         """
         slot[name] = lock
         if lock.next_deadline_ms:
@@ -323,7 +325,7 @@ class Ledger:
         self.locks_by_db[name[0]] -= 1
 
     def add_place(self, place: Place) -> None:
-        """Put a new place into its queues."""
+        """Add a new waiter to the queues of its locks."""
         for name in place.names:
             if not self.queues.count(name):
                 lock = self.locks.get(name)
@@ -335,7 +337,7 @@ class Ledger:
             self.undo.places.append((None, place))
 
     def replace_place(self, old: Place, new: Place) -> None:
-        """Replace a place by one with the same index, priority, locks and owner."""
+        """Replace waiter `old` with `new`, which must have the same index, priority, locks and owner."""
         self.queues.replace(old, new)
         if self.departing and new.client in self.departing:
             self._add_departing_places([new])
@@ -343,7 +345,7 @@ class Ledger:
             self.undo.places.append((old, new))
 
     def remove_place(self, place: Place) -> None:
-        """Take a place out of its queues."""
+        """Remove a waiter from the queues of its locks."""
         self.queues.remove(place)
         if self.undo is not None:
             self.undo.places.append((place, None))
@@ -354,7 +356,7 @@ class Ledger:
                 self.put(name, lock, with_queue(lock, is_waited_for=False))
 
     def add_departing(self, clients: Iterable[ClientId]) -> None:
-        """Mark clients as disconnected. Their places must be in the queues already."""
+        """Mark clients as disconnected. Their waiters must already be in the queues."""
         places: list[Place] = []
         for client in clients:
             if client not in self.departing:
@@ -378,7 +380,7 @@ class Ledger:
             keys.sort()
 
     def end_ticket(self, place: Place, outcome: Answer) -> None:
-        """Answer the command that is blocked for a place, if there is one."""
+        """Record the reply for the command that is blocked on a waiter, if there is one."""
         if place.ticket:
             self.ended.append(
                 Ended(
@@ -392,7 +394,7 @@ class Ledger:
             )
 
     def changed(self, name: LockName) -> None:
-        """Count a change of a key, if it is watched."""
+        """Assign a new change number to a key, if it is watched (WATCH)."""
         if name in self.watched:
             if self.undo is not None:
                 self.undo.numbers.append((name, self.watched[name]))
@@ -402,9 +404,9 @@ class Ledger:
     def add_event(
         self, kind: str, name: LockName, owner: bytes, version: int, reason: bytes = b""
     ) -> None:
-        """Collect an event if `keeps_events` is set, and count the change of a watched key.
+        """Collect an event if `keeps_events` is set, and mark a watched key as changed.
 
-        The hottest paths call it only if `keeps_events` or `watched` is set.
+        Hot paths call this method only if `keeps_events` is set or `watched` is not empty.
         """
         if self.watched and kind not in _OF_PLACES:
             self.changed(name)
@@ -414,9 +416,9 @@ class Ledger:
                 self._tell_deletion(name, may_be_gone=kind != "expired" and reason != b"replaced")
 
     def _tell_deletion(self, name: LockName, may_be_gone: bool) -> None:
-        """Let the event `del` follow the last of several holds that end together, if it leaves no key.
+        """Emit a `del` event after the last of the holds that ended together, if no hold remains.
 
-        may_be_gone: whether the last one has ended in a way after which Redis would say `del`.
+        may_be_gone: whether the last hold ended in a way for which Redis emits `del`.
         """
         if self.ends_untold > 1:
             self.ends_untold -= 1
@@ -427,7 +429,7 @@ class Ledger:
             self.events.append(Event("del", name, b"", 0))
 
     def publish(self, message: Published) -> None:
-        """Collect a message if `keeps_events` is set."""
+        """Collect a Pub/Sub message if `keeps_events` is set."""
         if self.keeps_events:
             self.events.append(message)
 
@@ -443,10 +445,10 @@ class Ledger:
         lock = self.locks.get(name)
         return lock.next_deadline_ms if lock else 0
 
-    # --- for restore and for tests ---------------------------------------------------------------
+    # --- snapshot restore and invariant checks ----------------------------------------------------
 
     def adopt_head(self, head: Head) -> None:
-        """Take over the first chunk of a snapshot."""
+        """Restore the scalar fields from a snapshot's first chunk."""
         self.unix_offset_ms = head.unix_offset_ms
         self.set_clock(head.clock_ms)
         self.last_version = head.last_version
@@ -456,7 +458,7 @@ class Ledger:
         self.rates = Rates(self.totals)
 
     def adopt_lock(self, name: LockName, lock: Lock) -> None:
-        """Add a lock from a snapshot to the table, and to everything that is derived from it."""
+        """Restore a lock from a snapshot, and add it to all derived indexes."""
         if lock.extra is None:
             self.add_plain(self.locks.writable(name), name, lock)
             return
@@ -467,7 +469,7 @@ class Ledger:
             self._tie(name, hold)
 
     def check(self) -> None:
-        """Recompute everything that is derived, and compare. Raises AssertionError. Slow: for tests."""
+        """Assert the invariants by recomputing all derived state. Slow; for tests only."""
         assert len(self.watched) <= limits.WATCHED_MAX, "too many keys are watched"
         assert self.changes == max(self.watched.values(), default=0), "the last change is not known"
         owned: dict[bytes, list[LockName]] = {}

@@ -1,8 +1,8 @@
-"""The loaded libraries of functions, by name.
+"""The loaded Redis function libraries (FUNCTION LOAD).
 
-Pure. Every replica has the same libraries in the same order. Their compiled programs are derived. No two
-loaded libraries have a function of the same name. As in Redis, names of functions ignore case, and names of
-libraries do not.
+Pure. All replicas have the same libraries in the same order, and compiled programs are derived from the
+sources. Function names are unique across libraries. As in Redis, function names are case-insensitive and
+library names are case-sensitive.
 """
 
 from __future__ import annotations
@@ -14,11 +14,11 @@ from resplock.script import Library
 
 
 class Libraries:
-    """The libraries, in the order in which they were loaded."""
+    """The libraries by name, in load order."""
 
     def __init__(self) -> None:
         self._by_name: dict[bytes, Library] = {}
-        self._by_function: dict[bytes, tuple[Library, bytes]] = {}  # by the lower-case name
+        self._by_function: dict[bytes, tuple[Library, bytes]] = {}  # by lowercase name
 
     def __iter__(self) -> Iterator[Library]:
         return iter(self._by_name.values())
@@ -30,13 +30,13 @@ class Libraries:
         return name in self._by_name
 
     def copy(self) -> Libraries:
-        """Return a copy that can be changed without this one."""
+        """Return an independent copy."""
         copy = Libraries()
         copy._by_name, copy._by_function = dict(self._by_name), dict(self._by_function)
         return copy
 
     def find_function(self, name: bytes) -> tuple[Library, bytes] | None:
-        """Return the library that has this function, and the function's name there; None if none has."""
+        """Return the library that defines a function and the function's registered name, or None."""
         return self._by_function.get(name.lower())
 
     @property
@@ -45,7 +45,7 @@ class Libraries:
         return len(self._by_function)
 
     def add(self, added: Iterable[Library], *, replaces: bool) -> str:
-        """Load all of these libraries, or none. Return "", or the reason in Redis's words."""
+        """Load all of these libraries or none. Return "" on success, or a Redis error message."""
         by_name = dict(self._by_name)
         for library in added:
             if library.name in by_name and not replaces:

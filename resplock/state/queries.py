@@ -1,7 +1,7 @@
-"""Answers to all queries: LOCK.GET, LIST, CHECK, BACKOFF and STATS, GET, TTL and the like.
+"""Query evaluation: LOCK.GET, LOCK.LIST, LOCK.CHECK, LOCK.BACKOFF, LOCK.STATS, and Redis reads such as GET.
 
-Pure. Queries read the applied state and change nothing. `now_ms` is the replicated clock as the reader knows
-it, which is at least the table's. It only decides how much of a TTL is left.
+Pure. Queries read the applied state and never modify replicated data. `now_ms` is the reader's view of the
+replicated clock, and is at least the state machine's clock. It is used only to compute remaining times.
 """
 
 from __future__ import annotations
@@ -53,7 +53,7 @@ if TYPE_CHECKING:
 
 
 def answer(table: LockTable, query: Query, now_ms: int) -> Answer:
-    """Answer one query. Raises CommandError for a cursor that no page gave, or if the answer is too long."""
+    """Evaluate one query. Raises CommandError if a cursor is invalid or the reply is too large."""
     match query:
         case GetLock():
             lock = table.locks.get(query.name)
@@ -82,7 +82,7 @@ def answer(table: LockTable, query: Query, now_ms: int) -> Answer:
 
 
 def _answer_redis(table: LockTable, query: RedisQuery, now_ms: int) -> Answer:
-    """Answer one of Redis's own queries."""
+    """Evaluate a standard Redis read command."""
     if isinstance(query, CollectionQuery):
         return data_types.READERS[type(query)](table, query)
     match query:
@@ -114,6 +114,7 @@ def _answer_redis(table: LockTable, query: RedisQuery, now_ms: int) -> Answer:
 
 
 def _is_current(table: LockTable, query: CheckVersion) -> bool:
+    """Evaluate LOCK.CHECK: return whether a hold or element of the key has this fencing token."""
     lock = table.locks.get(query.name)
     if lock is not None and lock.mode >= Mode.HASH:
         collection = table.collections.get(query.name)

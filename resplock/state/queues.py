@@ -1,16 +1,17 @@
-"""The queues of all locks.
+"""The wait queues of all locks.
 
-Pure. Snapshots keep the places (`Queues.places`); all else is derived from them, and rebuilt on restore. A
-queue is a sorted list with a number for each place: places with a higher priority come first, and among equal
-ones those with a lower index. New places nearly always go to the end, and leave from the front, which costs
-the same however long the queue is. Finding a place, counting those ahead of it and removing one from the
-middle is a bisection (and a move of some kilobytes of numbers, which takes a microsecond).
+Pure. Snapshots store the waiters (`Queues.places`). Everything else is derived, and rebuilt on restore.
 
-Invariants (`check` recomputes them):
+A queue is a sorted list with one integer (`sort_key`) per waiter: higher priority first, then lower log
+index. Waiters almost always join at the tail and leave from the head, both in amortized O(1). Finding a
+waiter or its position is a binary search. Removal from the middle also moves a few kilobytes, which takes
+about a microsecond.
 
-- a place is in the queue of each of its locks, once, and under its owner there;
-- an owner has at most one place in a queue;
-- the indexes by owner, by client and by time agree with the places.
+Invariants (verified by `check`):
+
+- a waiter is in the queue of each of its locks exactly once, and is indexed there by its owner;
+- an owner has at most one waiter per queue;
+- the indexes by owner, by client and by deadline agree with the waiters.
 """
 
 from __future__ import annotations
@@ -29,19 +30,19 @@ from resplock.types import LockName
 _INDEX_BITS = 64
 _INDEX_MASK = (1 << _INDEX_BITS) - 1
 _TRIM_AT = 512
-"""The list is cut once it has so many numbers of places that have left the front."""
+"""The minimum number of stale keys at the head of a queue's list before the list is trimmed."""
 
 
 class Queue:
-    """The places of one lock."""
+    """The wait queue of one lock."""
 
     __slots__ = ("_gone", "_order", "by_owner")
 
     def __init__(self) -> None:
-        self._order: list[int] = []  # `sort_key` of each place, ascending, after `_gone` stale ones
+        self._order: list[int] = []  # sorted `sort_key`s; the first `_gone` are stale
         self._gone = 0
         self.by_owner: dict[bytes, int] = {}
-        """The index of each owner's place."""
+        """The log index of each owner's waiter."""
 
     def __len__(self) -> int:
         return len(self.by_owner)
@@ -67,25 +68,25 @@ class Queue:
         del self.by_owner[place.owner]
 
     def front(self) -> int:
-        """Return the index of the place in front."""
+        """Return the log index of the waiter at the head."""
         return self._order[self._gone] & _INDEX_MASK
 
     def position(self, place: Place) -> int:
-        """Return how many places are ahead of one that is in the queue."""
+        """Return the number of waiters ahead of `place`, which must be in the queue."""
         return self._position(place) - self._gone
 
     def ahead_of(self, priority: int) -> int:
-        """Return how many places would be ahead of a new one with this priority."""
+        """Return the number of waiters that would be ahead of a new waiter with this priority."""
         return bisect_left(self._order, sort_key(priority - 1, 0), lo=self._gone) - self._gone
 
     def indexes(self) -> Iterator[int]:
-        """Yield the indexes of the places, from the front."""
+        """Yield the log indexes of the waiters, from head to tail."""
         order = self._order
         for position in range(self._gone, len(order)):
             yield order[position] & _INDEX_MASK
 
     def indexes_ahead(self, place: Place) -> Iterator[int]:
-        """Yield the indexes of the places ahead of one that is in the queue, the nearest first."""
+        """Yield the log indexes of the waiters ahead of `place`, nearest first. It must be in the queue."""
         for position in range(self._position(place) - 1, self._gone - 1, -1):
             yield self._order[position] & _INDEX_MASK
 
@@ -97,31 +98,31 @@ class Queue:
 
 
 def sort_key(priority: int, index: int) -> int:
-    """Return the sort key of a place: smaller is nearer to the front."""
+    """Return a waiter's sort key. Smaller keys are closer to the head of the queue."""
     return (PRIORITY_MAX - priority) << _INDEX_BITS | index
 
 
 def index_in(key: int) -> int:
-    """Return the index of the place that has this `sort_key`."""
+    """Extract the waiter's log index from a `sort_key`."""
     return key & _INDEX_MASK
 
 
 class Queues:
-    """All places, and the queue of each lock that has one."""
+    """All waiters, and the queue of each lock that has any."""
 
     __slots__ = ("_by_lock", "by_client", "by_owner", "places", "timers")
 
     def __init__(self) -> None:
         self.places: dict[int, Place] = {}
-        """All places by index, in the order of the indexes."""
+        """All waiters, keyed and ordered by log index."""
         self._by_lock: dict[LockName, Queue] = {}
         self.by_owner: Groups[bytes, int] = Groups()
         self.by_client: ClientGroups[int] = ClientGroups()
-        """The places that end together with each client's connection."""
+        """Each client's waiters that are removed when its connection closes."""
         self.timers: Timers[int] = Timers(self.ends_ms)
 
     def __len__(self) -> int:
-        """Return the number of places."""
+        """Return the number of waiters."""
         return len(self.places)
 
     @property
@@ -130,7 +131,7 @@ class Queues:
         return len(self._by_lock)
 
     def add(self, place: Place) -> None:
-        """Add a new place. Its index must be higher than all others of its priority in its queues."""
+        """Add a waiter. `places` stays ordered only if its index is the highest; `undo` sorts it again."""
         self.places[place.index] = place
         for name in place.names:
             queue = self._by_lock.get(name)
@@ -141,7 +142,7 @@ class Queues:
         self.track(place)
 
     def remove(self, place: Place) -> None:
-        """Remove a place from its queues."""
+        """Remove a waiter from the queues of its locks."""
         del self.places[place.index]
         for name in place.names:
             queue = self._by_lock[name]
@@ -152,13 +153,13 @@ class Queues:
         self.untrack(place)
 
     def replace(self, old: Place, new: Place) -> None:
-        """Replace a place by one with the same index, priority, locks and owner."""
+        """Replace waiter `old` with `new`, which must have the same index, priority, locks and owner."""
         self.places[new.index] = new
         self.untrack(old)
         self.track(new)
 
     def undo(self, changes: Sequence[tuple[Place | None, Place | None]]) -> None:
-        """Undo changes of places, each given as the place before and after."""
+        """Roll back changes to waiters, given as (before, after) pairs in their original order."""
         for before, after in reversed(changes):
             if before is None:
                 assert after is not None, "a change of nothing"
@@ -181,12 +182,12 @@ class Queues:
             self.by_client.remove(client, place.index)
 
     def front(self, name: LockName) -> Place | None:
-        """Return the place in front of a lock's queue, or None if that is empty."""
+        """Return the waiter at the head of a lock's queue, or None if the queue is empty."""
         queue = self._by_lock.get(name)
         return self.places[queue.front()] if queue is not None else None
 
     def place_of(self, names: Sequence[LockName], owner: bytes) -> Place | None:
-        """Return the owner's place in the first of these queues that has one, or None."""
+        """Return the owner's waiter from the first of these locks that has one, or None."""
         for name in names:
             queue = self._by_lock.get(name)
             index = queue.by_owner.get(owner) if queue is not None else None
@@ -200,23 +201,23 @@ class Queues:
         return len(queue) if queue is not None else 0
 
     def position(self, name: LockName, place: Place) -> int:
-        """Return how many places are ahead of this one in the lock's queue."""
+        """Return the number of waiters ahead of `place` in the lock's queue."""
         return self._by_lock[name].position(place)
 
     def ahead_of(self, name: LockName, priority: int) -> int:
-        """Return how many places would be ahead of a new one with this priority."""
+        """Return the number of waiters that would be ahead of a new waiter with this priority."""
         queue = self._by_lock.get(name)
         return queue.ahead_of(priority) if queue is not None else 0
 
     def waiters(self, name: LockName) -> Iterator[Place]:
-        """Yield the places of a lock's queue, from the front."""
+        """Yield the lock's waiters, from head to tail."""
         queue = self._by_lock.get(name)
         if queue is not None:
             for index in queue.indexes():
                 yield self.places[index]
 
     def waiters_ahead(self, name: LockName, place: Place) -> Iterator[Place]:
-        """Yield the places ahead of this one in the lock's queue, the nearest first."""
+        """Yield the waiters ahead of `place` in the lock's queue, nearest first."""
         for index in self._by_lock[name].indexes_ahead(place):
             yield self.places[index]
 
@@ -225,7 +226,7 @@ class Queues:
         return place.ends_ms if place is not None else 0
 
     def check(self) -> None:
-        """Recompute everything that is derived, and compare. Raises AssertionError. Slow: for tests."""
+        """Assert the invariants by recomputing all derived state. Slow; for tests only."""
         by_lock: dict[LockName, list[tuple[int, int, bytes]]] = {}
         by_owner: dict[bytes, list[int]] = {}
         by_client: dict[ClientId, list[int]] = {}

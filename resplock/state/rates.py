@@ -1,6 +1,6 @@
 """Acquisitions and releases per second, over the last few seconds of the replicated clock.
 
-Pure, derived: starts empty after a restore.
+Pure and derived: the samples are not stored in snapshots, and start empty after a restore.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ _SAMPLES = 6
 
 @final
 class Rates:
-    """Samples of the totals, one per second."""
+    """A sliding window of samples of `Totals`, at most one per second."""
 
     __slots__ = ("_next_ms", "_samples", "_totals")
 
@@ -26,7 +26,7 @@ class Rates:
         self._next_ms = 0
 
     def sample(self, stamp_ms: int) -> None:
-        """Take a sample if the last one is old enough. Called once per entry."""
+        """Take a sample if the sampling interval has elapsed. Called once per entry."""
         if stamp_ms < self._next_ms:
             return
         self._next_ms = stamp_ms + _SAMPLE_EVERY_MS

@@ -1,17 +1,19 @@
-"""The records of the lock table.
+"""The records that make up the state machine.
 
-Pure. They are frozen, and replaced instead of changed; only `Totals` is not. They are also the format of
-snapshots: new fields go to the end, with a default that means "as before".
+Pure. All records except `Totals` and `Now` are immutable: an update replaces the record. They also define the
+snapshot format, so a new field must be appended, with a default that preserves the old behavior.
 
-All kinds of locks have one model: a lock is a set of holds and a queue of places (`queues.py`).
+All lock types share one model: a set of holds (one per owner) and a queue of waiters (`queues.py`).
 
-Memory per lock decides how many fit. So rare properties are in records of their own (`HoldTerms` of a hold,
-`Extra` of a lock). `gc=False` keeps a million records out of the garbage collector's way, which is safe
-because no record can be part of a reference cycle. Equal integers are one object: the times of one entry
-(`Now`), and the deadline that a hold and its lock share. That is why holds are made here, with `new_hold` and
-`renewed`, and not in the compiled modules, which make a new object of each integer that they pass on. Only
-`LockTable.grant`, which each acquisition needs, makes its own.
-`sharing.py` does the same for integers and owners of different locks.
+The layout minimizes memory per lock:
+
+- Rarely used properties live in separate records: `HoldTerms` for a hold, and `Extra` for a lock.
+- `gc=False` hides the records from the garbage collector. This is safe because no record can be part of a
+  reference cycle.
+- Equal integers share one object: the timestamps of a log entry (`Now`), and the deadline of a hold and its
+  lock. Compiled modules allocate a new object for each integer that they pass on, so holds are built here, by
+  `new_hold` and `renewed`. The exception is `LockTable.grant`, which is on the hot path. `sharing.py` interns
+  integers and owners across locks.
 """
 
 from __future__ import annotations
@@ -36,44 +38,44 @@ Moment: TypeAlias = Annotated[int, Meta(ge=-INTEGER_MAX, le=INTEGER_MAX)]
 
 
 class Now(msgspec.Struct, gc=False):
-    """The time of an entry: on the replicated clock, which decides, and as unix time, for people."""
+    """A log entry's time, on the replicated clock (for expiry) and as Unix time (for display)."""
 
     clock_ms: int
     unix_ms: int
 
 
 class Mode(enum.IntEnum):
-    """The kind of holds that a lock has while it is held."""
+    """The type of a lock's current holds, or the data type of a collection key."""
 
     EXCLUSIVE = 0
     SHARED = 1
     SEMAPHORE = 2
     HASH = 3
-    """From here on the key has elements; see `resplock.state.collections`."""
+    """This and all later modes are collections; see `resplock.state.collections`."""
     SET = 4
     SORTED_SET = 5
     LIST = 6
 
 
 def mode_of(options: Options) -> Mode:
-    """Return the kind of hold that these options ask for."""
+    """Return the lock mode that these options request."""
     if options.shared:
         return Mode.SHARED
     return Mode.SEMAPHORE if options.limit else Mode.EXCLUSIVE
 
 
 class HoldTerms(msgspec.Struct, frozen=True, gc=False, array_like=True):
-    """The rare properties of a hold. A hold that has none of them has no HoldTerms.
+    """The rarely used properties of a hold. A hold with only default values has no `HoldTerms`.
 
-    - `permits`: how many permits of a semaphore it takes.
-    - `holds`: how often a re-entrant owner has acquired it.
-    - `delay_ms`: how long nobody gets the lock if the hold ends without its owner's release.
-    - `client`: the connection whose end also ends the hold (ONCLOSE RELEASE), or None.
-    - `is_unconfirmed`: the hold was granted to a waiter, and no command of its owner has come since.
-    - `claim_ms`: when the hold ends unless a command of its owner comes before; 0 for never.
-    - `ticket`: the log index of the command that waited for the hold; 0 if there was none or it is not known.
-    - `at_least_ms`: how long the lock stays closed after the grant, even if the hold ends before.
-    - `number`: the number that no other hold of the semaphore has; None if its holds have none.
+    - `permits`: the number of semaphore permits that the hold uses.
+    - `holds`: the reentrancy count.
+    - `delay_ms`: the lock-delay, which applies if the hold ends without a release by its owner.
+    - `client`: the connection whose close ends the hold (ONCLOSE RELEASE), or None.
+    - `is_unconfirmed`: the hold was granted to a blocking command, and its owner has sent no command since.
+    - `claim_ms`: the claim deadline. The hold ends then unless its owner sends a command first; 0 for none.
+    - `ticket`: the log index of the command that waited for the hold; 0 if none or unknown.
+    - `at_least_ms`: the minimum hold time, which keeps other owners out even if the hold ends sooner.
+    - `number`: the hold's semaphore slot, unique within the lock; None without SLOT.
     """
 
     permits: Natural = 1
@@ -88,26 +90,26 @@ class HoldTerms(msgspec.Struct, frozen=True, gc=False, array_like=True):
 
 
 USUAL_TERMS = HoldTerms()
-"""The terms of a hold without HoldTerms."""
+"""The default terms, which apply when `Hold.terms` is None."""
 
 
 def confirmed(terms: HoldTerms) -> HoldTerms | None:
-    """Return the terms of a hold after a command of its owner has come."""
+    """Return the terms of a hold after its owner has confirmed the grant by sending a command."""
     return terms_or_none(replace(terms, is_unconfirmed=False, claim_ms=0, ticket=0))
 
 
 def terms_or_none(terms: HoldTerms) -> HoldTerms | None:
-    """Return the terms, or None if they are the usual ones."""
+    """Return the terms, or None if they are all defaults."""
     return None if terms == USUAL_TERMS else terms
 
 
 class Hold(msgspec.Struct, frozen=True, gc=False, array_like=True):
-    """One owner's grant of a lock.
+    """One owner's claim on a lock. `version` is its fencing token.
 
-    `deadline_ms` (0: it never expires) and `acquired_ms` are on the replicated clock, which decides.
-    `acquired_at` and `modified_at` are unix milliseconds, by the offset at that time, and only shown to
-    people. So is `by`: the client that has acquired the hold, or renewed it last in its
-    owner's name (see `operations.senders`).
+    `deadline_ms` (0 for no expiry) and `acquired_ms` are on the replicated clock. `acquired_at` and
+    `modified_at` are Unix milliseconds, computed with the offset at that time. `by` is the client that
+    acquired the hold or last renewed it as its owner (see `operations.senders`). These last three fields are
+    for display only.
     """
 
     owner: bytes
@@ -123,36 +125,36 @@ class Hold(msgspec.Struct, frozen=True, gc=False, array_like=True):
 
     @property
     def ends_ms(self) -> int:
-        """When the hold ends by time, through its TTL or its claim; 0 for never."""
+        """The earlier of the TTL deadline and the claim deadline; 0 if the hold has neither."""
         terms = self.terms
         return self.deadline_ms if terms is None else sooner(self.deadline_ms, terms.claim_ms)
 
     @property
     def shown_owner(self) -> bytes:
-        """The owner as other clients see it in a reply, cut off at limits.OWNER_BYTES_MAX.
+        """The owner as shown to other clients, truncated to limits.OWNER_BYTES_MAX.
 
-        The value of a string key may be too long to be sent to everybody who tries to take it.
+        The owner of a string key is its value, which may be too large to send with every rejection.
         """
         return self.owner[:OWNER_BYTES_MAX]
 
     @property
     def quoted_owner(self) -> bytes:
-        """The beginning of the owner, for error texts."""
+        """A prefix of the owner, for error messages."""
         return self.owner[:OWNER_QUOTED_BYTES_MAX]
 
     @property
     def permits(self) -> int:
-        """How many permits of a semaphore the hold takes."""
+        """The number of semaphore permits that the hold uses."""
         return 1 if self.terms is None else self.terms.permits
 
     @property
     def number(self) -> int | None:
-        """The number of the hold, or None if it has none."""
+        """The hold's semaphore slot, or None."""
         return None if self.terms is None else self.terms.number
 
     @property
     def kind(self) -> int:
-        """Always 0: unlike its spent holds, the holds of a lock are all of one kind."""
+        """Always 0, because all live holds of a lock have the same kind (unlike `SpentHold.kind`)."""
         return 0
 
     @property
@@ -171,7 +173,7 @@ def new_hold(
     terms: HoldTerms | None = None,
     by: bytes = b"",
 ) -> Hold:
-    """Return a hold that is granted now. by: the client that it is for, see `operations.senders`."""
+    """Return a hold that is granted at `now`. by: the acquiring client (see `operations.senders`)."""
     clock_ms, unix_ms = now.clock_ms, now.unix_ms
     return Hold(
         owner, version, deadline_ms, ttl_ms, clock_ms, unix_ms, unix_ms, metadata, terms, by
@@ -187,9 +189,9 @@ def renewed(
     terms: HoldTerms | None,
     by: bytes = b"",
 ) -> Hold:
-    """Return the same hold with another deadline, metadata and terms, modified now.
+    """Return a copy of the hold with a new deadline, TTL, metadata and terms, modified at `now`.
 
-    by: the client, if its command names the owner.
+    by: the renewing client, if its command names the owner.
     """
     return Hold(
         hold.owner,
@@ -206,21 +208,22 @@ def renewed(
 
 
 def renamed(hold: Hold, owner: bytes, version: int) -> Hold:
-    """Return the hold with another owner and version: those of the oldest element of a collection."""
+    """Return a collection key's hold with the name and fencing token of a new oldest element."""
     return replace(hold, owner=owner, version=version)
 
 
 class SpentHold(msgspec.Struct, frozen=True, gc=False, array_like=True):
-    """What is left of a hold that has ended, but whose place in the lock is not free yet.
+    """A hold that has ended, but is still in its lock-delay or minimum hold time.
 
-    It has no rights. Until `ends_ms` it keeps others out as the hold did, with its permits and its number.
+    It gives its owner no rights. Until `ends_ms`, it blocks other owners as the hold did, and keeps its
+    permits and its semaphore slot (`number`).
 
-    - `mode`: the kind of the hold.
-    - `delayed_until_ms`: the end of its delay; 0 if it has none. Its owner can end it before.
-    - `closed_until_ms`: the end of the shortest time that was asked for; 0 if that is over. Only an operator
-      can end it before.
-    - `is_released`: whether a repeated release succeeds: its owner released it, and has not been granted the
-      lock again since (see `without_repeatable_release`).
+    - `mode`: the mode of the original hold.
+    - `delayed_until_ms`: the end of the lock-delay; 0 for none. The owner can end it early.
+    - `closed_until_ms`: the end of the minimum hold time; 0 if it has passed. Only an operator can end it
+      early.
+    - `is_released`: whether a repeated release succeeds. True if the owner released the hold and has not been
+      granted the lock since (see `without_repeatable_release`).
     """
 
     owner: bytes
@@ -234,7 +237,7 @@ class SpentHold(msgspec.Struct, frozen=True, gc=False, array_like=True):
 
     @property
     def ends_ms(self) -> int:
-        """When the place is free."""
+        """The time at which the spent hold stops blocking other owners."""
         return max(self.delayed_until_ms, self.closed_until_ms)
 
     @property
@@ -254,30 +257,31 @@ def _spent_key(owner: bytes, *, is_released: bool) -> bytes:
 
 
 def hold_kind(mode: Mode, *, numbered: bool) -> int:
-    """Return a number that is equal for holds with the same mode and the same use of SLOT."""
+    """Return an integer that identifies the combination of a mode and the use of SLOT."""
     return 2 * mode + numbered
 
 
-if TYPE_CHECKING:  # In the table, a long tuple is replaced by a `hold_index.HoldIndex` or an array.
+if TYPE_CHECKING:  # At run time, a long tuple is replaced by a `hold_index.HoldIndex` or an array.
     Holds: TypeAlias = Sequence[Hold]
     SpentHolds: TypeAlias = Sequence[SpentHold]
     Numbers: TypeAlias = Sequence[int]
-else:  # What msgspec decodes.
+else:  # The types that msgspec decodes.
     Holds = tuple[Hold, ...]
     SpentHolds = tuple[SpentHold, ...]
     Numbers = tuple[Natural, ...]
 
 
 class Extra(msgspec.Struct, frozen=True, gc=False, array_like=True):
-    """The rare properties of a lock.
+    """The rarely used properties of a lock.
 
-    - `limit` and `used` count the permits of a semaphore, without those of spent holds.
-    - `delayed_until_ms`: nobody is granted the lock before; 0 for no delay. Only below feature level
-      RELEASE_0_4, delays are those of the whole lock.
-    - `is_waited_for`: whether its queue has places.
-    - `spent`: the holds that have ended, but keep others out, in the order in which they ended.
-    - `numbers`: so many numbers were given since the lock was last free, from 0 on. Each of them is that of a
-      hold or of a spent hold, or is in `free_numbers`, which begins with the one that has been free longest.
+    - `limit`, `used`: a semaphore's total permits, and the permits used by live (not spent) holds.
+    - `delayed_until_ms`: the end of a lock-delay on the whole lock; 0 for none. Set only below feature level
+      RELEASE_0_4; later levels use spent holds instead.
+    - `is_waited_for`: whether the lock has waiters.
+    - `spent`: the spent holds, in the order in which they ended.
+    - `numbers`: how many semaphore slots have been assigned since the lock was last free. Each slot in
+      `range(numbers)` belongs to a hold or a spent hold, or is in `free_numbers`.
+    - `free_numbers`: the freed slots, least recently freed first.
     """
 
     limit: Natural = 0
@@ -290,20 +294,20 @@ class Extra(msgspec.Struct, frozen=True, gc=False, array_like=True):
 
     @property
     def reopens_ms(self) -> int:
-        """When the delay, or the first of the spent holds, ends; 0 without any."""
+        """The earliest end of the lock-delay or of a spent hold; 0 if there is neither."""
         if not self.spent:
             return self.delayed_until_ms
         return sooner(self.delayed_until_ms, earliest(self.spent))
 
 
 class Lock(msgspec.Struct, frozen=True, gc=False, array_like=True):
-    """Everything about one lock except its queue. `holds` starts with the oldest, so versions increase.
+    """The state of one lock, except for its queue. `holds` is sorted by fencing token, oldest first.
 
-    `next_deadline_ms` is the earliest end among the holds, the spent holds and the delay, 0 if none ends by
-    time. It is stored because every command needs it.
+    `next_deadline_ms` is the earliest end of any hold, spent hold or lock-delay; 0 if nothing expires. It is
+    cached because every command needs it.
 
-    `extra` is None exactly if the lock is plain: it has one exclusive hold without HoldTerms, no queue and no
-    delay. Commands take a short path then.
+    `extra` is None if and only if the lock is plain: it has one exclusive hold without `HoldTerms`, no
+    waiters and no lock-delay. Commands on plain locks take a fast path.
     """
 
     holds: Holds
@@ -328,27 +332,27 @@ class Lock(msgspec.Struct, frozen=True, gc=False, array_like=True):
 
     @property
     def limit(self) -> int:
-        """The permits of the semaphore while it is held; 0 for other locks."""
+        """The total permits of a held semaphore; 0 for other locks."""
         return 0 if self.extra is None else self.extra.limit
 
     @property
     def delayed_until_ms(self) -> int:
-        """The moment before which the lock is not granted; 0 if there is no delay."""
+        """The end of the lock-delay on the whole lock; 0 for none."""
         return 0 if self.extra is None else self.extra.delayed_until_ms
 
     @property
     def spent(self) -> SpentHolds:
-        """The holds that have ended, but keep others out."""
+        """The holds that have ended but still block other owners."""
         return () if self.extra is None else self.extra.spent
 
     @property
     def reopens_ms(self) -> int:
-        """The first end of what keeps the lock closed besides its holds; 0 if nothing does."""
+        """The earliest end of the lock-delay or of a spent hold; 0 if there is neither."""
         return 0 if self.extra is None else self.extra.reopens_ms
 
     @property
     def is_waited_for(self) -> bool:
-        """Whether the queue of the lock has places."""
+        """Whether the lock has waiters."""
         return self.extra is not None and self.extra.is_waited_for
 
 
@@ -359,11 +363,11 @@ def plain(hold: Hold) -> Lock:
 
 NO_EXTRA = Extra()
 FREE_LOCK = Lock((), 0, Mode.EXCLUSIVE, NO_EXTRA)
-"""A free lock. It is never in the table: changes start from it."""
+"""A free lock. It is never stored, and serves as the starting point for updates."""
 
 
 def with_indexes(lock: Lock) -> Lock:
-    """Return a lock from a snapshot with its long tuples replaced, as they are in the table."""
+    """Return a lock decoded from a snapshot, with its long tuples converted to indexes and arrays."""
     extra = lock.extra
     if extra is not None and (extra.spent or extra.free_numbers):
         spent, free = hold_index.indexed(extra.spent), _packed(array("q", extra.free_numbers))
@@ -372,13 +376,13 @@ def with_indexes(lock: Lock) -> Lock:
 
 
 def with_hold(lock: Lock, hold: Hold, options: Options) -> Lock:
-    """Return the lock with one more hold, which must fit. The first hold decides the mode."""
+    """Return the lock with one more hold, which must be compatible. The first hold sets the mode."""
     extra = lock.extra or NO_EXTRA
     mode = lock.mode
     if not lock.holds:
         mode = mode_of(options)
     if mode is Mode.SEMAPHORE:
-        limit = max(extra.limit, options.limit)  # they differ only if the holds have numbers
+        limit = max(extra.limit, options.limit)  # the limits can differ only with SLOT
         extra = replace(extra, limit=limit, used=extra.used + hold.permits)
     if (number := hold.number) is not None:
         extra = _with_number_taken(extra, number)
@@ -388,9 +392,9 @@ def with_hold(lock: Lock, hold: Hold, options: Options) -> Lock:
 
 
 def next_number(lock: Lock | None, limit: int) -> int | None:
-    """Return the number below `limit` that has been free longest; None if none is free.
+    """Return the least recently freed semaphore slot below `limit`, or None if none is free.
 
-    Those that nobody has had since the lock was last free come first.
+    Slots that have not been assigned since the lock was last free come first.
     """
     extra = NO_EXTRA if lock is None else lock.extra or NO_EXTRA
     if extra.numbers < limit:
@@ -410,7 +414,7 @@ def _with_number_taken(extra: Extra, number: int) -> Extra:
 
 
 def _with_numbers_given_back(extra: Extra, numbers: Sequence[int | None]) -> Extra:
-    """Return the properties with these numbers free again; None is no number."""
+    """Return `extra` with these semaphore slots freed. None values are ignored."""
     given_back = [number for number in numbers if number is not None]
     if not given_back:
         return extra
@@ -420,17 +424,17 @@ def _with_numbers_given_back(extra: Extra, numbers: Sequence[int | None]) -> Ext
 
 
 def _packed(numbers: array[int]) -> Numbers:
-    """Return free numbers as the table keeps them: many stay an array, which is copied with one memcpy.
+    """Return free slots in their stored form: a tuple if few, or an array, which copies with one memcpy.
 
-    The choice depends only on their count, so that equal locks compare equal. The array is never modified.
+    The choice depends only on the count, so that equal locks compare equal. The array is never modified.
     """
     return tuple(numbers) if len(numbers) < limits.HOLDS_INDEXED_MIN else numbers
 
 
 def without_holds(lock: Lock, gone: Sequence[Hold], spent: Sequence[SpentHold] = ()) -> Lock:
-    """Return the lock without some of its holds. Without any, it has no mode and no limit either.
+    """Return the lock without the holds in `gone`. Removing the last hold resets the mode and the limit.
 
-    spent: what is left of those that are gone.
+    spent: the spent holds that the removed holds leave behind.
     """
     extra = lock.extra or NO_EXTRA
     holds = hold_index.removed(lock.holds, gone)
@@ -451,7 +455,7 @@ def without_holds(lock: Lock, gone: Sequence[Hold], spent: Sequence[SpentHold] =
 
 
 def _without_holder(extra: Extra) -> Lock:
-    """Return a lock that nobody holds. Its numbers begin anew once no spent hold has one."""
+    """Return a lock without holders. Slot numbering restarts once no spent hold remains."""
     if extra.spent:
         extra = replace(extra, limit=0, used=0)
     else:
@@ -460,9 +464,9 @@ def _without_holder(extra: Extra) -> Lock:
 
 
 def with_spent(lock: Lock, spent: Sequence[SpentHold]) -> Lock:
-    """Return the lock with only these of its spent holds, which may have changed.
+    """Return the lock with `spent`, a possibly modified subset of its spent holds.
 
-    The numbers of the others are free.
+    The semaphore slots of the dropped spent holds are freed.
     """
     kept = {each.version for each in spent}
     gone = [each for each in lock.spent if each.version not in kept]
@@ -470,13 +474,13 @@ def with_spent(lock: Lock, spent: Sequence[SpentHold]) -> Lock:
 
 
 def without_due_spent(lock: Lock, moment_ms: int) -> Lock:
-    """Return the lock without the spent holds that end by `moment_ms`. Their numbers are free."""
+    """Return the lock without the spent holds that end by `moment_ms`, and with their slots freed."""
     gone, left = hold_index.split_due(lock.spent, moment_ms)
     return _with_spent_left(lock, left, gone)
 
 
 def without_spent_delay(lock: Lock, spent: SpentHold, now_ms: int) -> Lock:
-    """Return the lock with the delay of one spent hold ended. Its minimum hold time still applies."""
+    """Return the lock with one spent hold's lock-delay ended. Its minimum hold time still applies."""
     if spent.closed_until_ms <= now_ms:
         return _with_spent_left(lock, hold_index.removed(lock.spent, [spent]), [spent])
     changed = replace(spent, delayed_until_ms=0)
@@ -492,7 +496,7 @@ def _with_spent_left(lock: Lock, left: SpentHolds, gone: Sequence[SpentHold]) ->
 
 
 def with_changed(lock: Lock, old: Hold, new: Hold) -> Lock:
-    """Return the lock with `new` in the place of `old`, which must have the same owner and permits."""
+    """Return the lock with hold `old` replaced by `new`, which must have the same owner and permits."""
     holds = hold_index.replaced(lock.holds, old, new)
     next_ms = lock.next_deadline_ms
     if next_ms and old.ends_ms == next_ms:
@@ -516,7 +520,7 @@ def without_repeatable_release(lock: Lock, owner: bytes) -> Lock:
         spent = hold_index.replaced(
             extra.spent, released[0], replace(released[0], is_released=False)
         )
-    else:  # They were released below feature level RELEASE_0_5.
+    else:  # Several are possible only if they were released below feature level RELEASE_0_5.
         spent = hold_index.indexed(
             [
                 replace(each, is_released=False) if each.owner == owner else each
@@ -527,13 +531,13 @@ def without_repeatable_release(lock: Lock, owner: bytes) -> Lock:
 
 
 def with_delay(lock: Lock, until_ms: int) -> Lock:
-    """Return the lock with a delay until this moment, or without a delay if it is 0."""
+    """Return the lock with a lock-delay that ends at `until_ms`; 0 removes the delay."""
     extra = replace(lock.extra or NO_EXTRA, delayed_until_ms=until_ms)
     return _made(lock.holds, sooner(earliest(lock.holds), extra.reopens_ms), lock.mode, extra)
 
 
 def with_queue(lock: Lock, *, is_waited_for: bool) -> Lock:
-    """Return the lock with or without a queue."""
+    """Return the lock with its `is_waited_for` flag set or cleared."""
     extra = replace(lock.extra or NO_EXTRA, is_waited_for=is_waited_for)
     return _made(lock.holds, lock.next_deadline_ms, lock.mode, extra)
 
@@ -544,20 +548,20 @@ def _made(holds: Holds, next_ms: int, mode: Mode, extra: Extra) -> Lock:
 
 
 def sooner(one_ms: int, other_ms: int) -> int:
-    """Return the earlier of two moments, where 0 is never."""
+    """Return the earlier of two deadlines, where 0 means never."""
     return min(one_ms, other_ms) if one_ms and other_ms else one_ms or other_ms
 
 
 class Place(msgspec.Struct, frozen=True, gc=False, array_like=True):
-    """An owner's place in the queue of a lock, or of several locks that it wants together.
+    """A waiter: an owner's entry in the queue of one lock, or of several locks that it acquires atomically.
 
-    - `index`: the log index of the command that made the place. It identifies the place, and orders places of
-      equal priority.
+    - `index`: the log index of the command that created the waiter. It identifies the waiter, and orders
+      waiters of equal priority.
     - `deadline_ms`: when the wait times out.
-    - `ticket`: the log index of the command that is blocked for the place; 0 if none is.
-    - `options.client`: the connection that is blocked for it.
-    - `grace_ms`: when the place is given up because its client has disconnected; 0 if it has not.
-    - `by`: the client that waits, as people know it.
+    - `ticket`: the log index of the command that is blocked on this waiter; 0 if there is none.
+    - `options.client`: the connection of the blocked command.
+    - `grace_ms`: the end of the grace period after the client disconnected; 0 if it has not disconnected.
+    - `by`: the waiting client, for display (see `operations.senders`).
     """
 
     index: Natural
@@ -575,25 +579,25 @@ class Place(msgspec.Struct, frozen=True, gc=False, array_like=True):
 
     @property
     def ends_ms(self) -> int:
-        """When the place ends by time."""
+        """The earlier of the wait's timeout and the end of its grace period."""
         return sooner(self.deadline_ms, self.grace_ms)
 
     @property
     def has_lost_its_client(self) -> bool:
-        """Whether the place will end because its client has disconnected, not by its timeout."""
+        """Whether the grace period after a disconnect ends before the wait times out."""
         return 0 < self.grace_ms < self.deadline_ms
 
     @property
     def client(self) -> ClientId | None:
-        """The connection whose end removes this place, or None."""
+        """The connection whose close removes this waiter, or None."""
         options = self.options
         return options.client if self.ticket or options.on_close else None
 
 
 class Element(msgspec.Struct, frozen=True, gc=False, array_like=True):
-    """A field of a hash with its value, a member of a set, or one of a sorted set with its score.
+    """A hash field, set member or sorted set member. `value` is the field's value or the member's score.
 
-    `by` is the client that has set it last.
+    `by` is the client that last set the element.
     """
 
     value: bytes | float
@@ -603,7 +607,7 @@ class Element(msgspec.Struct, frozen=True, gc=False, array_like=True):
 
 
 class CollectionRecord(msgspec.Struct, frozen=True, array_like=True):
-    """The elements of a key, as a snapshot keeps them: `items` of a list, `elements` of any other type."""
+    """A collection in snapshot form. A list uses `items`, and all other types use `elements`."""
 
     name: LockName
     mode: Mode
@@ -612,10 +616,10 @@ class CollectionRecord(msgspec.Struct, frozen=True, array_like=True):
 
 
 class Remembered(msgspec.Struct, frozen=True, gc=False, array_like=True):
-    """The answer to a REQUEST id, kept until `deadline_ms`.
+    """The cached reply to a REQUEST ID, kept until `deadline_ms`.
 
-    `index` is the log index of the command that produced it, and `nth` counts the answers of one command.
-    `name` and `others` are the locks that were asked for.
+    `index` is the log index of the command that produced the reply, and `nth` orders the replies that one
+    command produced. `name` and `others` are the requested locks.
     """
 
     owner: bytes
@@ -629,15 +633,15 @@ class Remembered(msgspec.Struct, frozen=True, gc=False, array_like=True):
 
     @property
     def names(self) -> tuple[LockName, ...]:
-        """All locks that were asked for."""
+        """All requested locks."""
         return (self.name, *self.others)
 
 
 class Totals(msgspec.Struct, array_like=True):
-    """The counters of the table since the cluster began.
+    """Cumulative counters since the cluster was created.
 
-    Not frozen, because every command changes one; a snapshot takes a copy. To add a counter, add a field at
-    the end, and INFO shows it. LOCK.STATS does if `operations.Stats` and `STATS` in `resp.shapes` have it.
+    Mutable, because every command updates a counter; snapshots take a copy. INFO reports any field that is
+    appended here. LOCK.STATS reports it only if it is also in `operations.Stats` and in `resp.shapes.STATS`.
     """
 
     acquisitions: int = 0
@@ -650,7 +654,7 @@ class Totals(msgspec.Struct, array_like=True):
     """The exponentially weighted mean of all hold times, in microseconds; 0 before the first release."""
 
     def revert(self, earlier: Totals) -> None:
-        """Take the counts of an earlier copy again."""
+        """Reset all fields to the values of an earlier copy."""
         for name, count in asdict(earlier).items():
             setattr(self, name, count)
 
@@ -662,7 +666,7 @@ class Totals(msgspec.Struct, array_like=True):
 
 
 class Head(msgspec.Struct, frozen=True, array_like=True):
-    """The first chunk of a snapshot: the table's own fields."""
+    """The first chunk of a snapshot: the format version and the state machine's scalar fields."""
 
     format: int
     feature_level: Natural

@@ -1,13 +1,15 @@
-"""The ends of holds: by their owner, by time, by an operator, or with a connection.
+"""Ending holds: by release, expiry, LOCK.BREAK or disconnect.
 
-Pure. Timed ends have one order: by their moment, and at the same moment first locks by name, each with its
-holds before its spent holds and its delay, then places by index. What a hold's end frees is granted at once.
-If that grant has to be claimed and ends at the same moment, it takes its turn among the others.
+Pure. Deadlines are processed in a total order. They are sorted by time; at equal times, locks come first (by
+name), and then waiters (by index). Within a lock, holds end before spent holds and the lock-delay. A freed
+lock is granted to the next waiter immediately. If that grant's claim deadline is the same time, it is
+processed in the same order as the others.
 
-A hold that has a shortest time (ATLEAST), or that is lost and has a delay, leaves a `SpentHold`, which keeps
-others out for so long. The delay ends early when the owner releases the version that it has lost, because its
-work has stopped then. The shortest time is for hosts whose clocks differ, and does not: only LOCK.BREAK ends
-both. Below feature level RELEASE_0_4, a delay is one of the whole lock.
+A hold leaves a `SpentHold`, which blocks other owners, if it ends within its minimum hold time (ATLEAST) or
+if it is lost and has a lock-delay (DELAY). The lock-delay ends early if the owner releases the lost hold by
+its fencing token, which shows that its work has stopped. The minimum hold time guards against clock skew
+between hosts, so a release does not end it. Only LOCK.BREAK ends both. Below feature level RELEASE_0_4, a
+lock-delay applies to the whole lock.
 """
 
 from __future__ import annotations
@@ -37,7 +39,7 @@ from resplock.types import LockName
 
 
 def end_due(ledger: Ledger, index: int) -> None:
-    """Carry out the ends that are due, as far as `ledger.ends_left` allows."""
+    """Process the expiries and timeouts that are due, within the `ledger.ends_left` budget."""
     stamp_ms = ledger.clock_ms
     locks, queues = ledger.timers, ledger.queues
     while ledger.ends_left > 0:
@@ -58,7 +60,7 @@ def end_due(ledger: Ledger, index: int) -> None:
 
 
 def _end_first(ledger: Ledger, due: tuple[int, LockName], index: int) -> int:
-    """End the holds that are due first, and return their number. Nearly always it is one, of a plain lock."""
+    """Process the lock whose deadline is due first, and return the number of holds ended, at least 1."""
     moment_ms, name = due
     slot = ledger.locks.writable(name)
     lock = slot[name]
@@ -69,7 +71,7 @@ def _end_first(ledger: Ledger, due: tuple[int, LockName], index: int) -> int:
 
 
 def expire_plain(ledger: Ledger, slot: Slot, name: LockName, lock: Lock) -> None:
-    """End the expired hold of a plain lock. Nobody waits for it."""
+    """Expire the hold of a plain lock, which by definition has no waiters."""
     ledger.drop_plain(slot, name, lock)
     ledger.totals.expired += 1
     if ledger.keeps_events or ledger.watched:
@@ -78,9 +80,9 @@ def expire_plain(ledger: Ledger, slot: Slot, name: LockName, lock: Lock) -> None
 
 
 def settle(ledger: Ledger, name: LockName, index: int) -> None:
-    """End what is overdue on a lock before a command sees it.
+    """Process a lock's overdue expiries and timeouts before a command accesses it.
 
-    The limit of ends per entry may have left it in the table.
+    They may still be pending because the number of expiries per entry is limited.
     """
     lock = ledger.locks.get(name)
     if lock is None:
@@ -95,16 +97,16 @@ def settle(ledger: Ledger, name: LockName, index: int) -> None:
 
 
 def end_overdue(ledger: Ledger, name: LockName, until_ms: int, index: int) -> None:
-    """End the holds and the delay of a lock that are over by `until_ms`."""
+    """End the lock's holds, spent holds and lock-delay that are due by `until_ms`."""
     while (lock := ledger.locks.get(name)) is not None and 0 < lock.next_deadline_ms <= until_ms:
         end_next(ledger, name, lock, until_ms, index)
 
 
 def end_next(ledger: Ledger, name: LockName, lock: Lock, until_ms: int, index: int) -> int:
-    """End the holds and the delay of a lock that are over by `until_ms`.
+    """Perform one step of `end_overdue`, and return the number of holds ended, at least 1.
 
-    If the lock has a queue or numbers, only those that end first: the next waiter, or the number that has
-    been free longest, may differ between two ends. Return the number of holds, at least 1.
+    If the lock has waiters or semaphore slots, process only its earliest deadline, because the next waiter
+    and the order of free slots can change between deadlines. Otherwise, process everything due by `until_ms`.
     """
     extra = lock.extra or NO_EXTRA
     moment_ms = lock.next_deadline_ms if extra.is_waited_for or extra.numbers else until_ms
@@ -120,7 +122,7 @@ def end_next(ledger: Ledger, name: LockName, lock: Lock, until_ms: int, index: i
 
 
 def _reopen(ledger: Ledger, name: LockName, lock: Lock, moment_ms: int) -> None:
-    """End the delay and the spent holds that end by this moment."""
+    """End the lock-delay and the spent holds that are due by `moment_ms`."""
     after = with_delay(lock, 0) if 0 < lock.delayed_until_ms <= moment_ms else lock
     if after.spent:
         after = without_due_spent(after, moment_ms)
@@ -128,7 +130,7 @@ def _reopen(ledger: Ledger, name: LockName, lock: Lock, moment_ms: int) -> None:
 
 
 def _expire(ledger: Ledger, name: LockName, lock: Lock, overdue: list[Hold]) -> None:
-    """End holds by time, through their TTL or because they were not claimed."""
+    """End holds whose TTL or claim deadline has passed."""
     overdue.sort(key=lambda hold: (hold.ends_ms, hold.version))
     expired = [hold for hold in overdue if hold.ends_ms == hold.deadline_ms]
     ledger.take_holds(name, lock, overdue, left_by_lost(ledger, lock, expired))
@@ -143,9 +145,9 @@ def _expire(ledger: Ledger, name: LockName, lock: Lock, overdue: list[Hold]) -> 
 
 
 def delay(ledger: Ledger, name: LockName, hold: Hold) -> None:
-    """Begin the delay that a hold has asked for, after it ended without its owner's release.
+    """Start a lock-delay on the whole lock, if a hold with DELAY ended without a release by its owner.
 
-    From feature level RELEASE_0_4 on, `left_by_lost` has done that.
+    This does nothing from feature level RELEASE_0_4 on, where `left_by_lost` creates a spent hold instead.
     """
     if hold.terms is None or not hold.terms.delay_ms:
         return
@@ -158,7 +160,11 @@ def delay(ledger: Ledger, name: LockName, hold: Hold) -> None:
 
 
 def left_by_lost(ledger: Ledger, lock: Lock, lost: Sequence[Hold]) -> list[SpentHold]:
-    """Return what is left of holds that end now without their owners' release."""
+    """Return the spent holds for holds that end now without a release by their owners.
+
+    A hold with a semaphore slot and no DELAY uses its TTL as the lock-delay, or the default TTL if it has
+    none.
+    """
     if lock.extra is None or ledger.feature_level < levels.RELEASE_0_4:
         return []
     spent = []
@@ -175,7 +181,7 @@ def left_by_lost(ledger: Ledger, lock: Lock, lost: Sequence[Hold]) -> list[Spent
 
 
 def left_by_released(ledger: Ledger, lock: Lock, hold: Hold) -> list[SpentHold]:
-    """Return what is left of a hold that its owner releases now."""
+    """Return the spent hold, if any, for a hold that its owner releases now."""
     if hold.terms is None or not hold.terms.at_least_ms:
         return []
     one = _spent(ledger, lock, hold, 0, is_released=True)
@@ -185,7 +191,7 @@ def left_by_released(ledger: Ledger, lock: Lock, hold: Hold) -> list[SpentHold]:
 def _spent(
     ledger: Ledger, lock: Lock, hold: Hold, delayed_until_ms: int, *, is_released: bool
 ) -> SpentHold | None:
-    """Return what is left of a hold that ends now; None if its place is free at once."""
+    """Return the spent hold for a hold that ends now; None if no lock-delay or minimum hold time remains."""
     terms = hold.terms
     assert terms is not None, "a hold without terms leaves nothing"
     closed_until_ms = hold.acquired_ms + terms.at_least_ms
@@ -205,11 +211,11 @@ def _spent(
     )
 
 
-# --- ends by somebody's will ---------------------------------------------------------------------
+# --- release, disconnect and break ----------------------------------------------------------------
 
 
 def release(ledger: Ledger, name: LockName, lock: Lock, hold: Hold, index: int) -> Released:
-    """Release a hold, or one acquisition of a re-entrant hold."""
+    """Release a hold, or decrement its reentrancy count if that is above 1."""
     terms = hold.terms
     if terms is not None and terms.holds > 1:
         left = terms.holds - 1
@@ -223,10 +229,10 @@ def release(ledger: Ledger, name: LockName, lock: Lock, hold: Hold, index: int) 
 
 
 def release_spent(ledger: Ledger, operation: Release, refusal: Answer, index: int) -> Answer:
-    """Answer the release of a hold that its owner does not have any more.
+    """Handle LOCK.RELEASE by an owner that no longer holds the lock.
 
-    refusal: the answer, unless this repeats the release of the owner's latest hold during its minimum hold
-    time. An owner that lost the hold must be told so, but ends its delay by naming its version.
+    Return `refusal`, unless this repeats the release of the owner's latest hold during its minimum hold time.
+    An owner that lost its hold must get the error, but passing that hold's fencing token ends the lock-delay.
     """
     name = operation.name
     lock = ledger.locks.get(name)
@@ -253,9 +259,9 @@ def give_up(
     reason: bytes,
     spent: Sequence[SpentHold] = (),
 ) -> None:
-    """End a hold for this reason. The next waiter is not served yet.
+    """End a hold as released, with `reason` in the event. The caller must promote the next waiter.
 
-    spent: what is left of the hold.
+    spent: the spent hold that it leaves behind, if any.
     """
     ledger.take_holds(name, lock, [hold], spent)
     ledger.totals.releases += 1
@@ -263,7 +269,7 @@ def give_up(
 
 
 def end_tied(ledger: Ledger, name: LockName, owner: bytes, index: int) -> None:
-    """End a hold because the connection that it was tied to has closed."""
+    """End an ONCLOSE RELEASE hold whose connection has closed."""
     lock = ledger.locks.get(name)
     hold = lock.hold_of(owner) if lock is not None else None
     assert lock is not None, "a tie to a lock that is not there"
@@ -274,10 +280,11 @@ def end_tied(ledger: Ledger, name: LockName, owner: bytes, index: int) -> None:
 
 
 def break_lock(ledger: Ledger, operation: Break, index: int) -> Broken | NotHeld | Stale:
-    """Take the lock from all its holders, or from the one with this version.
+    """Apply LOCK.BREAK: revoke all holds, or only the hold with the given fencing token.
 
-    If nobody holds it, end what keeps the lock closed. Not with a version: the command may be a repeated one,
-    or the hold may just have ended by itself, and its work may go on.
+    If the lock has no holder and no token is given, end its lock-delay and spent holds. A command with a
+    token never does so: it may be a retry, or the hold may have just expired while its owner is still
+    working.
     """
     name = operation.name
     settle(ledger, name, index)

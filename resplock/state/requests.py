@@ -1,16 +1,16 @@
-"""REQUEST ids: a repeated command takes effect once, and gets the same answer.
+"""The reply cache that makes acquires with a REQUEST ID idempotent (Raft thesis, section 6.3).
 
-Pure and deterministic. An answer is remembered for limits.REQUEST_REMEMBERED_MS on the replicated clock, as
-long as it is among the last limits.REQUESTS_PER_OWNER of its owner and the last limits.REQUESTS_MAX of all
-(Raft thesis, section 6.3). The release of the hold does not end that: a copy of the command may still be on
-its way through another node, and would acquire the lock for nobody.
+Pure and deterministic. A reply is cached for limits.REQUEST_REMEMBERED_MS on the replicated clock, as long as
+it is among its owner's latest limits.REQUESTS_PER_OWNER and the latest limits.REQUESTS_MAX overall. Releasing
+the hold does not evict the reply: a duplicate of the command may still be in flight through another node, and
+would acquire a lock that no client is waiting for.
 
-Invariant: an id has one answer until that is forgotten.
+Invariant: an ID has exactly one reply until that reply is evicted.
 
-All answers are kept equally long, so they expire in the order in which they were given: that takes a queue,
-and no timer. One command may end several waits; `Remembered.nth` orders the answers that it gave. (The queue
-is an OrderedDict, because taking the first item of a plain dict becomes slower with each one that is deleted
-at its front.) The queue and the index by owner are derived, and rebuilt on restore.
+All replies have the same lifetime, so they expire in FIFO order and need no timers. One command can end
+several waits, and `Remembered.nth` orders their replies. The FIFO queue is an OrderedDict, because reading
+the first item of a plain dict gets slower with each deletion at its front. The queue and the owner index are
+derived, and rebuilt on restore.
 """
 
 from __future__ import annotations
@@ -27,21 +27,21 @@ from resplock.types import LockName
 
 
 class Requests:
-    """The answer to each (owner, request id)."""
+    """The cached reply for each (owner, REQUEST ID) pair."""
 
     __slots__ = ("_by_owner", "_index", "_nth", "answers", "queue")
 
     def __init__(self) -> None:
         self.answers: SlotMap[Remembered] = SlotMap()
-        self._by_owner: Groups[bytes, bytes] = Groups()  # ids
+        self._by_owner: Groups[bytes, bytes] = Groups()  # REQUEST IDs
         self.queue: OrderedDict[LockName, Remembered] = OrderedDict()  # oldest first
-        self._index, self._nth = 0, 0  # of the newest answer
+        self._index, self._nth = 0, 0  # position of the newest reply
 
     def __len__(self) -> int:
         return len(self.queue)
 
     def get(self, owner: bytes, request: bytes) -> Remembered | None:
-        """Return the answer to a REQUEST, or None if it is not remembered."""
+        """Return the cached reply for a REQUEST ID, or None."""
         return self.answers.get(key_of_request(owner, request))
 
     def remember(
@@ -54,7 +54,7 @@ class Requests:
         index: int,
         stamp_ms: int,
     ) -> None:
-        """Remember an answer. The oldest one is forgotten if there are too many, of its owner or in all."""
+        """Cache a reply, and evict the oldest one if the per-owner or overall limit is exceeded."""
         deadline_ms = stamp_ms + limits.REQUEST_REMEMBERED_MS
         nth = self._nth + 1 if index == self._index else 0
         answer = Remembered(
@@ -67,7 +67,7 @@ class Requests:
             self._forget_oldest()
 
     def restore(self, answer: Remembered) -> None:
-        """Add an answer. They must come in the order in which they were given."""
+        """Insert a reply without eviction. Replies must be inserted in their original order."""
         key = key_of_request(answer.owner, answer.request)
         slot = self.answers.writable(key)
         assert key not in slot, "a REQUEST has two answers"
@@ -77,7 +77,7 @@ class Requests:
         self._index, self._nth = answer.index, answer.nth
 
     def end_due(self, stamp_ms: int, ends_max: int) -> int:
-        """Forget up to `ends_max` answers that have expired, and return how many."""
+        """Evict up to `ends_max` expired replies, and return the number evicted."""
         ended = 0
         while ended < ends_max and 0 < self.next_deadline_ms <= stamp_ms:
             self._forget_oldest()
@@ -86,7 +86,7 @@ class Requests:
 
     @property
     def next_deadline_ms(self) -> int:
-        """When the oldest answer expires; 0 if there is none."""
+        """The expiry time of the oldest reply; 0 if the cache is empty."""
         if self.queue:
             for oldest in self.queue.values():
                 return oldest.deadline_ms
@@ -104,5 +104,5 @@ class Requests:
 
 
 def key_of_request(owner: bytes, request: bytes) -> LockName:
-    """Return one byte string for both. Different pairs have different ones."""
+    """Encode an owner and a REQUEST ID as one key. Different pairs never collide."""
     return LockName(b"%d:%b%b" % (len(owner), owner, request))

@@ -1,6 +1,6 @@
-"""The known scripts, by their SHA1.
+"""The script cache for EVAL, EVALSHA and SCRIPT LOAD, keyed by SHA1.
 
-Pure. Every replica knows the same scripts in the same order. Their compiled programs are derived.
+Pure. All replicas cache the same scripts in the same order. Compiled programs are derived from the sources.
 """
 
 from __future__ import annotations
@@ -10,7 +10,7 @@ from resplock.script import Dialect, Program, script_sha1
 
 
 class ScriptCache:
-    """The sources, from the least to the most recently used. The first one makes room for a new one."""
+    """An LRU cache of script sources, bounded by count and by total size."""
 
     def __init__(self) -> None:
         self._sources: dict[bytes, bytes] = {}
@@ -18,7 +18,7 @@ class ScriptCache:
         self._bytes = 0
 
     def __contains__(self, sha: bytes) -> bool:
-        """Return whether this SHA1, in lower case, is known."""
+        """Return whether the script with this lowercase SHA1 is cached."""
         return sha in self._sources
 
     def sources(self) -> list[bytes]:
@@ -26,28 +26,28 @@ class ScriptCache:
         return list(self._sources.values())
 
     def use(self, sha: bytes) -> Program | None:
-        """Return the script with this SHA1, and count that as a use. None if it is not known."""
+        """Return the script with this SHA1 and mark it as most recently used; None if it is not cached."""
         source = self._sources.pop(sha, None)
         if source is not None:
             self._sources[sha] = source
         return self.look(sha)
 
     def look(self, sha: bytes) -> Program | None:
-        """Return the script with this SHA1 without counting a use: nothing changes that replicas share."""
+        """Return the script with this SHA1, or None, without changing the replicated LRU order."""
         program = self._programs.get(sha)
         if program is None and sha in self._sources:
             program = self._programs[sha] = Program(self._sources[sha])
         return program
 
     def learn(self, sha: bytes, source: bytes, dialect: Dialect) -> Program:
-        """Compile a new script, and store it. Raises UnsupportedScript."""
+        """Compile and cache a new script. Raises UnsupportedScript."""
         program = Program(source, dialect)
         self._programs[sha] = program
         self.restore(sha, source)
         return program
 
     def restore(self, sha: bytes, source: bytes) -> None:
-        """Store the source of a script that was compiled before, here or elsewhere."""
+        """Cache the source of a script that some node has already compiled, evicting others if necessary."""
         self._sources[sha] = source
         self._bytes += len(source)
         while len(self._sources) > limits.SCRIPTS_MAX or self._bytes > limits.SCRIPTS_BYTES_MAX:
@@ -56,14 +56,14 @@ class ScriptCache:
             self._programs.pop(oldest, None)
 
     def know_again(self, sources: list[bytes]) -> None:
-        """Store the scripts again that were known before `clear`."""
+        """Cache these scripts again, to roll back a `clear`."""
         for source in sources:
             sha = script_sha1(source)
             if sha not in self._sources:
                 self.restore(sha, source)
 
     def clear(self) -> None:
-        """Forget all scripts."""
+        """Remove all scripts."""
         self._sources.clear()
         self._programs.clear()
         self._bytes = 0

@@ -1,6 +1,6 @@
-"""One object for equal integers and owners of many locks.
+"""Interning of the integers and owners that many locks have in common.
 
-Pure. Nothing depends on it but memory: without it, a million locks of a thousand owners take a quarter more.
+Pure. It affects only memory use: without it, a million locks with a thousand owners use 25% more memory.
 """
 
 from __future__ import annotations
@@ -8,15 +8,15 @@ from __future__ import annotations
 from typing import Any, final
 
 MOST = 4096
-"""How many values are usually known at a time."""
+"""The default maximum number of interned values."""
 
 
 @final
 class Shared:
-    """Gives the same object for equal values."""
+    """A bounded intern table, which is cleared when it is full."""
 
     def __init__(self, most: int = MOST) -> None:
-        """most: how many values are known at a time."""
+        """Create an intern table for at most `most` values."""
         self._most = most
         self._values: dict[Any, Any] = {}
 
@@ -24,7 +24,7 @@ class Shared:
         return len(self._values)
 
     def one(self, value: Any) -> Any:
-        """Return the object for all values that equal this one."""
+        """Intern a value: return the canonical object that equals it."""
         known = self._values.get(value)
         if known is not None:
             return known

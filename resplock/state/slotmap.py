@@ -1,11 +1,11 @@
-"""A dict divided by Redis Cluster hash slot, which can be frozen without a pause.
+"""A dict partitioned by Redis Cluster hash slot, with copy-on-write point-in-time views.
 
-Pure. Copying one big dict blocks the event loop: 28 to 94 ms for a million locks. Copying one of 16384 small
-ones does not. While a `Frozen` view is read, the first write to a slot that it has not read yet saves the
-slot's old content for it. There may be several views, since a snapshot and a digest may be made at the same
-time.
+Pure. Copying one large dict would block the event loop (28 to 94 ms for a million locks), but copying one of
+16384 small dicts does not. While a `Frozen` view is open, the first write to a slot that the view has not
+read yet saves that slot's old contents. Several views can be open, because a snapshot and a digest can run
+concurrently.
 
-Invariant: a `Frozen` view gives exactly the map's content at the time it was made, because records are
+Invariant: a `Frozen` view returns exactly the map's contents at the time of its creation, because records are
 immutable and every write goes through `writable`.
 """
 
@@ -25,7 +25,7 @@ _BRACE = ord("{")
 
 
 def _number(name: LockName) -> int:
-    """Return the same as `hash_slot`, without a call for names that have no tag. Every command needs it."""
+    """Return `hash_slot(name)`, inlined for names without a hash tag because every command calls this."""
     return hash_slot(name) if _BRACE in name else crc_hqx(name, 0) % SLOTS
 
 
@@ -54,7 +54,7 @@ class SlotMap(Generic[Record]):
         return slot.get(name) if slot else None
 
     def writable(self, name: LockName) -> dict[LockName, Record]:
-        """Return the dict of this name's slot, to be read and changed at once, and not kept."""
+        """Return the dict of this name's slot for immediate modification. The caller must not keep it."""
         number = _number(name)
         slot = self._slots[number]
         if slot is None:
@@ -83,27 +83,27 @@ class SlotMap(Generic[Record]):
         return list(self._slots[number] or ())
 
     def some(self, number: int, most: int) -> list[LockName]:
-        """Return up to `most` names of one slot, sorted. Which ones may differ between replicas."""
+        """Return up to `most` names from one slot, sorted. The selection may differ between replicas."""
         return sorted(islice(self._slots[number] or (), most))
 
     def freeze(self) -> Frozen[Record]:
-        """Return a view of the map as it is now, which lasts until its `close` is called."""
+        """Return a point-in-time view of the map, which stays open until its `close` is called."""
         view = Frozen(self)
         self._views.append(view)
         return view
 
     @property
     def is_frozen(self) -> bool:
-        """Whether a view of the map is still being read."""
+        """Whether any view of the map is open."""
         return bool(self._views)
 
     def thaw(self, view: Frozen[Record]) -> None:
-        """End a view: writes stop saving old content for it."""
+        """Detach a view, so that writes stop saving old contents for it."""
         if view in self._views:
             self._views.remove(view)
 
     def next_used(self, first: int) -> int:
-        """Return the first slot from `first` on that has records, or SLOTS."""
+        """Return the first nonempty slot at or after `first`, or SLOTS if there is none."""
         slots, allocated = self._slots, self._allocated
         for position in range(bisect_left(allocated, first), len(allocated)):
             number = allocated[position]
@@ -112,13 +112,13 @@ class SlotMap(Generic[Record]):
         return SLOTS
 
     def used_slots(self, first: int = 0) -> list[int]:
-        """Return the numbers of the slots that have records, from `first` on."""
+        """Return the numbers of the nonempty slots at or after `first`."""
         slots, allocated = self._slots, self._allocated
         return [number for number in allocated[bisect_left(allocated, first) :] if slots[number]]
 
 
 class Frozen(Generic[Record]):
-    """The content of a SlotMap at one moment. It can be read once, slot by slot."""
+    """A point-in-time view of a `SlotMap`. It can be read once, slot by slot."""
 
     __slots__ = ("_kept", "_map", "_numbers", "_reached")
 
@@ -129,12 +129,12 @@ class Frozen(Generic[Record]):
         self._kept: dict[int, list[tuple[LockName, Record]]] = {}
 
     def preserve(self, number: int, slot: dict[LockName, Record]) -> None:
-        """Save the content of a slot that is about to change, unless it was read already."""
+        """Save the contents of a slot that is about to change, unless it was already read or saved."""
         if number > self._reached and number not in self._kept:
             self._kept[number] = list(slot.items())
 
     def next_slot(self) -> list[tuple[LockName, Record]] | None:
-        """Return the records of the next used slot, sorted by name; None after the last one."""
+        """Return the records of the next nonempty slot, sorted by name; None after the last slot."""
         number = next(self._numbers, None)
         if number is None:
             self.close()
@@ -144,7 +144,7 @@ class Frozen(Generic[Record]):
         return self._map.sorted_slot(number) if kept is None else sorted(kept)
 
     def close(self) -> None:
-        """Release the map from this view."""
+        """Detach this view from the map, and discard its saved slots."""
         self._reached = SLOTS
         self._numbers = iter(())
         self._kept.clear()

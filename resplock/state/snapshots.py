@@ -1,9 +1,10 @@
-"""The lock table as chunks of bytes, and back.
+"""Snapshots: encoding the state machine as chunks of bytes, and restoring it from them.
 
-Pure. A snapshot is taken while commands are applied: `TableSnapshot` freezes the maps, and `next_chunk`
-encodes a little at a time. Chunks are msgpack: first the Head, then any number of Chunk structs. FORMAT rises
-when an older release could no longer read what a newer one writes. Below feature level RELEASE_0_4, snapshots
-have the bytes that release 0.3 writes, and at that level those that release 0.4 writes.
+Pure. Entries continue to be applied during a snapshot: `TableSnapshot` freezes the state, and `next_chunk`
+encodes it incrementally. Chunks are msgpack: a `Head`, followed by any number of `Chunk` structs.
+
+Increment FORMAT when an older release could not read what a newer one writes. Below feature level
+RELEASE_0_4, snapshots are byte-identical to those of release 0.3, and at that level to those of release 0.4.
 """
 
 from __future__ import annotations
@@ -50,23 +51,24 @@ FORMAT = 4
 _FORMAT_0_4 = 3
 _FORMAT_0_3 = 2
 _CHUNK_BYTES = 32 * 1024
-"""A chunk ends with the record that reaches this length: encoding it takes a fraction of a millisecond. Only
-a single record can make it much longer."""
+"""The target chunk size, which takes less than 1 ms to encode. A chunk ends with the record that reaches this
+size, so only a single large record can make it much longer.
+"""
 _HOLD_0_3 = 9
 _TERMS_0_3 = 7
 _EXTRA_0_3 = 4
 _ELEMENT_0_3 = 3
 _PLACE_0_3 = 11
-"""So many fields had the records in release 0.3."""
+"""The five constants above are the field counts of the records in release 0.3."""
 _SHARED_MAX = 65_536
-"""Values that are remembered while a snapshot is read, so that equal ones become one object."""
+"""The maximum number of interned values while a snapshot is being restored."""
 
 
 Record = TypeVar("Record")
 
 
 def _as_tuple(value: Any) -> object:
-    """Return indexed holds or an array of free numbers as a tuple, which is how snapshots store them."""
+    """Convert a `HoldIndex` or an array of free semaphore slots to a tuple, as snapshots store them."""
     if type(value) is not HoldIndex and type(value) is not array:
         raise NotImplementedError(f"cannot encode {type(value).__name__}")
     return tuple(value)
@@ -76,7 +78,7 @@ _encoder = msgspec.msgpack.Encoder(enc_hook=_as_tuple)
 
 
 class TableSnapshot:
-    """The content of the table at the moment when this was made, encoded chunk by chunk."""
+    """Encodes the state at construction time, one chunk at a time."""
 
     def __init__(self, table: LockTable) -> None:
         self._content = FrozenTable(table)
@@ -87,7 +89,7 @@ class TableSnapshot:
         return next(self._chunks, None)
 
     def close(self) -> None:
-        """Give the snapshot up: the table stops saving old content for it."""
+        """Abort the snapshot, and release the frozen state."""
         self._content.close()
 
     def _encoded(self, content: FrozenTable) -> Iterator[bytes]:
@@ -122,13 +124,13 @@ class TableSnapshot:
 
 
 def _format_at(level: int) -> int:
-    """Return the format of snapshots at a feature level."""
+    """Return the snapshot format version for a feature level."""
     if level >= levels.RELEASE_0_5:
         return FORMAT
     return _FORMAT_0_4 if level >= levels.RELEASE_0_4 else _FORMAT_0_3
 
 
-# --- without the fields that came with release 0.4, which have their defaults ---------------------
+# --- release 0.3 encodings: omit the fields added in 0.4, which have default values ---------------
 
 
 def _place_in_0_3(place: Any) -> object:
@@ -151,9 +153,10 @@ def _lock_in_0_3(record: Any) -> object:
 
 
 def restore(chunks: Iterator[bytes]) -> LockTable:
-    """Build a table from the chunks of a snapshot.
+    """Build a state machine from the chunks of a snapshot.
 
-    Raises NewerFormat if only another release can read it, and DamagedSnapshot if it cannot be read.
+    Raises NewerFormat if the format or feature level is unsupported, and DamagedSnapshot if a chunk is
+    corrupt.
     """
     table = LockTable()
     answers: list[Remembered] = []
@@ -178,7 +181,7 @@ def restore(chunks: Iterator[bytes]) -> LockTable:
 
 
 def _adopt(table: LockTable, chunk: Chunk, answers: list[Remembered], shared: Shared) -> None:
-    """Add the content of a chunk to the table. Answers are collected, to be sorted when all are there."""
+    """Restore one chunk. Cached replies are collected in `answers`, for the caller to sort and restore."""
     match chunk:
         case LocksChunk():
             for name, lock in chunk.items:
@@ -195,7 +198,7 @@ def _adopt(table: LockTable, chunk: Chunk, answers: list[Remembered], shared: Sh
 
 
 def _adopt_rest(table: LockTable, chunk: Chunk) -> None:
-    """Add what is neither a lock nor a client to the table."""
+    """Restore a chunk that contains no keys, cached replies or client state."""
     match chunk:
         case ScriptsChunk():
             for source in chunk.sources:
@@ -217,7 +220,7 @@ def _adopt_rest(table: LockTable, chunk: Chunk) -> None:
 def _adopt_clients(
     table: LockTable, chunk: PlacesChunk | ItemWaitsChunk | DeliveriesChunk | DepartingChunk
 ) -> None:
-    """Add what clients wait for to the table."""
+    """Restore a chunk of waiters, deliveries or disconnected clients."""
     match chunk:
         case PlacesChunk():
             for place in chunk.items:
@@ -233,10 +236,10 @@ def _adopt_clients(
 
 
 def sharing(lock: Any, shared: Shared) -> Lock:
-    """Return an equal lock that shares its integers and owners with other locks.
+    """Return an equal lock with its integers and owners interned, as `apply` would have created it.
 
-    `apply` makes them shared anyway. Without this, a million decoded locks would take a quarter more memory.
-    What is Any here stays the same object in machine code, which makes a new one of each typed integer.
+    Without interning, a million decoded locks would use 25% more memory. The `Any` annotations preserve
+    object identity: the compiled build allocates a new object for each value that is typed as an integer.
     """
     if lock.extra is None:
         hold = _shared(lock.holds[0], shared)
@@ -267,10 +270,10 @@ def _records(view: Frozen[Record]) -> Iterator[tuple[LockName, Record]]:
 
 
 def _collection_records(view: Frozen[Collection]) -> Iterator[CollectionRecord]:
-    """Yield the records of the view's collections.
+    """Yield the snapshot records of the view's collections.
 
-    Each is made when its turn has come: it shares the list of its items, which the table may change once the
-    view has moved on.
+    Records are built lazily, because each shares its collection's item list, which the state machine may
+    modify once the view has moved past that slot.
     """
     for name, collection in _records(view):
         yield record_of(name, collection)

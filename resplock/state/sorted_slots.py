@@ -1,10 +1,9 @@
-"""Very full slots, sorted by name without a pause.
+"""Incremental sorting of very large hash slots, for LOCK.LIST and SCAN.
 
-Pure. Local to a node: replicas do not share any of this. A {tag} can put any number of locks into one slot,
-and a listing goes through it page by page. Sorting a million names at once takes a second. So when a listing
-comes to such a slot, it gets a `Sorting` of the names that are there at that moment, and each page sorts a
-part of them. Locks that are added later need not be listed, and those that are gone are not found when they
-are looked up.
+Pure, and local to a node: none of this state is replicated. A hash tag can put any number of locks into one
+slot, and sorting a million names blocks for a second. When a listing reaches such a slot, it therefore gets a
+`Sorting` of the slot's current names, and each page sorts one run of them. Locks that are added later need
+not be listed, and deleted locks are skipped on lookup.
 """
 
 from __future__ import annotations
@@ -20,17 +19,17 @@ from resplock.types import LockName
 Key: TypeAlias = Callable[[LockName], int]
 
 CROWDED = 4096
-"""Slots with more locks than this are sorted in parts."""
+"""Slots with more locks than this are sorted incrementally."""
 SORTED_AT_ONCE = 8192
-"""Names that are sorted at once: about 2 ms."""
+"""The number of names per sorted run, about 2 ms of work."""
 SCAN_NUMBER_MAX = 15
-"""The highest number of a scan's sorting. It must be above _SORTINGS_MAX."""
+"""The highest ID of a sorting in `Scans`. It must exceed _SORTINGS_MAX."""
 _SORTINGS_MAX = 4
-"""Listings that can go through crowded slots at the same time. The oldest has to start its slot again."""
+"""The maximum number of concurrent sortings. The oldest is evicted, and its listing must sort again."""
 
 
 class Sorting:
-    """The names of one slot while they are being sorted, by name or by `key`."""
+    """An incremental merge sort of lock names, by name or by `key`."""
 
     __slots__ = ("_key", "_names", "_runs")
 
@@ -40,19 +39,19 @@ class Sorting:
         self._runs: list[list[LockName]] = []
 
     def sort_more(self) -> bool:
-        """Sort the next part of the names. Return whether all are sorted."""
+        """Sort the next run of names. Return whether all runs are sorted."""
         if self._names:
             self._runs.append(sorted(self._names[-SORTED_AT_ONCE:], key=self._key))
             del self._names[-SORTED_AT_ONCE:]
         return not self._names
 
     def all(self) -> Iterator[LockName]:
-        """Iterate over the names in order, once all are sorted."""
+        """Iterate over all names in order. Sorting must be complete."""
         assert not self._names, "not sorted yet"
         return merge(*self._runs, key=self._key)
 
     def after(self, last: Any) -> Iterator[LockName]:
-        """Yield the names behind this name or key, sorted. All must have been sorted."""
+        """Iterate in order over the names after `last`, a name or key. Sorting must be complete."""
         assert not self._names, "not sorted yet"
         key = self._key
         runs = [_from(run, bisect_right(run, last, key=key)) for run in self._runs]
@@ -65,7 +64,7 @@ def _from(run: list[LockName], begin: int) -> Iterator[LockName]:
 
 
 class Sortings:
-    """The sortings that LOCK.LIST uses, by a number that cursors contain."""
+    """The sortings that LOCK.LIST uses, by the ID that is embedded in its cursors."""
 
     __slots__ = ("_last", "_sortings")
 
@@ -74,11 +73,11 @@ class Sortings:
         self._last = 0
 
     def get(self, number: int) -> Sorting | None:
-        """Return a sorting, or None if it is gone: by another node's number, or by an old one."""
+        """Return a sorting, or None if the ID is unknown because it is stale or came from another node."""
         return self._sortings.get(number)
 
     def add(self, names: list[LockName]) -> tuple[int, Sorting]:
-        """Begin a sorting, and return its number with it."""
+        """Start a sorting, and return (ID, sorting)."""
         if len(self._sortings) >= _SORTINGS_MAX:
             self._sortings.popitem(last=False)
         self._last += 1
@@ -91,10 +90,9 @@ class Sortings:
 
 
 class Scans:
-    """The sortings that SCAN uses, by a small number that fits into cursors.
+    """The sortings that SCAN uses, by an ID that is small enough to fit in its cursors.
 
-    Numbers are reused. A scan that finds a later sorting of its slot under its number can use that one as
-    well.
+    IDs are reused. If a scan finds a newer sorting of the same slot under its ID, it can safely use that one.
     """
 
     __slots__ = ("_last", "_sortings")
@@ -104,12 +102,12 @@ class Scans:
         self._last = 0
 
     def get(self, number: int, slot: int) -> Sorting | None:
-        """Return the sorting with this number, or None if it is gone or belongs to another slot."""
+        """Return the sorting with this ID, or None if it was dropped or belongs to another slot."""
         of_slot, sorting = self._sortings.get(number, (-1, None))
         return sorting if of_slot == slot else None
 
     def begin(self, slot: int, names: list[LockName], key: Key) -> tuple[int, Sorting]:
-        """Begin a sorting for this slot, and return its number, which is not 0, with it."""
+        """Start a sorting for this slot, and return (ID, sorting). The ID is never 0."""
         if len(self._sortings) >= _SORTINGS_MAX:
             self._sortings.popitem(last=False)
         self._last = self._last % SCAN_NUMBER_MAX + 1

@@ -1,11 +1,11 @@
-"""The lock table's `apply`: how each operation changes it.
+"""`LockTable`, the state machine: applies log entries and dispatches their operations.
 
-Pure and deterministic: two replicas that apply the same entries have the same table. Its contents and
-invariants are in `ledger`; here are the operations. Those on plain locks (`Lock.extra` is None: one exclusive
-hold without options, and no queue) are all that most clients need, and take a short path.
+Pure and deterministic: replicas that apply the same entries have the same state. `ledger` defines the data
+and its invariants. Operations on plain locks (`Lock.extra` is None: one exclusive hold without options, and
+no waiters) are the common case and have fast paths here.
 
-Time is the entry's stamp. A command first ends what is overdue on the locks that it touches. So no command
-sees an overdue hold, even if the limit of ends per entry has left some.
+The current time is the entry's timestamp. Each command first processes overdue expiries on the locks that it
+touches, so it never sees an expired hold, even if the entry's expiry budget has run out.
 """
 
 from __future__ import annotations
@@ -99,9 +99,9 @@ def _change_nothing(_: Operation, __: int) -> Done:
 
 
 class LockTable(Ledger):
-    """All locks, and the rules that decide about them.
+    """The replicated state machine: a `Ledger` and the operations on it.
 
-    `queries` and `snapshots` read it. `apply` changes it, and `snapshots.restore` makes a new one.
+    `apply` modifies it, `queries` and `snapshots` read it, and `snapshots.restore` builds a new one.
     """
 
     def __init__(self) -> None:
@@ -139,7 +139,7 @@ class LockTable(Ledger):
         """Called after each entry with its first index, stamp, operations and answers. The simulator checks
         its invariants here, because it cannot wrap `apply` in the compiled build."""
 
-    # --- what the node asks ----------------------------------------------------------------------
+    # --- interface for the node -------------------------------------------------------------------
 
     def apply(
         self,
@@ -148,11 +148,10 @@ class LockTable(Ledger):
         operations: Sequence[Operation],
         senders: Senders | None = None,
     ) -> list[Answer]:
-        """Apply one entry, and return an answer for each operation.
+        """Apply one log entry, and return one answer per operation.
 
-        `operations[i]` has the log index `first + i`. An entry without operations only moves the clock to
-        `stamp_ms`, the entry's replicated time. senders: who has sent the first of them; None if nobody is
-        known.
+        `operations[i]` has log index `first + i`. An empty entry only advances the replicated clock to
+        `stamp_ms`. `senders` lists the clients of the leading operations, and is None if all are unknown.
         """
         self._begin(first, stamp_ms)
         outcomes: list[Answer] = []
@@ -170,7 +169,7 @@ class LockTable(Ledger):
         return outcomes
 
     def may_take_long(self, operations: Sequence[Operation]) -> bool:
-        """Return whether an entry should be applied in pieces."""
+        """Return whether an entry is expensive enough to need `apply_in_pieces`."""
         if len(operations) == 1:
             only = operations[0]
             if type(only) is KeepAlive:
@@ -187,9 +186,9 @@ class LockTable(Ledger):
         operations: Sequence[Operation],
         senders: Senders | None = None,
     ) -> Generator[None, None, list[Answer]]:
-        """Apply one entry like `apply`, and yield now and then, so that the caller can do other work.
+        """Apply one entry like `apply`, but yield periodically so that the caller can do other work.
 
-        Until it ends, the caller must not apply another entry, nor read anything that has to be consistent.
+        Until the generator finishes, the caller must not apply another entry or rely on a consistent state.
         """
         self._begin(first, stamp_ms)
         outcomes: list[Answer] = []
@@ -215,7 +214,7 @@ class LockTable(Ledger):
         return outcomes
 
     def _begin(self, first: int, stamp_ms: int) -> None:
-        """Begin an entry: set the clock and the budgets, and end what is due."""
+        """Start an entry: set the clock, reset the budgets, and process the expiries that are due."""
         assert stamp_ms >= self.clock_ms, "the replicated clock never goes back"
         self.applying = 0
         self.by = b""
@@ -236,29 +235,29 @@ class LockTable(Ledger):
         self.rates.sample(stamp_ms)
 
     def take_ended(self) -> list[Ended | Offered]:
-        """Return the waits that the last entry ended, and the items that it offered, in the order of the log.
+        """Return and clear the waits that the last entry ended and the items that it offered, in log order.
 
-        Call it after each entry.
+        Call this after each entry.
         """
         ended, self.ended = self.ended, []
         return ended
 
     def take_events(self) -> list[Event | Published]:
-        """Return the events of the last entry, in the order of the log. It needs `keeps_events`."""
+        """Return and clear the last entry's events, in log order. Requires `keeps_events`."""
         events, self.events = self.events, []
         return events
 
     def is_waiting(self, wanted: Acquire | AcquireAll | TakeItem, ticket: int) -> bool:
-        """Return whether the wait that was answered Blocked with this ticket still goes on."""
+        """Return whether the command that was answered `Blocked` with this ticket is still waiting."""
         if isinstance(wanted, TakeItem):
             return ticket in self.item_waits.waits or ticket in self.item_waits.deliveries
         place = self.queues.place_of(names_of(wanted), wanted.owner)
         return place is not None and place.ticket == ticket
 
     def unconfirmed_version(self, wanted: Acquire | AcquireAll, ticket: int) -> int:
-        """Return the version of the grant that ended this wait; 0 if there is none.
+        """Return the fencing token of the unconfirmed grant that ended this wait, or 0.
 
-        Also 0 if a command of the owner has come since: its present hold may be by that later command.
+        Once the owner has sent another command, return 0: its current hold may belong to that command.
         """
         for name in names_of(wanted):
             lock = self.locks.get(name)
@@ -268,12 +267,12 @@ class LockTable(Ledger):
         return 0
 
     def attached_lives(self) -> list[tuple[NodeId, int]]:
-        """Return the (node, incarnation) pairs whose clients wait or have tied holds, sorted."""
+        """Return the sorted (node, incarnation) pairs whose clients have waits or ONCLOSE RELEASE holds."""
         attached = (self.queues.by_client, self.tied, self.item_waits.by_client)
         return sorted({life for clients in attached for life in clients.lives})
 
     def end_due(self, now_ms: int) -> bool:
-        """Return whether anything ends by `now_ms`. If so, the leader logs an entry with that time."""
+        """Return whether an expiry or cleanup is due by `now_ms`. If so, the leader logs an entry."""
         if self.departing or self.timers.due(now_ms) is not None:
             return True
         if self.queues.timers.due(now_ms) is not None:
@@ -284,7 +283,7 @@ class LockTable(Ledger):
 
     @property
     def soonest_end_ms(self) -> int:
-        """A moment before which `end_due` is False; 0 if nothing ends by time."""
+        """A lower bound on the time at which `end_due` becomes True; 0 if there are no deadlines."""
         if self.departing:
             return self.clock_ms
         soonest_ms = self.timers.soonest_ms
@@ -297,35 +296,35 @@ class LockTable(Ledger):
         return soonest_ms
 
     def prepare(self, now_ms: int) -> bool:
-        """Sort a part of what ends soon, and return whether there was much to sort."""
+        """Move some upcoming deadlines into the timer heaps, and return whether any were moved."""
         had_much = self.timers.prepare(now_ms)
         had_much = self.queues.timers.prepare(now_ms) or had_much
         return self.item_waits.timers.prepare(now_ms) or had_much
 
     def begin_to_lead(self) -> None:
-        """Forget what LOCK.LIST and SCAN kept between pages during an earlier leadership."""
+        """Discard the sorted names that LOCK.LIST and SCAN cached during an earlier leadership."""
         self.sortings, self.scans = Sortings(), Scans()
 
     @property
     def records(self) -> int:
-        """The approximate number of records in a snapshot of the table."""
+        """The approximate number of records in a snapshot."""
         return sum(self.locks_by_db) + len(self.requests) + len(self.queues) + len(self.item_waits)
 
     @property
     def has_deadlines(self) -> bool:
-        """Whether anything in the table ends by time, so that the clock must not be lost."""
+        """Whether any deadline is pending, in which case the leader must log the clock periodically."""
         timers = (self.timers, self.queues.timers, self.item_waits.timers)
         return any(map(bool, timers)) or bool(self.requests)
 
     def overdue(self, name: LockName, now_ms: int) -> bool:
-        """Return whether a hold of this lock has ended by `now_ms`, but is still in the table."""
+        """Return whether the lock has a deadline that has passed by `now_ms` but has not been processed."""
         lock = self.locks.get(name)
         return lock is not None and 0 < lock.next_deadline_ms <= now_ms
 
     # --- operations ------------------------------------------------------------------------------
 
     def _carry_out(self, operation: Operation, index: int) -> Answer:
-        """Carry out one operation. The most frequent ones are called directly, which is faster."""
+        """Execute one operation. For speed, the most frequent types bypass the `handlers` lookup."""
         self.applying = index
         if type(operation) is Acquire:
             return self.acquire(operation, index)
@@ -339,6 +338,7 @@ class LockTable(Ledger):
         return outcome
 
     def acquire(self, operation: Acquire, index: int) -> Answer:
+        """Apply LOCK.ACQUIRE or LOCK.ENQUEUE, with fast paths for free and plain locks."""
         if operation.request:
             return self.acquire_once(operation, index)
         name = operation.name
@@ -358,15 +358,17 @@ class LockTable(Ledger):
         return extend(self, name, lock, lock.holds[0], operation, counts=True)
 
     def acquire_all(self, operation: AcquireAll, index: int) -> Answer:
+        """Apply LOCK.MACQUIRE: acquire all of the locks or none of them."""
         if operation.request:
             return self.acquire_once(operation, index)
         return acquire.acquire_or_queue(self, operation, index)
 
     def acquire_once(self, operation: Acquire | AcquireAll, index: int) -> Answer:
-        """Acquire with a REQUEST id: the same id gets the same answer, and takes effect only once.
+        """Acquire idempotently: a repeated REQUEST ID gets the same reply and takes effect only once.
 
-        First, what is overdue ends: that may be the wait of this REQUEST, and give its answer. An id that was
-        used for other locks is refused, because their grant must not be taken for a grant of these.
+        Overdue waits end first, because one of them may belong to this ID and determine its reply. An ID that
+        was used for other locks is rejected, so that their grant cannot be mistaken for a grant of these
+        locks.
         """
         owner, request, names = operation.owner, operation.request, names_of(operation)
         acquire.settled_place(self, names, owner, index)
@@ -376,12 +378,12 @@ class LockTable(Ledger):
         if earlier is not None:
             return self.same_answer(earlier, operation, index)
         if operation.options is None and isinstance(operation, Acquire):
-            outcome = self.acquire(replace(operation, request=b""), index)  # a try never queues
+            outcome = self.acquire(replace(operation, request=b""), index)  # cannot queue
         else:
             outcome = acquire.acquire_or_queue(self, operation, index)
         if isinstance(outcome, Blocked | Queued | Busy | QueueFull):
-            return outcome  # these are not final
-        # Giving up a place may have granted another lock to its owner, by the same id.
+            return outcome  # not final, so not cached
+        # Removing a waiter may have granted the owner another lock under the same REQUEST ID.
         if self.requests.get(owner, request) is None:
             self.requests.remember(
                 owner, request, names, outcome, index=index, stamp_ms=self.clock_ms
@@ -391,9 +393,9 @@ class LockTable(Ledger):
     def same_answer(
         self, earlier: Remembered, operation: Acquire | AcquireAll, index: int
     ) -> Answer:
-        """Return the answer to a repeated REQUEST.
+        """Return the cached reply to a repeated REQUEST ID.
 
-        If it was granted, the hold is claimed now; if that has ended, the answer is Lost.
+        If the reply was a grant, claim the hold, or return `Lost` if the hold has ended.
         """
         outcome = earlier.outcome
         if not isinstance(outcome, Granted):
@@ -409,13 +411,13 @@ class LockTable(Ledger):
         return outcome
 
     def grant(self, slot: Slot, operation: Acquire, index: int) -> Granted:
-        """Grant a free lock, with a new version."""
+        """Grant a free lock as a plain lock, with a new fencing token."""
         shared = self.shared
         name = operation.name
         owner, ttl_ms = shared.one(operation.owner), shared.one(operation.ttl_ms)
         version = self.next_version(index)
         deadline_ms = shared.one(self.end_after(ttl_ms))
-        now: Any = self.now  # of what machine code knows to be integers, it makes new objects
+        now: Any = self.now  # Any keeps the compiled build from reallocating the integers
         hold = Hold(
             owner,
             version,
@@ -435,6 +437,7 @@ class LockTable(Ledger):
         return Granted(version, ttl_ms)
 
     def refuse(self, name: LockName, lock: Lock) -> Held:
+        """Reject an acquire of a plain lock that another owner holds."""
         self.totals.refusals += 1
         hold = lock.holds[0]
         advice = self.means.advice(name, lock, 0, self.clock_ms)
@@ -443,6 +446,7 @@ class LockTable(Ledger):
         )
 
     def release(self, operation: Release, index: int) -> Answer:
+        """Apply LOCK.RELEASE, with a fast path for a plain lock."""
         name = operation.name
         slot = self.locks.writable(name)
         lock = slot.get(name)
@@ -474,6 +478,7 @@ class LockTable(Ledger):
         return releases.release(self, operation.name, lock, hold, index)
 
     def renew(self, operation: Renew, index: int) -> Answer:
+        """Apply LOCK.RENEW, with a fast path for a plain lock."""
         name = operation.name
         slot = self.locks.writable(name)
         lock = slot.get(name)
@@ -502,6 +507,7 @@ class LockTable(Ledger):
         return Renewed(hold.version, ttl_ms)
 
     def keep_alive(self, operation: KeepAlive, index: int) -> Kept | Refused:
+        """Apply LOCK.KEEPALIVE without yielding."""
         pieces = self._keep_alive_in_pieces(operation, index)
         while True:
             try:
@@ -529,7 +535,7 @@ class LockTable(Ledger):
         return self._kept(operation, renewed, index)
 
     def _has_too_many(self, operation: KeepAlive, level: int) -> Refused | None:
-        """Refuse an owner who has more holds than may be renewed at once at this feature level."""
+        """Reject a LOCK.KEEPALIVE if the owner has more holds than this feature level can renew."""
         holds = self.owners.count(operation.owner)
         if level >= levels.RELEASE_0_3 or holds <= limits.KEEPALIVE_HOLDS_MAX:
             return None
@@ -538,7 +544,7 @@ class LockTable(Ledger):
         )
 
     def _kept(self, operation: KeepAlive, renewed: int, index: int) -> Kept:
-        """Answer a KEEPALIVE that has renewed this number of holds."""
+        """Build the LOCK.KEEPALIVE reply: the renewal count, and the listed holds that were lost."""
         if not operation.versions:
             return Kept(renewed)
         lost = tuple(
@@ -549,7 +555,7 @@ class LockTable(Ledger):
         return Kept(renewed, lost)
 
     def _keep(self, name: LockName, operation: KeepAlive, index: int) -> bool:
-        """Renew one of an owner's holds. Return False if it had ended."""
+        """Renew one of an owner's holds. Return False if it has already expired."""
         slot = self.locks.writable(name)
         lock = slot[name]
         if lock.extra is None and not 0 < lock.next_deadline_ms <= self.clock_ms:
@@ -567,6 +573,7 @@ class LockTable(Ledger):
         return releases.break_lock(self, operation, index)
 
     def settle_all(self, operation: Settle, index: int) -> Done:
+        """Process overdue expiries on the locks that a read has found expired."""
         for name in operation.names:
             releases.settle(self, name, index)
         return _DONE
@@ -583,6 +590,7 @@ class LockTable(Ledger):
         return acquire.cancel(self, operation, index)
 
     def unblock(self, operation: Unblock, index: int) -> Answer:
+        """Apply CLIENT UNBLOCK to a lock wait, or else to a blocking pop."""
         unblocked = acquire.unblock(self, operation, index)
         return unblocked if unblocked.count else blocking_pops.unblock(self, operation)
 
@@ -603,29 +611,34 @@ class LockTable(Ledger):
         return _DONE
 
     def _publish(self, operation: Publish, index: int) -> Number:
+        """Apply PUBLISH or SPUBLISH."""
         messages.publish(self, operation)
         return strings.NO
 
     # --- transactions ----------------------------------------------------------------------------
 
     def execute(self, operation: Execute, index: int) -> Executed | Busy | Refused:
+        """Apply EXEC."""
         return transactions.execute(self, operation, index, self.carry_out_step)
 
     def carry_out_step(self, step: Operation, index: int) -> Answer:
-        """Carry out one step of a transaction."""
+        """Execute one command of a transaction."""
         if isinstance(step, Look):
             return transactions.look(self, step.query, index)
-        if isinstance(step, KeepAlive):  # a transaction has no pauses, so the old limit stays
+        if isinstance(step, KeepAlive):  # a transaction cannot yield, so the old limit applies
             if refused := self._has_too_many(step, levels.FIRST):
                 return refused
-        if type(step) in LONG:  # transactions count the bytes of their answers themselves
+        if type(step) in LONG:  # transactions do their own accounting of reply bytes
             return LONG[type(step)](self, step, index)
         return self.handlers[type(step)](step, index)
 
     # --- string keys -----------------------------------------------------------------------------
 
     def set_string(self, operation: SetString, index: int) -> Answer:
-        """SET. The short path is for lock libraries: an absent key, or an existing one with NX."""
+        """Apply SET, SETNX, SETEX, PSETEX or GETSET.
+
+        The fast path serves lock libraries: the key is absent, or it exists and NX is given.
+        """
         slot = self.locks.writable(operation.name)
         lock = slot.get(operation.name)
         if operation.gives_old:
@@ -643,7 +656,7 @@ class LockTable(Ledger):
         return strings.NO if operation.counts else strings.NOTHING
 
     def delete(self, operation: Delete, index: int) -> Number:
-        """DEL of one key. The short path is for a plain lock."""
+        """Apply DEL or UNLINK of one key, with a fast path for a plain lock."""
         name = operation.name
         slot = self.locks.writable(name)
         lock = slot.get(name)
@@ -657,7 +670,7 @@ class LockTable(Ledger):
     def answer_long(
         self, handler: Callable[[Ledger, Any, int], Answer], operation: Any, index: int
     ) -> Answer:
-        """Carry out an operation that may return a whole value, within the entry's budget."""
+        """Execute an operation that may return a large value, and charge it to the entry's reply budget."""
         if self.answer_bytes_left <= 0:
             return _TOO_MUCH
         outcome = handler(self, operation, index)
@@ -669,12 +682,12 @@ class LockTable(Ledger):
             self.answer_bytes_left -= len(outcome.resp2) + len(outcome.resp3)
         return outcome
 
-    # --- shared steps ----------------------------------------------------------------------------
+    # --- helpers ----------------------------------------------------------------------------------
 
     def _hold_for(
         self, operation: Release | Renew, index: int
     ) -> tuple[Lock, Hold] | NotHeld | NotOwner | Stale | WrongType:
-        """Return the lock and the hold that an operation is about, or the answer if there is no such hold."""
+        """Return the lock and hold that a release or renewal targets, or the error reply if there is none."""
         name = operation.name
         releases.settle(self, name, index)
         lock = self.locks.get(name)
@@ -691,7 +704,7 @@ class LockTable(Ledger):
         return lock, hold
 
     def set_ttl(self, name: LockName, lock: Lock, hold: Hold, ttl_ms: int) -> int:
-        """Make a hold end exactly `ttl_ms` from now, and return the TTL. KEEP_TTL means its present TTL."""
+        """Set a hold to expire `ttl_ms` from now, and return the TTL. KEEP_TTL reuses the hold's TTL."""
         if ttl_ms == KEEP_TTL:
             ttl_ms = hold.ttl_ms
         deadline_ms = self.end_after(ttl_ms)
@@ -703,7 +716,7 @@ class LockTable(Ledger):
         return ttl_ms
 
     def renew_plain(self, slot: Slot, name: LockName, lock: Lock, ttl_ms: int) -> int:
-        """Do the same as `set_ttl` for the hold of a plain lock."""
+        """Renew the hold of a plain lock. This is the fast path of `set_ttl`."""
         hold = lock.holds[0]
         if ttl_ms == KEEP_TTL:
             ttl_ms = hold.ttl_ms
@@ -726,7 +739,7 @@ class LockTable(Ledger):
         return ttl_ms
 
     def _held(self, name: LockName, owner: bytes, version: int, index: int) -> Hold | None:
-        """Return the owner's hold with this version, or None if it has ended."""
+        """Return the owner's hold with this fencing token, or None if it has ended."""
         releases.settle(self, name, index)
         lock = self.locks.get(name)
         hold = lock.hold_of(owner) if lock else None
@@ -735,7 +748,7 @@ class LockTable(Ledger):
     # --- for tests -------------------------------------------------------------------------------
 
     def check(self) -> None:
-        """Recompute everything that is derived, and compare. Raises AssertionError. Slow: for tests."""
+        """Assert the invariants by recomputing all derived state. Slow; for tests only."""
         super().check()
         for place in self.queues.places.values():
             assert not can_be_granted(self, place), "a place that could be granted waits"
@@ -756,11 +769,11 @@ LONG: dict[type, Callable[[Ledger, Any, int], Answer]] = {
     CallFunction: scripts.HANDLERS[CallFunction],
     TakeItem: blocking_pops.take,
 }
-"""Operations that may be answered with a whole value. SET with GET is another one."""
+"""Operations whose reply may contain a large value. `set_string` handles SET with GET the same way."""
 _TOO_MUCH = Busy(f"more than {limits.ANSWER_BYTES_PER_ENTRY} bytes of values are asked for at once")
 _RELEASED = Released()
 _DONE = Done()
 _LARGE = frozenset(
     {KeepAlive, Execute, Look, *LONG, *data_types.HANDLERS, *strings.ON_MANY, *keyspace.HANDLERS}
 )
-"""Operations that may take milliseconds each, because of many keys or elements."""
+"""Operations that can take milliseconds each, because they touch many keys or elements."""

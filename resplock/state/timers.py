@@ -1,19 +1,19 @@
-"""The next end of each lock or place: a coarse timer wheel in front of a small exact heap.
+"""The next deadline of each lock or waiter: a coarse timer wheel in front of a small exact heap.
 
-Pure, derived: rebuilt from the records on restore, and never in a snapshot. Most holds are released long
-before they expire, so adding and removing must be cheap and leave nothing behind. Far ends lie unsorted in
-one dict for each quarter of a second, and only the present quarter goes into the heap. (The garbage collector
-does not walk a dict of bytes and integers. It does walk every set, which takes 50 ms for a million locks. And
-integers within a quarter are so small that each is one object everywhere.)
+Pure and derived: rebuilt from the records on restore. Most holds are released long before they expire, so
+adding and removing a timer must be cheap and leave no garbage. Distant deadlines are kept unsorted in one
+dict per 256 ms bucket, and a bucket moves into the heap only when it is due.
+
+Buckets are dicts because the garbage collector skips a dict of bytes and integers, but traverses every set
+(50 ms for a million locks). Their values are offsets below 256, which Python interns.
 
 Invariants:
 
-- A name is in the wheel or the heap exactly if `deadline_of(name)` is not 0, under that deadline. The heap
-  may also have stale entries, which do not match `deadline_of`; they are dropped when they come to the top.
-- `_order` has the number of each bucket once. An empty bucket stays until its time has come. If it were
-  removed, a quarter's only lock that is acquired and released again and again would add its number to
-  `_order` each time.
-- `_filled` is the number of buckets that are not empty.
+- A name is in the wheel or the heap, under its deadline, if and only if `deadline_of(name)` is not 0. The
+  heap may also contain stale entries that do not match `deadline_of`; they are dropped at the top.
+- `_order` contains each bucket's number exactly once. An empty bucket is kept until it is due. Otherwise,
+  repeatedly acquiring and releasing a bucket's only lock would add its number to `_order` each time.
+- `_filled` is the number of nonempty buckets.
 """
 
 from __future__ import annotations
@@ -29,10 +29,9 @@ _BUCKET_BITS = 8
 """A bucket of the wheel spans 2^8 ms."""
 _WITHIN = (1 << _BUCKET_BITS) - 1
 _PREPARED_AHEAD = 2
-"""So many buckets before its time, the ends of a full bucket begin to move into the heap."""
+"""How many buckets ahead of its time `prepare` starts moving a large bucket into the heap."""
 _FEW_BITS = 3
-"""If a bucket has fewer names than 1/2^3 of the heap, they are pushed one by one; else
-the heap is rebuilt."""
+"""A bucket smaller than 1/2^3 of the heap is pushed name by name. A larger one rebuilds the heap."""
 
 
 Name = TypeVar("Name", LockName, int)
@@ -40,12 +39,12 @@ Name = TypeVar("Name", LockName, int)
 
 @final
 class Timers(Generic[Name]):
-    """The next end of everything that ends by time."""
+    """Timers that track at most one deadline per name."""
 
     __slots__ = ("_buckets", "_deadline_of", "_filled", "_near", "_near_end", "_order")
 
     def __init__(self, deadline_of: Callable[[Name], int]) -> None:
-        """deadline_of: returns when a name is due at present, in ms; 0 for never."""
+        """Create empty timers. deadline_of: returns a name's current deadline in ms, or 0 for none."""
         self._deadline_of: Callable[[Name], int] = deadline_of
         self._buckets: dict[int, dict[Name, int]] = {}  # by number; name -> ms within the bucket
         self._filled = 0
@@ -54,11 +53,11 @@ class Timers(Generic[Name]):
         self._near_end = 0  # buckets below this number were moved to the heap
 
     def __bool__(self) -> bool:
-        """Return whether anything may still end. Stale entries can keep this True for a little too long."""
+        """Return whether any timer may be pending. Stale heap entries can briefly keep this True."""
         return self._filled > 0 or bool(self._near)
 
     def add(self, name: Name, deadline_ms: int) -> None:
-        """Add an end at `deadline_ms` (> 0)."""
+        """Add a timer for `deadline_ms`, which must be positive."""
         number = deadline_ms >> _BUCKET_BITS
         if number < self._near_end:
             heappush(self._near, (deadline_ms, name))
@@ -72,7 +71,7 @@ class Timers(Generic[Name]):
         bucket[name] = deadline_ms & _WITHIN
 
     def remove(self, name: Name, deadline_ms: int) -> None:
-        """Remove the end that was added at `deadline_ms`. `deadline_of` must have changed already."""
+        """Remove the timer for `deadline_ms`. `deadline_of` must already reflect the change."""
         bucket = self._buckets.get(deadline_ms >> _BUCKET_BITS)
         if bucket:
             bucket.pop(name, None)
@@ -80,7 +79,7 @@ class Timers(Generic[Name]):
                 self._filled -= 1
 
     def due(self, stamp_ms: int) -> tuple[int, Name] | None:
-        """Return the first (deadline, name) at or before `stamp_ms`, or None. It stays in place."""
+        """Return the earliest (deadline, name) that is due by `stamp_ms` without removing it, or None."""
         self._open_buckets(stamp_ms)
         near = self._near
         while near and near[0][0] <= stamp_ms:
@@ -92,9 +91,10 @@ class Timers(Generic[Name]):
 
     @property
     def soonest_ms(self) -> int:
-        """A moment before which nothing ends, and nothing is to be prepared; 0 if nothing ends at all.
+        """A lower bound on the time of the next deadline or `prepare` work; 0 if there are no timers.
 
-        It may be up to a quarter of a second too early for far ends, and stale entries count.
+        For distant deadlines it is rounded down to a bucket boundary, and stale entries can also make it
+        early.
         """
         near = self._near[0][0] if self._near else 0
         far = 0
@@ -106,10 +106,10 @@ class Timers(Generic[Name]):
         return min(near, far) if near and far else near or far
 
     def prepare(self, now_ms: int) -> bool:
-        """Move some of the ends of the next half second into the heap, and return whether it moved any.
+        """Move some deadlines of the next 500 ms or so into the heap, and return whether any were moved.
 
-        Called every few milliseconds, it leaves little for `due` to move at once, even if very many ends come
-        together. The result of `due` stays the same. now_ms: approximately the clock of `due`.
+        Calling this every few milliseconds spreads out the work that `due` would otherwise do in one step
+        when many deadlines coincide. It does not affect the result of `due`, so `now_ms` can be approximate.
         """
         current = now_ms >> _BUCKET_BITS
         for number in range(current, current + _PREPARED_AHEAD + 1):

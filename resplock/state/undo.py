@@ -1,14 +1,14 @@
-"""What scripts and transactions have changed, so that one that reaches a limit leaves nothing behind.
+"""The undo log, which rolls back a script or transaction that exceeds a limit.
 
-Pure and deterministic: every replica undoes the same, and has the same table afterwards.
+Pure and deterministic: all replicas roll back the same changes and end in the same state.
 
-An `Undo` is opened for a script that needs the interpreter, and for a transaction. Until it is closed, the
-table notes what each record was before it is changed. All other commands run on the table itself, and pay
-nothing for this. Mean hold times and answers to REQUEST ids are hard to take back, and rarely needed
-meanwhile: they are only collected, and passed on at the end.
+An `Undo` is opened for each transaction and for each script that needs the interpreter. While it is open, the
+previous value of every modified record is saved. Other commands bypass it and have no overhead. Updates to
+mean hold times and cached REQUEST replies are hard to reverse and rarely read in the meantime, so they are
+buffered and applied at the end.
 
-Invariant: after `roll_back` the table is as it was at the savepoint, down to the order of its elements. Only
-scripts that became known meanwhile stay so.
+Invariant: after `roll_back`, the state is identical to the state at the savepoint, including the order of
+elements. The only exception is that newly cached scripts stay cached.
 """
 
 from __future__ import annotations
@@ -33,7 +33,7 @@ if TYPE_CHECKING:
 
 
 class NotedLocks(SlotMap[Lock]):
-    """The locks of a table. Before one may be written, its record is noted."""
+    """A wrapper around the locks that saves a lock's record in `before` ahead of each write."""
 
     def __init__(self, locks: SlotMap[Lock]) -> None:
         self.all = locks
@@ -48,7 +48,7 @@ class NotedLocks(SlotMap[Lock]):
 
 
 class LaterMeans(HoldMeans):
-    """The mean hold times of a table, and the holds that are to be counted later."""
+    """A wrapper around the mean hold times that buffers new samples in `observed`."""
 
     def __init__(self, means: HoldMeans) -> None:
         self.all = means
@@ -61,7 +61,7 @@ class LaterMeans(HoldMeans):
 
 
 class LaterRequests(Requests):
-    """The answers to REQUEST ids, and those that are to be remembered later."""
+    """A wrapper around the REQUEST reply cache that buffers new replies in `given`."""
 
     def __init__(self, requests: Requests) -> None:
         self.all = requests
@@ -85,7 +85,7 @@ class LaterRequests(Requests):
         )
 
     def pass_on(self) -> None:
-        """Remember the collected answers, in their order."""
+        """Write the buffered replies to the underlying cache, in order."""
         for each in self.given.values():
             self.all.remember(
                 each.owner,
@@ -98,7 +98,7 @@ class LaterRequests(Requests):
 
 
 class Savepoint:
-    """The table at one moment: its few plain values, and how much had been noted by then."""
+    """A rollback target: the state's scalar values, and the length of each undo list at that time."""
 
     __slots__ = (
         "changes",
@@ -143,7 +143,7 @@ class Savepoint:
 
 
 class Undo:
-    """What was changed since it was opened. There is one at a time: a script in a transaction shares it."""
+    """The undo log. At most one is open at a time; a script inside a transaction shares the open log."""
 
     __slots__ = (
         "collections",
@@ -161,15 +161,15 @@ class Undo:
         self.requests = LaterRequests(ledger.requests)
         self.collections = Changes()
         self.places: list[tuple[Place | None, Place | None]] = []
-        """Places in queues, each before and after a change."""
+        """Changes to waiters, as (before, after) pairs."""
         self.numbers: list[tuple[LockName, int]] = []
-        """Watched keys, each with its number before a change."""
+        """Changed watched keys, each with its previous change number."""
         self.flushed: list[bytes] | None = None
-        """The scripts that were known before a SCRIPT FLUSH."""
+        """The scripts that were cached before the first SCRIPT FLUSH; None if there was no flush."""
 
 
 def begin(ledger: Ledger) -> Savepoint:
-    """Note all changes from now on, and return a savepoint for `roll_back` and `end`."""
+    """Start recording changes, and return a savepoint for `roll_back` and `end`. Savepoints can nest."""
     undo, is_outermost = ledger.undo, ledger.undo is None
     if undo is None:
         undo = ledger.undo = Undo(ledger)
@@ -179,7 +179,7 @@ def begin(ledger: Ledger) -> Savepoint:
 
 
 def end(ledger: Ledger, savepoint: Savepoint) -> None:
-    """Keep the changes since a savepoint. They can still be undone with those of a savepoint around it."""
+    """Release a savepoint and keep its changes. An enclosing savepoint can still roll them back."""
     undo = ledger.undo
     if undo is None or not savepoint.is_outermost:
         return
@@ -193,11 +193,11 @@ def end(ledger: Ledger, savepoint: Savepoint) -> None:
 
 
 def roll_back(ledger: Ledger, savepoint: Savepoint) -> None:
-    """Undo all changes since a savepoint, which must be ended nevertheless."""
+    """Undo all changes since a savepoint. The caller must still call `end`."""
     undo = ledger.undo
     assert undo is not None, "no changes were noted"
     noted = undo.locks.before
-    # The first note about a lock is the one that counts, and the last one that is set here.
+    # Iterate in reverse, so that each lock's oldest saved record wins.
     before = dict(reversed(noted[savepoint.locks :]))
     for name, lock in before.items():
         ledger.put_back(name, lock)

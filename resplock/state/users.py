@@ -1,7 +1,7 @@
-"""The users, which are the same on all nodes, and their permissions in scripts.
+"""The replicated ACL users, and their permissions in scripts.
 
-Pure and deterministic. Every other command is checked before it is logged, by the node that takes it. A
-script's commands are known only when it runs, so each replica checks them.
+Pure and deterministic. The node that receives a command checks its permissions before it is logged. A
+script's commands are known only when the script runs, so every replica checks those during apply.
 """
 
 from __future__ import annotations
@@ -20,16 +20,17 @@ if TYPE_CHECKING:
 
 
 class Users:
-    """All users by name. `default` is among them once its rules were changed by a command."""
+    """All users by name. The `default` user is included only after a command has changed its rules."""
 
     def __init__(self) -> None:
         self._by_name: dict[bytes, User] = {}
         self._permissions: dict[bytes, Permissions] = {}
         self.changed_at = 0
-        """The log index of the last change of any user."""
+        """The log index of the last change to any user."""
         self.removed: set[bytes] = set()
-        """The users that were deleted since the connections of this node were last told of changes. They may
-        exist again. It is no part of the replicated state."""
+        """The users that were deleted since this node last updated its connections. They may have been
+        created again. Local to this node.
+        """
 
     def __len__(self) -> int:
         return len(self._by_name)
@@ -43,14 +44,14 @@ class Users:
         return [self._by_name[name] for name in sorted(self._by_name)]
 
     def permissions(self, name: bytes) -> Permissions:
-        """Return what a user may do: nothing, if it was deleted meanwhile."""
+        """Return a user's permissions. A deleted user has none."""
         found = self._permissions.get(name)
         if found is None:
             found = self._permissions[name] = Permissions(self.get(name) or User(name))
         return found
 
     def readable(self, name: bytes) -> Callable[[bytes], bool] | None:
-        """Return a function that tells whether a user may read a key; None if `name` is empty: all keys."""
+        """Return a predicate for the keys that a user may read, or None (all keys) if `name` is empty."""
         return self.permissions(name).may_read if name else None
 
     def put(self, user: User, index: int) -> None:
@@ -59,7 +60,7 @@ class Users:
         self._changed(index)
 
     def remove(self, name: bytes, index: int) -> bool:
-        """Remove a user. Return whether there was one."""
+        """Remove a user, and return whether it existed."""
         if self._by_name.pop(name, None) is None:
             return False
         self.removed.add(name)
@@ -67,9 +68,9 @@ class Users:
         return True
 
     def restore(self, users: list[User], changed_at: int) -> None:
-        """Take over users from a snapshot."""
+        """Restore users from a snapshot."""
         self._by_name.update((user.name, user) for user in users)
-        self.removed.update(user.name for user in users)  # nobody knows what came before
+        self.removed.update(user.name for user in users)  # any may have been recreated
         self.changed_at = max(self.changed_at, changed_at)
 
     def _changed(self, index: int) -> None:
@@ -78,7 +79,10 @@ class Users:
 
 
 def put_user(ledger: Ledger, operation: PutUser, index: int) -> Numbers | Refused:
-    """ACL SETUSER."""
+    """Apply ACL SETUSER as a compare-and-set on the user's `changed_at`.
+
+    Return (1, log index) on success, or (-1, current `changed_at`) if the user has changed in the meantime.
+    """
     users, name = ledger.users, operation.user.name
     known = users.get(name)
     changed_at = known.changed_at if known is not None else 0
@@ -91,7 +95,7 @@ def put_user(ledger: Ledger, operation: PutUser, index: int) -> Numbers | Refuse
 
 
 def delete_users(ledger: Ledger, operation: DeleteUsers, index: int) -> Numbers:
-    """ACL DELUSER."""
+    """Apply ACL DELUSER. Return the number of deleted users, and the log index or 0 if none was deleted."""
     count = sum([ledger.users.remove(name, index) for name in operation.names])
     return Numbers((count, index if count else 0))
 
@@ -100,4 +104,4 @@ HANDLERS: Final[dict[type[Any], Callable[[Ledger, Any, int], Numbers | Refused]]
     PutUser: put_user,
     DeleteUsers: delete_users,
 }
-"""The function for each operation: (ledger, operation, log index) -> answer."""
+"""The handler for each operation type: (ledger, operation, log index) -> answer."""
