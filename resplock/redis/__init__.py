@@ -1,20 +1,21 @@
-"""Redis's own commands: how their arguments become operations.
+"""Argument parsers that turn standard Redis commands into operations and queries.
 
-Pure. `resp` uses it for clients' commands, and `state` for the commands that scripts call.
+Pure. Both `resp` (for clients) and `state` (for scripts) use these parsers, so a command behaves the same for
+both. Error messages match Redis exactly, except for limits that Redis does not have.
 
-    strings.py         SET, GET, INCR, EXPIRE and the other commands on string keys
-    hashes.py          HSET, HGETALL, SADD and the other commands on one hash or set
-    sets.py            SMOVE, SUNION, ZUNION and the other commands on several sets
+    strings.py         SET, GET, INCR, EXPIRE and other string and generic key commands
+    hashes.py          HSET, HGETALL, SADD and other commands on a single hash or set
+    sets.py            SMOVE, SUNION, ZUNION and other commands on multiple sets or sorted sets
     messages.py        PUBLISH and SPUBLISH
-    sorted_sets.py     ZADD, ZRANGE and the other commands on sorted sets
-    lists.py           LPUSH, LRANGE and the other commands on lists
-    blocking_pops.py   BLPOP and its relatives
+    sorted_sets.py     ZADD, ZRANGE and other sorted set commands
+    lists.py           LPUSH, LRANGE and other list commands
+    blocking_pops.py   BLPOP and other blocking commands
     sorting.py         SORT and SORT_RO
-    data_types.py      the grammars of all of these
+    data_types.py      the combined grammars of hashes.py through sorting.py, and their feature levels
     keyspace.py        KEYS, SCAN, RANDOMKEY, FLUSHDB, OBJECT
-    payloads.py        the format of DUMP and RESTORE: strings, version and checksum
-    values.py          the values of keys of all types in that format
-    packed.py          its compact forms for few elements
-    key_uses.py        what commands do with their keys, for access rules
-    unsupported.py     Redis commands that resplock does not support, and why
+    payloads.py        DUMP and RESTORE payloads: string encodings, RDB version and checksum
+    values.py          the RDB encoding of each data type
+    packed.py          listpack, ziplist and intset decoders
+    key_uses.py        which commands read or write their keys, for ACL checks
+    unsupported.py     unsupported Redis commands, with the reasons
 """

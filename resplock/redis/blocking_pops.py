@@ -1,7 +1,7 @@
-"""Redis's commands that wait for elements of lists and sorted sets: from their words to an Operation.
+"""Argument parsers for BLPOP and the other blocking list and sorted set commands.
 
-Pure. Clients reach it through the command table, and scripts from within `apply`. The errors are Redis's,
-word for word. The connection adds the client that waits.
+Pure. Shared by clients and scripts. Error messages match Redis exactly. The parsers leave `TakeItem.client`
+unset; the connection fills it in.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ _INFINITE: Final = (b"inf", b"infinity")
 
 
 def wait_of(raw: bytes) -> int:
-    """Return a timeout in seconds as milliseconds, rounded up; 0 is for ever. Raises CommandError."""
+    """Convert a timeout in seconds to milliseconds, rounding up; 0 means no timeout. Raises CommandError."""
     if raw.lower().lstrip(b"+") in _INFINITE:
         raise CommandError("timeout is out of range")
     if len(raw) > _SECONDS_BYTES_MAX or not _SECONDS.fullmatch(raw):
@@ -78,4 +78,4 @@ GRAMMARS: Final[dict[bytes, Grammar]] = {
         Grammar("BRPOPLPUSH", 4, _brpoplpush),
     )
 }
-"""By the command's name in capitals."""
+"""Grammars by upper-case command name."""

@@ -1,6 +1,6 @@
-"""The grammars of all commands on keys with elements, and of PUBLISH.
+"""The combined grammars of the collection commands and PUBLISH, and the feature levels of operations.
 
-Pure. They came with release 0.3.0.
+Pure. Collections (hashes, sets, sorted sets and lists) and PUBLISH were added in release 0.3.0.
 """
 
 from typing import Any, Final
@@ -79,7 +79,7 @@ GRAMMARS: Final[dict[bytes, Grammar]] = {
     **blocking_pops.GRAMMARS,
     **sorting.GRAMMARS,
 }
-"""By the command's name in capitals."""
+"""Grammars by upper-case command name."""
 
 _LEVELS_OF_TYPES: Final[dict[type[Any], int]] = {
     kind: level
@@ -100,15 +100,15 @@ _LEVELS_OF_TYPES: Final[dict[type[Any], int]] = {
     }.items()
     for kind in kinds
 }
-"""The feature level that each type of operation and query came with, unless release 0.1.0 has it."""
+"""The feature level that introduced each operation and query type. Unlisted types exist since 0.1.0."""
 
 
 def level_of(asked: Operation | Query) -> int:
-    """Return the feature level that an operation or a query needs."""
+    """Return the minimum feature level for an operation or query."""
     what = asked.query if isinstance(asked, Look) else asked
     return _LEVELS_OF_TYPES.get(type(what), levels.FIRST)
 
 
 def level_of_command(name: bytes) -> int:
-    """Return the feature level that scripts need to call a command, whose name is in capitals."""
+    """Return the minimum feature level at which scripts can call a command. `name` must be upper case."""
     return levels.RELEASE_0_3 if name in GRAMMARS else levels.FIRST

@@ -1,7 +1,6 @@
-"""Redis's commands on hashes and sets: from their words to an Operation or a Query.
+"""Argument parsers for the commands on a single hash or set.
 
-Pure. Clients reach it through the command table, and scripts from within `apply`, so that both mean the same.
-The errors are Redis's, word for word.
+Pure. Shared by clients and scripts. Error messages match Redis exactly.
 
 Source: https://redis.io/docs/latest/commands
 """
@@ -87,7 +86,7 @@ def _all(shows: Literal["fields", "values", "pairs", "members"]) -> Parse:
 
 
 def count(kind: CollectionType) -> Parse:
-    """Return the reader of HLEN and its relatives."""
+    """Return the parser for HLEN or SCARD."""
     return lambda argv, db: CountElements(lock_of(argv[1], db), kind)
 
 
@@ -100,7 +99,7 @@ def _strlen(argv: list[bytes], db: int) -> GetFieldLength:
 
 
 def scan(kind: CollectionType) -> Parse:
-    """Return the reader of HSCAN and its relatives."""
+    """Return the parser for HSCAN, SSCAN or ZSCAN."""
 
     def parse(argv: list[bytes], db: int) -> ScanElements:
         pattern, count, _ = scan_options(argv[3:])
@@ -110,7 +109,10 @@ def scan(kind: CollectionType) -> Parse:
 
 
 def draw(kind: CollectionType, with_values: bytes = b"") -> Parse:
-    """Return the reader of HRANDFIELD and its relatives. `with_values` is the word that asks for more."""
+    """Return the parser for HRANDFIELD, SRANDMEMBER or ZRANDMEMBER.
+
+    with_values: the command's optional keyword, WITHVALUES or WITHSCORES; empty if it has none.
+    """
 
     def parse(argv: list[bytes], db: int) -> DrawElements:
         name = lock_of(argv[1], db)
@@ -166,4 +168,4 @@ GRAMMARS: Final[dict[bytes, Grammar]] = {
         Grammar("SPOP", -2, _pop),
     )
 }
-"""By the command's name in capitals."""
+"""Grammars by upper-case command name."""

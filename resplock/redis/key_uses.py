@@ -1,6 +1,7 @@
-"""What the commands that scripts can call do with their keys, for access rules.
+"""Which commands read or write their keys, for ACL checks in scripts.
 
-Pure, and only data. A test compares it with the command table, which scripts cannot see.
+Pure. Scripts have no access to the command table, so this module duplicates its flags. A test keeps the two
+consistent.
 """
 
 from __future__ import annotations
@@ -20,7 +21,7 @@ READING: Final = frozenset(
     ZSCORE ZUNION ZUNIONSTORE
     """.split()
 )
-"""The commands whose replies tell something of the key's value. SET does with the option GET only."""
+"""Commands whose replies reveal a key's value. SET does so only with the GET option."""
 WRITING: Final = frozenset(
     b"""
     APPEND BLMOVE BLMPOP BLPOP BRPOP BRPOPLPUSH BZMPOP BZPOPMAX BZPOPMIN COPY DECR DECRBY DEL DELEX
@@ -31,13 +32,13 @@ WRITING: Final = frozenset(
     ZPOPMAX ZPOPMIN ZRANGESTORE ZREM ZREMRANGEBYLEX ZREMRANGEBYRANK ZREMRANGEBYSCORE ZUNIONSTORE
     """.split()
 )
-"""The commands that may change a key. SORT does with the option STORE only."""
+"""Commands that may modify a key. SORT does so only with the STORE option."""
 
 
 def uses_of_keys(words: Sequence[bytes]) -> tuple[bool, bool]:
-    """Return whether a command reads and whether it writes its keys.
+    """Return (reads, writes) for the keys of a command.
 
-    Of a command on several keys, such as COPY, each counts as used in all ways.
+    For a multi-key command such as COPY, the same result applies to every key.
     """
     name = words[0].upper()
     if name == b"SET":

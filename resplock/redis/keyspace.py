@@ -1,8 +1,7 @@
-"""Redis's commands on all keys of a database, and on the properties of a key: from arguments to a query or an
-operation.
+"""Argument parsers for KEYS, SCAN, RANDOMKEY, FLUSHDB, FLUSHALL, OBJECT and MEMORY USAGE.
 
-Pure. As in `resplock.redis.strings`, the errors are Redis's, word for word. Scripts cannot call these
-commands, because scripts declare their keys.
+Pure. Error messages match Redis exactly. Scripts cannot call these commands, because scripts are expected to
+declare their keys.
 """
 
 from __future__ import annotations
@@ -41,7 +40,7 @@ def _scan(argv: list[bytes], db: int) -> ScanKeys:
 
 
 def scan_options(options: list[bytes], *, takes_type: bool = False) -> tuple[bytes, int, bytes]:
-    """Return the pattern, the count and the type that SCAN or one of its relatives is given."""
+    """Parse the MATCH, COUNT and TYPE options of the SCAN family. Return (pattern, count, type)."""
     pattern, count, kind = b"*", SCAN_COUNT_DEFAULT, b""
     for option, value in zip(options[::2], options[1::2], strict=False):
         match option.upper():
@@ -61,9 +60,10 @@ def scan_options(options: list[bytes], *, takes_type: bool = False) -> tuple[byt
 
 
 def cursor_of(raw: bytes) -> int:
-    """Return the number of a cursor, read as Redis does (strtoul), although pages only give plain numbers.
+    """Parse a SCAN cursor as leniently as Redis does (strtoul). Raises CommandError.
 
-    Any other cursor, and one beyond the last page, ends the scan.
+    The server only returns plain non-negative cursors. A negative cursor wraps around, and a cursor beyond
+    the last page ends the scan.
     """
     if _CURSOR.fullmatch(raw) and abs(number := int(raw or b"0")) < 2**64:
         return min(number % 2**64, INTEGER_MAX)
@@ -110,4 +110,4 @@ GRAMMARS: Final[dict[str, Grammar]] = {
         Grammar("memory|usage", -3, _memory),
     )
 }
-"""The grammar of each command, by its name in capitals, as in the command table."""
+"""Grammars by upper-case command name, spelled as in the command table ("OBJECT ENCODING")."""

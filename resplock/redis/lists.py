@@ -1,7 +1,6 @@
-"""Redis's commands on lists: from their words to an Operation or a Query.
+"""Argument parsers for the non-blocking list commands.
 
-Pure. Clients reach it through the command table, and scripts from within `apply`, so that both mean the same.
-The errors are Redis's, word for word.
+Pure. Shared by clients and scripts. Error messages match Redis exactly.
 
 Source: https://redis.io/docs/latest/commands
 """
@@ -63,7 +62,7 @@ def _pop(*, from_front: bool) -> Parse:
 def pop_options(
     argv: list[bytes], db: int, ends: tuple[bytes, bytes]
 ) -> tuple[tuple[LockName, ...], bytes, int]:
-    """Return the keys, the end and the count of LMPOP or ZMPOP."""
+    """Parse the arguments of LMPOP or ZMPOP. Return the keys, the end to pop from, and the count."""
     keys = integer_from(argv[1], 1, "numkeys should be greater than 0")
     words = argv[2 + keys :]
     if not words or words[0].upper() not in ends or len(words) not in (1, 3):
@@ -117,10 +116,7 @@ def _insert(argv: list[bytes], db: int) -> InsertItem:
 
 
 def ends_of(argv: list[bytes]) -> tuple[bool, bool]:
-    """Return from where and to where LMOVE and BLMOVE move an item: True for the front.
-
-    Raises CommandError.
-    """
+    """Parse the directions of LMOVE or BLMOVE into (from_front, to_front). Raises CommandError."""
     ends = argv[3].upper(), argv[4].upper()
     if not {b"LEFT", b"RIGHT"}.issuperset(ends):
         raise syntax_error()
@@ -170,4 +166,4 @@ GRAMMARS: Final[dict[bytes, Grammar]] = {
         Grammar("LPOS", -3, _find),
     )
 }
-"""By the command's name in capitals."""
+"""Grammars by upper-case command name."""

@@ -1,6 +1,6 @@
-"""PUBLISH and SPUBLISH: from their words to an Operation.
+"""Argument parsers for PUBLISH and SPUBLISH.
 
-Pure. Clients reach it through the command table, and scripts from within `apply`.
+Pure. Shared by clients and scripts.
 """
 
 from __future__ import annotations
@@ -28,4 +28,4 @@ GRAMMARS: Final[dict[bytes, Grammar]] = {
     b"PUBLISH": Grammar("PUBLISH", 3, _publish(is_sharded=False)),
     b"SPUBLISH": Grammar("SPUBLISH", 3, _publish(is_sharded=True)),
 }
-"""By the command's name in capitals."""
+"""Grammars by upper-case command name."""

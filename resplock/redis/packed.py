@@ -1,10 +1,10 @@
-"""The compact forms in which Redis writes keys with few elements: listpacks, ziplists and intsets.
+"""Decoders for Redis's compact encodings of small collections: listpack, ziplist and intset.
 
-Pure. Each function returns the words in their order, and raises CommandError for bytes that are no such form.
-The lengths behind (listpack) or before (ziplist) each entry, which Redis needs to go backwards, are skipped
-by their size.
+Pure. Each decoder returns the entries in order, with integers as decimal strings, and raises CommandError for
+malformed input. The length fields for backward traversal (after each listpack entry, before each ziplist
+entry) are skipped without validation.
 
-Source: the comments of Redis's `listpack.c`, `ziplist.c` and `intset.c`.
+Source: the comments in Redis's `listpack.c`, `ziplist.c` and `intset.c`.
 """
 
 from __future__ import annotations
@@ -16,10 +16,10 @@ from resplock.redis.payloads import DAMAGED, Reader
 
 
 class _Packed(Reader):
-    """Reads one of these forms. Numbers are little-endian, unless said otherwise."""
+    """A `Reader` with the little-endian integers of the compact encodings."""
 
     def signed(self, size: int) -> bytes:
-        """Return the words for an integer of so many bytes."""
+        """Read a signed integer of `size` bytes, and return it as a decimal string."""
         return b"%d" % int.from_bytes(self.take(size), "little", signed=True)
 
     def unsigned(self, size: int) -> int:
@@ -30,7 +30,7 @@ _END: Final = 0xFF
 
 
 def in_listpack(packed: bytes) -> list[bytes]:
-    """Return the words of a listpack: its length, their number, entries, and an end."""
+    """Decode a listpack. Layout: total bytes, entry count, entries, terminator."""
     reader, words = _Packed(packed), []
     if reader.unsigned(4) != len(packed):
         raise CommandError(DAMAGED)
@@ -41,7 +41,7 @@ def in_listpack(packed: bytes) -> list[bytes]:
 
 
 def _listpack_word(reader: _Packed, first: int) -> bytes:
-    """Read an entry whose first byte tells its form, and the length behind it."""
+    """Read the entry whose encoding byte is `first`, and skip its trailing length field."""
     size = 1
     if first < 0x80:
         word = b"%d" % first
@@ -69,7 +69,7 @@ _LISTPACK_INTEGERS: Final = {0xF1: 2, 0xF2: 3, 0xF3: 4, 0xF4: 8}
 
 
 def in_ziplist(packed: bytes) -> list[bytes]:
-    """Return the words of a ziplist: its length, where the last entry is, their number, entries, an end."""
+    """Decode a ziplist. Layout: total bytes, offset of the last entry, entry count, entries, terminator."""
     reader, words = _Packed(packed), []
     if reader.unsigned(4) != len(packed):
         raise CommandError(DAMAGED)
@@ -82,7 +82,7 @@ def in_ziplist(packed: bytes) -> list[bytes]:
 
 
 def _ziplist_word(reader: _Packed, first: int) -> bytes:
-    """Read an entry whose first byte tells its form."""
+    """Read the entry whose encoding byte is `first`."""
     if first < 0x40:
         return reader.take(first)
     if first < 0x80:
@@ -100,7 +100,7 @@ _ZIPLIST_INTEGERS: Final = {0xC0: 2, 0xD0: 4, 0xE0: 8, 0xF0: 3, 0xFE: 1}
 
 
 def in_intset(packed: bytes) -> list[bytes]:
-    """Return the words of an intset: the size of its integers, their number, and the integers."""
+    """Decode an intset. Layout: bytes per integer, count, integers."""
     reader = _Packed(packed)
     size, count = reader.unsigned(4), reader.unsigned(4)
     if size not in (2, 4, 8) or len(packed) != 8 + size * count:

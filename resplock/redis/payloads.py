@@ -1,10 +1,11 @@
-"""The format of DUMP and RESTORE: a value as in Redis's RDB files, with a version and a checksum.
+"""The DUMP and RESTORE payload format: an RDB-encoded body, followed by the RDB version and a CRC-64.
 
-Pure. Redis reads what is written here, and this module reads all forms in which Redis writes strings: plain,
-compressed, or as a small integer. `values` knows what the strings of each type of key mean. Source:
-https://rdb.fnordig.de/file_format.html and Redis's `rdb.c`.
+Pure. Redis can read the payloads written here, and this module reads all of Redis's string encodings: raw,
+LZF-compressed and integer. The `values` module builds the data types from these strings.
 
-No library is used: those for RDB read whole files, and few of those for checksums have Redis's.
+No library is used, because RDB libraries read only whole files, and few checksum libraries have Redis's CRC.
+
+Sources: https://rdb.fnordig.de/file_format.html and Redis's `rdb.c`.
 """
 
 from __future__ import annotations
@@ -16,25 +17,25 @@ from resplock.errors import CommandError
 from resplock.limits import ARGUMENT_BYTES_MAX, COLLECTION_BYTES_MAX
 
 STRING: Final = 0
-"""The first byte of a string key's value."""
+"""The RDB type byte of a string value."""
 FUNCTIONS: Final = 0xF5
-"""The first byte of each library of functions."""
+"""The RDB opcode that precedes each function library."""
 _VERSION: Final = 10
-"""The RDB version of Redis 7.0. Each release of Redis also reads the earlier ones."""
+"""The RDB version of Redis 7.0. Later Redis releases can also read it."""
 _VERSION_BYTES = 2
 _CHECKSUM_BYTES = 8
 DAMAGED: Final = "Bad data format"
-"""Redis's error for a body that makes no sense."""
+"""Redis's error message for a malformed body."""
 
 
 def seal(kind: int, values: list[bytes]) -> bytes:
-    """Return a payload with these strings, each after its kind."""
+    """Build a payload from strings, each preceded by the type byte `kind`."""
     parts = [b"%c\x80%b%b" % (kind, len(value).to_bytes(4, "big"), value) for value in values]
     return sealed(b"".join(parts))
 
 
 def unseal(kind: int, payload: bytes) -> list[bytes]:
-    """Return the strings of a payload. All must be of this kind. Raises CommandError."""
+    """Return the strings in a payload, which must all have the type byte `kind`. Raises CommandError."""
     reader = Reader(opened(payload))
     values = []
     while not reader.is_at_end:
@@ -45,13 +46,13 @@ def unseal(kind: int, payload: bytes) -> list[bytes]:
 
 
 def sealed(body: bytes) -> bytes:
-    """Return a body with its version and checksum."""
+    """Append the RDB version and the checksum to a body."""
     body += _VERSION.to_bytes(_VERSION_BYTES, "little")
     return body + checksum_of(body).to_bytes(_CHECKSUM_BYTES, "little")
 
 
 def opened(payload: bytes) -> bytes:
-    """Return the body of a payload. Raises CommandError if its checksum is wrong."""
+    """Verify the checksum of a payload and return its body. Raises CommandError on a mismatch."""
     body, checksum = payload[:-_CHECKSUM_BYTES], payload[-_CHECKSUM_BYTES:]
     if len(body) < _VERSION_BYTES or checksum_of(body) != int.from_bytes(checksum, "little"):
         raise CommandError("DUMP payload version or checksum are wrong")
@@ -59,17 +60,17 @@ def opened(payload: bytes) -> bytes:
 
 
 def written(value: bytes) -> bytes:
-    """Return a string after its length."""
+    """Encode a string with its length prefix."""
     return written_length(len(value)) + value
 
 
 def written_length(length: int) -> bytes:
-    """Return a length in its shortest form, or in the one with 4 bytes."""
+    """Encode a length: in one byte if it is below 64, otherwise in the 32-bit encoding."""
     return bytes([length]) if length < 64 else b"\x80" + length.to_bytes(4, "big")
 
 
 class Reader:
-    """Reads a body from its beginning to its end. All methods raise CommandError."""
+    """A sequential reader for an RDB body. All read methods raise CommandError on malformed input."""
 
     def __init__(self, body: bytes) -> None:
         self._body = body
@@ -81,18 +82,18 @@ class Reader:
         return self._at == len(self._body)
 
     def take(self, count: int) -> bytes:
-        """Return the next bytes."""
+        """Read `count` bytes."""
         begin, self._at = self._at, self._at + count
         if self._at > len(self._body):
             raise CommandError(DAMAGED)
         return self._body[begin : self._at]
 
     def number(self, size: int) -> int:
-        """Return a number of so many bytes."""
+        """Read a big-endian unsigned integer of `size` bytes."""
         return int.from_bytes(self.take(size), "big")
 
     def string(self, most: int = ARGUMENT_BYTES_MAX) -> bytes:
-        """Return a string in any of its forms, of at most so many bytes if it is compressed."""
+        """Read a string in any encoding. A compressed string may expand to at most `most` bytes."""
         first = self.number(1)
         if first < _SPECIAL:
             return self.take(self._length_from(first))
@@ -108,7 +109,7 @@ class Reader:
         return _unpacked(self.take(packed), length)
 
     def length(self) -> int:
-        """Return a length, which has 6 or 14 bits, or 4 or 8 more bytes."""
+        """Read a length in the 6-, 14-, 32- or 64-bit encoding."""
         return self._length_from(self.number(1))
 
     def _length_from(self, first: int) -> int:
@@ -125,7 +126,7 @@ class Reader:
 
 TOO_LONG: Final = "string exceeds maximum allowed size (proto-max-bulk-len)"
 UNPACKED_BYTES_MAX: Final = 2 * COLLECTION_BYTES_MAX
-"""The bytes of all compressed strings of a body: more than the largest key with elements takes."""
+"""The limit on the total decompressed size of a body's strings. It exceeds the largest allowed collection."""
 
 
 _SPECIAL: Final = 0xC0
@@ -134,7 +135,7 @@ _LONG: Final = {0x80: 4, 0x81: 8}
 
 
 def _unpacked(packed: bytes, length: int) -> bytes:
-    """Decompress LZF, which consists of literal bytes and repetitions of earlier ones."""
+    """Decompress LZF data (literal runs and back-references) to exactly `length` bytes."""
     found = bytearray()
     source = iter(packed)
     try:
@@ -158,7 +159,7 @@ def _unpacked(packed: bytes, length: int) -> bytes:
     return bytes(found)
 
 
-# --- the checksum --------------------------------------------------------------------------------
+# --- checksum ------------------------------------------------------------------------------------
 
 _POLYNOMIAL: Final = 0x95AC9329AC4BC9B5  # CRC-64/REDIS, reflected
 
@@ -175,7 +176,7 @@ _TABLE: Final = tuple(_table())
 
 
 def checksum_of(body: bytes) -> int:
-    """Return the CRC-64 of a body, at 0.1 microseconds per byte."""
+    """Return the CRC-64 of a body. Takes about 0.1 microseconds per byte."""
     checksum = 0
     for byte in body:
         checksum = _TABLE[(checksum ^ byte) & 0xFF] ^ (checksum >> 8)

@@ -1,8 +1,6 @@
-"""Redis's commands that move members between sets, and that combine sets and sorted sets: from their words to
-an Operation or a Query.
+"""Argument parsers for SMOVE, and for unions, intersections and differences of sets and sorted sets.
 
-Pure. Clients reach it through the command table, and scripts from within `apply`, so that both mean the same.
-The errors are Redis's, word for word.
+Pure. Shared by clients and scripts. Error messages match Redis exactly.
 
 Source: https://redis.io/docs/latest/commands
 """
@@ -63,7 +61,7 @@ def _count_members(argv: list[bytes], db: int) -> CountCommon:
 
 
 def _counted(argv: list[bytes], at: int, db: int) -> tuple[tuple[LockName, ...], list[bytes]]:
-    """Return the keys behind their number, which is at this position, and the words after them."""
+    """Parse `numkeys key [key ...]`, starting at `argv[at]`. Return the keys and the remaining arguments."""
     count = integer(argv[at])
     if count < 1:
         command = argv[0].decode().lower()
@@ -75,7 +73,7 @@ def _counted(argv: list[bytes], at: int, db: int) -> tuple[tuple[LockName, ...],
 
 
 def _weighing(words: list[bytes], keys: int, allowed: bytes) -> tuple[Weighing, bool]:
-    """Read the options WEIGHTS, AGGREGATE and WITHSCORES, as far as they are allowed."""
+    """Parse WEIGHTS, AGGREGATE and WITHSCORES, and reject options that are not in `allowed`."""
     weights: tuple[float, ...] = ()
     aggregate, with_scores = "SUM", False
     at = 0
@@ -160,4 +158,4 @@ GRAMMARS: Final[dict[bytes, Grammar]] = {
         Grammar("ZINTERCARD", -3, _count_scored),
     )
 }
-"""By the command's name in capitals."""
+"""Grammars by upper-case command name."""

@@ -1,7 +1,6 @@
-"""Redis's commands on sorted sets: from their words to an Operation or a Query.
+"""Argument parsers for the sorted set commands.
 
-Pure. Clients reach it through the command table, and scripts from within `apply`, so that both mean the same.
-The errors are Redis's, word for word.
+Pure. Shared by clients and scripts. Error messages match Redis exactly.
 
 Source: https://redis.io/docs/latest/commands
 """
@@ -53,15 +52,15 @@ _HEXADECIMAL: Final = re.compile(
     rb"[+-]?0x(?:[0-9a-f]+\.?[0-9a-f]*|\.[0-9a-f]+)(?:p[+-]?[0-9]+)?", re.IGNORECASE
 )
 _NOT_ZERO: Final = re.compile(rb"[+-]?(?:0x[0.]*[1-9a-f]|[0.]*[1-9])", re.IGNORECASE)
-"""Matches a number if a digit before its exponent is not 0."""
+"""Matches a number that has a nonzero digit before its exponent."""
 _FLOAT_BYTES_MAX: Final = 512
-"""Longer than the largest double in full."""
+"""The length limit for a number. The largest double fits, even without an exponent."""
 _NOT_A_SCORE: Final = "value is not a valid float"
 _NOT_A_BOUND: Final = "min or max is not a float"
 
 
 def _number_in(raw: bytes) -> float:
-    """Read a number as C's strtod does: also a hexadecimal one, and infinite if it is too large."""
+    """Parse a decimal or hexadecimal number as C's strtod does. Overflow yields infinity."""
     if len(raw) <= _FLOAT_BYTES_MAX:
         if _FLOAT.fullmatch(raw):
             return float(raw)
@@ -74,7 +73,7 @@ def _number_in(raw: bytes) -> float:
 
 
 def score_of(raw: bytes) -> float:
-    """Return a score. Raises CommandError, also for numbers that are too large or too near to 0."""
+    """Parse a score. Raises CommandError if it is malformed, overflows, or underflows to 0."""
     number = _number_in(raw)
     if math.isinf(number) and b"n" not in raw and b"N" not in raw:
         raise CommandError(_NOT_A_SCORE)
@@ -84,13 +83,13 @@ def score_of(raw: bytes) -> float:
 
 
 def _bound_of(raw: bytes) -> float:
-    """Return a bound, which may have spaces before it. Nothing is 0, and too large is infinite."""
+    """Parse a score bound. Leading whitespace is ignored, empty means 0, and overflow yields infinity."""
     number = raw.lstrip()
     return _number_in(number) if number else 0.0
 
 
 def decimal_score_of(raw: bytes) -> float:
-    """Return a decimal number, infinite if it is too large. Raises CommandError."""
+    """Parse a decimal (not hexadecimal) number. Overflow yields infinity. Raises CommandError."""
     if len(raw) <= _FLOAT_BYTES_MAX and _FLOAT.fullmatch(raw):
         return float(raw)
     raise CommandError(_NOT_A_SCORE)
@@ -105,7 +104,7 @@ def _bound(raw: bytes) -> Bound:
 
 
 def _name_bound(raw: bytes, *, is_first: bool) -> NameBound:
-    """Return the end of a range of members: `[member`, `(member`, or `-` and `+` for the outermost ones."""
+    """Parse a lexicographic range bound: `[member`, `(member`, `-` or `+`."""
     if raw in (b"-", b"+"):
         return NameBound(None, is_open=(raw == b"+") is is_first)
     if raw[:1] not in (b"[", b"("):
@@ -225,7 +224,7 @@ def _range(
     takes_all: bool = False,
     takes_scores: bool = True,
 ) -> Callable[[list[bytes], int], GetByRank | GetByScore | GetByName]:
-    """Return the reader of ZRANGE, which takes all options, or of one of its older forms."""
+    """Return the parser for ZRANGE (`takes_all`), or for an older variant such as ZRANGEBYSCORE."""
 
     def parse(argv: list[bytes], db: int) -> GetByRank | GetByScore | GetByName:
         name, first, last = lock_of(argv[1], db), argv[2], argv[3]
@@ -306,4 +305,4 @@ GRAMMARS: Final[dict[bytes, Grammar]] = {
         Grammar("ZRANDMEMBER", -2, draw("zset", b"WITHSCORES")),
     )
 }
-"""By the command's name in capitals."""
+"""Grammars by upper-case command name."""

@@ -1,7 +1,6 @@
-"""SORT and SORT_RO: from their words to an Operation or a Query, and the patterns in them.
+"""Argument parsers for SORT and SORT_RO, including their BY and GET patterns.
 
-Pure. Clients reach it through the command table, and scripts from within `apply`, so that both mean the same.
-The errors are Redis's, word for word.
+Pure. Shared by clients and scripts. Error messages match Redis exactly.
 
 Source: https://redis.io/docs/latest/commands/sort
 """
@@ -21,7 +20,7 @@ ELEMENT: Final = b"#"
 
 
 class Pattern(NamedTuple):
-    """The name of a key around an element, and the field that is meant if the key is a hash."""
+    """A BY or GET pattern: `before*after->field`. `field` is empty unless it names a hash field."""
 
     before: bytes
     after: bytes
@@ -29,7 +28,7 @@ class Pattern(NamedTuple):
 
 
 def pattern_in(words: bytes) -> Pattern | None:
-    """Return the parts of a pattern; None if it has no place for an element."""
+    """Split a pattern into its parts. Return None if it has no `*`."""
     before, star, after = words.partition(b"*")
     if not star:
         return None
@@ -38,14 +37,14 @@ def pattern_in(words: bytes) -> Pattern | None:
 
 
 def denial(asked: SortElements | GetSorted) -> str:
-    """Return the error for a user who may not read all keys; empty if that is not needed."""
+    """Return the ACL error for a user without read access to all keys; empty if the SORT does not need it."""
     query = asked.query if isinstance(asked, SortElements) else asked
     option = "BY" if b"*" in (query.by_pattern or b"") else "GET" if query.get_patterns else ""
     return f"{option} option of SORT denied due to insufficient ACL permissions." if option else ""
 
 
 def _read(argv: list[bytes], db: int, *, may_store: bool) -> tuple[GetSorted, LockName | None]:
-    """Return what a command asks for, and the key that gets the result."""
+    """Parse the arguments. Return the query, and the STORE destination if there is one."""
     by: bytes | None = None
     target: LockName | None = None
     gets: list[bytes] = []
@@ -92,4 +91,4 @@ GRAMMARS: Final[dict[bytes, Grammar]] = {
     grammar.name.encode(): grammar
     for grammar in (Grammar("SORT", -2, _sort), Grammar("SORT_RO", -2, _get_sorted))
 }
-"""By the command's name in capitals."""
+"""Grammars by upper-case command name."""

@@ -1,7 +1,6 @@
-"""Redis's commands on string keys: from their arguments to an Operation or a Query.
+"""Argument parsers for the string and generic key commands, and helpers for the other parsers.
 
-Pure. Clients reach it through the command table, and scripts from within `apply`, so that a command means the
-same for both. The errors are Redis's, word for word, because clients compare them.
+Pure. Shared by clients and scripts. Error messages match Redis exactly, because clients compare them.
 
 Sources: https://redis.io/docs/latest/commands; `DELIFEQ` is from Valkey, `DELEX` from Redis 8.4.
 """
@@ -56,7 +55,7 @@ Parse: TypeAlias = Callable[[list[bytes], int], Operation | Query]
 
 
 class Grammar:
-    """The arity of one command, as Redis counts it, and a function that reads its arguments."""
+    """A command's arity and argument parser. As in Redis, arity counts the name, and -N means at least N."""
 
     __slots__ = ("_parse", "arity", "name")
 
@@ -66,18 +65,18 @@ class Grammar:
         self._parse = parse
 
     def bind(self, argv: list[bytes], db: int) -> Operation | Query:
-        """Return the operation or query that the arguments ask for. `db` is 0 to 15. Raises CommandError."""
+        """Parse a command into an operation or query. `db` is 0 to 15. Raises CommandError."""
         count, arity = len(argv), self.arity
         if count != arity if arity > 0 else count < -arity:
             raise wrong_arity(self.name)
         return self._parse(argv, db)
 
 
-# --- words ---------------------------------------------------------------------------------------
+# --- arguments -----------------------------------------------------------------------------------
 
 
 def integer(raw: bytes) -> int:
-    """Return a 64-bit integer, read as Redis does (string2ll): without plus sign, spaces or leading zeros."""
+    """Parse a 64-bit integer like Redis's string2ll: no plus sign, whitespace or leading zeros."""
     digits = raw.removeprefix(b"-")
     if len(raw) <= _INTEGER_BYTES_MAX and digits.isdigit() and (digits[0] != _ZERO or raw == b"0"):
         number = int(raw)
@@ -87,7 +86,7 @@ def integer(raw: bytes) -> int:
 
 
 def integer_from(raw: bytes, least: int, error: str = "") -> int:
-    """Return an integer of at least `least`. `error` is Redis's text for anything else, if there is one."""
+    """Parse an integer of at least `least`. A nonempty `error` replaces the default error messages."""
     try:
         number = integer(raw)
     except CommandError as wrong:
@@ -103,10 +102,10 @@ _ZERO = ord("0")
 
 
 def decimal(raw: bytes) -> Decimal:
-    """Return a decimal number with at most 34 digits and 400 zeros. Raises CommandError, also for infinity.
+    """Parse a decimal number, rounded to 34 digits. Raises CommandError, also for infinity or 1e401 and up.
 
-    Redis uses the machine's floats. These decimals give the same sums on every replica. They differ from
-    Redis's only where a float is not exact, which may change the seventeenth digit.
+    Redis uses the platform's floating point, whereas decimal arithmetic gives the same sums on every replica.
+    The results differ only where a float is inexact, which may change the 17th digit.
     """
     if len(raw) < _DECIMAL_BYTES_MAX and _DECIMAL.fullmatch(raw):
         try:
@@ -119,18 +118,19 @@ def decimal(raw: bytes) -> Decimal:
 
 
 DECIMALS: Final = Context(prec=34, rounding=ROUND_HALF_EVEN, Emin=-400, Emax=400)
-"""The arithmetic of INCRBYFLOAT, the same on every machine. Numbers that no double can hold are errors, so a
-sum is never longer than an owner may be, and answers need no limit of their own."""
+"""The platform-independent arithmetic context for INCRBYFLOAT. The exponent range covers every double, and
+keeps a result shorter than the maximum owner length, so these replies need no size limit of their own.
+"""
 _DECIMAL: Final = re.compile(rb"[+-]?(?:[0-9]+\.?[0-9]*|\.[0-9]+)(?:[eE][+-]?[0-9]+)?")
 _DECIMAL_BYTES_MAX = 512
-"""A limit on the work, because a script may add a thousand numbers."""
+"""Bounds the parsing time, because one script may add a thousand numbers."""
 _INFINITY: Final = re.compile(rb"[+-]?inf(?:inity)?", re.IGNORECASE)
 INFINITE: Final = "increment would produce NaN or Infinity"
-"""Redis's error for such a sum."""
+"""Redis's error message for a result that is not finite."""
 
 
 def lock_of(key: bytes, db: int) -> LockName:
-    """Return the name of the lock for a key. Raises CommandError if the key is empty or too long."""
+    """Return the `LockName` of a key in a database. Raises LimitReached if the key is empty or too long."""
     if not 1 <= len(key) <= KEY_BYTES_MAX:
         raise LimitReached(f"key must be 1 to {KEY_BYTES_MAX} bytes, got {len(key)}")
     return LockName(DB_PREFIXES[db] + key)
@@ -141,7 +141,7 @@ def _names(argv: list[bytes], db: int) -> tuple[LockName, ...]:
 
 
 def _value(value: bytes) -> bytes:
-    """Check the length of a value: clients cannot send a longer one, but scripts can build it."""
+    """Check the length of a value. Clients cannot send an oversized value, but scripts can build one."""
     if len(value) > ARGUMENT_BYTES_MAX:
         raise LimitReached(TOO_LONG)
     return value
@@ -160,7 +160,6 @@ def wrong_arity(command: str) -> CommandError:
 
 
 def syntax_error() -> CommandError:
-    """Return Redis's syntax error."""
     return CommandError("syntax error")
 
 
@@ -169,18 +168,21 @@ def _invalid_expiry(argv: list[bytes]) -> CommandError:
     return CommandError(f"invalid expire time in '{command}' command")
 
 
-# --- SET and its relatives -----------------------------------------------------------------------
+# --- SET and its variants ------------------------------------------------------------------------
 
 _MS_BY_UNIT: Final = {b"EX": 1000, b"PX": 1, b"EXAT": 1000, b"PXAT": 1}
 
 
 class _Options:
-    """The options of SET and GETEX, in any order, possibly repeated."""
+    """The parsed options of SET or GETEX. Options may come in any order and may be repeated."""
 
     __slots__ = ("amount", "end", "others")
 
     def __init__(self, words: list[bytes], allowed: frozenset[bytes]) -> None:
-        """allowed: the options that take no amount. Raises the syntax error; amounts are checked later."""
+        """Parse the options, or raise a syntax error. The expiry amount is validated later, by `times`.
+
+        allowed: the accepted options that take no argument.
+        """
         self.end = b""  # EX, PX, EXAT, PXAT, KEEPTTL or PERSIST
         self.amount = b""
         self.others: set[bytes] = set()
@@ -200,7 +202,7 @@ class _Options:
             raise syntax_error()
 
     def times(self, argv: list[bytes]) -> tuple[int, int]:
-        """Return `ttl_ms` and `at_ms` of the operation; (0, 0) if there is no expiry."""
+        """Return the operation's (`ttl_ms`, `at_ms`), or (0, 0) for no expiry."""
         if not self.end or self.end in _ENDS:
             return (KEEP_TTL if self.end == b"KEEPTTL" else 0), 0
         ms = _lifetime(argv, self.amount, _MS_BY_UNIT[self.end])
@@ -232,7 +234,7 @@ def _set(argv: list[bytes], db: int) -> SetString | SetIf:
 
 
 def _set_if(name: LockName, value: bytes, words: list[bytes], error: CommandError) -> SetIf:
-    """Read a SET with IFEQ or IFNE. Raises `error`, the reason why it is no other SET, if it has neither."""
+    """Parse a SET with IFEQ or IFNE. If it has neither, raise `error`, the failure to parse a plain SET."""
     for position, word in enumerate(words[:-1]):
         if (comparison := word.upper()) in (b"IFEQ", b"IFNE"):
             others = words[:position] + words[position + 2 :]
@@ -249,7 +251,7 @@ _REMEMBERED_WORDS_MAX = 8
 
 @lru_cache(maxsize=512)
 def _set_options(*words: bytes) -> tuple[int, str, int, bool]:
-    """Return `ttl_ms`, `condition`, `at_ms` and `gives_old` of a SET.
+    """Parse the options of SET into (`ttl_ms`, `condition`, `at_ms`, `gives_old`).
 
     Cached, because clients repeat the same options.
     """
@@ -280,7 +282,7 @@ def _getdel(argv: list[bytes], db: int) -> GetDelete:
 
 
 def _getex(argv: list[bytes], db: int) -> GetExpire:
-    """Read GETEX. As in Redis, an invalid amount is an error only if the key exists."""
+    """Parse GETEX. As in Redis, an invalid expiry is an error only if the key exists."""
     name, options = lock_of(argv[1], db), _Options(argv[2:], _OF_GETEX)
     if not options.end:
         return GetExpire(name)
@@ -356,7 +358,7 @@ def _delex(argv: list[bytes], db: int) -> Delete | DeleteIf:
     return DeleteIf(name, argv[3], condition == b"IFEQ")
 
 
-# --- other names ---------------------------------------------------------------------------------
+# --- RENAME, COPY and MOVE -----------------------------------------------------------------------
 
 
 def _rename(if_absent: bool) -> Parse:
@@ -395,7 +397,7 @@ def _two(name: LockName, other: LockName) -> tuple[LockName, LockName]:
     return name, other
 
 
-# --- as Redis's files have them ------------------------------------------------------------------
+# --- DUMP and RESTORE ----------------------------------------------------------------------------
 
 
 def _dump(argv: list[bytes], db: int) -> DumpString:
@@ -425,11 +427,10 @@ def _restore(argv: list[bytes], db: int) -> Restore | RestoreElements:
 
 
 _USES: Final = {b"IDLETIME": INTEGER_MAX, b"FREQ": 255}
-"""Options of RESTORE about how recently or how often a key was used, with their largest values. They are
-ignored."""
+"""The eviction options of RESTORE, with their maximum values. They are validated and then ignored."""
 
 
-# --- when they end -------------------------------------------------------------------------------
+# --- expiry --------------------------------------------------------------------------------------
 
 _CONDITIONS: Final = {b"NX": "NX", b"XX": "XX", b"GT": "GT", b"LT": "LT"}
 
@@ -469,7 +470,7 @@ def _ttl(unit_ms: int, is_unix: bool) -> Parse:
     return lambda argv, db: GetTtl(lock_of(argv[1], db), unit_ms, is_unix)
 
 
-# --- looking -------------------------------------------------------------------------------------
+# --- reading -------------------------------------------------------------------------------------
 
 
 def _get(argv: list[bytes], db: int) -> GetString:
@@ -563,4 +564,4 @@ GRAMMARS: Final[dict[bytes, Grammar]] = {
         Grammar("PEXPIRETIME", 2, _ttl(1, is_unix=True)),
     )
 }
-"""The grammar of each command, by its name in capitals."""
+"""Grammars by upper-case command name."""

@@ -1,10 +1,10 @@
-"""Redis commands that resplock does not support and will not support, with the reasons.
+"""Redis commands that resplock deliberately does not support, with the reasons.
 
-Pure, and only data. A client that calls one gets the reason, and a pointer to the reference, which lists
-them. The reason comes after Redis's own text for an unknown command, because libraries look for that text to
-find out what a server can do.
+Pure. The error reply gives the reason and points to the command reference. It starts with Redis's own
+"unknown command" text, because libraries match that text to detect a server's capabilities.
 
-The replies to scripts are part of what `apply` computes: every release must give the same text.
+The errors returned to scripts are part of the result of `apply`, so their text must never change between
+releases.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ REFERENCE: Final = "docs/reference.md"
 
 
 class Kind(msgspec.Struct, frozen=True):
-    """Commands that are unsupported for one reason. The reason completes a sentence: "resplock ..."."""
+    """A group of commands that are unsupported for the same reason. `why` completes "resplock ..."."""
 
     why: str
     names: tuple[str, ...]
@@ -71,12 +71,12 @@ KINDS: Final = (
 )
 
 WHY: Final = {name.encode(): kind.why for kind in KINDS for name in kind.names}
-"""The reason by the command's name in capitals; a subcommand follows its container's name."""
+"""Reasons by upper-case command name. A subcommand's key includes its container: "MODULE LOAD"."""
 
 
 NOT_ALLOWED_IN_SCRIPTS: Final = b"This Redis command is not allowed from script"
 IN_SCRIPTS_SINCE_0_5: Final = (b"SELECT", b"DBSIZE", b"ECHO", b"LCS", b"MOVE", b"PING")
-"""The commands that get NOT_ALLOWED_IN_SCRIPTS only below feature level RELEASE_0_5."""
+"""Commands that scripts can call only from feature level RELEASE_0_5 on."""
 
 _WHY_NOT_IN_SCRIPTS: Final = (
     WHY
@@ -87,7 +87,7 @@ _WHY_NOT_IN_SCRIPTS: Final = (
         "does not wait for the elements of lists or sorted sets",
     )
 )
-"""As `WHY`, with the texts that scripts got so far. Clients can call some of these commands now."""
+"""`WHY`, plus the reasons that earlier releases gave to scripts. Some of these commands are supported now."""
 _WITHOUT_ELEMENTS: Final = {
     name: why
     for why, names in (
@@ -127,11 +127,11 @@ _WITHOUT_ELEMENTS: Final = {
     )
     for name in names.split()
 } | dict.fromkeys((b"PUBLISH", b"SPUBLISH"), "publishes what happens to locks, and nothing else")
-"""What scripts are told at the feature level of release 0.1.0, as far as it differs."""
+"""Overrides of `_WHY_NOT_IN_SCRIPTS` for the feature level of release 0.1.0, which has no collections."""
 
 
 def explanation(command: bytes, subcommand: bytes = b"") -> str:
-    """Return why a client cannot call a command or subcommand of Redis, in brackets; empty for others."""
+    """Return the reason, in parentheses, why a command is unsupported; empty if it is not listed in `WHY`."""
     if b" " in command:
         return ""
     why = WHY.get((b"%b %b" % (command, subcommand) if subcommand else command).upper())
@@ -139,7 +139,7 @@ def explanation(command: bytes, subcommand: bytes = b"") -> str:
 
 
 def refusal(command: bytes, level: int = levels.NEWEST) -> str | None:
-    """Return why a script cannot call a command at a feature level; None if Redis does not have it either."""
+    """Return why a script cannot call a command at a feature level, or None if no reason is listed."""
     name = command.upper()
     why = _WHY_NOT_IN_SCRIPTS.get(name)
     if level < levels.RELEASE_0_3:

@@ -1,7 +1,7 @@
-"""The values of keys of all types in the format of DUMP and RESTORE.
+"""The RDB encoding of each data type, for DUMP and RESTORE.
 
-Pure. What is written here are the plain forms, which every Redis since 4.0 reads and makes compact again. All
-forms are read that Redis has written since 3.2: plain, or packed when a key has few elements.
+Pure. DUMP writes only the plain encodings, which Redis 4.0 and later can read and convert to compact ones.
+RESTORE reads every plain or compact encoding of these types that Redis has written since 3.2.
 
 Source: `rdbLoadObject` in Redis's `rdb.c`.
 """
@@ -31,7 +31,7 @@ from resplock.redis.payloads import (
 
 
 class Value(NamedTuple):
-    """The value of a key. Its words are those of RestoreElements, or the one string."""
+    """A decoded value. `words` is a single string, or the elements as in `RestoreElements.words`."""
 
     kind: CollectionType | Literal["string"]
     words: tuple[bytes, ...]
@@ -41,7 +41,7 @@ class Value(NamedTuple):
 _LIST, _SET, _OLD_SORTED_SET, _HASH, _SORTED_SET = 1, 2, 3, 4, 5
 _QUICKLIST, _QUICKLIST_2 = 14, 18
 _PLAIN, _PACKED = 1, 2
-"""The forms of a part of a quicklist."""
+"""The container types of a quicklist node."""
 _PACKED_FORMS: Final[dict[int, tuple[CollectionType, Callable[[bytes], list[bytes]]]]] = {
     10: ("list", in_ziplist),
     11: ("set", in_intset),
@@ -57,20 +57,20 @@ Scored: TypeAlias = Iterable[tuple[bytes, float]]
 
 
 def dump_words(kind: CollectionType, words: Iterable[bytes], count: int) -> bytes:
-    """Return the payload of a list, a set or a hash with so many elements."""
+    """Return the DUMP payload of a list, set or hash with `count` elements."""
     head = bytes([_WRITTEN_AS[kind]]) + written_length(count)
     return sealed(head + b"".join(map(written, words)))
 
 
 def dump_scores(pairs: Scored, count: int) -> bytes:
-    """Return the payload of a sorted set with so many members."""
+    """Return the DUMP payload of a sorted set with `count` members."""
     head = bytes([_SORTED_SET]) + written_length(count)
     parts = [written(member) + struct.pack("<d", score) for member, score in pairs]
     return sealed(head + b"".join(parts))
 
 
 def value_in(payload: bytes) -> Value:
-    """Return the value that a payload has. Raises CommandError."""
+    """Decode and validate a RESTORE payload. Raises CommandError."""
     reader = Reader(opened(payload))
     value = _value(reader, reader.number(1))
     if not reader.is_at_end or not value.words:
@@ -92,7 +92,7 @@ def _value(reader: Reader, form: int) -> Value:
     if form in (_QUICKLIST, _QUICKLIST_2):
         return Value("list", tuple(_quicklist(reader, form)))
     if not _LIST <= form <= _SORTED_SET:
-        raise CommandError(DAMAGED)  # a stream, or a type of a module
+        raise CommandError(DAMAGED)  # a stream or a module type
     count = reader.length()
     if count > ELEMENTS_MAX:
         raise CommandError(f"a key has at most {ELEMENTS_MAX} elements")
@@ -105,7 +105,7 @@ def _value(reader: Reader, form: int) -> Value:
 
 
 def _quicklist(reader: Reader, form: int) -> list[bytes]:
-    """Read the parts of a long list: each is packed, or in the newer form perhaps a single item."""
+    """Read a quicklist. Each node is a ziplist or, in version 2, a listpack or a single plain item."""
     items: list[bytes] = []
     for _ in range(reader.length()):
         shape = reader.length() if form == _QUICKLIST_2 else _PACKED
@@ -120,7 +120,7 @@ def _quicklist(reader: Reader, form: int) -> list[bytes]:
 
 
 def _paired(kind: CollectionType, words: list[bytes]) -> Value:
-    """Return the value of words that were packed, where scores are words as well."""
+    """Build a value from the entries of a compact encoding, in which scores are strings too."""
     if kind in ("list", "set"):
         return Value(kind, tuple(words))
     if len(words) % 2:
