@@ -1,20 +1,24 @@
-"""An interpreter for the Lua scripts of lock libraries: a subset of Lua 5.1 with fixed limits.
+"""A deterministic interpreter for the subset of Lua 5.1 that lock libraries use.
 
-Scripts run inside `apply` on every replica, so they must be deterministic: they have no access to time,
-randomness or addresses, and end after a fixed number of steps and bytes. A script that uses an
-unsupported feature is rejected when it is loaded, and the error names the feature. An embedded Lua offers
-neither property: coroutines and patterns escape its hooks, and one script that fills the memory ends the
-process, on every replica, and again when the log is replayed.
+Scripts run inside `apply` on every replica, so they have no access to the local clock, randomness or memory
+addresses, and they have fixed step and memory limits. A script that uses an unsupported feature is rejected
+at load time, with an error that names the feature. An embedded Lua guarantees neither determinism nor limits:
+coroutines and pattern matching escape its hooks, and a script that exhausts memory would crash every replica,
+and crash it again during log replay.
 
     lexer -> parser (scopes, syntax) -> compiler -> Program.run
 
-    shebang.py     a script's first line           values.py      how Lua's values compare and print
-    functions.py   the libraries of FUNCTION LOAD  library.py     the functions that scripts can call
-    shape.py       recognizes well-known scripts   run.py         the state and the limits of one run by
-                   what they do                 replies.py     conversion of replies to and from Lua
-    dialects.py    differences between releases    failures.py    the errors of scripts
+    shebang.py     the `#!lua` line
+    functions.py   function libraries (FUNCTION LOAD)
+    shape.py       fingerprints that identify well-known scripts
+    dialects.py    differences between releases
+    values.py      Lua values, comparison and formatting
+    library.py     the built-in functions
+    run.py         the state and budgets of one execution
+    replies.py     conversion between replies and Lua values
+    failures.py    script errors
 
-Pure. It knows nothing of commands and locks: `redis.call` is a callback.
+Pure. The package is independent of commands and locks: `redis.call` is a callback.
 """
 
 from resplock.script.dialects import Dialect

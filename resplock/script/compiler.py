@@ -1,10 +1,10 @@
-"""The compiler, which turns a syntax tree into Python functions.
+"""The compiler, which turns a syntax tree into Python closures.
 
-Pure. Each node becomes a function of a frame, where frame[0] is the Run and the other slots are
-variables. A block counts the steps of all its nodes when it begins, so that no repetition is free.
+Pure. Each node becomes a function of a frame: `frame[0]` is the `Run`, and the other slots hold variables. On
+entry, a block charges the steps of all its nodes, so every loop iteration costs steps.
 
-No function here uses another one that was defined beside it in the same function: in machine code they would
-refer to each other, and scripts that nobody needs any more would be left to the garbage collector.
+A nested function must not use a sibling defined in the same enclosing function. In the compiled (mypyc)
+build, the two would form a reference cycle, and only the garbage collector could free a discarded script.
 """
 
 from __future__ import annotations
@@ -34,22 +34,23 @@ Frame: TypeAlias = list[Any]
 Evaluate: TypeAlias = Callable[[Frame], Value]
 EvaluateAll: TypeAlias = Callable[[Frame], list[Value]]
 Execute: TypeAlias = Callable[[Frame], "list[Value] | None"]
-"""Runs a statement. None means to go on, BREAK to leave the loop, and any other value is
-returned from the function."""
+"""Executes a statement. The result is None to continue, BREAK to exit the loop, or else the return values of
+the Lua function.
+"""
 Store: TypeAlias = Callable[[Frame, Value], None]
 
 BREAK: Final[list[Value]] = []
 
 _CALL_FRAMES = 3
-"""The number of nested Python calls for one Lua call, besides those of the nodes inside."""
+"""The Python stack frames used by one Lua call, not counting those of the nodes in the function's body."""
 _FUNCTION_BYTES = 128
 _TABLE_BYTES = 64
 _COERCION_STEPS = 8
-"""The steps that an operator takes to convert strings to numbers."""
+"""The cost, in steps, of an operator's string-to-number coercion."""
 
 
 def compile_function(node: syntax.FunctionBody) -> Body:
-    """Compile the script itself, a function that captures no variables."""
+    """Compile the top-level function of a script, which has no upvalues."""
     return _instantiate(node, _block(node.body), [])
 
 
@@ -124,7 +125,7 @@ def _store_all(stores: list[Store], values: EvaluateAll) -> Execute:
 
 
 def _initialize(local: syntax.Local) -> Store:
-    """Return the function that sets a new variable. A captured one gets a new cell each time."""
+    """Return a function that initializes a new local. A captured local gets a fresh cell each time."""
     slot = local.slot
 
     def store(frame: Frame, value: Value) -> None:
@@ -176,9 +177,7 @@ def _assign_one(target: syntax.ReadLocal | syntax.Field, value: syntax.Expressio
 
 
 def _place(target: syntax.ReadLocal | syntax.Field) -> Callable[[Frame], Store]:
-    """Return a function that evaluates the target's operands, and returns the function that
-    stores a value there.
-    """
+    """Compile an assignment target. The result evaluates the target's operands and returns its setter."""
     if isinstance(target, syntax.ReadLocal):
         store = _reassign(target.local)
         return lambda frame: store
@@ -340,9 +339,7 @@ def _generic_for(node: syntax.GenericFor) -> Execute:
 
 
 def _values(nodes: list[syntax.Expression]) -> EvaluateAll:
-    """Return the function that evaluates a list of expressions. A call at the end contributes
-    all of its results.
-    """
+    """Compile an expression list. A call in the last position contributes all of its results."""
     if not nodes:
         return lambda frame: []
     last = nodes[-1]
@@ -405,9 +402,7 @@ def _read_global(name: str) -> Evaluate:
 
 
 def _library_field(node: syntax.Field) -> Evaluate | None:
-    """Return the constant for a field of the library such as `redis.call`, which never changes,
-    or None for other fields.
-    """
+    """Resolve a field of a read-only built-in table, such as `redis.call`, at compile time; else None."""
     if not (isinstance(node.of, syntax.ReadGlobal) and isinstance(node.key, syntax.Constant)):
         return None
     table = GLOBALS[node.of.name]
@@ -489,7 +484,7 @@ def _called(function: Function, run: Run, arguments: list[Value], line: int) -> 
 
 
 def _described(node: syntax.Expression, value: Value) -> bytes:
-    """Return the description of an operand for an error, as Lua 5.1 words it."""
+    """Describe an operand for an error message, in the wording of Lua 5.1."""
     kind = type_name(value)
     match node:
         case syntax.ReadLocal():
@@ -614,7 +609,7 @@ def _comparison(node: syntax.Binary) -> Evaluate:
 
 
 def _look_through(run: Run, text: bytes) -> None:
-    """Count the steps for comparing a long string."""
+    """Charge the steps for comparing a long string."""
     if len(text) > limits.SCRIPT_BYTES_COMPARED_PER_STEP:
         run.spend(len(text) // limits.SCRIPT_BYTES_COMPARED_PER_STEP)
 
@@ -702,7 +697,7 @@ def _constructor(node: syntax.Constructor) -> Evaluate:
 
 
 def _constructor_with_fields(node: syntax.Constructor) -> Evaluate:
-    """Compile a constructor that has fields. Items take precedence over fields with the same key."""
+    """Compile a table constructor with keyed fields. Positional items override fields with the same key."""
     line, last = node.line, node.parts[-1][1]
     parts = [
         (
@@ -749,7 +744,7 @@ def _function(node: syntax.FunctionBody) -> Evaluate:
 
 
 def _instantiate(node: syntax.FunctionBody, body: Execute, cells: list[tuple[int, Any]]) -> Body:
-    """Return a function together with the cells that it has captured."""
+    """Return a closure: the compiled body, bound to its captured cells."""
     size, depth = node.size, node.height + _CALL_FRAMES
     stores = [_initialize(parameter) for parameter in node.parameters]
 

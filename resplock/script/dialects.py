@@ -1,9 +1,9 @@
-"""Dialects: differences between releases in what scripts can do, and in their results.
+"""Dialects: the differences in script behavior between releases.
 
-Pure. The lock table runs each script in the dialect of the current feature level, so that all replicas
-compute the same result. After a restart, scripts that were loaded in an older dialect are compiled in the
-newest one. That is safe because a newer dialect accepts everything that an older one did, and
-`checks_flags` matters only when a library is first loaded.
+Pure. The state machine runs each script in the dialect of the current feature level, so that all replicas
+compute the same result. After a restart, scripts that were loaded in an older dialect are recompiled in the
+newest one. This is safe because a newer dialect accepts everything that an older one did, and `checks_flags`
+matters only when a library is first loaded.
 """
 
 from __future__ import annotations
@@ -15,18 +15,18 @@ from resplock.script.values import number_in_17_digits, shortest_number
 
 
 class Dialect(NamedTuple):
-    """The properties in which dialects differ."""
+    """The script behavior that depends on the feature level."""
 
     number_to_argument: Callable[[float], bytes]
     """Formats a number as an argument of `redis.call`."""
     has_server: bool
-    """Whether `server` is another name of `redis`, as in Valkey."""
+    """Whether `server` is an alias of `redis`, as in Valkey."""
     takes_quotes: bool
-    """Whether the options in a script's first line can be in quotes, as in Redis."""
+    """Whether shebang options may be quoted, as in Redis."""
     checks_flags: bool
-    """Whether the flags of a library's function must be in a table, as in Redis."""
+    """Whether `redis.register_function` rejects a `flags` argument that is not a table, as in Redis."""
     has_struct: bool
-    """Whether scripts can pack numbers and strings with `struct`."""
+    """Whether the `struct` library is available."""
 
 
 OF_0_1: Final = Dialect(

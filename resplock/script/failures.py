@@ -1,13 +1,13 @@
-"""The errors of scripts.
+"""Script errors.
 
-    ScriptFailure            the script ends with an error reply
-        UnsupportedScript    loading failed: the source is not valid Lua, or uses an unsupported feature
-          BadShebang         the first line is not a valid `#!lua flags=...`
-        BudgetExceeded       the script used too many steps or bytes; it cannot catch this error
-        LuaError             an error of `error` or `redis.call`, which `pcall` catches
-        LibraryError         the same, but raised by the library, which does not know the line
+    ScriptFailure            base class: the script fails with an error reply
+        UnsupportedScript    the source is not valid Lua, or uses an unsupported feature
+          BadShebang         the `#!lua` line is invalid, or a library failed to register its functions
+        BudgetExceeded       a step or memory limit was exceeded; `pcall` cannot catch this
+        LuaError             a runtime error, as from `error` or `redis.call`; `pcall` can catch this
+        LibraryError         a catchable error from a built-in function, which has no line number yet
 
-Pure. The texts are part of what a script computes, so every release must give the same ones.
+Pure. Error messages are part of a script's result, so they must never change between releases.
 """
 
 from __future__ import annotations
@@ -19,11 +19,11 @@ if TYPE_CHECKING:
 
 
 class ScriptFailure(Exception):
-    """A script ended with an error."""
+    """The base class of all script errors."""
 
 
 class UnsupportedScript(ScriptFailure):
-    """The script cannot be loaded. `text` names the reason and the line."""
+    """The script cannot be loaded. `text` gives the line and the reason."""
 
     def __init__(self, line: int, text: str) -> None:
         super().__init__(text)
@@ -31,12 +31,12 @@ class UnsupportedScript(ScriptFailure):
 
     @property
     def reply(self) -> str:
-        """The text of the error reply, without its code."""
+        """The text of the error reply, without the error code."""
         return f"Error compiling script (new function): {self.text}"
 
 
 class BadShebang(UnsupportedScript):
-    """The first line of the script is invalid."""
+    """The shebang line is invalid, or a library failed to register its functions."""
 
     def __init__(self, text: str) -> None:
         super().__init__(1, text)
@@ -44,12 +44,12 @@ class BadShebang(UnsupportedScript):
 
     @property
     def reply(self) -> str:
-        """The text as Redis words it, because the compiler does not report this error."""
+        """The text without the "Error compiling script" prefix, as in Redis."""
         return self._said
 
 
 class BudgetExceeded(ScriptFailure):
-    """The script reached one of the limits in `resplock.limits`, which `text` names."""
+    """The script exceeded a limit in `resplock.limits`. `text` names the limit."""
 
     def __init__(self, text: str) -> None:
         super().__init__(text)
@@ -66,7 +66,7 @@ class LuaError(ScriptFailure):
 
 
 class LibraryError(ScriptFailure):
-    """A Lua error of a library function. The caller adds the position to its text."""
+    """A Lua error raised by a built-in function. The call site adds the line number to `text`."""
 
     def __init__(self, text: bytes) -> None:
         super().__init__(text)
@@ -74,5 +74,5 @@ class LibraryError(ScriptFailure):
 
 
 def located_error(line: int, text: bytes) -> LuaError:
-    """Return an error whose text begins with its position, as the language itself raises them."""
+    """Return a `LuaError` whose message starts with the source position, like Lua's own runtime errors."""
     return LuaError(b"user_script:%d: %b" % (line, text), line)

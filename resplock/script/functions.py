@@ -1,9 +1,9 @@
-"""Libraries of functions: scripts for FUNCTION LOAD that register the functions that FCALL calls.
+"""Function libraries: scripts that FUNCTION LOAD runs to register functions for FCALL.
 
-Pure. Each call runs the library from the start, as it was loaded, and then the function. So changes that
-a function makes to the library's variables are lost at the next call, and a replica restored from a
-snapshot behaves like the others. (Redis keeps such variables, but does not replicate them.) While it
-registers, a library has no input and cannot call commands, so it always registers the same functions.
+Pure. Every FCALL reruns the library's top-level code before it calls the function. Changes to the library's
+variables therefore do not outlive the call, and a replica restored from a snapshot behaves like the others.
+(Redis keeps such variables, but does not replicate them.) The top-level code has no input and cannot call
+commands, so it always registers the same functions.
 """
 
 from __future__ import annotations
@@ -32,9 +32,9 @@ class Library:
     __slots__ = ("_body", "functions", "name", "source", "steps", "told_bytes")
 
     def __init__(self, source: bytes, dialect: Dialect = _RELOADING) -> None:
-        """Raises UnsupportedScript if the library cannot be loaded or registers no function.
+        """Compile a library. Raises UnsupportedScript if it cannot be loaded or registers no functions.
 
-        dialect: the default accepts everything that was loaded before, in any dialect.
+        dialect: the default accepts any library that was previously loaded, in any dialect.
         """
         check_length(source)
         self.source: Final = source
@@ -50,17 +50,17 @@ class Library:
         except BudgetExceeded as exceeded:
             raise BadShebang(f"Error registering functions: {exceeded.text}") from None
         finally:
-            run.end()  # each call registers them again
+            run.end()  # every FCALL registers the functions again
         if not self.functions:
             raise BadShebang("No functions registered")
         self.told_bytes: Final = sum(map(_told_bytes, self.functions.items()))
-        """The size of the information about its functions."""
+        """The approximate size of the library's function names and descriptions in FUNCTION LIST."""
         if self.told_bytes > limits.LIBRARY_TOLD_BYTES_MAX:
             raise BadShebang(
                 "the library registers too many functions, or their names are too long"
             )
         self.steps: Final = limits.SCRIPT_TOKEN_STEPS * tokens + run.steps
-        """The number of steps that loading the library takes."""
+        """The cost of loading the library, in steps."""
 
     def call(
         self,
@@ -71,9 +71,7 @@ class Library:
         dialect: Dialect = NEWEST,
         begin: Callable[[Run], None] | None = None,
     ) -> tuple[Reply, int]:
-        """Call one of the library's functions. Return its reply and the number of steps, as
-        `Program.run` does.
-        """
+        """Call a registered function. Like `Program.run`, return the reply and the number of steps used."""
         run = Run([], [], _no_command, _RELOADING)
         try:
             function = self._registered(run)[name].callback

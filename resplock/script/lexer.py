@@ -22,8 +22,8 @@ END: Final = "<eof>"
 
 
 class Token(NamedTuple):
-    """A token. `kind` is one of the constants above or a keyword, `text` is the source text for messages,
-    and `value` is the value of a literal.
+    """A token. `kind` is a keyword, or one of NAME, NUMBER, STRING, SYMBOL and END. `text` is the source text
+    for error messages, and `value` is the value of a literal.
     """
 
     kind: str
@@ -65,7 +65,7 @@ _ESCAPES: Final = {
 
 
 def tokens(source: bytes) -> list[Token]:
-    """Return the tokens of a script, of which the last is END. Raises UnsupportedScript."""
+    """Return the tokens of a script, ending with END. Raises UnsupportedScript."""
     found = list(islice(_tokens(source), limits.SCRIPT_TOKENS_MAX + 1))
     if found[-1].kind != END:
         text = f"the script has more than {limits.SCRIPT_TOKENS_MAX} tokens"
@@ -126,7 +126,7 @@ def _number(source: bytes, raw: bytes, at: int, line: int) -> Token:
 
 
 def _end_of_comment(source: bytes, at: int, line: int) -> int:
-    """Return the end of the comment whose dashes end at `at`."""
+    """Return the end position of the comment whose `--` ends at `at`."""
     if _LONG.match(source, at):
         return _end_of_long(source, at, line)
     end = source.find(b"\n", at)
@@ -151,7 +151,7 @@ def _inside(raw: bytes) -> bytes:
 
 
 def _quoted(source: bytes, quote: bytes, at: int, line: int) -> tuple[bytes, int]:
-    """Return the quoted string that begins at `at`, after its first quote, and the position after it."""
+    """Scan a quoted string from `at`, just after the opening quote. Return its value and end position."""
     pieces: list[bytes] = []
     while True:
         plain = _PLAIN[quote].match(source, at)
@@ -169,7 +169,7 @@ def _quoted(source: bytes, quote: bytes, at: int, line: int) -> tuple[bytes, int
 
 
 def _escaped(source: bytes, at: int, line: int) -> tuple[bytes, int]:
-    """Return the bytes that an escape stands for, and the position after it. `at` is after the backslash."""
+    """Decode the escape sequence at `at`, just after the backslash. Return its bytes and end position."""
     decimal = _DECIMAL.match(source, at)
     if decimal is None:
         letter = source[at : at + 1]

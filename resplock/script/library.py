@@ -1,8 +1,8 @@
-"""The functions that scripts can call: `redis.*`, and the deterministic part of Lua's library.
+"""The built-in functions: `redis.*`, and the deterministic part of Lua's standard library.
 
-Pure. Scripts that use the other functions of Redis are rejected when they are loaded: those
-would differ between replicas (time, randomness, addresses), or a single call could take
-forever (patterns). Lua 5.1 manual, section 5.
+Pure. A script that uses any other Redis built-in is rejected at load time. Some of those would make replicas
+diverge (time, randomness, memory addresses), and others have unbounded run time (pattern matching). Lua 5.1
+manual, section 5.
 """
 
 from __future__ import annotations
@@ -67,9 +67,7 @@ def _number(arguments: Arguments, at: int, name: str, default: float | None = No
 
 
 def _integer(arguments: Arguments, at: int, name: str, default: float | None = None) -> int:
-    """Return a number truncated toward zero, as C casts it, and limited to the range of possible
-    positions.
-    """
+    """Return a numeric argument truncated toward zero, as by a C cast, and clamped to +/- `_FAR`."""
     return max(-_FAR, min(_FAR, to_integer(_number(arguments, at, name, default))))
 
 
@@ -128,9 +126,7 @@ def _error(text: bytes) -> Table:
 
 
 def _error_reply(run: Run, arguments: Arguments) -> list[Value]:
-    """Return an error table. The argument is `CODE text`, with or without a minus sign, or a
-    text whose code is ERR.
-    """
+    """Return an error table for `CODE text` or `-CODE text`. A single word gets the code ERR."""
     if len(arguments) != 1 or type(arguments[0]) is not bytes:
         return [_error(b"ERR wrong number or type of arguments")]
     code, space, text = arguments[0].removeprefix(b"-").partition(b" ")
@@ -159,8 +155,9 @@ def _replicate_commands(run: Run, arguments: Arguments) -> list[Value]:
 
 
 def _log(run: Run, arguments: Arguments) -> list[Value]:
-    """Check the arguments as Redis does, without logging, which would happen on every replica
-    and after each restart.
+    """Validate the arguments of `redis.log` as Redis does, but log nothing.
+
+    The message would be repeated on every replica, and on every log replay.
     """
     if len(arguments) < 2:
         raise LuaError(_error(b"ERR redis.log() requires two arguments or more."))
@@ -175,7 +172,7 @@ _LOG_LEVEL_MAX: Final = 3
 
 
 def _register_function(run: Run, arguments: Arguments) -> list[Value]:
-    """Register a function for FCALL. The errors are Redis's."""
+    """Register a function for FCALL. Error messages match Redis."""
     if run.functions is None:
         raise LibraryError(b"redis.register_function is for FUNCTION LOAD only")
     fields = _registration(arguments)
@@ -204,7 +201,7 @@ def _register_function(run: Run, arguments: Arguments) -> list[Value]:
 
 
 def _registration(arguments: Arguments) -> dict[Any, Value]:
-    """Return the named arguments of a registration, which are a name and a function, or one table."""
+    """Convert the arguments of `redis.register_function`, (name, callback) or one table, to a dict."""
     if len(arguments) == 2:
         return {b"function_name": arguments[0], b"callback": arguments[1]}
     if len(arguments) != 1:
@@ -217,7 +214,7 @@ def _registration(arguments: Arguments) -> dict[Any, Value]:
     return dict(arguments[0].others)
 
 
-# --- the basic functions -------------------------------------------------------------------------
+# --- basic functions -----------------------------------------------------------------------------
 
 
 def _type(run: Run, arguments: Arguments) -> list[Value]:
@@ -252,7 +249,7 @@ _IPAIRS_NEXT: Final = Function("ipairs", _ipairs_next)
 
 
 def _pairs(run: Run, arguments: Arguments) -> list[Value]:
-    """Iterate over the current contents of the table, skipping keys that are deleted meanwhile."""
+    """Iterate over a snapshot of the table's keys, skipping keys that are deleted during the iteration."""
     table = _table(arguments, "pairs")
     held = table.pairs()
     run.spend(len(held))
@@ -347,7 +344,7 @@ _PCALL_FRAMES = 2
 
 
 def _caught(error: Value) -> Value:
-    """Return the value that Redis's `pcall` returns for an error: for an error of redis.call, its text."""
+    """Return the error value as Redis's `pcall` does: an error table is unwrapped to its `err` text."""
     text = error.get(b"err") if type(error) is Table else None
     return error if to_text(text) is None else text
 
@@ -378,7 +375,7 @@ def _insert(run: Run, arguments: Arguments) -> list[Value]:
         table.insert(at, value)
         return []
     run.spend(max(len(items) + 1 - at, 0))
-    # The position is before the first item or after the last, so the values are moved one by one.
+    # The position is outside the array part, so shift the values one by one.
     for to in range(len(items) + 1, at, -1):
         table.set(float(to), table.get(float(to - 1)))
     table.set(float(at), value)
@@ -429,9 +426,9 @@ def _sub(run: Run, arguments: Arguments) -> list[Value]:
 
 
 def _span(text: bytes, first: int, last: int) -> tuple[int, int]:
-    """Convert Lua's positions, which count from 1, or from -1 backwards, to a half-open range.
+    """Convert Lua's inclusive positions (1-based, or negative from the end) to a half-open range.
 
-    It never ends before it begins: Python would count a negative end from the end of the text.
+    The end is clamped to the start, because Python would count a negative end from the end of the text.
     """
     begin = (first if first > 0 else max(len(text) + first + 1, 1) if first else 1) - 1
     end = last if last >= 0 else len(text) + last + 1
@@ -478,8 +475,10 @@ _BYTES_OF_FORMAT: Final = {"B": 1, "I": 4}
 
 
 def _size_at(formats: str, at: int, name: str) -> int:
-    """Return the number of bytes that the format at this position takes: `B` is an unsigned byte, `I` an
-    unsigned little-endian integer. It is 0 for `c0`, a string whose length is the number before it.
+    """Return the size in bytes of the format option at `at`.
+
+    `B` is an unsigned byte, and `I` is an unsigned little-endian 32-bit integer. The result is 0 for `c0`, a
+    string whose length is the preceding number.
     """
     size = 0 if formats.startswith("c0", at) else _BYTES_OF_FORMAT.get(formats[at])
     if size is None:
@@ -505,7 +504,7 @@ def _pack(run: Run, arguments: Arguments) -> list[Value]:
 
 
 def _unpack_packed(run: Run, arguments: Arguments) -> list[Value]:
-    """Return the values that a string was packed from, and the position after the last one."""
+    """Implement `struct.unpack`: return the decoded values, followed by the next position to read."""
     formats = _string(arguments, 0, "unpack").decode("latin-1")
     data = _string(arguments, 1, "unpack")
     begin = _integer(arguments, 2, "unpack", 1.0) - 1
@@ -563,7 +562,7 @@ def _absolute(run: Run, arguments: Arguments) -> list[Value]:
     return [abs(_number(arguments, 0, "abs"))]
 
 
-# --- tables of all functions ---------------------------------------------------------------------
+# --- globals -------------------------------------------------------------------------------------
 
 
 def _frozen(**fields: Value) -> Table:
@@ -582,7 +581,7 @@ STRING: Final = _frozen(
     byte=Function("byte", _byte),
     char=Function("char", _char),
 )
-"""The string library, which is also the metatable of strings: `("text"):sub(1)`."""
+"""The string library, which also provides the methods of strings: `("text"):sub(1)`."""
 
 GLOBALS: Final[dict[str, Value]] = {
     "redis": _frozen(
@@ -628,7 +627,7 @@ GLOBALS: Final[dict[str, Value]] = {
     "error": Function("error", _raise),
     "assert": Function("assert", _assert),
     "pcall": Function("pcall", _pcall),
-    "KEYS": None,  # taken from the run
+    "KEYS": None,  # KEYS and ARGV are read from the `Run`
     "ARGV": None,
 }
 """The global variables. Scripts can neither change them nor add new ones."""
@@ -639,7 +638,7 @@ _REFUSED_NAMES = """
     xpcall
 """
 REFUSED_GLOBALS: Final = frozenset(_REFUSED_NAMES.split())
-"""Global variables of Redis or Lua that are not supported."""
+"""Unsupported Redis and Lua globals."""
 
 _REFUSED_BY_LIBRARY: Final = {
     "redis": "setresp set_repl REPL_NONE REPL_AOF REPL_SLAVE REPL_REPLICA REPL_ALL breakpoint debug "
@@ -653,4 +652,4 @@ _REFUSED_BY_LIBRARY: Final = {
 REFUSED_FIELDS: Final = frozenset(
     f"{library}.{name}" for library, names in _REFUSED_BY_LIBRARY.items() for name in names.split()
 )
-"""Library functions and constants of Redis that are not supported."""
+"""Unsupported functions and constants of the built-in libraries, as "library.name"."""

@@ -1,10 +1,9 @@
-"""The parser, which builds the syntax tree of a script.
+"""A recursive descent parser for the grammar in section 8 of the Lua 5.1 manual.
 
-Pure. It is a recursive descent parser for the grammar in section 8 of the Lua 5.1 manual. Unsupported
-features are rejected here by name, before the script runs.
+Pure. Unsupported features are rejected here by name, before the script runs.
 
-It uses no parsing library, because errors must have the text of Lua's own compiler, and the length and
-depth of a script must be limited while it is parsed.
+No parsing library is used, because error messages must match Lua's own compiler, and the length and depth
+limits must be enforced during parsing.
 """
 
 from __future__ import annotations
@@ -28,27 +27,25 @@ _PRECEDENCES: Final = {
     **dict.fromkeys(("+", "-"), (6, 6)),
     **dict.fromkeys(("*", "/", "%"), (7, 7)),
 }
-"""The precedence of an operator toward its left and its right operand."""
+"""The left and right precedence of each binary operator."""
 _UNARY_PRECEDENCE: Final = 8
 _CALL_COST: Final = 6
 _FUNCTION_COST: Final = 4
 _INDEX_COST: Final = 2
-"""The costs are in steps. All other nodes cost one."""
+"""Node costs, in steps. All other nodes cost one step."""
 ExpressionParser: TypeAlias = Callable[[], syntax.Expression]
 _ENDS_OF_BLOCKS: Final = frozenset({"end", "else", "elseif", "until", lexer.END})
 
 
 def parse(source: bytes, dialect: Dialect) -> tuple[syntax.FunctionBody, int]:
-    """Return the script as a function without parameters, and the number of its tokens. Raises
-    UnsupportedScript.
-    """
+    """Return the script as a parameterless function, and its token count. Raises UnsupportedScript."""
     tokens = lexer.tokens(source)
     return _Parser(tokens, dialect).script(), len(tokens)
 
 
 class _Parser:
     def __init__(self, tokens: list[lexer.Token], dialect: Dialect) -> None:
-        """Parse these tokens, of which the last is END."""
+        """Create a parser for `tokens`, which must end with END."""
         self._dialect = dialect
         self._tokens = tokens
         self._at = 0
@@ -79,7 +76,7 @@ class _Parser:
         return token
 
     def _peek(self) -> lexer.Token:
-        """Return the token after the current one, which must not be END."""
+        """Return the next token without consuming anything. The current token must not be END."""
         return self._tokens[self._at + 1]
 
     def _is(self, text: str) -> bool:
@@ -113,7 +110,7 @@ class _Parser:
     def _above(
         self, parts: Iterable[syntax.Expression | syntax.Block | syntax.Statement], cost: int = 1
     ) -> int:
-        """Return the height of a node with these parts, and add its cost to that of the current block."""
+        """Return the height of a node with these children, and add `cost` to the current block's cost."""
         self._cost += cost
         height = 1 + max((part.height for part in parts), default=-1)
         if height > limits.SCRIPT_NESTING_MAX:
@@ -230,7 +227,7 @@ class _Parser:
         return syntax.While(condition, body, True, self._above([condition, body]))
 
     def _costed(self, part: ExpressionParser) -> tuple[syntax.Expression, int]:
-        """Parse a part whose cost counts for another block. Return it and its cost."""
+        """Parse an expression without charging the current block. Return the expression and its cost."""
         before, self._cost = self._cost, 0
         parsed = part()
         cost, self._cost = self._cost, before
@@ -302,7 +299,7 @@ class _Parser:
         return syntax.CallStatement(first, self._above([first]))
 
     def _check_global_target(self, name: str) -> None:
-        """Reject an assignment to a global variable by that reason, even if the variable does not exist."""
+        """Reject an assignment to a global here, so that it is not reported as an undefined variable."""
         if self._peek().kind == lexer.SYMBOL and self._peek().text in ("=", ","):
             self._refuse(f"an assignment to the global variable '{name}': write `local {name}`")
 

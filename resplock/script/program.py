@@ -1,6 +1,6 @@
-"""Programs: compiled scripts, and their runs.
+"""Compiling and running EVAL scripts.
 
-Pure. The same script with the same keys, arguments and replies has the same result on every replica.
+Pure. Given the same keys, arguments and command replies, a script has the same result on every replica.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ _SHAPE_TOKENS_MAX: Final = 480
 
 
 def script_sha1(source: bytes) -> bytes:
-    """Return the digest by which clients call a script, in lower case."""
+    """Return the lower-case hex SHA-1 that identifies a script in EVALSHA."""
     return sha1(source, usedforsecurity=False).hexdigest().encode()
 
 
@@ -43,18 +43,16 @@ class Program:
     __slots__ = ("_body", "flags", "sha", "shape", "tokens")
 
     def __init__(self, source: bytes, dialect: Dialect = NEWEST) -> None:
-        """Raises UnsupportedScript if the source is not valid Lua, or uses a feature that the
-        dialect does not have.
-        """
+        """Compile a script. Raises UnsupportedScript for invalid Lua, or a feature that the dialect lacks."""
         check_length(source)
         self.sha: Final = script_sha1(source)
         flags, code = shebang.split(source, dialect.takes_quotes)
         self.flags: Final = flags
-        """The flags in the first line, or None if the script has no such line."""
+        """The shebang flags, or None if the script has no shebang line."""
         tree, tokens = parse(code, dialect)
         self.tokens: Final = tokens
         self.shape: Final = shape_of(tree) if tokens <= _SHAPE_TOKENS_MAX else b""
-        """A digest of what the script does, however it is written; empty if the script is too long."""
+        """A fingerprint of the syntax tree (see `shape_of`); empty if the script has too many tokens."""
         self._body: Final = compile_function(tree)
 
     def run(
@@ -65,12 +63,11 @@ class Program:
         dialect: Dialect = NEWEST,
         begin: Callable[[Run], None] | None = None,
     ) -> tuple[Reply, int]:
-        """Run the script. Return its reply and the number of steps it took.
+        """Run the script. Return its reply and the number of steps used.
 
-        begin: is given the run before it begins.
+        begin: called with the `Run` before the script starts.
 
-        All errors become an ErrorReply. The changes that the script has made until then
-        remain, as in Redis.
+        Every script error becomes an ErrorReply. As in Redis, this method does not roll back earlier writes.
         """
         run = Run(keys, argv, call_redis, dialect)
         if begin is not None:
@@ -83,14 +80,14 @@ class Program:
 
 
 def reply_of(run: Run, call: Callable[[], list[Value]], name: bytes, source: bytes) -> Reply:
-    """Return the reply to a call. `name` and `source` identify the script and its source in errors."""
+    """Run `call` and convert its result or error to a reply. `name` and `source` appear in error replies."""
     try:
         values = call()
         return from_lua(run, values[0]) if values else None
     except BudgetExceeded as exceeded:
         run.is_exceeded = True
         return ErrorReply(b"ERR %b script: %b" % (exceeded.text.encode(), name))
-    except LibraryError as error:  # raised if the called function is one of the library
+    except LibraryError as error:  # the callback is itself a built-in function
         text, line = b"ERR " + error.text, 0
     except LuaError as raised:
         text, line = text_of(raised.value), raised.line
@@ -99,9 +96,7 @@ def reply_of(run: Run, call: Callable[[], list[Value]], name: bytes, source: byt
 
 
 def text_of(error: Value) -> bytes:
-    """Return the text of the reply for a raised value: a table with `err`, as redis.call raises
-    it, or any other value.
-    """
+    """Return the error reply text for a raised value: an `err` table from `redis.call`, or anything else."""
     if isinstance(error, Table):
         text = error.get(b"err")
         return text if type(text) is bytes else b"ERR unknown error"

@@ -1,7 +1,8 @@
-"""Conversion of replies: from commands to Lua values, and from Lua values to clients.
+"""Conversion of command replies to Lua values, and of Lua values to client replies.
 
-Pure. It follows "Data type conversion" in https://redis.io/docs/latest/develop/programmability/lua-api,
-for scripts that do not ask for RESP3: nil is `false` in Lua, and both `false` and `nil` become nil again.
+Pure. Follows the RESP2 rules under "Data type conversion" in
+https://redis.io/docs/latest/develop/programmability/lua-api: a nil reply becomes `false` in Lua, and both
+`false` and `nil` become a nil reply.
 """
 
 from __future__ import annotations
@@ -25,7 +26,7 @@ class StatusReply(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=1)
 
 
 class ErrorReply(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=2):
-    """An error reply, without its minus sign; the first word is its code."""
+    """An error reply without the leading `-`. The first word is the error code."""
 
     text: bytes
 

@@ -1,7 +1,7 @@
-"""One run of a script: its arguments, and what remains of its budgets.
+"""The state of one script execution: its arguments and remaining budgets.
 
-Pure. The budgets are constants that all replicas share, so a script that exceeds one does so at the same
-point on every replica. None of them depends on the time, the memory or the stack of this process.
+Pure. All replicas use the same budgets, so a script that exceeds one stops at the same point everywhere. No
+budget depends on the clock, or on the actual memory or stack usage of this process.
 """
 
 from __future__ import annotations
@@ -20,11 +20,11 @@ from resplock.script.values import Function, Table, Value
 sys.setrecursionlimit(max(sys.getrecursionlimit(), limits.SCRIPT_STACK_FRAMES))
 
 CallRedis: TypeAlias = Callable[[list[bytes]], Reply]
-"""Runs a command, given its words. An error is returned as an ErrorReply, not raised."""
+"""Executes a command, given its name and arguments. Errors are returned as an ErrorReply, not raised."""
 
 
 class Registered(NamedTuple):
-    """A function that a library has registered for clients."""
+    """A function that a library has registered for FCALL."""
 
     callback: Function
     description: bytes | None
@@ -32,7 +32,7 @@ class Registered(NamedTuple):
 
 
 class Run:
-    """The state of one run. `frames_left` is the number of further calls that can be nested."""
+    """One execution of a script. `frames_left` is the remaining stack depth, in Python frames."""
 
     __slots__ = (
         "argv",
@@ -62,9 +62,9 @@ class Run:
         self.reply_left = limits.SCRIPT_REPLY_BYTES_MAX
         self.frames_left = limits.SCRIPT_FRAMES_MAX
         self.is_exceeded = False
-        """Whether the script was ended because it reached a limit."""
+        """Whether the script was aborted because it exceeded a budget."""
         self.may_loop: list[list[Value] | Table] = []
-        """Variables and tables that were given a function or a table, which may lead back to them."""
+        """Cells and tables that were assigned a function or table, and so may be in a reference cycle."""
         self.functions: dict[bytes, Registered] | None = None
         """The functions that a library has registered so far, or None if no library is registering."""
 
@@ -74,48 +74,49 @@ class Run:
         return self.steps_max - max(self.steps_left, 0)
 
     def allow_for(self, keys: int) -> None:
-        """Raise the limit on steps for a number of keys."""
+        """Raise the step limit by the allowance for `keys` keys."""
         self.steps_max += limits.SCRIPT_KEY_STEPS * keys
         self.steps_left += limits.SCRIPT_KEY_STEPS * keys
 
     def set_steps(self, most: int) -> None:
-        """Set the number of further steps."""
+        """Reset the step budget to `most`."""
         self.steps_left = self.steps_max = most
 
     def allow_steps(self, more: int, most: int) -> None:
-        """Raise the limit on steps, but not above `most`."""
+        """Raise the step limit by `more`, but not above `most`."""
         more = max(min(more, most - self.steps_max), 0)
         self.steps_max += more
         self.steps_left += more
 
     def spend(self, steps: int) -> None:
-        """Count a number of steps. Raises BudgetExceeded."""
+        """Charge steps to the budget. Raises BudgetExceeded."""
         self.steps_left -= steps
         if self.steps_left < 0:
             raise BudgetExceeded(f"the script takes more than {self.steps_max} steps")
 
     def refer(self, holder: list[Value] | Table, value: Value) -> None:
-        """Note that a variable or a table holds a value that may be newer than itself."""
+        """Record that a cell or table now refers to `value`, which may create a reference cycle."""
         if type(value) is Function or type(value) is Table:
             if not self.may_loop or self.may_loop[-1] is not holder:
                 self.may_loop.append(holder)
 
     def end(self) -> None:
-        """Empty what may refer to itself: nobody else would free it but the garbage collector, which seldom
-        runs. Neither functions nor tables of this run can be used any more.
+        """Break possible reference cycles, which only the rarely run garbage collector could free.
+
+        The functions and tables of this run are unusable afterward.
         """
         for holder in self.may_loop:
             holder.clear()
         self.may_loop.clear()
 
     def allot(self, count: int) -> None:
-        """Count a number of allocated bytes, which are never given back. Raises BudgetExceeded."""
+        """Charge `count` bytes to the memory budget; they are never refunded. Raises BudgetExceeded."""
         self.bytes_left -= count
         if self.bytes_left < 0:
             raise BudgetExceeded(f"the script makes more than {limits.SCRIPT_BYTES_MAX} bytes")
 
     def make(self, count: int) -> None:
-        """Count the bytes of a new string. Raises BudgetExceeded."""
+        """Check and charge the size of a new string. Raises BudgetExceeded."""
         if count > limits.SCRIPT_STRING_BYTES_MAX:
             raise BudgetExceeded(
                 f"the script makes a string of more than {limits.SCRIPT_STRING_BYTES_MAX} bytes"
@@ -123,7 +124,7 @@ class Run:
         self.allot(count)
 
     def reply(self, count: int) -> None:
-        """Count a number of bytes of the reply. Raises BudgetExceeded."""
+        """Charge `count` bytes to the reply size budget. Raises BudgetExceeded."""
         self.reply_left -= count
         if self.reply_left < 0:
             raise BudgetExceeded(
@@ -131,13 +132,11 @@ class Run:
             )
 
     def enter(self, frames: int) -> None:
-        """Count a number of nested frames, until `leave` is called. Raises Lua's error for a
-        stack overflow.
-        """
+        """Reserve stack frames until `leave` is called. Raises LibraryError on stack overflow."""
         if self.frames_left < frames:
             raise LibraryError(b"stack overflow")
         self.frames_left -= frames
 
     def leave(self, frames: int) -> None:
-        """Return from a number of nested frames. Code that catches an error restores `frames_left` itself."""
+        """Release the frames that `enter` reserved. After an error, `pcall` resets `frames_left`."""
         self.frames_left += frames

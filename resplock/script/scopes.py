@@ -1,7 +1,7 @@
-"""Scopes, which determine the variable that a name refers to.
+"""Lexical scopes, which resolve names to variables.
 
-Pure. The frame of a function is a list: slot 0 holds the run, and the others hold its variables. A
-variable that an inner function uses is captured: its slot holds a cell that both functions share.
+Pure. A function's frame is a list: slot 0 holds the `Run`, and the other slots hold its variables. A variable
+that an inner function uses is captured: its slot holds a cell that both functions share.
 """
 
 from __future__ import annotations
@@ -9,7 +9,7 @@ from __future__ import annotations
 from resplock.script.syntax import Local
 
 LOCALS_MAX = 200
-"""The most local variables in one function, as in Lua."""
+"""The maximum number of local variables in one function, as in Lua."""
 
 
 class TooManyLocals(Exception):
@@ -27,11 +27,10 @@ class FunctionScope:
         self._captured: dict[Local, Local] = {}
 
     def open_block(self) -> None:
-        """Begin a block, at whose end the variables declared in it go out of scope."""
+        """Open a block. Variables declared in it go out of scope at `close_block`."""
         self._blocks.append({})
 
     def close_block(self) -> None:
-        """End the innermost block."""
         self._blocks.pop()
 
     def declare(self, name: str) -> Local:
@@ -51,7 +50,7 @@ class FunctionScope:
         return None if outer is None else self._capture(outer)
 
     def _capture(self, outer: Local) -> Local:
-        """Return this function's own variable for one that it captures from the enclosing function."""
+        """Return this function's upvalue for a variable of the enclosing function, creating it if needed."""
         known = self._captured.get(outer)
         if known is None:
             outer.captured = True

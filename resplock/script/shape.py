@@ -1,7 +1,7 @@
-"""Shapes of scripts, by which well-known scripts are recognized however they are written.
+"""Script shapes: fingerprints of the syntax tree that identify well-known scripts however they are formatted.
 
-Pure. Two scripts have the same shape if they differ at most in whitespace, comments, quotes, parentheses,
-the names of variables, and the case of command names.
+Pure. Two scripts have the same shape if they differ only in whitespace, comments, quoting, redundant
+parentheses, variable names, and the case of command names.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ from typing import Any, Final
 from resplock.script import syntax
 
 _UNSEEN: Final = frozenset({"height", "line", "cost", "size"})
-"""Fields of nodes that depend only on the script's text or its compiled form."""
+"""Node fields that the shape ignores: source positions, and values derived for the compiler."""
 
 
 def shape_of(tree: syntax.FunctionBody) -> bytes:

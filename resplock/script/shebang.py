@@ -1,6 +1,6 @@
-"""The first line of a script, if it is `#!lua flags=...`, or of a library: `#!lua name=...`.
+"""The shebang line of a script (`#!lua flags=...`) or a function library (`#!lua name=...`).
 
-Pure. https://redis.io/docs/latest/develop/programmability/eval-intro, "Script flags".
+Pure. See "Script flags" in https://redis.io/docs/latest/develop/programmability/eval-intro.
 """
 
 from __future__ import annotations
@@ -12,9 +12,9 @@ from resplock.script.failures import BadShebang
 
 NO_WRITES: Final = "no-writes"
 FLAGS: Final = (NO_WRITES, "allow-oom", "allow-stale", "no-cluster", "allow-cross-slot-keys")
-"""The flags that Redis knows. Only the first has an effect."""
+"""The flags that Redis accepts. Only `no-writes` has an effect here."""
 NAME: Final = re.compile(rb"[A-Za-z0-9_]+")
-"""A valid name of a library or a function."""
+"""Matches a valid library or function name."""
 BAD_NAME: Final = (
     "Library names can only contain letters, numbers, or underscores(_) and must be at least one "
     "character long"
@@ -22,7 +22,7 @@ BAD_NAME: Final = (
 
 
 def split_library(source: bytes, takes_quotes: bool) -> tuple[bytes, bytes]:
-    """Return the name of a library, and its source without the text of its first line. Raises BadShebang."""
+    """Return a library's name, and its source with the shebang line left blank. Raises BadShebang."""
     if not source.startswith(b"#!"):
         raise BadShebang("Missing library metadata")
     line, newline, rest = source.partition(b"\n")
@@ -45,9 +45,9 @@ def split_library(source: bytes, takes_quotes: bool) -> tuple[bytes, bytes]:
 
 
 def split(source: bytes, takes_quotes: bool) -> tuple[frozenset[str] | None, bytes]:
-    """Return the flags of a script, and its source without the text of its first line. Raises BadShebang.
+    """Return a script's flags, and its source with the shebang line left blank. Raises BadShebang.
 
-    The flags are None if the script does not begin with such a line.
+    The flags are None if the script has no shebang line.
     """
     if not source.startswith(b"#!"):
         return None, source
@@ -65,9 +65,7 @@ def split(source: bytes, takes_quotes: bool) -> tuple[frozenset[str] | None, byt
 
 
 def _unquoted(word: bytes) -> bytes:
-    """Return an option without quotes around the whole or around its value, which are the ways
-    that Redis accepts.
-    """
+    """Strip the quotes around an option's value, or around a word without `=`."""
     name, equals, value = word.rpartition(b"=")
     if len(value) >= 2 and value[:1] == value[-1:] and value[:1] in (b"'", b'"'):
         value = value[1:-1]

@@ -1,7 +1,7 @@
 """The syntax tree of a script.
 
-Pure. The `height` of a node is the number of levels below it, which is also how deep the calls of the
-compiled node nest. `shape.py` computes digests from the names of these classes and their fields.
+Pure. A node's `height` is the number of levels below it, which is also the call depth of the compiled node.
+`shape.py` computes its digests from the names of these classes and from their fields.
 """
 
 from __future__ import annotations
@@ -42,7 +42,7 @@ class ReadLocal:
 
 @dataclass(slots=True)
 class ReadGlobal:
-    """The value of a global variable: KEYS, ARGV or one of the library."""
+    """The value of a global variable: KEYS, ARGV or a built-in."""
 
     name: str
     line: int
@@ -110,7 +110,7 @@ class Concatenation:
 
 @dataclass(slots=True)
 class Constructor:
-    """A table constructor. Each part has the key of a field, or None for an item."""
+    """A table constructor. Each part is a (key, value) pair; the key is None for a positional item."""
 
     parts: list[tuple[Expression | None, Expression]]
     line: int
@@ -119,8 +119,8 @@ class Constructor:
 
 @dataclass(slots=True)
 class FunctionBody:
-    """A function. `size` is the number of slots in its frame, and `upvalues` pairs the slots of captured
-    variables in the enclosing frame with those in its own.
+    """A function. `size` is the number of slots in its frame. `upvalues` has one pair for each captured
+    variable: (slot in the enclosing frame, slot in this frame).
     """
 
     name: str
@@ -149,7 +149,7 @@ Expression: TypeAlias = (
 
 @dataclass(slots=True)
 class Block:
-    """A sequence of statements. `cost` is the cost of their nodes, without those of inner blocks."""
+    """A sequence of statements. `cost` is their total cost in steps, excluding nested blocks."""
 
     statements: list[Statement] = field(default_factory=list)
     cost: int = 1

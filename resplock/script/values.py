@@ -1,8 +1,8 @@
-"""Lua's values: how they compare, print and convert.
+"""Lua values, with their comparison, formatting and conversion rules.
 
-Pure. A value is None (nil), a bool, a float (every number in Lua 5.1 is a double), bytes, a Table or a
-Function. Arithmetic follows IEEE 754, which is the same on every machine, addresses are never visible,
-and a table is traversed in insertion order. So a script has the same result on every replica.
+Pure. A value is None (nil), a bool, a float (every Lua 5.1 number is a double), bytes, a Table or a Function.
+Results are the same on every replica: arithmetic follows IEEE 754, memory addresses are never visible, and
+tables are traversed in insertion order.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ Body: TypeAlias = Callable[["Run", list[Value]], list[Value]]
 
 
 class Function:
-    """A function of the script or of the library. `name` is used in messages."""
+    """A Lua function or a built-in. `name` is used in error messages."""
 
     __slots__ = ("call", "name")
 
@@ -31,10 +31,8 @@ class Function:
 
 
 class Table:
-    """A table. `items` holds the values at 1, 2, 3 and so on, of which the last is not nil, and
-    `others` all the rest.
-
-    Scripts can only read a frozen table.
+    """A Lua table. `items` is the array part (keys 1, 2, 3, ...), and never ends with nil. `others` is the
+    hash part. A `frozen` table is read-only for scripts.
     """
 
     __slots__ = ("frozen", "items", "others")
@@ -83,14 +81,11 @@ class Table:
         self._take_over()
 
     def clear(self) -> None:
-        """Remove all values."""
         self.items.clear()
         self.others.clear()
 
     def insert(self, at: int, value: Value) -> None:
-        """Insert a value at the position of an existing item, which moves up together with all
-        items after it.
-        """
+        """Insert a value before the existing item at the 1-based position `at`."""
         self.items.insert(at - 1, value)
         self._take_over()
 
@@ -107,7 +102,7 @@ class Table:
             items.pop()
 
     def pairs(self) -> list[tuple[Value, Value]]:
-        """Return the current contents: the items in order, then the others in insertion order."""
+        """Return the (key, value) pairs: the array part in order, then the hash part in insertion order."""
         held: list[tuple[Value, Value]] = [
             (float(at), value) for at, value in enumerate(self.items, 1) if value is not None
         ]
@@ -117,7 +112,7 @@ class Table:
 
 
 class _Boolean:
-    """A boolean as a key. In a Python dict, True and 1.0 would be the same key."""
+    """A boolean table key, wrapped because a Python dict treats True and 1.0 as the same key."""
 
     __slots__ = ("value",)
 
@@ -153,14 +148,12 @@ _TYPE_NAMES: Final[dict[type, str]] = {
 
 
 def is_true(value: Value) -> bool:
-    """Return whether the value is true as a condition, which all but nil and false are."""
+    """Return Lua's truth value: everything except nil and false is true."""
     return value is not None and value is not False
 
 
 def equals(left: Value, right: Value) -> bool:
-    """Compare two values as Lua's `==`: equal numbers, strings and booleans, or the same table
-    or function.
-    """
+    """Implement Lua's `==`: scalars compare by value, and tables and functions by identity."""
     return type(left) is type(right) and left == right
 
 
@@ -179,7 +172,7 @@ _SPACE: Final = b" \t\n\v\f\r"
 
 
 def to_number(value: Value) -> float | None:
-    """Return a number, or the number that a string represents (Lua's coercion), or None."""
+    """Apply Lua's coercion to a number. Return None if the value is not a number or a numeric string."""
     if type(value) is float:
         return value
     if type(value) is not bytes or len(value) > _NUMERAL_BYTES_MAX:
@@ -196,7 +189,7 @@ def to_number(value: Value) -> float | None:
 
 
 def to_number_in(numeral: bytes, base: int) -> float | None:
-    """Return the number that a string represents in a base from 2 to 36, or None if it is invalid."""
+    """Parse an integer in a base from 2 to 36. Return None if it is invalid."""
     digits = numeral.strip(_SPACE).lower()
     negative = digits.startswith(b"-")
     digits = digits[1:] if digits[:1] in (b"-", b"+") else digits
@@ -212,7 +205,7 @@ def to_number_in(numeral: bytes, base: int) -> float | None:
 
 
 _UNSIGNED_MAX = 2**64 - 1
-"""The maximum of C's strtoul, which Lua uses."""
+"""The maximum result of C's strtoul, which Lua uses."""
 
 
 def number_to_bytes(number: float) -> bytes:
@@ -230,8 +223,7 @@ def number_in_17_digits(number: float) -> bytes:
 def shortest_number(number: float) -> bytes:
     """Format a number as Redis 7.2 and Valkey pass it to a command.
 
-    Integers up to 2^62 are written in full, and other numbers with the fewest digits that distinguish
-    them from their neighbours.
+    Integers up to 2^62 are written in full. Other numbers use the shortest representation that round-trips.
     """
     if not math.isfinite(number):
         return b"%.17g" % number
@@ -264,7 +256,7 @@ _WHOLE_MAX: Final = float(2**62)
 
 
 def to_text(value: Value) -> bytes | None:
-    """Return a string, or a number formatted as one, or None for any other value."""
+    """Apply Lua's coercion to a string. Return None if the value is not a string or a number."""
     if type(value) is bytes:
         return value
     return number_to_bytes(value) if type(value) is float else None
@@ -285,7 +277,7 @@ def shown(value: Value) -> bytes:
 
 
 def to_integer(number: float) -> int:
-    """Truncate toward zero, as C casts to 64 bits. Return the smallest integer for a number out of range."""
+    """Truncate toward zero, like a C cast to int64. NaN and out-of-range numbers yield -2^63."""
     if math.isfinite(number) and _INTEGER_MIN <= number < -_INTEGER_MIN:
         return int(number)
     return _INTEGER_MIN
