@@ -1,21 +1,29 @@
-"""Redis's commands on the lock table: a string key is a lock, and its value is the owner.
+"""Handlers that apply Redis commands to the state machine.
 
-Pure.
+Pure. A string key is a lock, and its value is the lock's owner.
 
-    strings        SET, GET, INCR, EXPIRE ...        keyspace       KEYS, SCAN, FLUSHDB, OBJECT
-    messages       PUBLISH
-    sorted_sets    ZADD, ZRANGE ...                  lists          LPUSH, LRANGE ...
-    blocking_pops  BLPOP and its relatives           pops           LMPOP, ZMPOP
-    data_types     the handlers of all of these
-    elements       what hashes and sets share        hashes         HSET, SADD ...
-    sets           SMOVE, SUNION, ZUNION ...         draws          SPOP, SRANDMEMBER ...
-    element_pages  HSCAN, SSCAN, ZSCAN
-    lcs            LCS                               transactions   MULTI and WATCH
-    sorting        SORT
-    fencing_tokens INCR of Redisson's tokens
-    scripts        EVAL and FCALL                    native         frequent scripts, without the interpreter:
-                                                     native_strings, native_hashes,
-                                                     native_read_locks
-    script_commands the commands that scripts call, and their limits
-    script_replies the answers that scripts get
+    strings            SET, GET, INCR, EXPIRE and other string and generic key commands
+    lcs                LCS
+    fencing_tokens     INCR on Redisson's fencing token keys
+    keyspace           KEYS, SCAN, RANDOMKEY, FLUSHDB, OBJECT
+    messages           PUBLISH
+    transactions       MULTI, EXEC and WATCH
+
+    data_types         the combined handlers of the collection modules in this group
+    elements           helpers shared by all collection types
+    hashes             HSET, SADD and other commands on a single hash or set
+    sets               SMOVE, SUNION, ZUNION and other commands on multiple sets or sorted sets
+    sorted_sets        ZADD, ZRANGE and other sorted set commands
+    lists              LPUSH, LRANGE and other list commands
+    pops               LMPOP, ZMPOP
+    blocking_pops      BLPOP and other blocking commands
+    draws              SPOP, SRANDMEMBER, HRANDFIELD, ZRANDMEMBER
+    element_pages      HSCAN, SSCAN, ZSCAN
+    sorting            SORT
+
+    scripts            EVAL, FCALL, SCRIPT and FUNCTION
+    script_commands    `redis.call`: allowed commands and their costs
+    script_replies     conversion of answers to script replies
+    native             Python implementations of common lock scripts, defined in
+                       native_strings, native_hashes and native_read_locks
 """

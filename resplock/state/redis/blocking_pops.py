@@ -1,21 +1,23 @@
-"""BLPOP and its relatives: clients that wait for elements of lists or sorted sets, called items here.
+"""Blocking pops from lists and sorted sets, such as BLPOP. "Item" means an element of either type.
 
-Pure and deterministic. After an operation that has created such a key, which may be a whole transaction or
-script, the clients that wait for it are served in the order in which they came. Each tries its keys in the
-order that it has named, as in Redis 7.2. A key of another type wakes nobody.
+Pure and deterministic. After an operation (possibly a whole transaction or script) creates a key, the clients
+blocked on that key are served in FIFO order. Each client tries its keys in argument order, as in Redis 7.2. A
+key of a different type wakes no client.
 
-An item must reach one client, or stay in its key. Between the two it is a `Delivery`, which may have several:
+An item must either reach exactly one client or stay in its key. While in flight, the items popped for one
+command are tracked as a `Delivery`:
 
-- For a client that has waited it is only offered at first. The client's node claims it, and hands it over
-  when the claim is applied. If the client has gone, or its node, the item returns to its key.
-- From then on the item may have reached the client. So nobody but this node returns it, and it is forgotten
-  when the process of the node ends.
-- An item that a client finds at once counts as claimed.
+- For a blocked client, the delivery starts as an offer. The client's node claims it through the log, and
+  replies once the claim is applied. If the client or its node is gone before then, the item returns to its
+  key.
+- A claimed item may have reached the client, so only the claiming node can return it. If that node's process
+  exits, the delivery is discarded.
+- If the client did not have to block, the delivery is claimed from the start.
 
-An item returns to the end that it was taken from, and a member with its score. It is dropped if the key has
-another type now, would have expired, or is full, or if the member has a new score.
+A list item returns to the end that it was popped from, and a member returns with its score. The item is
+dropped if the key has changed type, would have expired or is full, or if the member was added again.
 
-BLMOVE needs no delivery: the item is in its second list from the beginning.
+BLMOVE needs no delivery, because it moves the item to the destination list atomically.
 """
 
 from __future__ import annotations
@@ -61,7 +63,10 @@ _DISCONNECTED: Final = Unblocked("disconnected")
 
 
 def take(ledger: Ledger, operation: TakeItem, index: int) -> Answer:
-    """Take an item, or wait for one if the operation names a client."""
+    """Apply BLPOP, BRPOP, BLMPOP, BZPOPMIN, BZPOPMAX, BZMPOP, BLMOVE or BRPOPLPUSH.
+
+    If no key has an item, block only if `operation.client` is set.
+    """
     client, found = operation.client, _found(ledger, operation, index)
     if isinstance(found, WrongType):
         return found
@@ -83,14 +88,14 @@ def take(ledger: Ledger, operation: TakeItem, index: int) -> Answer:
 def _found(
     ledger: Ledger, wanted: TakeItem, index: int
 ) -> tuple[LockName, Collection] | WrongType | None:
-    """Return the first key that has items, or None. One of another type before it is an error."""
+    """Return the first nonempty source key, or None. Return WrongType if an earlier key has another type."""
     return elements.first_to_change(ledger, wanted.sources, wanted.kind, index)
 
 
 def _pop(
     ledger: Ledger, name: LockName, found: Collection, wanted: TakeItem, index: int
 ) -> tuple[Taken, int]:
-    """Take what is wanted from a key that has items. Return it, and when the key would have expired."""
+    """Pop from a nonempty key. Return the popped items and the key's expiry time (0 for none)."""
     lock = ledger.locks.get(name)
     assert lock is not None, "items without their key"
     count = 1 if wanted.count is None else wanted.count
@@ -140,13 +145,13 @@ def _wait(ledger: Ledger, wanted: TakeItem, client: ClientId, index: int) -> Ans
 
 
 def _end(ledger: Ledger, wait: ItemWait, outcome: Answer) -> None:
-    """End a wait with this answer."""
+    """Unblock a waiter with the answer `outcome`."""
     ledger.item_waits.remove(wait)
     ledger.ended.append(Ended(wait.ticket, wait.client, outcome, wait.wanted.names, b"", b""))
 
 
 def end_due(ledger: Ledger) -> None:
-    """End the waits whose time is up, as far as `ledger.ends_left` allows."""
+    """Time out the waiters whose deadline has passed, within the `ledger.ends_left` budget."""
     waits = ledger.item_waits
     while ledger.ends_left > 0 and (due := waits.timers.due(ledger.clock_ms)) is not None:
         ledger.ends_left -= limits.PLACE_END_COST
@@ -154,7 +159,7 @@ def end_due(ledger: Ledger) -> None:
 
 
 def serve(ledger: Ledger, index: int) -> None:
-    """Give the items of the keys that an operation has created to the clients that wait for them."""
+    """Serve the clients that are blocked on keys that the last operation created."""
     waits = ledger.item_waits
     fronts: list[tuple[int, LockName]] = []
     while True:
@@ -168,15 +173,14 @@ def serve(ledger: Ledger, index: int) -> None:
         wait = waits.front(kind, name) if kind is not None else None
         if wait is None:
             continue
-        if wait.ticket != ticket:  # another client is in front of this key now
+        if wait.ticket != ticket:  # the key has a different first waiter now
             heappush(fronts, (wait.ticket, name))
         elif _serve_one(ledger, wait, index):
             heappush(fronts, (ticket, name))
 
 
 def _kind_to_wake(ledger: Ledger, name: LockName) -> CollectionType | None:
-    """Return which clients a new key wakes, by the type that they wait for. It may have changed since its
-    creation."""
+    """Return the key's current type if clients can block on it. The type may have changed since creation."""
     lock = ledger.locks.get(name)
     return _KINDS.get(lock.mode) if lock is not None else None
 
@@ -185,7 +189,7 @@ _KINDS: Final[dict[Mode, CollectionType]] = {Mode.LIST: "list", Mode.SORTED_SET:
 
 
 def _serve_one(ledger: Ledger, wait: ItemWait, index: int) -> bool:
-    """End a wait if that is possible now. Return whether it was."""
+    """Try to serve or time out a waiter. Return whether it was unblocked."""
     wanted = wait.wanted
     if 0 < wait.deadline_ms <= ledger.clock_ms:
         _end(ledger, wait, NO_ITEM)
@@ -208,7 +212,7 @@ def _serve_one(ledger: Ledger, wait: ItemWait, index: int) -> bool:
 
 
 def unblock(ledger: Ledger, operation: Unblock) -> Cancelled:
-    """CLIENT UNBLOCK: end the wait of a connection, the last one if it was told InDoubt about others."""
+    """Apply CLIENT UNBLOCK. If INDOUBT errors left the connection with several waits, end the newest."""
     waits = ledger.item_waits
     for ticket in reversed(waits.by_client.members_of(operation.client)):
         wait = waits.waits.get(ticket)
@@ -218,16 +222,16 @@ def unblock(ledger: Ledger, operation: Unblock) -> Cancelled:
     return Cancelled(0)
 
 
-# --- items on their way --------------------------------------------------------------------------
+# --- deliveries ----------------------------------------------------------------------------------
 
 
 def end_of(delivery: Delivery) -> Ended:
-    """Return what tells the client's node to hand over the item."""
+    """Return the notification that tells the client's node to send the item."""
     return Ended(delivery.ticket, delivery.client, delivery.taken, (delivery.name,), b"", b"")
 
 
 def under_way(ledger: Ledger) -> list[Ended | Offered]:
-    """Return again what the nodes of the clients were told of the items that are on their way."""
+    """Rebuild the notifications for all in-flight deliveries, for a node that has loaded a snapshot."""
     return [
         end_of(each) if each.is_claimed else Offered(each.ticket, each.client)
         for each in ledger.item_waits.deliveries.values()
@@ -235,7 +239,7 @@ def under_way(ledger: Ledger) -> list[Ended | Offered]:
 
 
 def report(ledger: Ledger, operation: ReportItems, index: int) -> Done:
-    """Take note of what a node says about items. What is said of others again changes nothing."""
+    """Apply a node's report of delivered, returned and claimed items. Idempotent."""
     waits = ledger.item_waits
     for ticket in operation.delivered:
         waits.take_delivery(ticket)
@@ -250,14 +254,14 @@ def report(ledger: Ledger, operation: ReportItems, index: int) -> Done:
 
 
 def disconnect(ledger: Ledger, clients: Iterable[ClientId], index: int) -> None:
-    """End the waits of clients that have disconnected, and return the items that were offered to them."""
+    """Remove the waiters of disconnected clients, and return their unclaimed items to their keys."""
     waits = ledger.item_waits
     tickets = [ticket for client in clients for ticket in waits.by_client.members_of(client)]
     for ticket in tickets:
         wait = waits.waits.get(ticket)
         if wait is not None:
             _end(ledger, wait, _DISCONNECTED)
-    for ticket in sorted(tickets, reverse=True):  # the item that was taken last returns first
+    for ticket in sorted(tickets, reverse=True):  # restore items in reverse pop order
         delivery = waits.deliveries.get(ticket)
         if delivery is not None and not delivery.is_claimed:
             names = (delivery.name,)
@@ -266,7 +270,7 @@ def disconnect(ledger: Ledger, clients: Iterable[ClientId], index: int) -> None:
 
 
 def forget_claimed(ledger: Ledger, clients: Iterable[ClientId]) -> None:
-    """Forget the items that these clients of an ended process may have got."""
+    """Discard the claimed deliveries of an exited process's clients, which may have received the items."""
     waits = ledger.item_waits
     for client in clients:
         for ticket in waits.by_client.members_of(client):
@@ -275,7 +279,7 @@ def forget_claimed(ledger: Ledger, clients: Iterable[ClientId]) -> None:
 
 
 def _give_back(ledger: Ledger, ticket: int, index: int) -> None:
-    """Put an item back to the end of the key that it was taken from."""
+    """Cancel a delivery, and put its items back where they were popped from."""
     delivery = ledger.item_waits.take_delivery(ticket)
     if delivery is None or 0 < delivery.expires_ms <= ledger.clock_ms:
         return
@@ -297,7 +301,7 @@ def _give_back(ledger: Ledger, ticket: int, index: int) -> None:
 
 
 def _return_items(found: Collection, items: Sequence[bytes], *, to_front: bool) -> None:
-    """Put items back into a list, the last that was taken first, as long as there is room."""
+    """Push items back onto a list in reverse pop order, until the list is full."""
     returned: list[bytes] = []
     size = 0
     for item in reversed(items):
@@ -315,7 +319,7 @@ def _return_members(
     pairs: Sequence[tuple[bytes, float]],
     index: int,
 ) -> None:
-    """Put members back into a sorted set, unless they have a new score, as long as there is room."""
+    """Add members back to a sorted set until it is full. Skip members that were added again meanwhile."""
     for member, score in pairs:
         if member in found.elements:
             continue
@@ -328,4 +332,4 @@ HANDLERS: Final[dict[type[Any], Callable[[Ledger, Any, int], Answer]]] = {
     TakeItem: take,
     ReportItems: report,
 }
-"""What each operation does: (ledger, operation, log index) -> answer."""
+"""Handlers by operation type: (ledger, operation, log index) -> answer."""

@@ -1,4 +1,4 @@
-"""All commands on keys with elements: hashes, sets, sorted sets and lists.
+"""The combined handlers for all collection types: hashes, sets, sorted sets and lists.
 
 Pure and deterministic.
 """
@@ -46,7 +46,7 @@ HANDLERS: Final[dict[type[Any], Callable[[Ledger, Any, int], Answer]]] = {
     **blocking_pops.HANDLERS,
     **sorting.HANDLERS,
 }
-"""What each operation does: (ledger, operation, log index) -> answer."""
+"""Handlers by operation type: (ledger, operation, log index) -> answer."""
 
 READERS: Final[dict[type[Any], Callable[[Ledger, Any], Answer]]] = {
     **hashes.READERS,
@@ -57,17 +57,17 @@ READERS: Final[dict[type[Any], Callable[[Ledger, Any], Answer]]] = {
     **lists.READERS,
     **sorting.READERS,
 }
-"""How each query is answered: (ledger, query) -> answer."""
+"""Handlers by query type: (ledger, query) -> answer."""
 
 _COMBINING: Final = (CombineMembers, CombineScores, CountCommon)
 SEARCHING: Final = frozenset(
     {RemoveItems, InsertItem, TrimList, FindItems, ScanElements, DrawElements, PopMembers}
 )
-"""Commands that may go through all elements of their key, whatever they answer."""
+"""Commands that may scan their whole collection, however short the reply is."""
 
 
 def read_within(ledger: Ledger, query: CollectionQuery, index: int) -> Answer:
-    """Answer a query within the log: every replica gives the same answer, within the entry's budgets."""
+    """Evaluate a query during `apply`: deterministically, and within the log entry's budgets."""
     if isinstance(query, _COMBINING):
         if not elements.may_go_through(ledger, query.names, index):
             return elements.BUSY

@@ -1,7 +1,8 @@
-"""Random elements of hashes, sets and sorted sets.
+"""Random selection from collections: SPOP, SRANDMEMBER, HRANDFIELD and ZRANDMEMBER.
 
-Pure and deterministic. What the log decides depends on its index, so that all replicas draw the same. Python
-guarantees the numbers of `Random.random` for ever, and of no other method: replicas may run several versions.
+Pure and deterministic. During `apply`, the seed is derived from the log index, so all replicas select the
+same elements. Only `Random.random` may be used: replicas may run different Python versions, and it is the
+only method whose output Python guarantees to keep stable.
 """
 
 from __future__ import annotations
@@ -35,11 +36,11 @@ _COPIED_PER_DRAW: Final = 32
 """Copying this many names takes about as long as recording one swap."""
 _TOO_MANY: Final = Refused(f"a command returns {ELEMENTS_MAX} random elements at most")
 LIMITS: Final[tuple[Refused, ...]] = (_TOO_MANY,)
-"""Why a command may be refused that Redis would carry out."""
+"""Errors for limits that Redis does not have."""
 
 
 def seeded(ledger: Ledger, query: DrawElements, index: int) -> DrawElements:
-    """Return a query within the log with a seed of its own, the same on every replica."""
+    """Return the query with a fresh seed that is the same on every replica, for use during `apply`."""
     return replace(query, seed=_seed(ledger, index))
 
 
@@ -49,6 +50,7 @@ def _seed(ledger: Ledger, index: int) -> int:
 
 
 def _pop(ledger: Ledger, operation: PopMembers, index: int) -> Answer:
+    """Apply SPOP."""
     name, count = operation.name, operation.count
     found = elements.to_change(ledger, name, "set", index)
     if isinstance(found, WrongType):
@@ -63,10 +65,11 @@ def _pop(ledger: Ledger, operation: PopMembers, index: int) -> Answer:
 
 
 HANDLERS: Final[dict[type[Any], Callable[[Ledger, Any, int], Answer]]] = {PopMembers: _pop}
-"""What each operation does: (ledger, operation, log index) -> answer."""
+"""Handlers by operation type: (ledger, operation, log index) -> answer."""
 
 
 def _draw(ledger: Ledger, query: DrawElements) -> Answer:
+    """Evaluate SRANDMEMBER, HRANDFIELD or ZRANDMEMBER."""
     found = elements.to_read(ledger, query.name, query.kind)
     if isinstance(found, WrongType):
         return found
@@ -94,11 +97,11 @@ def _draw(ledger: Ledger, query: DrawElements) -> Answer:
 
 
 READERS: Final[dict[type[Any], Callable[[Ledger, Any], Answer]]] = {DrawElements: _draw}
-"""How each query is answered: (ledger, query) -> answer."""
+"""Handlers by query type: (ledger, query) -> answer."""
 
 
 def _some(collection: Collection, rng: Random, count: int) -> list[bytes]:
-    """Return random elements: different ones, at most all, or with a negative count also repeated ones."""
+    """Return up to `count` distinct random elements, or `-count` with repetition if `count` is negative."""
     names = collection.names()
     size = len(names)
     if count < 0:

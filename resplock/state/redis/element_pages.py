@@ -1,8 +1,8 @@
-"""HSCAN, SSCAN and ZSCAN: the elements of a key, page by page.
+"""HSCAN, SSCAN and ZSCAN.
 
-Pure and deterministic. The elements of a key are in the order of their versions, and a cursor is the version
-of the next element. So an element that exists from the first page to the last is on exactly one of them, on
-every node and at any time.
+Pure and deterministic. A collection's elements are ordered by version, and a cursor is the version of the
+next element. An element that exists throughout a scan is therefore returned exactly once, regardless of which
+node serves each page, or when.
 """
 
 from __future__ import annotations
@@ -18,11 +18,11 @@ from resplock.state.records import Mode
 from resplock.state.redis import elements
 
 _WHOLE_MAX: Final = 128
-"""A key with so few elements is one page, as in Redis."""
+"""As in Redis, COUNT is ignored for a collection with at most this many elements."""
 
 
 def _scan(ledger: Ledger, query: ScanElements) -> Answer:
-    """Return the next page. It ends at COUNT elements, or when matching has taken too many steps."""
+    """Return the next page. It ends after COUNT elements, or when pattern matching hits its step limit."""
     found = elements.to_read(ledger, query.name, query.kind)
     if isinstance(found, WrongType):
         return found
@@ -52,4 +52,4 @@ def _scan(ledger: Ledger, query: ScanElements) -> Answer:
 _NOTHING: Final = ElementPage(0, ())
 
 READERS: Final[dict[type[Any], Callable[[Ledger, Any], Answer]]] = {ScanElements: _scan}
-"""How each query is answered: (ledger, query) -> answer."""
+"""Handlers by query type: (ledger, query) -> answer."""

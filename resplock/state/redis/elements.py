@@ -1,8 +1,8 @@
-"""Keys that have elements: what hashes, sets, sorted sets and lists have in common.
+"""Helpers shared by all collection types: hashes, sets, sorted sets and lists.
 
-Pure and deterministic. A handler asks for the collection with `to_change`, checks with `refusal_to_grow` that
-the command fits, changes the elements with `put` and `remove`, and calls `finish`. A command that is refused
-has changed nothing.
+Pure and deterministic. A write handler gets the collection with `to_change`, checks the size limits with
+`refusal_to_grow`, modifies elements with `put` and `remove`, and then calls `finish`. A rejected command must
+leave the state unchanged.
 """
 
 from __future__ import annotations
@@ -37,7 +37,7 @@ from resplock.types import LockName
 
 
 def to_read(ledger: Ledger, name: LockName, kind: CollectionType) -> Collection | WrongType | None:
-    """Return the collection of a key, or None when the key does not exist."""
+    """Return a key's collection for reading, or None if the key does not exist."""
     lock = ledger.locks.get(name)
     if lock is None or not lock.holds:
         return None
@@ -47,9 +47,9 @@ def to_read(ledger: Ledger, name: LockName, kind: CollectionType) -> Collection 
 def to_change(
     ledger: Ledger, name: LockName, kind: CollectionType, index: int
 ) -> Collection | WrongType:
-    """Return the collection of a key for a change; a new one when the key does not exist.
+    """Return a key's collection for writing, or a new empty one if the key does not exist.
 
-    A lock that is free but has a DELAY or a queue is no place for a collection.
+    A free lock that is in its lock-delay or has waiters cannot become a collection, and yields WrongType.
     """
     releases.settle(ledger, name, index)
     lock = ledger.locks.get(name)
@@ -61,9 +61,9 @@ def to_change(
 def first_to_change(
     ledger: Ledger, names: Sequence[LockName], kind: CollectionType, index: int
 ) -> tuple[LockName, Collection] | WrongType | None:
-    """Return the first of these keys that exists, with its collection for a change; None without any.
+    """Return the first existing key and its writable collection, or None if none of the keys exists.
 
-    A key of another type before it is an error.
+    Return WrongType if the first existing key has another type.
     """
     for name in names:
         found = to_change(ledger, name, kind, index)
@@ -75,25 +75,25 @@ def first_to_change(
 
 
 def refusal_to_grow(collection: Collection, more: int, more_bytes: int) -> Refused | None:
-    """Return why the collection cannot have so many more elements and bytes, or None."""
+    """Return an error if adding `more` elements and `more_bytes` bytes would exceed a limit, else None."""
     size = collection.size + more_bytes + ELEMENT_BYTES * more
     return refusal_of_size(len(collection) + more, size)
 
 
 def refusal_to_return(words: Iterable[bytes]) -> Refused | None:
-    """Return why a reply cannot have all these words, or None."""
+    """Return an error if a reply with these strings would be too large, else None."""
     return _TOO_LONG if sum(map(len, words)) > VALUES_BYTES_MAX else None
 
 
 _TOO_LONG: Final = Refused(f"the reply would have more than {VALUES_BYTES_MAX} bytes")
 LIMITS: Final[tuple[Refused, ...]] = (_TOO_LONG,)
-"""Why a query may be refused that Redis would answer."""
+"""Errors for limits that Redis does not have."""
 
 
 def may_go_through(ledger: Ledger, names: Sequence[LockName], index: int) -> bool:
-    """Return whether the entry has room for a command on all elements of these keys, and charge it for them.
+    """Charge the log entry's key budget for a full scan of these keys. Return False if it is exhausted.
 
-    What is overdue on the keys ends first.
+    Overdue expirations on the keys are processed first.
     """
     for name in names:
         releases.settle(ledger, name, index)
@@ -104,7 +104,7 @@ def may_go_through(ledger: Ledger, names: Sequence[LockName], index: int) -> boo
 
 
 def keys_worth(ledger: Ledger, names: Sequence[LockName]) -> int:
-    """Return for how many keys it counts to go through all elements of these."""
+    """Return the cost of a full scan of these keys, in units of the key budget (`keys_left`)."""
     found = [ledger.collections.get(name) for name in names]
     return len(names) + sum([len(each) for each in found if each is not None]) // ELEMENTS_PER_KEY
 
@@ -122,7 +122,7 @@ def put(
     value: bytes | float,
     index: int,
 ) -> bool:
-    """Set an element's value or score. Return whether it is new: then it has a new version."""
+    """Set an element's value or score. Return True if the element is new, and so gets a new version."""
     ledger.change_steps += SCRIPT_CHANGE_STEPS
     if collection.order:
         ledger.change_steps += len(collection.order) // SCRIPT_RANKED_PER_STEP
@@ -141,7 +141,7 @@ def put(
 
 
 def remove(ledger: Ledger, name: LockName, collection: Collection, element: bytes) -> bool:
-    """Remove an element. Return whether it was there."""
+    """Remove an element. Return whether it existed."""
     gone = collection.remove(element)
     if gone is None:
         return False
@@ -152,7 +152,7 @@ def remove(ledger: Ledger, name: LockName, collection: Collection, element: byte
 def remove_ranked(
     ledger: Ledger, name: LockName, collection: Collection, begin: int, end: int, index: int
 ) -> list[tuple[bytes, Element]]:
-    """Remove the members of a sorted set with these ranks, finish, and return them."""
+    """Remove and return the sorted set members with ranks in [begin, end). Calls `finish`."""
     gone = collection.remove_ranked(begin, end)
     for member, element in gone:
         _released(ledger, name, member, element)
@@ -168,7 +168,7 @@ def _released(ledger: Ledger, name: LockName, element: bytes, gone: Element) -> 
 
 
 def finish(ledger: Ledger, name: LockName, collection: Collection, index: int) -> None:
-    """Bring the key in line with its changed elements: create it, or delete it with the last one."""
+    """Update a key after its elements changed: create it if it is new, or delete it if it is empty."""
     lock = ledger.locks.get(name)
     if not len(collection):
         if lock is not None:
@@ -188,22 +188,19 @@ def finish(ledger: Ledger, name: LockName, collection: Collection, index: int) -
 
 
 def positions(size: int, first: int, last: int) -> tuple[int, int]:
-    """Return a half-open range for a first and a last position, which is included.
-
-    Negative ones count from the end.
-    """
+    """Convert inclusive Redis indexes (negative from the end) to a half-open range within `size`."""
     begin = max(first + size, 0) if first < 0 else min(first, size)
     end = max(last + size, -1) if last < 0 else min(last, size - 1)
     return begin, max(begin, end + 1)
 
 
-# --- commands of several types -------------------------------------------------------------------
+# --- commands shared by several types ------------------------------------------------------------
 
 
 def remove_elements(
     ledger: Ledger, operation: RemoveElements, index: int
 ) -> Number | WrongType | Refused:
-    """HDEL, SREM, ZREM."""
+    """Apply HDEL, SREM or ZREM."""
     collection = to_change(ledger, operation.name, operation.kind, index)
     if isinstance(collection, WrongType):
         return collection
@@ -216,7 +213,7 @@ def remove_elements(
 
 
 def count_elements(ledger: Ledger, query: CountElements) -> Number | WrongType:
-    """HLEN, SCARD, ZCARD, LLEN."""
+    """Evaluate HLEN, SCARD, ZCARD or LLEN."""
     collection = to_read(ledger, query.name, query.kind)
     if isinstance(collection, WrongType):
         return collection
@@ -224,7 +221,7 @@ def count_elements(ledger: Ledger, query: CountElements) -> Number | WrongType:
 
 
 def has_elements(ledger: Ledger, query: HasElements) -> Number | Numbers | WrongType:
-    """HEXISTS, SISMEMBER, SMISMEMBER."""
+    """Evaluate HEXISTS, SISMEMBER or SMISMEMBER."""
     collection = to_read(ledger, query.name, query.kind)
     if isinstance(collection, WrongType):
         return collection

@@ -1,8 +1,9 @@
-"""The tokens of Redisson's RFencedLock are fencing versions.
+"""Real fencing tokens for Redisson's RFencedLock.
 
-With each lock that it takes, its script first counts up the key `redisson_lock_token:{NAME}`, and gives the
-result to the program. In Redis that is a mere counter, which begins at 1 again when somebody deletes it. Here
-INCR of such a key answers the version that the lock NAME is about to get, or has if it is taken again.
+Pure and deterministic. On each acquisition, Redisson's script first increments `redisson_lock_token:{NAME}`,
+and returns the result to the application. In Redis, that key is a plain counter, which restarts at 1 if it is
+deleted. Here, INCR on the key returns the fencing token (version) that the lock NAME is about to get, or its
+current token on reentry.
 """
 
 from __future__ import annotations
@@ -18,24 +19,27 @@ _PREFIX: Final = b"redisson_lock_token:"
 
 
 def is_token(name: LockName) -> bool:
-    """Return whether this is the key of such a token."""
+    """Return whether `name` is a Redisson token key."""
     return name.startswith(_PREFIX, 1)
 
 
 def is_of_short_name(name: LockName) -> bool:
-    """Return whether this is the key of the token of a lock whose name has at most one byte."""
+    """Return whether `name` is a token key with at most one byte after the prefix.
+
+    INCR on such a key can crash the compiled build of release 0.3.0.
+    """
     return is_token(name) and len(name) <= 1 + len(_PREFIX) + 1
 
 
 def following(ledger: Ledger, name: LockName, token: int, index: int) -> int:
-    """Return the token after this one."""
+    """Return the result of INCR on a token key whose current value is `token`."""
     version = _version_of_lock(ledger, name, index)
-    # A token that was copied from Redis may be above the versions here.
+    # A counter that was migrated from Redis may be ahead of this cluster's fencing tokens.
     return version if version >= token else token + 1
 
 
 def _version_of_lock(ledger: Ledger, name: LockName, index: int) -> int:
-    # Redisson puts the lock's name in braces, unless it has some.
+    # Redisson wraps the lock name in braces, unless the name already contains them.
     given = name[1 + len(_PREFIX) :]
     for key in (given[1:-1], given):
         guarded = LockName(name[:1] + key)

@@ -1,6 +1,6 @@
-"""Redis's commands on hashes and sets.
+"""Handlers for the commands on a single hash or set.
 
-Pure and deterministic. See `elements` for what they have in common with the other collections.
+Pure and deterministic. See `elements` for the helpers shared by all collection types.
 """
 
 from __future__ import annotations
@@ -44,6 +44,7 @@ _OVERFLOW: Final = Refused("increment or decrement would overflow")
 
 
 def _set_fields(ledger: Ledger, operation: SetFields, index: int) -> Answer:
+    """Apply HSET, HMSET or HSETNX."""
     name, pairs = operation.name, operation.pairs
     found = elements.to_change(ledger, name, "hash", index)
     if isinstance(found, WrongType):
@@ -60,7 +61,7 @@ def _set_fields(ledger: Ledger, operation: SetFields, index: int) -> Answer:
 
 
 def increment(ledger: Ledger, operation: IncrementField, index: int) -> Answer:
-    """HINCRBY."""
+    """Apply HINCRBY."""
     found = elements.to_change(ledger, operation.name, "hash", index)
     if isinstance(found, WrongType):
         return found
@@ -75,6 +76,7 @@ def increment(ledger: Ledger, operation: IncrementField, index: int) -> Answer:
 
 
 def _increment_decimal(ledger: Ledger, operation: IncrementFieldDecimal, index: int) -> Answer:
+    """Apply HINCRBYFLOAT."""
     found = elements.to_change(ledger, operation.name, "hash", index)
     if isinstance(found, WrongType):
         return found
@@ -92,7 +94,7 @@ def _increment_decimal(ledger: Ledger, operation: IncrementFieldDecimal, index: 
 def _set_field(
     ledger: Ledger, name: LockName, found: Collection, field: bytes, value: bytes, index: int
 ) -> Refused | None:
-    """Set one field, or return why it does not fit."""
+    """Set one field, or return an error if the hash would exceed its size limits."""
     more = field not in found.elements
     if refused := elements.refusal_to_grow(found, more, len(field) + len(value)):
         return refused
@@ -110,6 +112,7 @@ def _value(collection: Collection | None, field: bytes) -> bytes | None:
 
 
 def _add_members(ledger: Ledger, operation: AddMembers, index: int) -> Answer:
+    """Apply SADD."""
     name = operation.name
     found = elements.to_change(ledger, name, "set", index)
     if isinstance(found, WrongType):
@@ -131,13 +134,14 @@ HANDLERS: Final[dict[type[Any], Callable[[Ledger, Any, int], Answer]]] = {
     AddMembers: _add_members,
     RemoveElements: elements.remove_elements,
 }
-"""What each operation does: (ledger, operation, log index) -> answer."""
+"""Handlers by operation type: (ledger, operation, log index) -> answer."""
 
 
 # --- reading -------------------------------------------------------------------------------------
 
 
 def _get_fields(ledger: Ledger, query: GetFields) -> Answer:
+    """Evaluate HGET or HMGET."""
     found = elements.to_read(ledger, query.name, "hash")
     if isinstance(found, WrongType):
         return found
@@ -148,6 +152,7 @@ def _get_fields(ledger: Ledger, query: GetFields) -> Answer:
 
 
 def _get_elements(ledger: Ledger, query: GetElements) -> Answer:
+    """Evaluate HGETALL, HKEYS, HVALS or SMEMBERS."""
     shows = query.shows
     found = elements.to_read(ledger, query.name, "set" if shows == "members" else "hash")
     if isinstance(found, WrongType):
@@ -167,6 +172,7 @@ def _get_elements(ledger: Ledger, query: GetElements) -> Answer:
 
 
 def _get_field_length(ledger: Ledger, query: GetFieldLength) -> Answer:
+    """Evaluate HSTRLEN."""
     found = elements.to_read(ledger, query.name, "hash")
     if isinstance(found, WrongType):
         return found
@@ -180,4 +186,4 @@ READERS: Final[dict[type[Any], Callable[[Ledger, Any], Answer]]] = {
     GetElements: _get_elements,
     GetFieldLength: _get_field_length,
 }
-"""How each query is answered: (ledger, query) -> answer."""
+"""Handlers by query type: (ledger, query) -> answer."""

@@ -1,12 +1,12 @@
-"""Redis's commands on all keys of a database: KEYS, SCAN, RANDOMKEY and FLUSHDB; and OBJECT.
+"""Handlers for KEYS, SCAN, RANDOMKEY, FLUSHDB, FLUSHALL, OBJECT and MEMORY USAGE.
 
-Pure and deterministic, except for RANDOMKEY and for what `sorted_slots` keeps, which change nothing that
-replicas share. No command blocks the server, however many keys there are: it is refused if it would take too
-long, or its result comes page by page.
+Pure and deterministic, except for RANDOMKEY and the node-local cache in `sorted_slots`, neither of which
+affects replicated state. No command blocks the server, however many keys exist: it is either paginated, or
+rejected if it would take too long.
 
-A page of SCAN begins at a position: a slot, and a number within the slot that depends only on the key. So a
-cursor means the same on every node and at any time, and a key that exists from the first page to the last is
-on exactly one of them.
+A SCAN cursor encodes a hash slot and a position within the slot, which depends only on the key. A cursor
+therefore means the same on every node and at any time, and a key that exists throughout a scan is returned
+exactly once.
 """
 
 from __future__ import annotations
@@ -46,12 +46,13 @@ from resplock.types import DB_PREFIXES, LockName, key_of
 
 _NUMBER_BITS: Final = 35
 _SORTING_BITS: Final = SCAN_NUMBER_MAX.bit_length()
-"""Together with the 14 bits of a slot these fit into a double exactly, which is all that
-some clients have."""
+"""The widths of the cursor's fields. With the 14 bits of the hash slot, a cursor still fits exactly in a
+double, the only number type of some clients.
+"""
 _FLUSH_COST: Final = 1_000
-"""Going through all slots costs as much as this number of keys."""
+"""The cost of iterating over all hash slots, in units of the key budget."""
 _HOLD_BYTES: Final = 400
-"""The approximate memory of a hold, without its key and its owner."""
+"""The approximate memory usage of a hold, excluding its key and owner."""
 _DONE: Final = Done()
 _BUSY: Final = Busy(f"more than {limits.KEYS_PER_ENTRY} keys are there to be flushed at once")
 
@@ -60,7 +61,7 @@ _BUSY: Final = Busy(f"more than {limits.KEYS_PER_ENTRY} keys are there to be flu
 
 
 def flush(ledger: Ledger, operation: Flush, index: int) -> Done | Busy:
-    """FLUSHDB and FLUSHALL: delete each key as DEL does, unless there are too many for one entry."""
+    """Apply FLUSHDB or FLUSHALL: delete each key as DEL does, or return Busy if there are too many."""
     flushed = _held(ledger, operation.db)
     if not flushed:
         return _DONE
@@ -80,13 +81,14 @@ def _held(ledger: Ledger, db: int) -> int:
 HANDLERS: Final = {Flush: flush}
 
 
-# --- which keys there are ------------------------------------------------------------------------
+# --- KEYS and RANDOMKEY --------------------------------------------------------------------------
 
 
 class _Wanted:
-    """Decides whether a lock is a key of a database that matches a glob, and counts the steps of that.
+    """A filter that selects existing keys by database and glob pattern, and counts the matching steps.
 
-    `kind`: only keys with this TYPE; empty for all. `may_read`: tells whether a key may be shown.
+    kind: the required TYPE; empty for any type.
+    may_read: the ACL check for whether the user may see a key.
     """
 
     __slots__ = (
@@ -127,7 +129,7 @@ class _Wanted:
 
 
 def list_keys(ledger: Ledger, query: ListKeys) -> Values:
-    """KEYS. Raises CommandError if there are too many keys to look at, or to return."""
+    """Evaluate KEYS. Raises CommandError if there are too many keys to examine or to return."""
     held = _held(ledger, ALL_DATABASES)
     if held > limits.KEYS_LOOKED_AT_MAX:
         raise _use_scan(f"there are more than {limits.KEYS_LOOKED_AT_MAX} keys")
@@ -152,7 +154,7 @@ def _use_scan(why: str) -> CommandError:
 
 
 def random_key(ledger: Ledger, query: RandomKey) -> Bulk:
-    """RANDOMKEY. Raises CommandError if none is found among the locks that it may look at."""
+    """Evaluate RANDOMKEY. Raises CommandError if a bounded search finds no key in the database."""
     if not _held(ledger, query.db):
         return Bulk(None)
     ledger.draws += 1
@@ -176,13 +178,13 @@ def _lock(ledger: Ledger, name: LockName) -> Lock:
     return lock
 
 
-# --- page by page --------------------------------------------------------------------------------
+# --- SCAN ----------------------------------------------------------------------------------------
 
 
 class _Place(msgspec.Struct):
-    """The position where a page begins: a slot, and a number in it that depends on the keys there.
+    """A decoded SCAN cursor: a hash slot, and a position within it (`number`, see `position_of`).
 
-    `sorting` is the number of a crowded slot's sorting, see `Scans`; 0 if there is none.
+    `sorting` identifies the incremental sort of a crowded slot (see `Scans`), or is 0 if there is none.
     """
 
     slot: int
@@ -200,10 +202,10 @@ class _Place(msgspec.Struct):
 
 
 def scan(ledger: Ledger, query: ScanKeys) -> KeyPage:
-    """SCAN: return the next page.
+    """Evaluate SCAN: return the next page, which may be empty.
 
-    It ends at COUNT keys, after looking at limits.SCAN_LOOKED_AT_MAX locks, or when matching the pattern has
-    taken limits.LIST_STEPS_MAX steps. Keys with the same position stay on one page. A page may be empty.
+    A page ends after COUNT keys, after examining limits.SCAN_LOOKED_AT_MAX locks, or after
+    limits.LIST_STEPS_MAX steps of pattern matching. Keys with the same position are never split across pages.
     """
     place = _Place.of(query.cursor)
     wanted = _Wanted(query.db, query.pattern, query.kind, ledger.users.readable(query.user))
@@ -234,16 +236,16 @@ def scan(ledger: Ledger, query: ScanKeys) -> KeyPage:
 
 
 def position_of(name: LockName) -> int:
-    """Return the position of a name within its slot.
+    """Return the scan position of a name within its hash slot.
 
-    It is a hash, so that nobody can make many names with the same position.
+    The hash is cryptographic, so that clients cannot craft many names with the same position.
     """
     digest = int.from_bytes(blake2b(name, digest_size=8).digest())
     return digest >> (64 - _NUMBER_BITS)
 
 
 def _names_from(ledger: Ledger, place: _Place) -> Iterator[tuple[int, LockName]] | None:
-    """Return the names of a slot from a position on, with their numbers; None until they are sorted."""
+    """Return a slot's (position, name) pairs from `place` on, or None while the slot is being sorted."""
     locks, begin = ledger.locks, place.number
     sorting = ledger.scans.get(place.sorting, place.slot)
     if sorting is None:
@@ -258,11 +260,11 @@ def _names_from(ledger: Ledger, place: _Place) -> Iterator[tuple[int, LockName]]
     return ((position_of(name), name) for name in sorting.after(begin - 1))
 
 
-# --- what a key is made of -----------------------------------------------------------------------
+# --- OBJECT and MEMORY USAGE ---------------------------------------------------------------------
 
 
 def describe(ledger: Ledger, query: DescribeKey, now_ms: int) -> Answer:
-    """OBJECT and MEMORY USAGE. Raises CommandError for what resplock does not track."""
+    """Evaluate OBJECT or MEMORY USAGE. Raises CommandError for OBJECT FREQ, which is not tracked."""
     lock = ledger.locks.get(query.name)
     hold = strings.hold_of(lock)
     if lock is None or hold is None:
@@ -305,7 +307,7 @@ def _describe_collection(
 
 
 _ELEMENT_BYTES: Final = 150
-"""About how much memory an element takes besides its name and value."""
+"""The approximate memory usage of an element, excluding its name and value."""
 _NO_FREQUENCY: Final = (
     "An LFU maxmemory policy is not selected, access frequency not tracked. Please note "
     "that when switching between policies at runtime LRU and LFU data will take some "

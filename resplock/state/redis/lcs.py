@@ -1,7 +1,7 @@
-"""LCS: the longest common subsequence of two values.
+"""LCS: the longest common subsequence of two string values.
 
-Pure and deterministic. The time is proportional to the product of the lengths, which is limited. Scripts
-are charged for it in advance, see `steps_for`.
+Pure and deterministic. The run time is proportional to the product of the two lengths, which is limited to
+COMPARED_MAX. Scripts are charged in advance (see `steps_for`).
 """
 
 from __future__ import annotations
@@ -17,12 +17,12 @@ from resplock.state.records import Hold
 from resplock.state.redis.strings import hold_of
 
 Range: TypeAlias = tuple[int, int, int, int]
-"""(first, last) in the one value and (first, last) in the other, both included."""
+"""A match: (first, last) in the first value, then (first, last) in the second. All bounds are inclusive."""
 _TOO_LONG: Final = f"the lengths of two values that are compared may multiply to {COMPARED_MAX}"
 
 
 def compare(ledger: Ledger, query: CompareStrings) -> Bulk | Number | Matches | WrongType:
-    """Answer LCS. Raises LimitReached if it would take too long."""
+    """Evaluate LCS. Raises LimitReached if the values are too long."""
     values = []
     for name in query.names:
         hold = hold_of(ledger.locks.get(name))
@@ -43,7 +43,7 @@ def compare(ledger: Ledger, query: CompareStrings) -> Bulk | Number | Matches | 
 
 
 def steps_for(ledger: Ledger, query: CompareStrings) -> int:
-    """Return the script steps that LCS costs: one for each cell of the table of lengths."""
+    """Return the cost of LCS in script steps: one for each cell of the dynamic programming table."""
     cells = 1
     for name in query.names:
         hold = hold_of(ledger.locks.get(name))
@@ -53,7 +53,7 @@ def steps_for(ledger: Ledger, query: CompareStrings) -> int:
 
 
 def _lengths(one: bytes, other: bytes) -> list[list[int]]:
-    """Return a table of lengths: [i][j] is for the first i bytes of the one value and j of the other."""
+    """Return the dynamic programming table: [i][j] is the LCS length of `one[:i]` and `other[:j]`."""
     above = [0] * (len(other) + 1)
     rows = [above]
     for byte in one:
@@ -71,7 +71,7 @@ def _lengths(one: bytes, other: bytes) -> list[list[int]]:
 
 
 def _ranges(one: bytes, other: bytes, lengths: list[list[int]]) -> Iterator[Range]:
-    """Yield the matching ranges, from the last one to the first. Of several solutions, it is Redis's."""
+    """Yield the matching ranges from last to first, breaking ties as Redis does."""
     i, j = len(one), len(other)
     while i and j:
         if one[i - 1] == other[j - 1]:

@@ -1,6 +1,6 @@
-"""Redis's commands on lists.
+"""Handlers for the non-blocking list commands.
 
-Pure and deterministic. See `elements` for what they have in common with the other collections.
+Pure and deterministic. See `elements` for the helpers shared by all collection types.
 """
 
 from __future__ import annotations
@@ -39,6 +39,7 @@ _OUT_OF_RANGE: Final = Refused("index out of range")
 
 
 def _push(ledger: Ledger, operation: PushItems, index: int) -> Answer:
+    """Apply LPUSH, RPUSH, LPUSHX or RPUSHX."""
     found = elements.to_change(ledger, operation.name, "list", index)
     if isinstance(found, WrongType):
         return found
@@ -53,6 +54,7 @@ def _push(ledger: Ledger, operation: PushItems, index: int) -> Answer:
 
 
 def _pop(ledger: Ledger, operation: PopItems, index: int) -> Answer:
+    """Apply LPOP or RPOP."""
     found = elements.to_change(ledger, operation.name, "list", index)
     if isinstance(found, WrongType):
         return found
@@ -66,7 +68,7 @@ def _pop(ledger: Ledger, operation: PopItems, index: int) -> Answer:
 def popped(
     ledger: Ledger, name: LockName, found: Collection, count: int, from_front: bool, index: int
 ) -> tuple[bytes, ...]:
-    """Remove items from an end of a list, and return them."""
+    """Pop and return up to `count` items from one end of a list."""
     items = found.take_many(count, from_front=from_front)
     if items:
         ledger.change_steps += SCRIPT_CHANGE_STEPS * len(items)
@@ -75,6 +77,7 @@ def popped(
 
 
 def _set(ledger: Ledger, operation: SetItem, index: int) -> Answer:
+    """Apply LSET."""
     found = elements.to_change(ledger, operation.name, "list", index)
     if isinstance(found, WrongType):
         return found
@@ -90,6 +93,7 @@ def _set(ledger: Ledger, operation: SetItem, index: int) -> Answer:
 
 
 def _insert(ledger: Ledger, operation: InsertItem, index: int) -> Answer:
+    """Apply LINSERT."""
     found = elements.to_change(ledger, operation.name, "list", index)
     if isinstance(found, WrongType):
         return found
@@ -105,6 +109,7 @@ def _insert(ledger: Ledger, operation: InsertItem, index: int) -> Answer:
 
 
 def _remove(ledger: Ledger, operation: RemoveItems, index: int) -> Answer:
+    """Apply LREM."""
     found = elements.to_change(ledger, operation.name, "list", index)
     if isinstance(found, WrongType):
         return found
@@ -118,6 +123,7 @@ def _remove(ledger: Ledger, operation: RemoveItems, index: int) -> Answer:
 
 
 def _trim(ledger: Ledger, operation: TrimList, index: int) -> Answer:
+    """Apply LTRIM."""
     found = elements.to_change(ledger, operation.name, "list", index)
     if isinstance(found, WrongType):
         return found
@@ -130,6 +136,7 @@ def _trim(ledger: Ledger, operation: TrimList, index: int) -> Answer:
 
 
 def _move(ledger: Ledger, operation: MoveItem, index: int) -> Answer:
+    """Apply LMOVE or RPOPLPUSH."""
     source, target = operation.names
     found = elements.to_change(ledger, source, "list", index)
     if isinstance(found, WrongType):
@@ -159,10 +166,11 @@ HANDLERS: Final[dict[type[Any], Callable[[Ledger, Any, int], Answer]]] = {
     TrimList: _trim,
     MoveItem: _move,
 }
-"""What each operation does: (ledger, operation, log index) -> answer."""
+"""Handlers by operation type: (ledger, operation, log index) -> answer."""
 
 
 def _get_item(ledger: Ledger, query: GetItem) -> Answer:
+    """Evaluate LINDEX."""
     found = elements.to_read(ledger, query.name, "list")
     if isinstance(found, WrongType):
         return found
@@ -172,6 +180,7 @@ def _get_item(ledger: Ledger, query: GetItem) -> Answer:
 
 
 def _get_items(ledger: Ledger, query: GetItems) -> Answer:
+    """Evaluate LRANGE."""
     found = elements.to_read(ledger, query.name, "list")
     if isinstance(found, WrongType):
         return found
@@ -181,6 +190,7 @@ def _get_items(ledger: Ledger, query: GetItems) -> Answer:
 
 
 def _find_items(ledger: Ledger, query: FindItems) -> Answer:
+    """Evaluate LPOS."""
     found = elements.to_read(ledger, query.name, "list")
     if isinstance(found, WrongType):
         return found
@@ -192,7 +202,7 @@ def _find_items(ledger: Ledger, query: FindItems) -> Answer:
 
 
 def _places(items: list[bytes], query: FindItems) -> list[int]:
-    """Return the positions that LPOS asks for, in the order of the search."""
+    """Return the matching indexes for LPOS, in search order."""
     size = len(items)
     compared = min(query.most or size, size)
     skipped = abs(query.rank) - 1
@@ -221,4 +231,4 @@ READERS: Final[dict[type[Any], Callable[[Ledger, Any], Answer]]] = {
     GetItems: _get_items,
     FindItems: _find_items,
 }
-"""How each query is answered: (ledger, query) -> answer."""
+"""Handlers by query type: (ledger, query) -> answer."""

@@ -1,7 +1,7 @@
-"""PUBLISH: messages for subscribers, in the order of the log.
+"""PUBLISH and SPUBLISH: pub/sub messages, delivered in log order.
 
-Pure and deterministic. Every node sends a message to its own subscribers once the entry is committed, so a
-release and its message cannot come apart.
+Pure and deterministic. Each node sends a message to its own subscribers once the entry is committed, so a
+lock release and its notification are atomic.
 """
 
 from __future__ import annotations
@@ -11,5 +11,5 @@ from resplock.state.ledger import Ledger
 
 
 def publish(ledger: Ledger, operation: Publish) -> None:
-    """Collect a message for this node's subscribers."""
+    """Apply PUBLISH or SPUBLISH: queue the message for this node's subscribers."""
     ledger.publish(Published(operation.channel, operation.message, operation.is_sharded))

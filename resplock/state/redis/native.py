@@ -1,7 +1,8 @@
-"""The scripts that most locks are taken and released with, run without the interpreter.
+"""Native scripts: Python implementations of the most common lock scripts, which bypass the interpreter.
 
-Pure and deterministic. A script is recognized by its shape. For the arguments that libraries use, each
-function has exactly the effect of running the script. For all others it does nothing, and the script is run.
+Pure and deterministic. A script is recognized by its shape (`shape_of`). For the arguments that lock
+libraries pass, a native implementation has exactly the same effect as the script. For any other arguments, it
+returns None without side effects, and the interpreter runs the script.
 """
 
 from __future__ import annotations
@@ -19,8 +20,8 @@ KNOWN: Final[tuple[tuple[str, Native], ...]] = (
     *native_hashes.KNOWN,
     *native_read_locks.KNOWN,
 )
-"""The function for each script."""
+"""Pairs of Lua source and native implementation."""
 NATIVES: Final[dict[bytes, Native]] = {
     shape_of(parse(source.encode(), dialects.NEWEST)[0]): native for source, native in KNOWN
 }
-"""The function for each script, by the script's shape."""
+"""Native implementations by script shape."""

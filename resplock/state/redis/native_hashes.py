@@ -1,7 +1,7 @@
-"""The scripts by which Redisson takes and releases locks that are hashes: see `native`.
+"""Native implementations of Redisson's acquire and release scripts for hash-based locks (see `native`).
 
-Pure and deterministic. The holder is a field, and its value counts how often it has the lock. A release also
-leaves a string, the latch, from which a release that is sent again gets its answer.
+Pure and deterministic. The holder is a hash field whose value is the reentry count. A release also stores its
+result in a string key, the latch, so that a retried release gets the same reply.
 """
 
 from __future__ import annotations
@@ -26,13 +26,13 @@ _NIL: Final = Scripted(b"$-1\r\n", b"_\r\n")
 _ONE: Final = Scripted(b":1\r\n")
 _ZERO: Final = Scripted(b":0\r\n")
 _USUAL_BYTES_MAX: Final = 512
-"""Words up to this length fit wherever they go."""
+"""Arguments up to this length cannot exceed any size limit."""
 _PUBLISHES: Final = (b"PUBLISH", b"SPUBLISH", b"publish", b"spublish")
 _ANY: Final = lock_name(0, b"any")
 
 
 def _holds(ledger: Ledger, name: LockName, holder: bytes, index: int) -> bool | None:
-    """Return whether a lock is free (None), held by this holder (True) or not (False).
+    """Return True if `holder` holds the lock, False if another client does, or None if the lock is free.
 
     Raises CommandError if the key is not a hash.
     """
@@ -47,14 +47,14 @@ def _holds(ledger: Ledger, name: LockName, holder: bytes, index: int) -> bool | 
 
 
 def _bound(name: LockName, *words: bytes) -> Any:
-    """Return the operation of a string command on a key. Raises CommandError."""
+    """Parse a string command on the key `name` into an operation or query. Raises CommandError."""
     command, *arguments = words
     return GRAMMARS[command].bind([command, key_of(name), *arguments], name[0])
 
 
 @lru_cache(maxsize=1_000)
 def _usual_ttl(word: bytes) -> int:
-    """Return a TTL that PEXPIRE and SET take alike. For any other word it is 0."""
+    """Parse a TTL in milliseconds. Return 0 unless it is positive and valid for both PEXPIRE and SET PX."""
     try:
         expiry, latch = _bound(_ANY, b"PEXPIRE", word), _bound(_ANY, b"SET", b"1", b"PX", word)
     except CommandError:
@@ -63,7 +63,7 @@ def _usual_ttl(word: bytes) -> int:
 
 
 def take(ledger: Ledger, operation: Evaluate, index: int) -> Scripted | None:
-    """Count up the holder's field and set the TTL, or answer the TTL of whoever has the lock."""
+    """Increment the holder's reentry count and set the TTL, or return the TTL of another client's lock."""
     names, arguments = operation.names, operation.arguments
     if not names or len(arguments) < 2:
         return None
@@ -86,7 +86,7 @@ def take(ledger: Ledger, operation: Evaluate, index: int) -> Scripted | None:
 
 
 def release(ledger: Ledger, operation: Evaluate, index: int) -> Scripted | None:
-    """Count down the holder's field. At 0, delete the lock and publish a message."""
+    """Decrement the holder's reentry count. At 0, delete the lock and publish the unlock message."""
     names, arguments = operation.names, operation.arguments
     if len(names) < 3 or len(arguments) < 5:
         return None
@@ -121,13 +121,13 @@ def release(ledger: Ledger, operation: Evaluate, index: int) -> Scripted | None:
     return _ONE
 
 
-# --- the usual cases, which have a short path ----------------------------------------------------
+# --- fast paths ----------------------------------------------------------------------------------
 
 
 def _create(ledger: Ledger, name: LockName, holder: bytes, ttl_ms: int, index: int) -> bool:
-    """Do what HINCRBY and PEXPIRE do for a key that does not exist. Return whether that was so.
+    """Acquire a free lock, as HINCRBY and PEXPIRE would. Return False if this fast path does not apply.
 
-    ttl_ms: 0 if the TTL is not a usual one: then nothing is done.
+    ttl_ms: the result of `_usual_ttl`; 0 disables the fast path.
     """
     slot = ledger.locks.writable(name)
     if name in slot or not ttl_ms or len(holder) > _USUAL_BYTES_MAX or ledger.watched:
@@ -148,9 +148,9 @@ def _create(ledger: Ledger, name: LockName, holder: bytes, ttl_ms: int, index: i
 
 
 def _end_last(ledger: Ledger, operation: Evaluate, index: int) -> bool:
-    """Delete the lock, publish the message and leave the latch, for the only holder, who has it once.
+    """Release a lock that has one holder with a count of 1: delete it, publish, and set the latch.
 
-    Return whether that was so. Otherwise nothing is done.
+    Return False, without side effects, if this fast path does not apply.
     """
     name, channel, latch = operation.names[0], operation.names[1], operation.names[2]
     message, _, holder, publish, latch_ttl, *_ = operation.arguments
@@ -181,7 +181,7 @@ def _end_last(ledger: Ledger, operation: Evaluate, index: int) -> bool:
 
 
 def _leave_latch(ledger: Ledger, slot: Slot, latch: LockName, ttl_ms: int, index: int) -> None:
-    """Do what SET with PX does for a key that does not exist."""
+    """Create the latch key as SET with PX would. The key must not exist."""
     version = ledger.next_version(index)
     hold = new_hold(ledger.now, b"1", version, ledger.end_after(ttl_ms), ttl_ms, by=ledger.by)
     ledger.add_plain(slot, latch, plain(hold))
@@ -191,7 +191,7 @@ def _leave_latch(ledger: Ledger, slot: Slot, latch: LockName, ttl_ms: int, index
 
 
 def _from_collections(native: Native) -> Native:
-    """Return the function, but let scripts run as long as there are no hashes."""
+    """Wrap a native script so that it defers to the interpreter at feature levels without hashes."""
 
     def run(ledger: Ledger, operation: Evaluate, index: int) -> Scripted | None:
         if ledger.feature_level < levels.RELEASE_0_3:
@@ -230,4 +230,4 @@ RELEASE: Final = """
     end
 """
 KNOWN: Final = ((TAKE, _from_collections(take)), (RELEASE, _from_collections(release)))
-"""The function for each script."""
+"""Pairs of Lua source and native implementation."""

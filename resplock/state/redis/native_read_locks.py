@@ -1,8 +1,8 @@
-"""The script by which Redisson's readers release a lock that they share: see `native`.
+"""The native implementation of Redisson's read lock release script (see `native`).
 
-Pure and deterministic. The lock is a hash with a field for each reader, which counts how often it has the
-lock. Each time has a key of its own with a TTL, and the lock lasts as long as the last of them. So each
-release looks at the keys of all readers, which takes the interpreter 30 microseconds for each.
+Pure and deterministic. The lock is a hash that maps each reader to its reentry count. Every acquisition also
+has its own timeout key with a TTL, and the lock expires with the last of these keys. A release therefore
+checks the timeout keys of all readers, which would take the interpreter 30 microseconds per key.
 """
 
 from __future__ import annotations
@@ -34,11 +34,11 @@ from resplock.types import LockName, key_of
 _ZERO: Final = Scripted(b":0\r\n")
 _ONE: Final = Scripted(b":1\r\n")
 _TIME_STEPS: Final = 6
-"""The steps that looking at one of these keys counts for."""
+"""The cost, in script steps, of checking one timeout key."""
 
 
 def release(ledger: Ledger, operation: Evaluate, index: int) -> Scripted | None:
-    """Count down the reader's field. After the last reader, delete the lock and publish a message."""
+    """Decrement the reader's count. After the last reader, delete the lock and publish the unlock message."""
     if len(operation.names) < 5 or len(operation.arguments) < 4:
         return None
     if ledger.feature_level < levels.RELEASE_0_3:
@@ -82,7 +82,7 @@ def release(ledger: Ledger, operation: Evaluate, index: int) -> Scripted | None:
 def _times_left(
     ledger: Ledger, name: LockName, reader: bytes, index: int
 ) -> dict[bytes, int] | None:
-    """Return how often each reader will have the lock after this release; None if it is not so simple."""
+    """Return each reader's reentry count after this release, or None to fall back to the interpreter."""
     releases.settle(ledger, name, index)
     lock, found = ledger.locks.get(name), ledger.collections.get(name)
     if lock is None or lock.mode is not Mode.HASH or found is None:
@@ -104,13 +104,13 @@ def _times_left(
 
 
 def _are_keys(own_times: LockName, times: LockName, readers: Iterable[bytes]) -> bool:
-    """Return whether the keys of all times are short enough."""
+    """Return whether the names of all timeout keys fit within the key length limit."""
     longest = len(times) + max(map(len, readers)) + len(b"::rwlock_timeout:")
     return max(len(own_times) + 1, longest) + 3 <= limits.KEY_BYTES_MAX
 
 
 def _longest_ttl_ms(ledger: Ledger, times: LockName, left: dict[bytes, int], index: int) -> int:
-    """Return the TTL of the reader that has the lock for longest; negative without readers."""
+    """Return the longest TTL among the readers' timeout keys, or a negative number if there is none."""
     longest_ms = -1
     for reader, count in left.items():
         for number in range(count, 0, -1):
@@ -169,4 +169,4 @@ RELEASE: Final = """
     return 1
 """
 KNOWN: Final = ((RELEASE, release),)
-"""The function for each script."""
+"""Pairs of Lua source and native implementation."""

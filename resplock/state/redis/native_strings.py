@@ -1,4 +1,4 @@
-"""The scripts by which nearly all lock libraries release and extend locks that are strings: see `native`.
+"""Native implementations of the common release and extend scripts for string-based locks (see `native`).
 
 Pure and deterministic.
 """
@@ -19,9 +19,9 @@ from resplock.state.redis import strings
 from resplock.types import LockName, key_of
 
 Native: TypeAlias = Callable[[Ledger, Evaluate, int], "Scripted | None"]
-"""(ledger, operation, log index) -> reply, or None if it has done nothing and the script has to run."""
+"""(ledger, operation, log index) -> reply, or None, without side effects, to fall back to the interpreter."""
 Expiring: TypeAlias = Callable[[Ledger, Evaluate, bytes, int], "Scripted | None"]
-"""The same, with the TTL as it was given before the index."""
+"""Sets a TTL: (ledger, operation, unparsed TTL, log index) -> the same result as `Native`."""
 
 _ONE: Final = Scripted(b":1\r\n")
 _ZERO: Final = Scripted(b":0\r\n")
@@ -32,9 +32,9 @@ _PEXPIRE: Final = GRAMMARS[b"PEXPIRE"]
 def _is_mine(
     ledger: Ledger, operation: Evaluate, index: int, arguments: int, absent: Scripted
 ) -> Scripted | None:
-    """Return _ONE if KEYS[1] has the value ARGV[1], `absent` if the key is absent, and else _ZERO.
+    """Return _ONE if the value of KEYS[1] is ARGV[1], `absent` if the key does not exist, else _ZERO.
 
-    None if it is not a string, or if the script was called with too few arguments.
+    Return None if the key is not a string, or if the script has no keys or too few arguments.
     """
     if not operation.names or len(operation.arguments) < arguments:
         return None
@@ -78,7 +78,7 @@ def renewing(expire: Expiring) -> Native:
 
 
 def extending(expire: Expiring) -> Native:
-    """If ARGV[3] is "0", add ARGV[2] to the rest of the TTL."""
+    """Return redis-py's extend script: add ARGV[2] to the TTL if ARGV[3] is "0", else replace the TTL."""
 
     def extend(ledger: Ledger, operation: Evaluate, index: int) -> Scripted | None:
         reply = _is_mine(ledger, operation, index, 3, _ZERO)
@@ -111,7 +111,7 @@ def pexpire(ledger: Ledger, operation: Evaluate, ttl: bytes, index: int) -> Scri
 
 
 def pexpire_later(ledger: Ledger, operation: Evaluate, ttl: bytes, index: int) -> Scripted | None:
-    """Do the same as `pexpire`, but change nothing if the TTL is not above 0."""
+    """Apply `pexpire` if the TTL is positive. Otherwise, report success without changing the key."""
     number = to_number(ttl)
     if number is None:
         return None
@@ -192,4 +192,4 @@ KNOWN: Final[tuple[tuple[str, Native], ...]] = (
     (_REDIS_PY_EXTEND.format(""), extending(pexpire)),
     (_REDIS_PY_EXTEND.format(_UNLESS_OVER), extending(pexpire_later)),
 )
-"""The function for each script."""
+"""Pairs of Lua source and native implementation."""

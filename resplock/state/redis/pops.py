@@ -1,4 +1,4 @@
-"""LMPOP and ZMPOP: elements of the first key that has any.
+"""LMPOP and ZMPOP: pop elements from the first nonempty key.
 
 Pure and deterministic.
 """
@@ -25,6 +25,7 @@ from resplock.types import LockName
 
 
 def _pop_first(ledger: Ledger, operation: PopFirstItems | PopFirstScores, index: int) -> Answer:
+    """Apply LMPOP or ZMPOP."""
     is_list = isinstance(operation, PopFirstItems)
     found = elements.first_to_change(ledger, operation.names, "list" if is_list else "zset", index)
     if found is None or isinstance(found, WrongType):
@@ -35,7 +36,7 @@ def _pop_first(ledger: Ledger, operation: PopFirstItems | PopFirstScores, index:
 def popped(
     ledger: Ledger, name: LockName, found: Collection, count: int, from_front: bool, index: int
 ) -> PoppedItems | PoppedScores:
-    """Remove elements from an end of a list or a sorted set, and return them."""
+    """Pop and return up to `count` elements from one end of a list or sorted set."""
     if found.mode is Mode.LIST:
         return PoppedItems(name, lists.popped(ledger, name, found, count, from_front, index))
     return PoppedScores(name, sorted_sets.popped(ledger, name, found, count, not from_front, index))
@@ -45,4 +46,4 @@ HANDLERS: Final[dict[type[Any], Callable[[Ledger, Any, int], Answer]]] = {
     PopFirstItems: _pop_first,
     PopFirstScores: _pop_first,
 }
-"""What each operation does: (ledger, operation, log index) -> answer."""
+"""Handlers by operation type: (ledger, operation, log index) -> answer."""

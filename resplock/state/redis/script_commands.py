@@ -1,10 +1,10 @@
-"""The commands that scripts call: which ones there are, and what their work counts for.
+"""The implementation of `redis.call`: which commands scripts can call, and what the commands cost.
 
-Pure and deterministic. Errors are Redis's, word for word, but for those of limits that Redis does not have.
-From feature level RELEASE_0_3 on, all work of a script and its commands uses up the same steps.
+Pure and deterministic. Error messages match Redis exactly, except for limits that Redis does not have. From
+feature level RELEASE_0_3 on, a script and its commands share one step budget.
 
-From level RELEASE_0_5 on, a script starts in its client's database, and SELECT changes the database until
-the script ends. A declared key that is accessed in another database counts as an undeclared one.
+From level RELEASE_0_5 on, a script starts in its client's database, and SELECT switches databases for the
+rest of the script. A declared key that is accessed in another database counts as undeclared.
 """
 
 from __future__ import annotations
@@ -62,8 +62,9 @@ _NOT_FOR_SCRIPTS: Final = frozenset(
     SUBSCRIBE SUNSUBSCRIBE UNSUBSCRIBE UNWATCH WAIT WATCH
     """.split()
 )
-"""Known commands that scripts cannot call: in some cases as in Redis, in others because they work on
-undeclared keys or may take long. Level RELEASE_0_5 allows those in IN_SCRIPTS_SINCE_0_5."""
+"""Known commands that scripts cannot call, because Redis also forbids them, they access undeclared keys, or
+they may be slow. Level RELEASE_0_5 allows the commands in IN_SCRIPTS_SINCE_0_5.
+"""
 _COMMANDS: Final = {
     name: each for name, each in GRAMMARS.items() if name not in _NOT_FOR_SCRIPTS
 } | OF_DATA_TYPES
@@ -76,11 +77,10 @@ _COMMANDS_AT: Final = {
     else {name: each for name, each in _COMMANDS.items() if level_of_command(name) <= level}
     for level in levels.KNOWN
 }
-"""The commands that scripts can call, by feature level. Those that wait never do so in a script, as in Redis
-7.2."""
+"""The commands that scripts can call, by feature level. As in Redis 7.2, they never block in a script."""
 _WRITES: Final = frozenset({*strings.HANDLERS, *data_types.HANDLERS})
 _REWRITING: Final = (Append, Overwrite)
-"""Commands that make a new value from an old one, which may be long, and answer only its length."""
+"""Commands that copy a possibly long value, but reply only with its length."""
 _LIMITS: Final = frozenset(
     (
         Refused(TOO_LONG),
@@ -91,7 +91,7 @@ _LIMITS: Final = frozenset(
         *element_sorting.LIMITS,
     )
 )
-"""Why a command of a script may be refused that Redis would carry out."""
+"""Errors for limits that Redis does not have."""
 _KEYS: Final[int] = limits.KEYS_PER_ENTRY
 _SYNTAX_ERROR: Final = ErrorReply(b"ERR syntax error")
 _READ_ONLY: Final = ErrorReply(b"ERR Write commands are not allowed from read-only scripts.")
@@ -100,7 +100,7 @@ _PONG: Final = StatusReply(b"PONG")
 
 
 class Caller:
-    """Runs the commands that a script calls."""
+    """Executes the commands of one script run."""
 
     def __init__(
         self,
@@ -110,8 +110,10 @@ class Caller:
         index: int,
         steps_max: int = 0,
     ) -> None:
-        """steps_max: how many steps the script may take together with its commands; 0 below feature level
-        RELEASE_0_3, where each of them has limits of its own.
+        """Set up the context for one script run.
+
+        steps_max: the step budget that the script and its commands share. It is 0 below feature level
+        RELEASE_0_3, where they have separate limits.
         """
         self.ledger = ledger
         self._declared = frozenset(operation.names)
@@ -134,36 +136,34 @@ class Caller:
         self._run: Run | None = None
         self._is_exceeded = False
         self._limits_met: list[bytes] = []
-        """The errors of commands that reached a limit. The script may have caught them."""
+        """The error texts of commands that hit a limit. The script may have caught these errors."""
         self._keys_left, self._keys_counted = ledger.keys_left, 0
         if steps_max:
-            ledger.keys_left = _KEYS  # nobody else can use up what the script needs
+            ledger.keys_left = _KEYS  # earlier commands cannot starve the script
 
     def begin(self, run: Run) -> None:
-        """Take the run whose steps the commands use up."""
+        """Attach the `Run` whose step budget the commands are charged to."""
         run.set_steps(self._steps_max)
         self._run = run
         self.ledger.change_steps = 0
 
     def finish(self) -> None:
-        """End the script's own reckoning of unix time, see `_time`, and charge the entry for its keys."""
+        """Restore the Unix time offset that `_time` changed, and charge the log entry's key budget."""
         self.ledger.unix_offset_ms = self._unix_offset_ms
         if self._run is not None:
             self._is_exceeded = self._run.is_exceeded
-            self._run = (
-                None  # they refer to each other, which would leave them to the garbage collector
-            )
+            self._run = None  # break the reference cycle between this object and the run
         if self._steps_max:
             self.ledger.keys_left += self._keys_left - _KEYS
 
     def was_stopped(self, reply: Reply) -> bool:
-        """Return whether the script, which has finished with this reply, was ended by a limit."""
+        """Return whether a limit aborted the script, given the script's final reply."""
         if self._is_exceeded or not self._limits_met:
             return self._is_exceeded
         return isinstance(reply, ErrorReply) and any(map(reply.text.startswith, self._limits_met))
 
     def call(self, words: list[bytes]) -> Reply:
-        """Run one command, and return its reply. Raises BudgetExceeded."""
+        """Execute one command and return its reply. Raises BudgetExceeded."""
         if self._run is None:
             return self._call(words)
         try:
@@ -174,13 +174,13 @@ class Caller:
         return reply
 
     def _limit_met(self, text: str) -> ErrorReply:
-        """Return the error of a command that has reached a limit."""
+        """Record that a command hit a limit, and return its error reply."""
         reply = ErrorReply(b"ERR " + text.encode())
         self._limits_met.append(reply.text)
         return reply
 
     def _count_work(self, run: Run) -> None:
-        """Count the steps of the last command's work. Raises BudgetExceeded."""
+        """Charge the script for the work of the last command. Raises BudgetExceeded."""
         ledger = self.ledger
         if not ledger.change_steps and ledger.keys_left == _KEYS:
             return
@@ -230,7 +230,7 @@ class Caller:
         return reply_of(outcome)
 
     def _carried_out(self, bound: Any) -> Answer:
-        """Carry out an operation, or answer a query."""
+        """Apply an operation, or evaluate a query."""
         handler = data_types.HANDLERS.get(type(bound))
         if handler is not None:
             return handler(self.ledger, bound, self._index)
@@ -249,7 +249,7 @@ class Caller:
         return outcome
 
     def _lcs(self, query: CompareStrings) -> Answer:
-        """Answer LCS. Raises BudgetExceeded and LimitReached."""
+        """Evaluate LCS. Raises BudgetExceeded or LimitReached."""
         assert self._run is not None, "LCS needs a feature level that counts steps"
         for name in query.names:
             releases.settle(self.ledger, name, self._index)
@@ -259,7 +259,7 @@ class Caller:
     def _denied_keys(
         self, words: list[bytes], bound: Any, names: Sequence[LockName]
     ) -> ErrorReply | None:
-        """Return the error of a command on keys that the script's user may not use, or None."""
+        """Return an ACL error if the script's user may not run this command on these keys, else None."""
         keys = [KeyUse(key_of(name), *uses_of_keys(words)) for name in names]
         if denied := self._denied(words[0], keys=keys):
             return denied
@@ -271,16 +271,16 @@ class Caller:
     def _denied(
         self, command: bytes, keys: Sequence[KeyUse] = (), channels: Sequence[ChannelUse] = ()
     ) -> ErrorReply | None:
-        """Return the error of a command that the script's user may not call, or None."""
+        """Return an ACL error if the script's user may not run this command, else None."""
         if self._permissions is None:
             return None
         denial = self._permissions.denial_in_script(command.upper(), keys, channels)
         return None if denial is None else _acl_error(denial, self._permissions.user)
 
     def _may_use(self, names: Sequence[LockName]) -> bool:
-        """Return whether a script may use keys that it does not declare, and count them.
+        """Return whether the script may access undeclared keys, and count them. Raises BudgetExceeded.
 
-        Lock libraries make up names from those that they declare.
+        Such access is allowed because lock libraries derive further key names from their declared keys.
         """
         if self._run is None:
             return False
@@ -324,7 +324,7 @@ class Caller:
             )
 
     def _other(self, words: list[bytes]) -> Reply:
-        """Answer the commands without keys, and every other command with an error."""
+        """Execute a keyless command such as TIME, or return the error for an unavailable command."""
         name = words[0].upper()
         if name in KEYLESS_IN_SCRIPTS and self._level >= levels.RELEASE_0_5:
             return self._keyless(name, words)
@@ -338,7 +338,7 @@ class Caller:
         return self._time()
 
     def _keyless(self, name: bytes, words: list[bytes]) -> Reply:
-        """Answer DBSIZE, ECHO, PING and SELECT. As in Redis, arity is checked before permissions."""
+        """Execute DBSIZE, ECHO, PING or SELECT. As in Redis, arity is checked before permissions."""
         if name != b"PING" and len(words) != (1 if name == b"DBSIZE" else 2):
             return _ARITY
         if self._permissions is not None:
@@ -354,7 +354,7 @@ class Caller:
         return words[1] if len(words) == 2 else _PONG
 
     def _select(self, index: bytes) -> Reply:
-        """Answer SELECT. The client's own database does not change."""
+        """Execute SELECT. The database of the client's connection does not change."""
         try:
             db = integer(index)
         except CommandError as error:
@@ -365,7 +365,7 @@ class Caller:
         return _OK
 
     def _time(self) -> Reply:
-        """Answer TIME. From now on the script's commands take unix times by the same clock."""
+        """Execute TIME. The script's later commands interpret Unix times by the same clock."""
         ledger = self.ledger
         if ledger.script_clock is None and ledger.feature_level >= levels.RELEASE_0_3:
             ledger.script_clock = ScriptClock(ledger.unix_offset_ms, ledger.clock_ms)
@@ -380,6 +380,6 @@ def _acl_error(denial: Denial, user: User) -> ErrorReply:
 
 
 def steps_for_elements(ledger: Ledger, names: Sequence[LockName]) -> int:
-    """Return how many more steps a script may take, because its keys have elements to go through."""
+    """Return the extra steps that a script is allowed for the elements of these keys."""
     found = [ledger.collections.get(name) for name in names]
     return limits.SCRIPT_ELEMENT_STEPS * sum([len(each) for each in found if each is not None])

@@ -1,4 +1,4 @@
-"""The answers to commands as the scripts that call them get them.
+"""Conversion of state machine answers to the replies that `redis.call` returns.
 
 Pure.
 """
@@ -45,7 +45,7 @@ _WRONG_TYPE: Final = ErrorReply(
 
 
 def reply_of(outcome: Answer) -> Reply:
-    """Return the answer to a command as a script gets it, in the terms of RESP2."""
+    """Convert a command's answer to a RESP2-style reply for a script."""
     match outcome:
         case Done():
             return _OK
@@ -72,7 +72,7 @@ def reply_of(outcome: Answer) -> Reply:
 
 
 def _nested(outcome: Answer) -> Reply:
-    """Return an answer with scores, or with arrays in it."""
+    """Convert an answer that contains scores or nested arrays."""
     match outcome:
         case Score():
             return _score(outcome.value)

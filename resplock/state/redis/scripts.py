@@ -1,7 +1,7 @@
-"""EVAL, FCALL and their relatives on the lock table.
+"""Handlers for EVAL, FCALL, and the SCRIPT and FUNCTION subcommands.
 
-Pure and deterministic. Scripts call the string commands within the `apply` of one entry, so nothing comes
-between their steps. Errors are Redis's, word for word.
+Pure and deterministic. A script and all its commands run within the `apply` of one log entry, so scripts are
+atomic. Error messages match Redis exactly.
 """
 
 from __future__ import annotations
@@ -70,7 +70,7 @@ _BUSY: Final = Busy(f"scripts take more than {limits.SCRIPT_STEPS_PER_ENTRY} ste
 
 
 def evaluate(ledger: Ledger, operation: Evaluate, index: int) -> Scripted | Busy:
-    """EVAL and EVALSHA: run a script, and remember it."""
+    """Apply EVAL, EVALSHA or their _RO variants. A new script is added to the script cache."""
     if ledger.script_steps_left <= 0:
         return _BUSY
     try:
@@ -83,7 +83,7 @@ def evaluate(ledger: Ledger, operation: Evaluate, index: int) -> Scripted | Busy
     if program is None:
         return _NO_SCRIPT
     flags = program.flags
-    # Only the interpreter asks for each command whether the user may call it.
+    # Native scripts skip the per-command ACL checks, so restricted users need the interpreter.
     native = None if operation.user else NATIVES.get(program.shape)
     if native is not None and flags is None and not operation.read_only:
         done = native(ledger, operation, index)
@@ -97,7 +97,7 @@ def evaluate(ledger: Ledger, operation: Evaluate, index: int) -> Scripted | Busy
         return _run(ledger, operation, is_reader, index, program.run)
     keys = [key_of(name) for name in operation.names]
     caller = Caller(ledger, operation, is_reader, index)
-    # Charge all steps that it may take, and give back the rest: a `DryRun` may stop it before that.
+    # Charge the whole budget now and refund the unused steps later, because a `DryRun` may abort the script.
     most = limits.SCRIPT_STEPS_MAX + limits.SCRIPT_KEY_STEPS * len(keys)
     ledger.script_steps_left -= most
     arguments = list(operation.arguments)
@@ -116,15 +116,15 @@ def _run(
     index: int,
     run: Callable[..., tuple[Reply, int]],
 ) -> Scripted | Busy:
-    """Run a script or a function. If it reaches a limit, it has changed nothing."""
+    """Run a script or function, and roll back its changes if a limit aborts it."""
     if ledger.keys_left <= 0:
         return elements.BUSY
     most = limits.SCRIPT_STEPS_MAX + limits.SCRIPT_KEY_STEPS * len(operation.names)
     most += steps_for_elements(ledger, operation.names)
     most = min(most, limits.SCRIPT_STEPS_IN_ALL_MAX)
-    if ledger.undo is not None:  # it is a step of a transaction, whose steps are limited together
+    if ledger.undo is not None:  # inside a transaction, which has one shared step budget
         most = min(most, ledger.script_steps_left)
-    # Charge all steps that it may take, and give back the rest: a `DryRun` may stop it before that.
+    # Charge the whole budget now and refund the unused steps later, because a `DryRun` may abort the script.
     ledger.script_steps_left -= most
     savepoint = ledger.savepoint()
     caller = Caller(ledger, operation, is_reader, index, most)
@@ -142,7 +142,7 @@ def _run(
 
 
 def load(ledger: Ledger, operation: LoadScript, index: int) -> Scripted | Busy:
-    """SCRIPT LOAD."""
+    """Apply SCRIPT LOAD."""
     if ledger.script_steps_left <= 0:
         return _BUSY
     sha = script_sha1(operation.script)
@@ -154,7 +154,7 @@ def load(ledger: Ledger, operation: LoadScript, index: int) -> Scripted | Busy:
 
 
 def flush(ledger: Ledger, operation: FlushScripts, index: int) -> Done:
-    """SCRIPT FLUSH."""
+    """Apply SCRIPT FLUSH."""
     if ledger.undo is not None and ledger.undo.flushed is None:
         ledger.undo.flushed = ledger.scripts.sources()
     ledger.scripts.clear()
@@ -162,7 +162,7 @@ def flush(ledger: Ledger, operation: FlushScripts, index: int) -> Done:
 
 
 def exist(ledger: Ledger, query: ScriptsExist) -> Scripted:
-    """SCRIPT EXISTS."""
+    """Evaluate SCRIPT EXISTS."""
     return scripted([int(digest.lower() in ledger.scripts) for digest in query.digests])
 
 
@@ -170,7 +170,7 @@ def exist(ledger: Ledger, query: ScriptsExist) -> Scripted:
 
 
 def call_function(ledger: Ledger, operation: CallFunction, index: int) -> Scripted | Busy:
-    """FCALL."""
+    """Apply FCALL or FCALL_RO."""
     if ledger.script_steps_left <= 0:
         return _BUSY
     found = ledger.libraries.find_function(operation.function)
@@ -194,7 +194,7 @@ def call_function(ledger: Ledger, operation: CallFunction, index: int) -> Script
 
 
 def load_library(ledger: Ledger, operation: LoadLibrary, index: int) -> Bulk | Refused | Busy:
-    """FUNCTION LOAD."""
+    """Apply FUNCTION LOAD."""
     libraries = _compiled(ledger, (operation.source,))
     if not isinstance(libraries, list):
         return libraries
@@ -205,7 +205,7 @@ def load_library(ledger: Ledger, operation: LoadLibrary, index: int) -> Bulk | R
 def restore_libraries(
     ledger: Ledger, operation: RestoreLibraries, index: int
 ) -> Done | Refused | Busy:
-    """FUNCTION RESTORE."""
+    """Apply FUNCTION RESTORE."""
     libraries = _compiled(ledger, operation.sources)
     if not isinstance(libraries, list):
         return libraries
@@ -218,7 +218,7 @@ def restore_libraries(
 
 
 def _compiled(ledger: Ledger, sources: Sequence[bytes]) -> list[Library] | Refused | Busy:
-    """Compile libraries. Like new scripts, they use up steps of the entry."""
+    """Compile libraries, and charge the log entry's script step budget."""
     libraries: list[Library] = []
     for source in sources:
         if ledger.script_steps_left <= 0:
@@ -234,7 +234,7 @@ def _compiled(ledger: Ledger, sources: Sequence[bytes]) -> list[Library] | Refus
 
 
 def delete_library(ledger: Ledger, operation: DeleteLibrary, index: int) -> Done | Refused:
-    """FUNCTION DELETE."""
+    """Apply FUNCTION DELETE."""
     if operation.library not in ledger.libraries:
         return Refused("Library not found")
     ledger.libraries.delete(operation.library)
@@ -242,13 +242,13 @@ def delete_library(ledger: Ledger, operation: DeleteLibrary, index: int) -> Done
 
 
 def flush_libraries(ledger: Ledger, operation: FlushLibraries, index: int) -> Done:
-    """FUNCTION FLUSH."""
+    """Apply FUNCTION FLUSH."""
     ledger.libraries.clear()
     return _DONE
 
 
 def answer(ledger: Ledger, query: ScriptQuery) -> Scripted | LibraryPage | LibraryCounts | Bulk:
-    """Answer a query about scripts or functions. Raises CommandError."""
+    """Evaluate SCRIPT EXISTS, or FUNCTION LIST, STATS or DUMP. Raises CommandError."""
     match query:
         case ScriptsExist():
             return exist(ledger, query)
@@ -263,7 +263,7 @@ def answer(ledger: Ledger, query: ScriptQuery) -> Scripted | LibraryPage | Libra
 
 
 def list_libraries(ledger: Ledger, query: ListLibraries) -> LibraryPage:
-    """FUNCTION LIST. Raises CommandError if the answer would be too long."""
+    """Evaluate FUNCTION LIST. Raises CommandError if the reply would be too large."""
     matches = glob.compile(query.pattern)
     wanted = [library for library in ledger.libraries if matches(library.name)]
     if query.with_code and sum(len(each.source) for each in wanted) > limits.VALUES_BYTES_MAX:
@@ -281,7 +281,7 @@ def _info(library: Library, with_code: bool) -> LibraryInfo:
 
 
 def dump_libraries(ledger: Ledger) -> Bulk:
-    """FUNCTION DUMP. Raises CommandError if it would be too long for FUNCTION RESTORE."""
+    """Evaluate FUNCTION DUMP. Raises CommandError if the payload would be too large for FUNCTION RESTORE."""
     sources = [library.source for library in ledger.libraries]
     if sum(map(len, sources)) > limits.ARGUMENT_BYTES_MAX:
         raise CommandError(f"they are together longer than {limits.ARGUMENT_BYTES_MAX} bytes")
@@ -289,7 +289,7 @@ def dump_libraries(ledger: Ledger) -> Bulk:
 
 
 def scripted(reply: Reply) -> Scripted:
-    """Return a reply, encoded for both protocols."""
+    """Encode a reply for both RESP2 and RESP3."""
     resp2, resp3 = encode(reply, _NIL_2), encode(reply, _NIL_3)
     return Scripted(resp2) if resp2 == resp3 else Scripted(resp2, resp3)
 
@@ -300,9 +300,9 @@ def _refused(refusal: UnsupportedScript) -> Scripted:
 
 
 def _learned(ledger: Ledger, sha: bytes, source: bytes) -> Program:
-    """Return the program of a script. A new one is compiled and remembered, which uses up steps.
+    """Return a script from the cache, or compile and cache it, which costs steps.
 
-    A script that is refused, or that a `DryRun` stops, counts as one of the longest.
+    A script that fails to compile, or that a `DryRun` aborts, is charged as a script of the maximum length.
     """
     known = ledger.scripts.use(sha)
     if known is not None:

@@ -1,7 +1,7 @@
-"""Redis's commands that move members between sets, and that combine sets and sorted sets.
+"""Handlers for SMOVE, and for unions, intersections and differences of sets and sorted sets.
 
-Pure and deterministic. A combination takes time for each element of its keys. So these are bounded together
-(limits.COMBINED_ELEMENTS_MAX), and the elements of all combinations in one entry use up its budget of keys.
+Pure and deterministic. These set operations take time proportional to the total size of their inputs. That
+size is limited to limits.COMBINED_ELEMENTS_MAX elements, and is charged to the log entry's key budget.
 """
 
 from __future__ import annotations
@@ -38,13 +38,14 @@ _TOO_MUCH: Final = Refused(
     f"the keys have more than {limits.COMBINED_ELEMENTS_MAX} elements together"
 )
 LIMITS: Final[tuple[Refused, ...]] = (_TOO_MUCH,)
-"""Why a command may be refused that Redis would carry out."""
+"""Errors for limits that Redis does not have."""
 _Merge: TypeAlias = Callable[[float, float], float]
 _SETS: Final = (Mode.SET,)
 _BOTH: Final = (Mode.SET, Mode.SORTED_SET)
 
 
 def _move(ledger: Ledger, operation: MoveMember, index: int) -> Answer:
+    """Apply SMOVE."""
     source, target = operation.names
     member = operation.member
     found = elements.to_change(ledger, source, "set", index)
@@ -70,6 +71,7 @@ def _move(ledger: Ledger, operation: MoveMember, index: int) -> Answer:
 
 
 def _store_members(ledger: Ledger, operation: StoreMembers, index: int) -> Answer:
+    """Apply SUNIONSTORE, SINTERSTORE or SDIFFSTORE."""
     target, *names = operation.names
     if not elements.may_go_through(ledger, names, index):
         return elements.BUSY
@@ -81,6 +83,7 @@ def _store_members(ledger: Ledger, operation: StoreMembers, index: int) -> Answe
 
 
 def _store_scores(ledger: Ledger, operation: StoreScores, index: int) -> Answer:
+    """Apply ZUNIONSTORE, ZINTERSTORE or ZDIFFSTORE."""
     target, *names = operation.names
     if not elements.may_go_through(ledger, names, index):
         return elements.BUSY
@@ -96,13 +99,14 @@ HANDLERS: Final[dict[type[Any], Callable[[Ledger, Any, int], Answer]]] = {
     StoreMembers: _store_members,
     StoreScores: _store_scores,
 }
-"""What each operation does: (ledger, operation, log index) -> answer."""
+"""Handlers by operation type: (ledger, operation, log index) -> answer."""
 
 
 # --- reading -------------------------------------------------------------------------------------
 
 
 def _combine_members(ledger: Ledger, query: CombineMembers) -> Answer:
+    """Evaluate SUNION, SINTER or SDIFF."""
     found = _sources(ledger, query.names, _SETS)
     if not isinstance(found, list):
         return found
@@ -111,6 +115,7 @@ def _combine_members(ledger: Ledger, query: CombineMembers) -> Answer:
 
 
 def _combine_scores(ledger: Ledger, query: CombineScores) -> Answer:
+    """Evaluate ZUNION, ZINTER or ZDIFF."""
     found = _sources(ledger, query.names, _BOTH)
     if not isinstance(found, list):
         return found
@@ -124,6 +129,7 @@ def _combine_scores(ledger: Ledger, query: CombineScores) -> Answer:
 
 
 def _count_common(ledger: Ledger, query: CountCommon) -> Answer:
+    """Evaluate SINTERCARD or ZINTERCARD."""
     found = _sources(ledger, query.names, _SETS if query.kind == "set" else _BOTH)
     if not isinstance(found, list):
         return found
@@ -136,16 +142,16 @@ READERS: Final[dict[type[Any], Callable[[Ledger, Any], Answer]]] = {
     CombineScores: _combine_scores,
     CountCommon: _count_common,
 }
-"""How each query is answered: (ledger, query) -> answer."""
+"""Handlers by query type: (ledger, query) -> answer."""
 
 
-# --- combining -----------------------------------------------------------------------------------
+# --- set operations ------------------------------------------------------------------------------
 
 
 def _sources(
     ledger: Ledger, names: Sequence[LockName], modes: Sequence[Mode]
 ) -> list[Collection] | WrongType | Refused:
-    """Return the collections of keys, an empty one for each key that does not exist."""
+    """Return the collections of the source keys, treating a missing key as an empty set."""
     found: list[Collection] = []
     for name in names:
         lock = ledger.locks.get(name)
@@ -165,7 +171,7 @@ _NONE: Final = Collection(Mode.SET)
 
 
 def _members(sources: list[Collection], how: Combination) -> list[bytes]:
-    """Return the members of a combination, in the order in which the sources have them."""
+    """Return the members of a union, intersection or difference, in source order."""
     if how == "union":
         union: dict[bytes, None] = {}
         for source in sources:
@@ -191,12 +197,12 @@ def _shorter(one: dict[bytes, Any], other: dict[bytes, Any]) -> dict[bytes, Any]
 
 
 def _scores(sources: list[Collection], how: Combination, weighing: Weighing) -> dict[bytes, float]:
-    """Return the members of a combination with their scores."""
+    """Return the members of a union, intersection or difference, with their aggregated scores."""
     if how == "diff":
         known = _scores_of(sources[0], 1.0)
         return {member: known[member] for member in _members(sources, how)}
     weights = weighing.weights or (1.0,) * len(sources)
-    # Redis adds the scores of the smallest key first, and floats may depend on the order.
+    # Aggregate the smallest key first, as Redis does, because floating-point sums depend on the order.
     ordered = sorted(zip(sources, weights, strict=False), key=lambda each: len(each[0]))
     totals = _scores_of(*ordered[0])
     merge = _AGGREGATES[weighing.aggregate]
@@ -210,9 +216,9 @@ def _scores(sources: list[Collection], how: Combination, weighing: Weighing) -> 
 def _union(
     totals: dict[bytes, float], others: list[dict[bytes, float]], merge: _Merge
 ) -> dict[bytes, float]:
-    """Merge other scores into `totals`, and return them with the members of the last key first.
+    """Merge `others` into `totals`, and return the result with the members of the last key first.
 
-    That order is replicated state: ZUNIONSTORE assigns versions in it.
+    This order is replicated state, because ZUNIONSTORE assigns element versions in it.
     """
     for other in others:
         common = [each for each in _shorter(totals, other) if each in totals and each in other]
@@ -229,19 +235,19 @@ def _union(
 def _intersection(
     totals: dict[bytes, float], source: Collection, weight: float, merge: _Merge
 ) -> dict[bytes, float]:
-    """Return the members of `totals` that a key has, too, with its weighted scores merged in."""
+    """Return the members of `totals` that are also in `source`, with its weighted scores merged in."""
     common: dict[bytes, float] = {}
     for member, total in totals.items():
         element = source.elements.get(member)
         if element is not None:
             score = element.value
-            # As in Redis: in an intersection, a product that is not a number makes the whole sum 0.
+            # As in Redis, a NaN product in an intersection turns the whole sum into 0.
             common[member] = merge(total, weight * score if isinstance(score, float) else weight)
     return common
 
 
 def _scores_of(source: Collection, weight: float) -> dict[bytes, float]:
-    """Return the weighted scores of a sorted set; each member of a set has 1."""
+    """Return the weighted scores of a source. The members of a plain set have the score 1."""
     if source.mode is Mode.SET:
         return dict.fromkeys(source.elements, weight)
     if weight == 1.0:
@@ -250,7 +256,7 @@ def _scores_of(source: Collection, weight: float) -> dict[bytes, float]:
 
 
 def _number(score: float) -> float:
-    """Return a score, or 0 for one that is not a number, such as the sum of inf and -inf."""
+    """Replace NaN, such as the sum of inf and -inf, with 0."""
     return score if score == score else 0.0
 
 

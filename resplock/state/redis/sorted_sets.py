@@ -1,7 +1,7 @@
-"""Redis's commands on sorted sets.
+"""Handlers for the sorted set commands.
 
-Pure and deterministic. See `elements` for what they have in common with the other collections. Scores are
-IEEE doubles, which every machine adds and compares alike.
+Pure and deterministic. Scores are IEEE 754 doubles, so addition and comparison give the same results on every
+machine. See `elements` for the helpers shared by all collection types.
 """
 
 from __future__ import annotations
@@ -52,6 +52,7 @@ _NOT_A_NUMBER: Final = Refused("resulting score is not a number (NaN)")
 
 
 def _add(ledger: Ledger, operation: AddScores, index: int) -> Answer:
+    """Apply ZADD or ZINCRBY."""
     name = operation.name
     found = elements.to_change(ledger, name, "zset", index)
     if isinstance(found, WrongType):
@@ -83,7 +84,7 @@ def _add(ledger: Ledger, operation: AddScores, index: int) -> Answer:
 
 
 def _new_score(operation: AddScores, before: float | None, wanted: float) -> float | None:
-    """Return the score that a member gets, or None if the conditions do not hold."""
+    """Return a member's new score, or None if NX, XX, GT or LT prevents the update."""
     if before is None:
         return None if operation.condition == "XX" else wanted
     if operation.condition == "NX":
@@ -105,6 +106,7 @@ def _score(collection: Collection | None, member: bytes) -> float | None:
 
 
 def _remove_by_score(ledger: Ledger, operation: RemoveByScore, index: int) -> Answer:
+    """Apply ZREMRANGEBYSCORE."""
     found = elements.to_change(ledger, operation.name, "zset", index)
     if isinstance(found, WrongType):
         return found
@@ -113,6 +115,7 @@ def _remove_by_score(ledger: Ledger, operation: RemoveByScore, index: int) -> An
 
 
 def _remove_by_rank(ledger: Ledger, operation: RemoveByRank, index: int) -> Answer:
+    """Apply ZREMRANGEBYRANK."""
     found = elements.to_change(ledger, operation.name, "zset", index)
     if isinstance(found, WrongType):
         return found
@@ -121,6 +124,7 @@ def _remove_by_rank(ledger: Ledger, operation: RemoveByRank, index: int) -> Answ
 
 
 def _remove_by_name(ledger: Ledger, operation: RemoveByName, index: int) -> Answer:
+    """Apply ZREMRANGEBYLEX."""
     found = elements.to_change(ledger, operation.name, "zset", index)
     if isinstance(found, WrongType):
         return found
@@ -129,6 +133,7 @@ def _remove_by_name(ledger: Ledger, operation: RemoveByName, index: int) -> Answ
 
 
 def _pop(ledger: Ledger, operation: PopScores, index: int) -> Answer:
+    """Apply ZPOPMIN or ZPOPMAX."""
     name = operation.name
     found = elements.to_change(ledger, name, "zset", index)
     if isinstance(found, WrongType):
@@ -142,7 +147,7 @@ def _pop(ledger: Ledger, operation: PopScores, index: int) -> Answer:
 def popped(
     ledger: Ledger, name: LockName, found: Collection, count: int, from_end: bool, index: int
 ) -> tuple[tuple[bytes, float], ...]:
-    """Remove members from an end of a sorted set, and return them with their scores."""
+    """Pop up to `count` members from one end of a sorted set, and return them with their scores."""
     begin = max(len(found) - count, 0) if from_end else 0
     end = len(found) if from_end else min(count, len(found))
     pairs = [(member, score) for score, member in found.order[begin:end]]
@@ -151,6 +156,7 @@ def popped(
 
 
 def _store_range(ledger: Ledger, operation: StoreRange, index: int) -> Answer:
+    """Apply ZRANGESTORE."""
     target, source = operation.names
     if not elements.may_go_through(ledger, (source,), index):
         return elements.BUSY
@@ -172,7 +178,7 @@ HANDLERS: Final[dict[type[Any], Callable[[Ledger, Any, int], Answer]]] = {
     PopScores: _pop,
     StoreRange: _store_range,
 }
-"""What each operation does: (ledger, operation, log index) -> answer."""
+"""Handlers by operation type: (ledger, operation, log index) -> answer."""
 
 
 # --- reading -------------------------------------------------------------------------------------
@@ -188,7 +194,7 @@ def _positions(collection: Collection, first: Bound, last: Bound) -> tuple[int, 
 
 
 def _named_positions(collection: Collection, first: NameBound, last: NameBound) -> tuple[int, int]:
-    """Return the half-open range of ranks whose members lie between two bounds, if all scores are equal."""
+    """Return the half-open range of ranks between two lexicographic bounds. Assumes equal scores."""
     order = collection.order
     find_first = bisect_right if first.is_open else bisect_left
     find_last = bisect_left if last.is_open else bisect_right
@@ -212,6 +218,7 @@ def _by_score(pair: tuple[float, bytes]) -> float:
 
 
 def _get_scores(ledger: Ledger, query: GetScores) -> Answer:
+    """Evaluate ZSCORE or ZMSCORE."""
     found = elements.to_read(ledger, query.name, "zset")
     if isinstance(found, WrongType):
         return found
@@ -220,6 +227,7 @@ def _get_scores(ledger: Ledger, query: GetScores) -> Answer:
 
 
 def _get_rank(ledger: Ledger, query: GetRank) -> Answer:
+    """Evaluate ZRANK or ZREVRANK."""
     found = elements.to_read(ledger, query.name, "zset")
     if isinstance(found, WrongType):
         return found
@@ -231,6 +239,7 @@ def _get_rank(ledger: Ledger, query: GetRank) -> Answer:
 
 
 def _get_ranked_score(ledger: Ledger, query: GetRankedScore) -> Answer:
+    """Evaluate ZRANK or ZREVRANK with WITHSCORE."""
     rank = _get_rank(ledger, GetRank(query.name, query.member, query.from_end))
     if isinstance(rank, Number):
         score = _score(ledger.collections.get(query.name), query.member)
@@ -240,6 +249,7 @@ def _get_ranked_score(ledger: Ledger, query: GetRankedScore) -> Answer:
 
 
 def _count_names(ledger: Ledger, query: CountNames) -> Answer:
+    """Evaluate ZLEXCOUNT."""
     found = elements.to_read(ledger, query.name, "zset")
     if found is None or isinstance(found, WrongType):
         return Number(0) if found is None else found
@@ -248,6 +258,7 @@ def _count_names(ledger: Ledger, query: CountNames) -> Answer:
 
 
 def _count(ledger: Ledger, query: CountScores) -> Answer:
+    """Evaluate ZCOUNT."""
     found = elements.to_read(ledger, query.name, "zset")
     if found is None or isinstance(found, WrongType):
         return Number(0) if found is None else found
@@ -256,6 +267,7 @@ def _count(ledger: Ledger, query: CountScores) -> Answer:
 
 
 def _get_range(ledger: Ledger, query: RangeQuery) -> Answer:
+    """Evaluate ZRANGE, ZREVRANGE, ZRANGEBYSCORE, ZREVRANGEBYSCORE, ZRANGEBYLEX or ZREVRANGEBYLEX."""
     found = elements.to_read(ledger, query.name, "zset")
     if isinstance(found, WrongType):
         return found
@@ -302,4 +314,4 @@ READERS: Final[dict[type[Any], Callable[[Ledger, Any], Answer]]] = {
     GetByScore: _get_range,
     GetByName: _get_range,
 }
-"""How each query is answered: (ledger, query) -> answer."""
+"""Handlers by query type: (ledger, query) -> answer."""

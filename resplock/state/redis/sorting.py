@@ -1,7 +1,7 @@
-"""SORT: the elements of a list, a set or a sorted set in another order.
+"""SORT and SORT_RO on lists, sets and sorted sets.
 
-Pure and deterministic. SORT may look at further keys for each element. They are bounded
-(limits.SORT_LOOKED_AT_MAX), and use up the budget of the entry.
+Pure and deterministic. BY and GET patterns look up other keys for each element. These lookups are limited to
+limits.SORT_LOOKED_AT_MAX, and are charged to the log entry's key budget.
 """
 
 from __future__ import annotations
@@ -26,11 +26,12 @@ from resplock.types import LockName
 _NOT_NUMBERS: Final = Refused("One or more scores can't be converted into double")
 _TOO_MANY: Final = Refused(f"BY and GET look at more than {SORT_LOOKED_AT_MAX} keys")
 LIMITS: Final[tuple[Refused, ...]] = (_TOO_MANY,)
-"""Why a command may be refused that Redis would carry out."""
+"""Errors for limits that Redis does not have."""
 _SORTABLE: Final = (Mode.LIST, Mode.SET, Mode.SORTED_SET)
 
 
 def _sort(ledger: Ledger, operation: SortElements, index: int) -> Answer:
+    """Apply SORT, with or without STORE."""
     query, target = operation.query, operation.target
     if not may_sort(ledger, query, index):
         return elements.BUSY
@@ -43,7 +44,7 @@ def _sort(ledger: Ledger, operation: SortElements, index: int) -> Answer:
 
 
 def may_sort(ledger: Ledger, query: GetSorted, index: int) -> bool:
-    """Return whether the entry has room for a SORT, and charge it for the work."""
+    """Charge the log entry's key budget for a SORT. Return False if the budget is exhausted."""
     releases.settle(ledger, query.name, index)
     if ledger.keys_left <= 0:
         return False
@@ -52,19 +53,20 @@ def may_sort(ledger: Ledger, query: GetSorted, index: int) -> bool:
 
 
 def worth(ledger: Ledger, query: GetSorted) -> int:
-    """Return for how many keys a SORT counts."""
+    """Return the cost of a SORT, in units of the key budget (`keys_left`)."""
     looked_at = _looked_at(ledger, query) // ELEMENTS_PER_KEY
     return elements.keys_worth(ledger, (query.name,)) + looked_at
 
 
 HANDLERS: Final[dict[type[Any], Callable[[Ledger, Any, int], Answer]]] = {SortElements: _sort}
-"""What each operation does: (ledger, operation, log index) -> answer."""
+"""Handlers by operation type: (ledger, operation, log index) -> answer."""
 
 
 # --- reading -------------------------------------------------------------------------------------
 
 
 def _get_sorted(ledger: Ledger, query: GetSorted) -> Answer:
+    """Evaluate SORT_RO."""
     found = _found(ledger, query)
     return _values(found) if isinstance(found, list) else found
 
@@ -74,11 +76,11 @@ def _values(values: list[bytes | None]) -> Values | Refused:
 
 
 READERS: Final[dict[type[Any], Callable[[Ledger, Any], Answer]]] = {GetSorted: _get_sorted}
-"""How each query is answered: (ledger, query) -> answer."""
+"""Handlers by query type: (ledger, query) -> answer."""
 
 
 def _looked_at(ledger: Ledger, query: GetSorted) -> int:
-    """Return how many keys BY and GET look at. A field counts as two, because it takes as long."""
+    """Return the number of lookups for BY and GET. A hash field counts double: it takes twice as long."""
     found = ledger.collections.get(query.name)
     size = len(found) if found is not None else 0
     begin, end = _part(query, size)
@@ -119,17 +121,17 @@ def _found(ledger: Ledger, query: GetSorted) -> list[bytes | None] | WrongType |
 
 
 def _ordered(ledger: Ledger, query: GetSorted, collection: Collection) -> list[bytes] | Refused:
-    """Return all elements in the order that is asked for."""
+    """Return all elements in the requested order."""
     members, by_pattern = _members(collection), query.by_pattern
     values: Sequence[bytes | None] = members
     if by_pattern is not None:
-        if b"*" not in by_pattern:  # it names nothing to sort by
-            if collection.mode is Mode.SET:  # which has no order of its own
+        if b"*" not in by_pattern:  # a constant BY pattern disables sorting
+            if collection.mode is Mode.SET:  # a set has no inherent order
                 members.sort()
             return members[::-1] if query.is_reversed else members
         values = _values_of(ledger, query.name[:1], by_pattern, members)
     keys: list[Any]
-    if query.as_text:  # nothing comes before all texts
+    if query.as_text:  # missing values sort first
         keys = [b"" if value is None else b"=" + value for value in values]
         order = sorted(range(len(keys)), key=keys.__getitem__, reverse=query.is_reversed)
         return [members[at] for at in order]
@@ -151,7 +153,7 @@ def _members(collection: Collection) -> list[bytes]:
 
 
 def _number(value: bytes | None) -> float:
-    """Return a value as C's strtod reads it: nothing is 0. Raises CommandError."""
+    """Parse a sort key as C's strtod does. A missing or empty value is 0. Raises CommandError."""
     if not value:
         return 0.0
     number = decimal_score_of(value.lstrip())
@@ -163,7 +165,7 @@ def _number(value: bytes | None) -> float:
 def _values_of(
     ledger: Ledger, db: bytes, words: bytes, members: Sequence[bytes]
 ) -> Sequence[bytes | None]:
-    """Return the string or the field that a pattern leads to for each of these elements."""
+    """Look up a BY or GET pattern for each element. Return the string or hash field values."""
     if words == ELEMENT:
         return members
     pattern = pattern_in(words)

@@ -1,21 +1,21 @@
-"""Redis's string commands on the lock table: a key is a lock, and its value is the owner.
+"""Handlers for the string and generic key commands. A key is a lock, and its value is the owner.
 
-Pure and deterministic. There is one record with two views: the effects of LOCK.* commands and of these are
-visible to both.
+Pure and deterministic. These commands and LOCK.* are two views of the same record, so each sees the effects
+of the other.
 
-- A new value is a new grant, with a new version. The same value again keeps the hold and its version, and
-  only changes the expiry.
-- SET without NX overwrites any value, as in Redis, and so do INCR and APPEND. The queue of the lock stays.
-- SET NX is a try, which never passes a waiter. So are the other commands that need an absent key: MSETNX,
-  RENAMENX, COPY, MOVE and RESTORE.
-- A shared lock or a semaphore has no single value: commands that read or set one are answered WrongType.
-- RENAME, COPY and MOVE grant the lock with the new name anew. It gets the value and the expiry of the old
-  key, as SET would set them, and none of the options of LOCK.ACQUIRE. The queue of the new name stays. RENAME
-  and MOVE delete the old key as DEL does, so its next waiter is served.
-- DEL takes the lock from its holders, and so does an expiry in the past. DELIFEQ is a release by the owner.
-- The expiry of a key is `Ledger.expiry_ms`, whether a command reports it, compares it or keeps it.
+- Setting a new value is a new grant, with a new fencing token. Setting the same value keeps the hold and its
+  token, and changes only the expiry.
+- As in Redis, SET without NX, INCR and APPEND overwrite any owner's value. The lock's queue is kept.
+- SET NX is a try-lock that never jumps the queue. So are the other commands that require a missing key:
+  MSETNX, RENAMENX, COPY, MOVE and RESTORE.
+- A shared lock or semaphore has no single value, so reading or setting its value yields WrongType.
+- RENAME, COPY and MOVE create a new grant on the destination. It gets the source's value and expiry, as with
+  SET, but none of its LOCK.ACQUIRE options. The destination's queue is kept. RENAME and MOVE delete the
+  source as DEL does, so its next waiter is served.
+- DEL revokes the lock from its holders, as does an expiry in the past. DELIFEQ is a release by the owner.
+- Every command that reports, compares or keeps a key's expiry uses `Ledger.expiry_ms`.
 
-`execute` is how scripts call these commands, from within `apply`.
+Scripts call these commands through `execute`, during `apply`.
 """
 
 from __future__ import annotations
@@ -116,7 +116,7 @@ _NO_KEY: Final = Number(-2)
 _BUSY: Final = Busy(f"commands name more than {KEYS_PER_ENTRY} keys at once")
 _OVERFLOW: Final = Refused("increment or decrement would overflow")
 ELEMENTS_PER_KEY: Final = 4
-"""So many elements count as one key for the budget of an entry."""
+"""The number of elements that count as one key in a log entry's key budget."""
 _NO_SUCH_KEY: Final = Refused("no such key")
 _KEY_EXISTS: Final = Refused("Target key name already exists.", "BUSYKEY")
 _INFINITE: Final = Refused(INFINITE)
@@ -124,13 +124,13 @@ _INFINITE: Final = Refused(INFINITE)
 KeyRead: TypeAlias = (
     GetString | GetStrings | GetLength | GetRange | GetType | GetTtl | CountKeys | DumpString
 )
-"""The queries that `read` answers."""
+"""The query types that `read` evaluates."""
 
 
 def execute(ledger: Ledger, operation: Any, index: int) -> Answer:
-    """Carry out an operation or a query that a script has called, within `apply`.
+    """Execute an operation or query for a script, during `apply`.
 
-    Errors are answers: Refused (-ERR and its text), WrongType and Busy. Raises LimitReached.
+    Errors are returned as answers (Refused, WrongType or Busy), except that LimitReached is raised.
     """
     try:
         handler = HANDLERS.get(type(operation))
@@ -145,18 +145,18 @@ def execute(ledger: Ledger, operation: Any, index: int) -> Answer:
         return Refused(error.text)
 
 
-# --- what is there -------------------------------------------------------------------------------
+# --- lookup --------------------------------------------------------------------------------------
 
 
 def hold_of(lock: Lock | None) -> Hold | WrongType | None:
-    """Return the hold whose owner is the value; None if the key is absent."""
+    """Return the hold whose owner is the key's string value, or None if the key does not exist."""
     if lock is None or not lock.holds:
         return None
     return lock.holds[0] if lock.mode is Mode.EXCLUSIVE else WRONG_TYPE
 
 
 def expiring_hold(lock: Lock | None) -> Hold | WrongType | None:
-    """Return the hold with which a key expires; None when there is no key."""
+    """Return the hold that carries the expiry of a string or collection key; None if the key is missing."""
     if lock is None or not lock.holds:
         return None
     return lock.holds[0] if lock.mode is Mode.EXCLUSIVE or lock.mode >= Mode.HASH else WRONG_TYPE
@@ -165,7 +165,7 @@ def expiring_hold(lock: Lock | None) -> Hold | WrongType | None:
 def settled(
     ledger: Ledger, name: LockName, index: int
 ) -> tuple[Lock | None, Hold | WrongType | None]:
-    """Return a lock and its hold, after ending what is overdue."""
+    """Process a key's overdue expirations, then return its lock and its `hold_of`."""
     releases.settle(ledger, name, index)
     lock = ledger.locks.get(name)
     return lock, hold_of(lock)
@@ -179,7 +179,7 @@ def bulk(hold: Hold | None) -> Bulk:
 
 
 def set_string(ledger: Ledger, operation: SetString, index: int) -> Answer:
-    """SET and its relatives."""
+    """Apply SET, SETNX, SETEX, PSETEX or GETSET."""
     name = operation.name
     lock, hold = settled(ledger, name, index)
     if isinstance(hold, WrongType) and operation.gives_old:
@@ -200,7 +200,7 @@ def set_string(ledger: Ledger, operation: SetString, index: int) -> Answer:
 
 
 def _set_if(ledger: Ledger, operation: SetIf, index: int) -> Answer:
-    """SET with IFEQ or IFNE. An owner who sets its own value again renews its hold."""
+    """Apply SET with IFEQ or IFNE. Setting the current value again renews the hold."""
     _, hold = settled(ledger, operation.name, index)
     if isinstance(hold, WrongType):
         return hold
@@ -220,7 +220,7 @@ def _set_if(ledger: Ledger, operation: SetIf, index: int) -> Answer:
 def _set_again(
     ledger: Ledger, operation: SetString, lock: Lock, hold: Hold
 ) -> Number | Done | Bulk:
-    """Answer a repeated request: same hold, same answer, and an expiry that is never earlier."""
+    """Apply a retried SET NX idempotently: keep the hold, repeat the reply, and never shorten the expiry."""
     deadline_ms = _end(ledger, hold, operation)
     if hold.deadline_ms and deadline_ms:
         deadline_ms = max(hold.deadline_ms, deadline_ms)
@@ -247,7 +247,7 @@ def _not_set(operation: SetString, hold: Hold | WrongType | None) -> Answer:
 def _end(
     ledger: Ledger, hold: Hold | None, operation: SetString | GetExpire | RestoreElements
 ) -> int:
-    """Return the new deadline on the replicated clock. It may be past; 0 is never."""
+    """Return the new deadline on the replicated clock, which may be in the past; 0 means no expiry."""
     if operation.at_ms:
         return deadline_at(operation.at_ms - ledger.unix_offset_ms)
     if operation.ttl_ms == KEEP_TTL:
@@ -256,7 +256,7 @@ def _end(
 
 
 def put_value(ledger: Ledger, name: LockName, value: bytes, deadline_ms: int, index: int) -> None:
-    """Set a key to this value and deadline. A deadline in the past ends it before anybody sees it."""
+    """Set a key's value and deadline. If the deadline is in the past, the key expires immediately."""
     lock = ledger.locks.get(name)
     is_string = lock is not None and lock.mode < Mode.HASH
     if lock is not None and lock.holds and is_string and lock.holds[0].owner == value:
@@ -264,7 +264,7 @@ def put_value(ledger: Ledger, name: LockName, value: bytes, deadline_ms: int, in
         _end_past(ledger, name, deadline_ms, index)
         return
     place = ledger.queues.place_of((name,), value)
-    if place is not None:  # a waiter has acquired the lock in another way
+    if place is not None:  # the new owner was also waiting in the queue
         unqueue(ledger, place, "replaced", index)
         lock = ledger.locks.get(name)
     if lock is not None and lock.holds:
@@ -294,7 +294,7 @@ def _is_past(ledger: Ledger, deadline_ms: int) -> bool:
 
 
 def set_deadline(ledger: Ledger, name: LockName, lock: Lock, hold: Hold, deadline_ms: int) -> None:
-    """Make a hold end at this time; with 0 never. Its version stays."""
+    """Set a hold's deadline (0 for no expiry), keeping its fencing token."""
     ttl_ms, terms = _ttl_until(ledger, deadline_ms), hold.terms and confirmed(hold.terms)
     changed = renewed(hold, ledger.now, deadline_ms, ttl_ms, hold.metadata, terms)
     ledger.put_hold(name, lock, hold, changed)
@@ -303,6 +303,7 @@ def set_deadline(ledger: Ledger, name: LockName, lock: Lock, hold: Hold, deadlin
 
 
 def _restore(ledger: Ledger, operation: Restore, index: int) -> Answer:
+    """Apply RESTORE for a string."""
     condition = "" if operation.replaces else "NX"
     wanted = SetString(
         operation.name, operation.value, operation.ttl_ms, condition, operation.at_ms
@@ -312,6 +313,7 @@ def _restore(ledger: Ledger, operation: Restore, index: int) -> Answer:
 
 
 def _restore_elements(ledger: Ledger, operation: RestoreElements, index: int) -> Answer:
+    """Apply RESTORE for a collection."""
     name, words, kind = operation.name, operation.words, operation.kind
     values: ElementValues = dict.fromkeys(words, b"")
     items: list[bytes] = []
@@ -334,7 +336,7 @@ def _restore_elements(ledger: Ledger, operation: RestoreElements, index: int) ->
 
 
 def _set_all(ledger: Ledger, operation: SetAll, index: int) -> Number | Done | WrongType | Busy:
-    """MSET and MSETNX: set all keys, or none."""
+    """Apply MSET or MSETNX: set all keys or none."""
     names = operation.names
     if not may_touch(ledger, names):
         return _BUSY
@@ -351,7 +353,7 @@ def _set_all(ledger: Ledger, operation: SetAll, index: int) -> Number | Done | W
 
 
 def may_touch(ledger: Ledger, names: Sequence[LockName]) -> bool:
-    """Return whether the entry has room for a command on these keys, and charge it for them."""
+    """Charge the log entry's key budget for these keys. Return False if the budget is exhausted."""
     if ledger.keys_left <= 0:
         return False
     ledger.keys_left -= len(names)
@@ -362,6 +364,7 @@ def may_touch(ledger: Ledger, names: Sequence[LockName]) -> bool:
 
 
 def _increment(ledger: Ledger, operation: Increment, index: int) -> Number | WrongType | Refused:
+    """Apply INCR, DECR, INCRBY or DECRBY."""
     _, hold = settled(ledger, operation.name, index)
     if isinstance(hold, WrongType):
         return hold
@@ -382,6 +385,7 @@ def _increment(ledger: Ledger, operation: Increment, index: int) -> Number | Wro
 def _increment_decimal(
     ledger: Ledger, operation: IncrementDecimal, index: int
 ) -> Bulk | WrongType | Refused:
+    """Apply INCRBYFLOAT."""
     _, hold = settled(ledger, operation.name, index)
     if isinstance(hold, WrongType):
         return hold
@@ -397,7 +401,7 @@ def _increment_decimal(
 
 
 def written(number: Decimal) -> bytes:
-    """Return a number as Redis writes it: without an exponent, and with at most 17 decimal places."""
+    """Format a number as Redis does: without an exponent, and with at most 17 decimal places."""
     if number.as_tuple().exponent < -_DIGITS_BEHIND_POINT:  # type: ignore[operator]  # it is finite
         number = number.quantize(_LAST_DIGIT, context=DECIMALS)
     text = f"{number:f}"
@@ -411,6 +415,7 @@ _LAST_DIGIT: Final = Decimal(1).scaleb(-_DIGITS_BEHIND_POINT)
 
 
 def _append(ledger: Ledger, operation: Append, index: int) -> Number | WrongType | Refused:
+    """Apply APPEND."""
     _, hold = settled(ledger, operation.name, index)
     if isinstance(hold, WrongType):
         return hold
@@ -422,6 +427,7 @@ def _append(ledger: Ledger, operation: Append, index: int) -> Number | WrongType
 
 
 def _overwrite(ledger: Ledger, operation: Overwrite, index: int) -> Number | WrongType | Refused:
+    """Apply SETRANGE."""
     _, hold = settled(ledger, operation.name, index)
     if isinstance(hold, WrongType):
         return hold
@@ -439,9 +445,9 @@ def _overwrite(ledger: Ledger, operation: Overwrite, index: int) -> Number | Wro
 def change_value(
     ledger: Ledger, name: LockName, hold: Hold | None, value: bytes, index: int
 ) -> None:
-    """Give a key another value, which is a new grant, with the same expiry.
+    """Replace a key's value, keeping its expiry. A different value is a new grant.
 
-    The same value again changes nothing, but counts as a change for WATCH, as in Redis.
+    The same value changes nothing, but counts as a modification for WATCH, as in Redis.
     """
     if hold is None or hold.owner != value:
         put_value(ledger, name, value, ledger.expiry_ms(hold) if hold else 0, index)
@@ -453,12 +459,12 @@ def change_value(
 
 
 def delete(ledger: Ledger, operation: Delete, index: int) -> Number:
-    """DEL of one key."""
+    """Apply DEL or UNLINK with a single key."""
     return YES if delete_key(ledger, operation.name, index) else NO
 
 
 def delete_plain(ledger: Ledger, slot: Slot, name: LockName, lock: Lock) -> None:
-    """DEL of a plain lock (`Lock.extra` is None) that is not overdue, in its slot."""
+    """Delete an unexpired plain lock (`Lock.extra` is None) from its hash slot. A fast path for DEL."""
     hold = lock.holds[0]
     ledger.means.observe(name, ledger.clock_ms - hold.acquired_ms)
     ledger.drop_plain(slot, name, lock)
@@ -468,13 +474,14 @@ def delete_plain(ledger: Ledger, slot: Slot, name: LockName, lock: Lock) -> None
 
 
 def _delete_all(ledger: Ledger, operation: DeleteAll, index: int) -> Number | Busy:
+    """Apply DEL or UNLINK with multiple keys."""
     if not may_touch(ledger, operation.names):
         return _BUSY
     return Number(sum(delete_key(ledger, name, index) for name in operation.names))
 
 
 def delete_key(ledger: Ledger, name: LockName, index: int) -> bool:
-    """Take a key from its holders, and serve the next waiter. Return whether the key existed."""
+    """Revoke a key from its holders, and serve the next waiter. Return whether the key existed."""
     lock, hold = settled(ledger, name, index)
     if lock is None or hold is None:
         return False
@@ -488,9 +495,9 @@ def delete_key(ledger: Ledger, name: LockName, index: int) -> bool:
 def take_away(
     ledger: Ledger, name: LockName, lock: Lock, reason: bytes, spent: Sequence[SpentHold] = ()
 ) -> Lock:
-    """Take a lock from its holders, who did not ask for that. The next waiter is not served yet.
+    """Revoke all holds of a lock and return the updated lock. The caller serves the next waiter.
 
-    spent: what is left of their holds.
+    spent: the lock-delays and minimum hold times that outlast the revoked holds.
     """
     gone = list(lock.holds)
     without = ledger.take_holds(name, lock, gone, spent)
@@ -502,7 +509,7 @@ def take_away(
 
 
 def delete_if(ledger: Ledger, operation: DeleteIf, index: int) -> Answer:
-    """DELIFEQ and DELEX. To know the value is to be the owner, so this is a release."""
+    """Apply DELIFEQ or DELEX. A matching value proves ownership, so that case counts as a release."""
     name = operation.name
     lock, hold = settled(ledger, name, index)
     if lock is None or hold is None:
@@ -520,6 +527,7 @@ def delete_if(ledger: Ledger, operation: DeleteIf, index: int) -> Answer:
 
 
 def _get_delete(ledger: Ledger, operation: GetDelete, index: int) -> Answer:
+    """Apply GETDEL."""
     _, hold = settled(ledger, operation.name, index)
     if isinstance(hold, WrongType):
         return hold
@@ -528,10 +536,11 @@ def _get_delete(ledger: Ledger, operation: GetDelete, index: int) -> Answer:
     return bulk(hold)
 
 
-# --- other names ---------------------------------------------------------------------------------
+# --- RENAME, COPY and MOVE -----------------------------------------------------------------------
 
 
 def _rename(ledger: Ledger, operation: Rename, index: int) -> Answer:
+    """Apply RENAME or RENAMENX."""
     name, to = operation.names
     lock, _ = settled(ledger, name, index)
     hold = expiring_hold(lock)
@@ -549,6 +558,7 @@ def _rename(ledger: Ledger, operation: Rename, index: int) -> Answer:
 
 
 def _copy(ledger: Ledger, operation: Copy, index: int) -> Answer:
+    """Apply COPY or MOVE."""
     name, to = operation.names
     lock, _ = settled(ledger, name, index)
     hold = expiring_hold(lock)
@@ -567,7 +577,7 @@ def _copy(ledger: Ledger, operation: Copy, index: int) -> Answer:
 def hand_on(
     ledger: Ledger, name: LockName, hold: Hold, to: LockName, index: int, *, if_absent: bool
 ) -> Number | WrongType | Busy | None:
-    """Grant the key `to` anew, with the value and the expiry of the key `name`, or return why not."""
+    """Copy the value and expiry of `name` to `to` as a new grant. Return None, or the answer on failure."""
     elements = ledger.collections.get(name)
     if elements is not None and not _may_copy(ledger, elements):
         return _BUSY
@@ -585,7 +595,7 @@ def hand_on(
 
 
 def _may_copy(ledger: Ledger, elements: Collection) -> bool:
-    """Return whether the entry has room for a copy of these elements, and charge it for them."""
+    """Charge the log entry's key budget for copying a collection. Return False if it is exhausted."""
     if ledger.keys_left <= 0:
         return False
     ledger.keys_left -= len(elements) // ELEMENTS_PER_KEY
@@ -595,7 +605,7 @@ def _may_copy(ledger: Ledger, elements: Collection) -> bool:
 def _make_way(
     ledger: Ledger, name: LockName, index: int, *, if_absent: bool, for_elements: bool
 ) -> Number | WrongType | None:
-    """Take a key from its holders, so that it can be granted anew, or return why not."""
+    """Revoke a destination key so that it can be overwritten. Return None, or the answer on failure."""
     lock, there = settled(ledger, name, index)
     if if_absent and (there is not None or not is_free_for(ledger, name, NO_OPTIONS)):
         ledger.totals.refusals += 1
@@ -606,7 +616,7 @@ def _make_way(
         return None
     left = releases.left_by_lost(ledger, lock, lock.holds)
     if for_elements and (lock.is_waited_for or lock.reopens_ms or left):
-        return WRONG_TYPE  # nobody can wait for a key that has elements
+        return WRONG_TYPE  # a collection cannot have waiters or a lock-delay
     if there is not None:
         take_away(ledger, name, lock, b"replaced", left)
     return None
@@ -615,14 +625,14 @@ def _make_way(
 def store_elements(
     ledger: Ledger, name: LockName, kind: CollectionType, values: ElementValues, index: int
 ) -> Number | WrongType | Refused:
-    """Make a key anew of the result of a command, whatever it was. Without elements it is deleted."""
+    """Overwrite a key with the result of a *STORE command. An empty result deletes the key."""
     return _store(ledger, name, MODES[kind], values, [], size_of(values), index)
 
 
 def store_items(
     ledger: Ledger, name: LockName, items: list[bytes], index: int
 ) -> Number | WrongType | Refused:
-    """Make a key anew as a list of these items, whatever it was. Without items it is deleted."""
+    """Overwrite a key with a list of these items. An empty list deletes the key."""
     size = sum(map(len, items)) + ELEMENT_BYTES * len(items)
     return _store(ledger, name, Mode.LIST, {}, items, size, index)
 
@@ -656,7 +666,7 @@ def _put_elements(
     deadline_ms: int,
     index: int,
 ) -> None:
-    """Give a key that does not exist these elements, each with a new version, or these items."""
+    """Create a new collection key from `values`, each with a new version, or from list `items`."""
     at_ms, by = ledger.now.unix_ms, ledger.by
     elements = {
         element: Element(value, ledger.next_version(index), at_ms, by)
@@ -674,10 +684,11 @@ def _put_elements(
     ledger.changed(name)
 
 
-# --- when they end -------------------------------------------------------------------------------
+# --- expiry --------------------------------------------------------------------------------------
 
 
 def _get_expire(ledger: Ledger, operation: GetExpire, index: int) -> Answer:
+    """Apply GETEX."""
     lock, hold = settled(ledger, operation.name, index)
     if isinstance(hold, WrongType):
         return hold
@@ -694,6 +705,7 @@ def _get_expire(ledger: Ledger, operation: GetExpire, index: int) -> Answer:
 
 
 def expire(ledger: Ledger, operation: Expire, index: int) -> Answer:
+    """Apply EXPIRE, PEXPIRE, EXPIREAT or PEXPIREAT."""
     name = operation.name
     lock, _ = settled(ledger, name, index)
     hold = expiring_hold(lock)
@@ -709,7 +721,7 @@ def expire(ledger: Ledger, operation: Expire, index: int) -> Answer:
 
 
 def _holds(condition: str, deadline_ms: int, moment_ms: int) -> bool:
-    """Return whether a condition of EXPIRE allows the new end `moment_ms` instead of the present deadline."""
+    """Return whether EXPIRE's NX, XX, GT or LT option allows replacing `deadline_ms` with `moment_ms`."""
     match condition:
         case "NX":
             return not deadline_ms
@@ -732,6 +744,7 @@ def _move_end(
 
 
 def _persist(ledger: Ledger, operation: Persist, index: int) -> Answer:
+    """Apply PERSIST."""
     lock, _ = settled(ledger, operation.name, index)
     hold = expiring_hold(lock)
     if isinstance(hold, WrongType):
@@ -762,16 +775,21 @@ HANDLERS: Final[dict[type[Any], Callable[[Ledger, Any, int], Answer]]] = {
     Expire: expire,
     Persist: _persist,
 }
-"""The function for each operation: (ledger, operation, log index) -> answer."""
+"""Handlers by operation type: (ledger, operation, log index) -> answer."""
 ON_MANY: Final[frozenset[type[Any]]] = frozenset({SetAll, Rename, Copy, RestoreElements, DeleteAll})
-"""Operations that may concern many keys or elements."""
+"""Operations that may touch many keys or elements."""
 
 
-# --- looking -------------------------------------------------------------------------------------
+# --- reading -------------------------------------------------------------------------------------
 
 
 def read(ledger: Ledger, query: KeyRead, now_ms: int) -> Answer:
-    """Answer a query. `now_ms` is explained in `queries`. Raises CommandError."""
+    """Evaluate GET, MGET, STRLEN, GETRANGE, SUBSTR, EXISTS, TOUCH, TYPE, DUMP, or a TTL query (`_ttl`).
+
+    now_ms: the reader's view of the replicated clock, as described in `queries`.
+
+    Raises CommandError.
+    """
     if isinstance(query, CountKeys):
         return Number(sum(hold_of(ledger.locks.get(name)) is not None for name in query.names))
     if isinstance(query, GetStrings):
@@ -800,7 +818,7 @@ def read(ledger: Ledger, query: KeyRead, now_ms: int) -> Answer:
 
 
 def _dump_elements(ledger: Ledger, name: LockName) -> Bulk | WrongType:
-    """Return the payload of a key with elements. Raises CommandError if RESTORE would not take it."""
+    """Return the DUMP payload of a collection. Raises CommandError if it is too large for RESTORE."""
     found = ledger.collections.get(name)
     if found is None:
         return WRONG_TYPE
@@ -825,7 +843,9 @@ TYPES: Final = {
     Mode.SORTED_SET: "zset",
     Mode.LIST: "list",
 }
-"""The answer of TYPE for each mode. Redis has further types as well, which modules add."""
+"""The TYPE reply for each mode. Clients must already expect nonstandard types, because Redis modules add
+them.
+"""
 _STATUSES: Final = {mode: Status(name) for mode, name in TYPES.items()}
 _NONE: Final = Status("none")
 
@@ -848,7 +868,7 @@ def _values(ledger: Ledger, names: Sequence[LockName]) -> Values:
 
 
 def _part(value: bytes, first: int, last: int) -> bytes:
-    """Return what GETRANGE gives: both ends are included, and negative positions count from the end."""
+    """Return the GETRANGE substring. Both bounds are inclusive, and negative ones count from the end."""
     if last < first < 0:
         return b""
     size = len(value)
@@ -858,7 +878,7 @@ def _part(value: bytes, first: int, last: int) -> bytes:
 
 
 def _ttl(ledger: Ledger, lock: Lock | None, query: GetTtl, now_ms: int) -> Number:
-    """Return the TTL of the hold that ends last: the key exists until then."""
+    """Evaluate TTL, PTTL, EXPIRETIME or PEXPIRETIME. A key exists until its last hold expires."""
     if lock is None or not lock.holds:
         return _NO_KEY
     last_ms = 0

@@ -1,26 +1,25 @@
-"""MULTI and WATCH on the lock table: a transaction is one command of the log.
+"""MULTI, EXEC and WATCH. A whole transaction is a single command in the log.
 
-Pure and deterministic. `execute` carries out the steps of a transaction within the `apply` of one entry, on
-every replica: they have the same time, and nothing comes between them. As in Redis, an error of one step is
-its answer, and the others are carried out.
+Pure and deterministic. `execute` runs a transaction's steps (its queued commands) atomically within one
+`apply`, so they all see the same clock. As in Redis, a step that fails replies with its error, and the other
+steps still run.
 
-WATCH gives each key a number, which rises with every change of its holds that is an event: a grant, a
-renewal, or an end of any kind, expiry included. EXEC has the numbers, and does nothing unless all are still
-the same.
+WATCH assigns each key a change number, which increases with every event on the key's holds: a grant, a
+renewal, or any kind of removal, including expiry. EXEC carries the numbers that WATCH returned, and aborts if
+any of them has changed.
 
-- An absent key has a number like any other, so a key that was set and deleted meanwhile has changed.
-- No number is given twice. Of too many watched keys the least recently watched one is forgotten (see
-  limits.WATCHED_MAX). Its transactions are aborted, and it gets another number when it is watched again.
-- INCRBY by 0 and APPEND of nothing count as changes, as in Redis, although they change nothing.
-- Overdue holds are ended before WATCH and EXEC look at a key.
-- Joining or leaving the queue of a lock is no change.
+- A missing key also has a number, so setting and then deleting it counts as a change.
+- Numbers are never reused. Beyond limits.WATCHED_MAX keys, the least recently watched key is evicted.
+  Transactions that watch it abort, and watching it again assigns a new number.
+- As in Redis, INCRBY 0 and an empty APPEND count as changes.
+- Overdue holds expire before WATCH or EXEC inspects a key.
+- Joining or leaving a lock's queue is not a change.
 
-A watch belongs to no connection: no entry is needed when one closes, and UNWATCH only forgets numbers.
+Watches are not tied to connections, so neither a disconnect nor UNWATCH needs a log entry.
 
-The work of an entry is limited. Once its transactions have taken a number of steps, the others are answered
-Busy, and nothing of them is done. The steps and the answers of a single transaction are limited, too: one
-that takes more is refused, and has changed nothing. (Below feature level RELEASE_0_3 only its steps beyond
-that are refused.)
+Each log entry has a work budget. Once it is exhausted, further transactions get Busy and have no effect. Each
+transaction also has its own work and reply size limits; if it exceeds them, it is rejected and rolled back.
+(Below feature level RELEASE_0_3, there is no rollback: only the steps beyond the limit are rejected.)
 """
 
 from __future__ import annotations
@@ -75,7 +74,7 @@ if TYPE_CHECKING:
     from resplock.state.table import LockTable
 
 Do: TypeAlias = Callable[[Operation, int], Answer]
-"""Carries out one step: (step, log index) -> answer."""
+"""Applies one step of a transaction: (step, log index) -> answer."""
 
 _ABORTED: Final = Executed(None)
 _BUSY: Final = Busy("transactions, scripts, long values or many keys take too much at once")
@@ -89,22 +88,22 @@ _TOO_MUCH: Final = Refused(
 _TOO_LONG_REPLIES: Final = f"its replies are longer than {limits.TRANSACTION_REPLY_BYTES_MAX} bytes"
 _TOO_MANY_STEPS: Final = f"it takes more than {limits.TRANSACTION_STEPS_MAX} steps"
 _OF_LIBRARIES: Final = (LoadLibrary, DeleteLibrary, FlushLibraries, RestoreLibraries)
-"""Operations that change the libraries in their place."""
+"""Operations that modify the function libraries in place."""
 _PAGES: Final = (ListLocks, ListKeys, ScanKeys)
-"""Queries about many keys."""
+"""Queries that list many keys."""
 _SLOW: Final = (RandomKey, CompareStrings, DumpString, DumpLibraries, ListLibraries)
-"""Queries that may take equally long."""
+"""Queries that may be as slow as those in `_PAGES`."""
 _PAGE_BYTES: Final = max(limits.LIST_BYTES_MAX, limits.VALUES_BYTES_MAX)
 _SHORT_BYTES: Final = 2 * limits.KEY_BYTES_MAX
 _NEWER_BYTES: Final = 6
-"""What the fields from `holds` on add to an encoded LockInfo: themselves, and two bytes of the header."""
+"""The bytes that the fields from `holds` on add to an encoded LockInfo, including two header bytes."""
 _NEWER_HOLD_BYTES: Final = 4
-"""What the fields from `number` on add to an encoded HoldInfo."""
+"""The bytes that the fields from `number` on add to an encoded HoldInfo."""
 _encode = msgspec.msgpack.Encoder().encode
 
 
 def watch(ledger: Ledger, operation: Watch, index: int) -> Watched:
-    """WATCH: count the changes of these keys from now on."""
+    """Apply WATCH: start tracking these keys, and return their change numbers."""
     return Watched(tuple([number_of_change(ledger, name, index) for name in operation.names]))
 
 
@@ -122,7 +121,7 @@ def number_of_change(ledger: Ledger, name: LockName, index: int) -> int:
 
 
 def execute(ledger: Ledger, operation: Execute, index: int, do: Do) -> Executed | Busy | Refused:
-    """EXEC: carry out all steps, unless a watched key has changed."""
+    """Apply EXEC: run all steps, unless a watched key has changed."""
     if ledger.transaction_steps_left <= 0 or ledger.keys_left <= 0 or ledger.script_steps_left <= 0:
         return _BUSY
     if ledger.answer_bytes_left <= 0:
@@ -156,9 +155,9 @@ def execute(ledger: Ledger, operation: Execute, index: int, do: Do) -> Executed 
 def _carried_out(
     ledger: Ledger, steps: Sequence[Operation], index: int, do: Do
 ) -> Executed | Refused:
-    """Carry out the steps of a transaction, until it reaches a limit.
+    """Run the steps of a transaction. Return EXECABORT if it hits a limit; the caller then rolls back.
 
-    It has the budgets of an entry for itself, so that it depends on no other command whether it succeeds.
+    The transaction gets fresh budgets, so its success does not depend on other commands in the log entry.
     """
     keys_left, script_steps_left = ledger.keys_left, ledger.script_steps_left
     answer_bytes_left = ledger.answer_bytes_left
@@ -202,7 +201,7 @@ def is_unchanged(ledger: Ledger, name: LockName, number: int, index: int) -> boo
 
 
 def steps_of(ledger: Ledger, step: Operation | Query) -> int:
-    """Return about how much work an operation is: one step for each key."""
+    """Estimate the cost of an operation or query: about one step per key."""
     if isinstance(step, KeepAlive):
         return 1 + ledger.owners.count(step.owner)
     what = step.query if isinstance(step, Look) else step
@@ -217,22 +216,22 @@ def steps_of(ledger: Ledger, step: Operation | Query) -> int:
 
 
 def _size(step: Operation, result: Answer) -> int:
-    """Return the approximate length of a reply; the greatest one if replicas may answer differently."""
+    """Return the approximate size of a reply, or an upper bound if the reply may differ between replicas."""
     query = step.query if isinstance(step, Look) else None
     if isinstance(query, _PAGES):
         return _PAGE_BYTES
     if isinstance(query, GetStats | RandomKey):
         return _SHORT_BYTES
-    if type(result) is LockInfo:  # all releases must count the same
+    if type(result) is LockInfo:  # every release must compute the same size
         counted = replace(result, holds=0, user=None, client_name=None, address=None)
         return len(_encode(counted)) - _NEWER_BYTES - len(result.holders) * _NEWER_HOLD_BYTES
     return len(_encode(result))
 
 
 def look_alone(table: LockTable, operation: Look, index: int) -> Answer:
-    """Answer a query that is an operation of its own, within the limits for the transactions of an entry.
+    """Evaluate a logged query outside a transaction, and charge it to the log entry's transaction budgets.
 
-    An answer that is not longer than an owner may be does not count, since any operation may have one.
+    The first OWNER_BYTES_MAX bytes of the answer are free, because any operation may return that much.
     """
     if table.transaction_steps_left <= 0 or table.answer_bytes_left <= 0:
         return _BUSY
@@ -243,7 +242,7 @@ def look_alone(table: LockTable, operation: Look, index: int) -> Answer:
 
 
 def look(table: LockTable, query: Query, index: int) -> Answer:
-    """Answer a query, after ending what is overdue."""
+    """Evaluate a query during `apply`, after processing the overdue expirations of its keys."""
     if isinstance(query, CollectionQuery):
         return data_types.read_within(table, query, index)
     for name in names_in(query):
