@@ -1,25 +1,26 @@
-"""The Python client: locks over redis-py.
+"""The Python client: distributed locks, semaphores and leader election on top of redis-py.
 
-    locks.py          Lock, Semaphore, RWLock and MultiLock, thin: each method runs a rule
+    locks.py          Lock, Semaphore, RWLock and MultiLock: thin wrappers that run rules
     elections.py      Election
-    lock_base.py      what every lock object can do: the base class of them all
+    lock_base.py      the base class of all locks
     options.py        the keyword arguments of a lock
-    acquisition.py    acquiring a lock, through lost replies, failovers and long waits     (pure)
-    renewal.py        renewing, extending and releasing a hold, and its timer              (pure)
-    loss_listener.py  learning at once that a hold was lost                                (pure)
-    hold.py           until when a hold certainly lasts, and which thread or task has it
-    commands.py       the words of the commands, and their replies                         (pure)
-    retries.py        what an error says about a command, and when to send it again        (pure)
-    effects.py        what a rule can ask for
-    threads.py        carries the rules out by blocking
-    tasks.py          carries the rules out with asyncio
-    connectors.py     which node a command is sent to
+    acquisition.py    acquiring a lock despite lost replies, failovers and long waits     (pure)
+    renewal.py        renewing, extending and releasing a hold; the renewal timer         (pure)
+    loss_listener.py  server notifications of lost holds                                  (pure)
+    hold.py           a hold's local deadline, and the thread or task that owns it
+    commands.py       building commands and parsing replies                               (pure)
+    retries.py        error classification and backoff                                    (pure)
+    effects.py        the I/O that a rule can request
+    threads.py        the blocking runtime
+    tasks.py          the asyncio runtime
+    connectors.py     node selection and failover
 
-A rule is a generator that yields effects ("send this", "sleep so long") and is resumed with their
-results. So sync and asyncio share the rules, and tests need neither a server nor a clock.
+A hold is one owner's claim on a lock. A rule is a generator that yields effects (send a command, sleep) and
+is resumed with their results. The sync and asyncio classes therefore share all logic, and tests need neither
+a server nor a clock.
 
-The client knows nothing of the server but its commands. Programs use `resplock.Lock` and its relatives,
-which import this package, and redis-py with it, when they are first used.
+The client depends only on the server's commands. Applications use `resplock.Lock` and the related classes,
+which import this package and redis-py on first use.
 """
 
 from redis.exceptions import LockError, LockNotOwnedError

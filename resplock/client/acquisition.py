@@ -1,15 +1,14 @@
-"""Acquiring a lock: one attempt, through lost replies, failovers and long waits.
+"""Acquire a lock despite lost replies, failovers and long waits.
 
-Pure: see `effects`. One REQUEST id stands for one attempt in the queue, however often the command has to
-be sent. When a client's connection is gone, the server keeps its place for some seconds. It gives the
-place back to the same token and REQUEST, or the grant that was made meanwhile.
+Pure: see `effects`. The REQUEST id makes an attempt idempotent, however often its command is resent. After a
+client disconnects, the server keeps its queue entry for a few seconds. A request with the same owner and
+REQUEST id resumes that entry, or receives the grant that was made in the meantime.
 
-So a wait consists of slices: after each the connection is closed, and the same request is sent over
-another one. The server remembers a final answer (refused, timed out) under its REQUEST, so that a further
-try needs a new id.
+A wait is therefore split into slices: after each slice, the client closes the connection and resends the
+request on another. The server caches a final reply (held, timed out) by REQUEST id, so a new attempt needs a
+new id.
 
-Invariant: an attempt that ends without a hold, for whatever reason, gives up its place in the queue and
-any grant that was made.
+Invariant: an attempt that ends without a hold, for any reason, gives up its queue entry and any grant.
 """
 
 from __future__ import annotations
@@ -42,29 +41,35 @@ from resplock.client.retries import (
 )
 
 SLICE_S = 15.0
-"""How long a slice lasts at most. A server that has vanished is noticed within this time."""
+"""The maximum duration of a slice, which bounds the time to detect an unresponsive server."""
 FIRST_SLICE_S = 2.0
-"""How long the first slice lasts; each further one is twice as long. A server that does not answer for a
-free lock is left soon."""
+"""The duration of the first slice; each later slice doubles it. A short first slice gives a quick failover
+from a server that does not reply even though the lock is free.
+"""
 _WAIT_LEAST_S = 0.001
-"""The wait to ask for when the time is over, but the last reply is missing."""
+"""The WAIT to request if the deadline has passed but the last request got no reply."""
 _WAIT_MOST_S = limits.WAIT_MS_MAX / 1000
 _REPLY_SLACK_S = 1.0
-"""How much later than the end of its wait a reply may come."""
+"""How long after the end of its WAIT a reply may still arrive."""
 _CONFIRMED_AFTER_PART = 0.1
-"""A part of the TTL. A grant that may be older than this is renewed once before it is relied on: only the
-server knows when within a wait it was made."""
+"""A fraction of the TTL. A grant that may be older than this is renewed once before it is used, because only
+the server knows when during the wait it was made.
+"""
 _CLEAN_UP_TIMEOUT_S = 1.0
-"""How long to wait for each reply when giving up."""
+"""The reply timeout of each command that cleans up an abandoned attempt."""
 
 
 class DeadlockError(LockError):
-    """Waiting would close a cycle of owners that wait for each other. The text names the cycle."""
+    """Waiting for the lock would deadlock. The message describes the cycle of owners."""
 
 
 class Grant(NamedTuple):
-    """A lock that was granted. sent_at: a time on the clock before the TTL began to count. slot: the number
-    of the hold, if it was asked for."""
+    """A granted lock.
+
+    version: the fencing token.
+    sent_at: a local time no later than the start of the TTL.
+    slot: the semaphore slot, if one was requested.
+    """
 
     version: int
     sent_at: float
@@ -73,7 +78,7 @@ class Grant(NamedTuple):
 
 
 class Acquisition:
-    """One call of `acquire`."""
+    """The state of one `acquire` call, which sends LOCK.ACQUIRE or LOCK.MACQUIRE."""
 
     def __init__(
         self,
@@ -84,8 +89,9 @@ class Acquisition:
         *,
         until: float,
     ) -> None:
-        """until: when to stop waiting, on the clock. A single try waits for its reply, however late that
-        is."""
+        """Prepare to wait until the local time `until`. A nonblocking attempt waits for its reply regardless
+        of `until`.
+        """
         self._target = target
         self._token = token
         self._settings = settings
@@ -100,11 +106,12 @@ class Acquisition:
         self._new_request()
 
     def steps(self, on_grant: Callable[[Grant], None]) -> Steps[bool]:
-        """Return whether the lock was acquired in time. on_grant: is given the grant, and from then on
-        responsible for it.
+        """Acquire the lock, and return whether it was granted before the deadline.
 
-        Raises LockError (or its subclass DeadlockError) when the wait was ended, and what redis-py raises
-        when the command is refused or no server has answered for `patience_s`.
+        `on_grant` receives the grant, and becomes responsible for releasing it.
+
+        Raises DeadlockError if waiting would deadlock, LockError after CLIENT UNBLOCK, and redis-py's
+        exceptions if the command is rejected or no server replies for `patience_s`.
         """
         try:
             grant = yield from self._run()
@@ -148,13 +155,13 @@ class Acquisition:
         self._request = self._dependencies.new_id()
         self._first_sent_at = math.inf
         self._in_doubt = False
-        """Whether the server may have a place in the queue, or a hold, that nobody is responsible for."""
+        """Whether the server may have a queue entry or a hold that this attempt must clean up."""
 
     def _start_over(self) -> Steps[None]:
-        """Begin a new request after the grant has ended.
+        """Start a new request because the grant was lost.
 
-        If it was for several locks, the others are released first: while this owner holds some, the
-        server grants none of them anew.
+        With several locks, release them all first: the server does not grant the set again while this owner
+        still holds part of it.
         """
         if len(self._target.names) > 1:
             self._in_doubt = True
@@ -171,7 +178,7 @@ class Acquisition:
                 raise
 
     def _send(self) -> Steps[Fields]:
-        """Send the request until there is a reply."""
+        """Send the request, retrying until the server replies."""
         pauses: RetryPauses | None = None
         while True:
             began = self._clock()
@@ -184,7 +191,7 @@ class Acquisition:
                     self._slice_s = min(2 * self._slice_s, SLICE_S)
                     continue
                 if self._clock() - began > REPLY_TIMEOUT_S:
-                    pauses.reset()  # the connection was good until now
+                    pauses.reset()  # the connection was healthy until this error
                 yield from self._pause_or_raise(error, pauses)
             else:
                 answer = fields(reply)
@@ -196,17 +203,17 @@ class Acquisition:
             self._first_sent_at = now
         wait_s, timeout_s = 0.0, REPLY_TIMEOUT_S
         if self._waits:
-            # Until the end, although a slice is shorter: the server keeps the place.
+            # WAIT covers all remaining time, not just this slice: the queue entry outlives the slice.
             wait_s = min(max(self._until - now, _WAIT_LEAST_S), _WAIT_MOST_S)
             timeout_s = min(wait_s + _REPLY_SLACK_S, self._slice_s)
         self._asked_until = now + wait_s
-        self._in_doubt = True  # until there is a reply, also when this thread is interrupted
+        self._in_doubt = True  # until a reply arrives, even if this thread is interrupted
         waiting: Words = ("WAIT", math.ceil(wait_s * 1000)) if wait_s else ()
         arguments = (self._token, "TTL", self._ttl_ms, *waiting, "REQUEST", self._request)
         return Send(self._target.acquire(arguments), timeout_s, self._waits)
 
     def _is_end_of_slice(self, error: Exception, command: Send, began: float) -> bool:
-        """Return whether a slice has passed without a reply, which is normal for a wait."""
+        """Return whether the error only means that a slice ended without a reply, which is normal."""
         return (
             isinstance(error, TimeoutError)
             and command.waits
@@ -218,7 +225,7 @@ class Acquisition:
         return RetryPauses(self._dependencies.rng, patience_s=self._settings.patience_s)
 
     def _pause_or_raise(self, error: Exception, pauses: RetryPauses) -> Steps[None]:
-        """Pause before the request is sent again, or raise the error."""
+        """Back off before resending the request, or raise if the error is fatal or time is up."""
         cause, kind = cause_of(error), kind_of(error)
         if kind is ErrorKind.QUEUE_FULL:
             self._new_request()
@@ -238,18 +245,20 @@ class Acquisition:
 
     @property
     def _last_try_at(self) -> float:
-        """When to stop retrying, on the clock. A single try is only limited by `patience_s`."""
+        """The local time at which retries stop. Only `patience_s` limits a nonblocking attempt."""
         return self._until if self._blocks else math.inf
 
-    # --- its replies -----------------------------------------------------------------------------
+    # --- replies ---------------------------------------------------------------------------------
 
     def _is_recent(self, grant: Grant) -> bool:
-        """Return whether so little time has passed that the grant may be relied on."""
+        """Return whether the grant is recent enough to use without a confirming renewal."""
         age_ms = (self._clock() - grant.sent_at) * 1000
         return not grant.ttl_ms or age_ms <= grant.ttl_ms * _CONFIRMED_AFTER_PART
 
     def _confirm(self, grant: Grant) -> Steps[Grant | None]:
-        """Return the grant, with a time from which its TTL certainly counts; None if it has ended."""
+        """Renew the grant so that its TTL has a known start. Return the updated grant, or None if the hold
+        was lost.
+        """
         version, ttl_ms = grant.version, grant.ttl_ms
         pauses = self._retry_pauses()
         while True:
@@ -265,8 +274,8 @@ class Acquisition:
                 return Grant(version, sent_at, ttl_ms, grant.slot)
 
     def _pause_before_retry(self, refusal: Fields) -> Steps[bool]:
-        """Pause as the server advises. Return False, without a pause, when there is no time for another
-        try."""
+        """Back off as the server advises. Return False immediately if there is no time for another
+        attempt."""
         if not self._blocks:
             return False
         left_s = self._until - self._clock()
@@ -280,18 +289,19 @@ class Acquisition:
 
     @property
     def _may_wait_longer(self) -> bool:
-        """Whether only the longest WAIT that the server takes has run out. Otherwise the time is over, or
-        an operator has ended the wait (CLIENT UNBLOCK)."""
+        """Whether the wait timed out only because of the server's limit on WAIT, and not because the deadline
+        passed or an operator sent CLIENT UNBLOCK.
+        """
         now = self._clock()
         return now < self._until and now >= self._asked_until
 
-    # --- giving up -------------------------------------------------------------------------------
+    # --- cancellation ----------------------------------------------------------------------------
 
     def _cancel(self) -> Steps[None]:
-        """Give up the place in the queue, and a grant that was made meanwhile.
+        """Leave the queue, and release any grant that was made in the meantime.
 
-        Errors are ignored, because both end by themselves: a place some time after its connection, a hold
-        with its TTL.
+        Errors are ignored because both expire anyway: a queue entry shortly after its connection closes, and
+        a hold at the end of its TTL.
         """
         first, *_ = self._target.names
         commands: list[Words] = [("LOCK.CANCEL", first, self._token)] if self._waits else []

@@ -1,7 +1,4 @@
-"""The commands of a lock, for one key or several, and how to read their replies.
-
-Pure.
-"""
+"""Build the LOCK.* commands for one key or several, and parse their replies. Pure."""
 
 from __future__ import annotations
 
@@ -14,10 +11,10 @@ Fields = dict[str, Any]
 
 
 class Target(NamedTuple):
-    """One key to lock.
+    """A single key to lock.
 
-    options    the words of LOCK.ACQUIRE that say how it is held
-    is_shared  others may hold it at the same time
+    options: additional LOCK.ACQUIRE arguments, such as SHARED or LIMIT.
+    is_shared: whether other owners may hold the lock concurrently.
     """
 
     name: Name
@@ -26,7 +23,7 @@ class Target(NamedTuple):
 
     @property
     def names(self) -> tuple[Name, ...]:
-        """All keys that are locked."""
+        """The keys to lock."""
         return (self.name,)
 
     @property
@@ -35,12 +32,12 @@ class Target(NamedTuple):
         return self.name if type(self.name) is str else text(self.name)
 
     def acquire(self, arguments: Words) -> Words:
-        """Return the command that acquires the lock."""
+        """Return the LOCK.ACQUIRE command."""
         return ("LOCK.ACQUIRE", self.name, *arguments, *self.options)
 
 
 class Several(NamedTuple):
-    """Several keys to lock, all or none, under one version."""
+    """Several keys to lock atomically, with one fencing token."""
 
     names: tuple[Name, ...]
     options: Words = ()
@@ -52,7 +49,7 @@ class Several(NamedTuple):
         return ", ".join(map(text, self.names))
 
     def acquire(self, arguments: Words) -> Words:
-        """Return the command that acquires the locks."""
+        """Return the LOCK.MACQUIRE command."""
         return ("LOCK.MACQUIRE", len(self.names), *self.names, *arguments, *self.options)
 
 
@@ -60,25 +57,25 @@ AnyTarget = Union[Target, Several]
 
 
 def with_options(target: AnyTarget, words: Words) -> AnyTarget:
-    """Return the target with more words for LOCK.ACQUIRE."""
+    """Return a copy of the target with `words` appended to its options."""
     return target._replace(options=(*target.options, *words))
 
 
 def renew(name: Name, token: bytes, version: int, ttl_ms: int) -> Words:
-    """Return the command that sets the remaining time of a hold on one key."""
+    """Return the LOCK.RENEW command that sets the TTL of a hold on one key."""
     return ("LOCK.RENEW", name, token, "VERSION", version, "TTL", ttl_ms)
 
 
 def release(name: Name, token: bytes, version: int) -> Words:
-    """Return the command that releases one key."""
+    """Return the LOCK.RELEASE command for one key."""
     return ("LOCK.RELEASE", name, token, "VERSION", version)
 
 
 def fields(reply: Any) -> Fields:
-    """Return a reply with fields as a dict, however redis-py was set up.
+    """Convert a map reply to a dict with str keys, regardless of redis-py's settings.
 
-    RESP3 gives a dict and RESP2 a flat list, with names as bytes or text. The status becomes text; owners
-    stay as they came.
+    RESP3 yields a dict and RESP2 a flat list, with field names as bytes or str. Of the values, only `status`
+    is decoded; owners are left unchanged.
     """
     pairs = reply.items() if type(reply) is dict else zip(reply[::2], reply[1::2])
     found = {
@@ -91,8 +88,7 @@ def fields(reply: Any) -> Fields:
 
 
 def described(reply: Any) -> Fields:
-    """Return the reply to LOCK.GET as a dict, like `fields`, with its holders and all metadata as dicts,
-    too."""
+    """Convert a LOCK.GET reply like `fields`, including its nested holders and metadata."""
     found = fields(reply)
     found["metadata"] = fields(found["metadata"])
     if "holders" in found:
@@ -101,5 +97,5 @@ def described(reply: Any) -> Fields:
 
 
 def text(word: Any) -> str:
-    """Return a word of a reply as text."""
+    """Convert a reply value to str."""
     return word.decode(errors="replace") if isinstance(word, bytes) else str(word)

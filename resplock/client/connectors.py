@@ -1,15 +1,14 @@
-"""Connectors: the node that a client's next command is sent to, and a connection to it.
+"""Connectors: choose the node for a client's next command, and provide a connection to it.
 
-redis.Redis has one pool of connections: to the node that it was given or, through Sentinel, to the
-leader. RedisCluster has a pool for each node, and a map that says which one leads. Every node forwards
-commands to the leader. So when the client's own node fails, the other nodes that it knows are asked in
-turn, and nobody waits until redis-py has found the new leader. A node that redirects is followed.
+redis.Redis has one connection pool, to the configured node or, with Sentinel, to the leader. RedisCluster has
+a pool per node and a slot map that identifies the leader. Every node forwards commands to the leader, so when
+the client's default node fails, the connector tries the other known nodes in turn instead of waiting for
+redis-py to discover the new leader. Redirects are followed.
 
-Of a list of clients, the one is used whose last failure is the longest ago. All locks know the failures of a
-client, so that only the first one waits for a node that is gone.
+Given a list of clients, a lock uses the client that failed least recently. All locks share a client's failure
+history, so only the first lock waits for a dead node.
 
-The connectors of a sync client give a pool of connections; those of an asyncio client give single
-connections.
+Sync connectors provide connection pools; asyncio connectors provide individual connections.
 """
 
 from __future__ import annotations
@@ -31,13 +30,13 @@ from redis.sentinel import SentinelConnectionPool
 from resplock.client.effects import Send, clock
 from resplock.client.retries import is_of_node, is_silence
 
-if sys.version_info >= (3, 11):  # for annotations, which nobody evaluates before
+if sys.version_info >= (3, 11):  # used only in annotations, which are not evaluated
     from typing import Self
 
 pack_command: Any
 try:
     from hiredis import pack_command
-except ImportError:  # the client can be installed without it
+except ImportError:  # hiredis is optional
     pack_command = None
 
 SomeConnector = TypeVar("SomeConnector", bound="AnyConnector")
@@ -46,72 +45,73 @@ Value = TypeVar("Value")
 Address = tuple[str, int]
 
 HEARD_LATELY_S = 0.1
-"""A node that has answered within this time is taken to be up. Another one is sent a PING first."""
+"""A node that replied within this time is assumed to be up. Any other node gets a PING first."""
 _PING_TIMEOUT_LEAST_S = 0.2
 _PING_TIMEOUT_MOST_S = 2.0
-"""Bounds of the time that a node has to answer a PING, over a new connection if need be."""
+"""The limits of the PING timeout, which includes the time to connect."""
 
 
 def ping_timeout_s(reply_timeout_s: float) -> float:
-    """Return how long to wait for a PING that precedes a command with this timeout."""
+    """Return the timeout of the PING that precedes a command with the given reply timeout."""
     return min(max(reply_timeout_s, _PING_TIMEOUT_LEAST_S), _PING_TIMEOUT_MOST_S)
 
 
 class AnyConnector(Protocol):
-    """What sync and asyncio connectors have in common."""
+    """The interface shared by sync and asyncio connectors."""
 
     heard_at: float
-    """When a node last answered, on the client's clock."""
+    """The local time of the last reply from a node."""
     last_failure: int
-    """The number of the last failure, among those of all clients; 0 if there was none."""
+    """The sequence number of this client's last failure, counted across all clients; 0 if none."""
 
     def failed(self, error: Exception) -> None:
-        """Use another node from now on, if one is known: a command met this error."""
+        """Record that a command failed with `error`, and switch to another node if one is known."""
 
 
 class Connector(AnyConnector, Protocol):
-    """Connects a sync client."""
+    """The connector of a sync client."""
 
     @property
     def current(self) -> Connector:
-        """See Clients."""
+        """This connector, so that it also implements `Clients`."""
 
     def pool(self) -> Any:
-        """Return the pool of connections to use now."""
+        """Return the connection pool of the current node."""
 
 
 class AsyncConnector(AnyConnector, Protocol):
-    """Connects an asyncio client."""
+    """The connector of an asyncio client."""
 
     @property
     def current(self) -> AsyncConnector:
-        """See Clients."""
+        """This connector, so that it also implements `Clients`."""
 
     @property
     def wait_slots(self) -> WaitSlots:
-        """The slots for waiting commands: see the function `wait_slots`."""
+        """The pool's quota for waiting commands. See the function `wait_slots`."""
 
     async def take(self) -> Any:
-        """Take a connection to the node to use now."""
+        """Borrow a connection to the current node."""
 
     async def give_back(self, connection: Any) -> None:
-        """Give back a connection that `take` returned."""
+        """Release a connection that was borrowed with `take`."""
 
     async def new_connection(self) -> Any:
-        """Make a connection to the same node, outside the pool, on which the server may push."""
+        """Create a push-capable connection to the current node, outside the pool."""
 
 
 class Clients(Protocol[Chosen]):
-    """What a lock was given: a client, or a list of them."""
+    """The connectors of the client, or list of clients, that was passed to a lock."""
 
     @property
     def current(self) -> Chosen:
-        """The connector to use for the next command, from its beginning to its end."""
+        """The connector to use for the entire next command."""
 
 
 def note_error(connector: AnyConnector, command: Send, error: Exception) -> bool:
-    """Tell the connector what a command has met. Return whether that was a reply, so that the connection can
-    be used again."""
+    """Report a command's error to the connector. Return whether the error was a server reply, which leaves
+    the connection reusable.
+    """
     is_reply = isinstance(error, ResponseError)
     if is_reply:
         connector.heard_at = clock()
@@ -121,21 +121,20 @@ def note_error(connector: AnyConnector, command: Send, error: Exception) -> bool
 
 
 class WaitSlots:
-    """A number of slots, of which each waiting command takes one. Safe to use from several threads."""
+    """A thread-safe, nonblocking semaphore that limits how many pooled connections waiting commands use."""
 
     def __init__(self, count: int) -> None:
         self._free = count
         self._guard = threading.Lock()
 
     def take(self) -> bool:
-        """Take a slot, if one is free. Return whether that succeeded."""
+        """Take a slot, and return whether one was free."""
         with self._guard:
             is_free = self._free > 0
             self._free -= is_free
             return is_free
 
     def give_back(self) -> None:
-        """Give back a slot that was taken."""
         with self._guard:
             self._free += 1
 
@@ -150,20 +149,20 @@ class _OneClient:
         self.heard_at = -math.inf
         self.last_failure = 0
         self._address: Address | None = None
-        """None for the node that the client itself chooses."""
+        """The fallback or redirect address in use, or None for the node that redis-py chooses."""
         self._untried: list[Address] = []
 
     @property
     def current(self) -> Self:
-        """This connector: there is no other client."""
+        """This connector, since there is only one client."""
         return self
 
     def _other_nodes(self) -> list[Address]:
-        """Return the nodes to ask when the one that the client chooses has failed."""
+        """Return the fallback nodes to try when the client's default node fails."""
         raise NotImplementedError
 
     def failed(self, error: Exception) -> None:
-        """Go where -MOVED says, on to the next node, or back to the client's own choice."""
+        """Follow a -MOVED redirect, or switch to the next fallback node, or else to the default node."""
         self.heard_at = -math.inf
         if isinstance(error, MovedError):
             self._address = (error.host, error.port)
@@ -175,7 +174,7 @@ class _OneClient:
 
 
 class RedisConnector(_OneClient):
-    """Connects a redis.Redis, with or without Sentinel."""
+    """The connector of a redis.Redis, with or without Sentinel."""
 
     def __init__(self, client: Any) -> None:
         super().__init__()
@@ -183,7 +182,7 @@ class RedisConnector(_OneClient):
         self._other_pool: Any = None
 
     def pool(self) -> Any:
-        """Return the client's own pool, or one to another node."""
+        """Return the client's own pool, or a pool for the fallback node."""
         if self._address is None:
             return self._own_pool
         if self._other_pool is None:
@@ -191,7 +190,7 @@ class RedisConnector(_OneClient):
         return self._other_pool
 
     def failed(self, error: Exception) -> None:
-        """Choose the next node, and close the connections to another one that has failed."""
+        """Close the fallback pool, if any, and choose the next node."""
         former, self._other_pool = self._other_pool, None
         if former is not None:
             former.disconnect()
@@ -202,9 +201,9 @@ class RedisConnector(_OneClient):
 
 
 class AsyncRedisConnector(_OneClient):
-    """Connects a redis.asyncio.Redis, with or without Sentinel.
+    """The connector of a redis.asyncio.Redis, with or without Sentinel.
 
-    Each command to another node than the client's own has a new connection: nothing would close a pool.
+    Each command to a fallback node opens a new connection, because nothing would ever close a pool.
     """
 
     def __init__(self, client: Any) -> None:
@@ -214,11 +213,11 @@ class AsyncRedisConnector(_OneClient):
 
     @property
     def wait_slots(self) -> WaitSlots:
-        """The slots of the client's own pool."""
+        """The quota for waiting commands in the client's own pool."""
         return wait_slots(self._own_pool)
 
     async def take(self) -> Any:
-        """Take a connection of the client's own pool, or make one to another node."""
+        """Borrow a connection from the client's own pool, or open one to the fallback node."""
         if self._address is None:
             return await self._own_pool.get_connection()
         settings = _settings_at(self._own_pool, *self._address)
@@ -228,7 +227,7 @@ class AsyncRedisConnector(_OneClient):
         return connection
 
     async def give_back(self, connection: Any) -> None:
-        """Return the connection to its pool, or close it when it has none."""
+        """Return the connection to its pool, or close it if it is not pooled."""
         if connection in self._to_close:
             self._to_close.remove(connection)
             await connection.disconnect()
@@ -236,7 +235,7 @@ class AsyncRedisConnector(_OneClient):
             await self._own_pool.release(connection)
 
     async def new_connection(self) -> Any:
-        """Make a connection to the node to use now: see AsyncConnector."""
+        """Create a push-capable connection to the current node, outside the pool."""
         pool = self._own_pool
         if self._address is None:
             return extra_connection(pool)
@@ -247,8 +246,9 @@ class AsyncRedisConnector(_OneClient):
 
 
 class _OneCluster(_OneClient):
-    """Chooses the node for a client of a cluster. The leader has all slots; the map of slots is read anew
-    when all nodes have failed."""
+    """Chooses the node for a RedisCluster client. The leader owns all hash slots. The slot map is refreshed
+    after all nodes have failed.
+    """
 
     def __init__(self, client: Any) -> None:
         super().__init__()
@@ -256,12 +256,12 @@ class _OneCluster(_OneClient):
         self._is_map_stale = False
 
     def failed(self, error: Exception) -> None:
-        """Choose the next node, and distrust the map."""
+        """Mark the slot map as stale, and choose the next node."""
         self._is_map_stale = True
         super().failed(error)
 
     def _other_nodes(self) -> list[Address]:
-        """Return all nodes that the client knows, except the one that it takes for the leader."""
+        """Return all nodes that the client knows, except the presumed leader."""
         client = self._client
         try:
             leader = client.get_node_from_key("")
@@ -272,10 +272,10 @@ class _OneCluster(_OneClient):
 
 
 class ClusterConnector(_OneCluster):
-    """Connects a redis.RedisCluster."""
+    """The connector of a redis.RedisCluster."""
 
     def pool(self) -> Any:
-        """Return the pool of the leader, or that of another node."""
+        """Return the pool of the leader or of the fallback node."""
         client, address = self._client, self._address
         try:
             node = None if address is None else client.get_node(*address)
@@ -290,17 +290,17 @@ class ClusterConnector(_OneCluster):
 
 
 class AsyncClusterConnector(_OneCluster):
-    """Connects a redis.asyncio.RedisCluster."""
+    """The connector of a redis.asyncio.RedisCluster."""
 
     def __init__(self, client: Any) -> None:
         super().__init__(client)
-        self._is_map_stale = True  # an asyncio client reads it when it is first used
+        self._is_map_stale = True  # an asyncio client loads the map on first use
         self._nodes: dict[Any, Any] = {}
-        """By the connections that were taken from them."""
+        """Maps each borrowed connection to its node."""
         self.wait_slots = WaitSlots(client.connection_kwargs["max_connections"] // 2)
 
     async def take(self) -> Any:
-        """Take a connection to the leader, or to another node."""
+        """Borrow a connection to the leader or to the fallback node."""
         node = await self._find_node()
         connection = node.acquire_connection()
         try:
@@ -316,7 +316,7 @@ class AsyncClusterConnector(_OneCluster):
         self._nodes.pop(connection).release(connection)
 
     async def new_connection(self) -> Any:
-        """Make a connection to the node to use now: see AsyncConnector."""
+        """Create a push-capable connection to the current node, outside the pool."""
         return extra_connection(await self._find_node())
 
     async def _find_node(self) -> Any:
@@ -342,7 +342,7 @@ class AsyncClusterConnector(_OneCluster):
 
 
 class SeveralClients(Generic[SomeConnector]):
-    """Chooses among the clients of a list, one for each node."""
+    """Chooses from a list of clients, one per node."""
 
     def __init__(self, connectors: Sequence[SomeConnector]) -> None:
         if not connectors:
@@ -351,7 +351,7 @@ class SeveralClients(Generic[SomeConnector]):
 
     @property
     def current(self) -> SomeConnector:
-        """The connector of the client that has not failed for the longest time: see Clients."""
+        """The connector of the client that failed least recently."""
         return min(self._connectors, key=lambda each: each.last_failure)
 
 
@@ -359,9 +359,9 @@ class SeveralClients(Generic[SomeConnector]):
 
 
 def connector_for(client: Any) -> Clients[Connector]:
-    """Return the connector that all locks of a client share; for a list of clients, a choice of theirs.
+    """Return the connector shared by all locks of a client, or a `SeveralClients` for a list of clients.
 
-    Raises TypeError for what is no sync client, ValueError for an empty list.
+    Raises TypeError if `client` is not a sync client, and ValueError for an empty list.
     """
     if isinstance(client, (list, tuple)):
         return SeveralClients([connector_for(each).current for each in client])
@@ -378,8 +378,9 @@ def _first_connector(client: Any) -> Connector:
 
 
 def new_connector(client: Any) -> Clients[Connector]:
-    """Return a connector of its own, whose failures do not send the client's locks to another node. It knows
-    the failures that those have met until now."""
+    """Return a private connector, whose failures do not move the client's locks to another node. It inherits
+    the shared connector's last failure.
+    """
     if isinstance(client, (list, tuple)):
         return SeveralClients([_new_connector(each) for each in client])
     return _new_connector(client)
@@ -392,7 +393,7 @@ def _new_connector(client: Any) -> Connector:
 
 
 def async_connector_for(client: Any) -> Clients[AsyncConnector]:
-    """Return the same as `connector_for`, for asyncio clients."""
+    """Return the shared connector of an asyncio client. See `connector_for`."""
     if isinstance(client, (list, tuple)):
         return SeveralClients([async_connector_for(each).current for each in client])
     _check_client(client)
@@ -408,7 +409,7 @@ def _first_async_connector(client: Any) -> AsyncConnector:
 
 
 def new_async_connector(client: Any) -> Clients[AsyncConnector]:
-    """Return the same as `new_connector`, for asyncio clients."""
+    """Return a private connector for an asyncio client. See `new_connector`."""
     if isinstance(client, (list, tuple)):
         return SeveralClients([_new_async_connector(each) for each in client])
     return _new_async_connector(client)
@@ -421,7 +422,7 @@ def _new_async_connector(client: Any) -> AsyncConnector:
 
 
 def _informed(made: SomeConnector, known: AnyConnector | None) -> SomeConnector:
-    """Return a new connector that knows the last failure of its client."""
+    """Copy the last failure from `known` to the new connector `made`, and return `made`."""
     if known is not None:
         made.last_failure = known.last_failure
     return made
@@ -436,7 +437,7 @@ def _check_client(client: Any) -> None:
 def get_or_make(
     values: weakref.WeakKeyDictionary[Any, Value], key: Any, make: Callable[[Any], Value]
 ) -> Value:
-    """Return the value that belongs to `key`, made when it is missing. All threads get the same one."""
+    """Return the value for `key`, creating it if it is missing. All threads get the same value."""
     value = values.get(key)
     return values.setdefault(key, make(key)) if value is None else value
 
@@ -451,39 +452,38 @@ _wait_slots: weakref.WeakKeyDictionary[Any, WaitSlots] = weakref.WeakKeyDictiona
 
 
 def wait_slots(pool: Any) -> WaitSlots:
-    """Return the slots for waiting commands among the pool's connections: half of them at most. The holder of
-    the lock that they wait for needs connections, too, to renew and release it."""
+    """Return the pool's quota for waiting commands: half of its connections. The rest stay available so that
+    holders can renew and release the locks that the waiters need.
+    """
     return get_or_make(_wait_slots, pool, lambda _: WaitSlots(pool.max_connections // 2))
 
 
 def extra_connection(pool: Any) -> Any:
-    """Make a connection with the pool's settings that the pool does not count, and on which the server may
-    push."""
+    """Create a push-capable connection with the pool's settings, without counting it against the pool."""
     return pool.connection_class(**_with_pushes(pool.connection_kwargs))
 
 
 def packed(connection: Any, words: tuple[Any, ...]) -> Any:
-    """Return a command as the bytes that `send_packed_command` takes.
+    """Encode a command for `send_packed_command`.
 
-    hiredis does that in a quarter of the time that redis-py's own method takes, which looks at each word.
+    hiredis is about four times as fast as redis-py's encoder, which inspects each argument.
     """
     encoder = getattr(connection, "encoder", None)
     if pack_command is not None and encoder is not None and encoder.encoding == "utf-8":
         try:
             return [pack_command(words)]
         except TypeError:
-            pass  # redis-py says what is wrong
+            pass  # let redis-py raise its own error
     return connection.pack_command(*words)
 
 
 def _with_pushes(settings: dict[str, Any]) -> dict[str, Any]:
-    """Return the settings for a connection on which the server may push at any time."""
+    """Return the settings for a connection that can receive pushes at any time."""
     return {**settings, "protocol": 3, "health_check_interval": 0}
 
 
 def _sentinels(pool: Any) -> list[Address]:
-    """Return the nodes that Sentinel's client asks for the leader, without the leader. They are nodes of the
-    cluster."""
+    """Return the addresses of the pool's sentinels, except the leader. Each sentinel is a cluster node."""
     manager = getattr(pool, "sentinel_manager", None)
     if manager is None:
         return []
@@ -493,14 +493,13 @@ def _sentinels(pool: Any) -> list[Address]:
 
 
 def _pool_at(pool: Any, host: str, port: int) -> Any:
-    """Make a pool like this one, to another node."""
+    """Create a pool with the same settings as `pool` for another node."""
     kind = redis.ConnectionPool if isinstance(pool, SentinelConnectionPool) else type(pool)
     return kind(connection_class=_connection_class(pool), **_settings_at(pool, host, port))
 
 
 def _connection_class(pool: Any) -> Any:
-    """Return the class of the pool's connections; for Sentinel's, the base class that does not ask
-    Sentinel."""
+    """Return the pool's connection class or, for a Sentinel pool, its base class that connects directly."""
     kind = pool.connection_class
     if not hasattr(kind, "connect_to"):
         return kind
@@ -508,7 +507,7 @@ def _connection_class(pool: Any) -> Any:
 
 
 def _settings_at(pool: Any, host: str, port: int) -> dict[str, Any]:
-    """Return the settings of the pool's connections, for another node."""
+    """Return the pool's connection settings with another node's address."""
     settings = {**pool.connection_kwargs, "host": host, "port": port}
-    settings.pop("connection_pool", None)  # which Sentinel's connections belong to
+    settings.pop("connection_pool", None)  # set only by Sentinel pools
     return settings

@@ -1,9 +1,9 @@
-"""Effects: what the rules of a lock ask for. Each rule is a generator that yields these and gets the
-results.
+"""Effects: the I/O that the client's pure logic can request.
 
-The runtimes carry them out: `threads.py` by blocking the calling thread, `tasks.py` by awaiting. So the
-sync and the asyncio classes share every decision, and tests drive the rules with a clock and replies of
-their own. A rule itself uses no socket, clock or thread, only its Dependencies.
+That logic is written as rules: generators that yield effects and are resumed with the results. A runtime
+executes the effects, `threads.py` by blocking and `tasks.py` by awaiting. The sync and asyncio classes
+therefore share all decisions, and tests drive the rules with a fake clock and scripted replies. A rule uses
+no socket, clock or thread directly, only its `Dependencies`.
 """
 
 from __future__ import annotations
@@ -16,17 +16,18 @@ from typing import Any, NamedTuple, Protocol, TypeVar, Union
 
 Word = Union[bytes, str, int]
 Words = tuple[Word, ...]
-"""One command."""
+"""A command name and its arguments."""
 
 Result = TypeVar("Result")
 
 REPLY_TIMEOUT_S = 5.0
-"""How long to wait for the reply to a command that does not wait in the queue. The server answers
--CLUSTERDOWN after about a second without a leader."""
+"""The reply timeout of a command that does not wait in a queue. A server without a leader replies
+-CLUSTERDOWN after about 1 s.
+"""
 
 
 class Mutex(Protocol):
-    """A mutex that the effect `LockMutex` locks. It is released directly."""
+    """A mutex. A rule acquires it with the `LockMutex` effect and releases it directly."""
 
     def acquire(self) -> Any: ...
 
@@ -34,8 +35,7 @@ class Mutex(Protocol):
 
 
 class PushConnection(Protocol):
-    """A connection on which the server may push messages. It is opened when needed, outside the client's
-    pool."""
+    """A connection for server pushes. It is opened on demand, outside the client's pool."""
 
     def receive(self, words: Words, timeout_s: float) -> Any: ...
 
@@ -43,13 +43,13 @@ class PushConnection(Protocol):
 
 
 class Send(NamedTuple):
-    """Send a command once, and get its reply.
+    """Effect: send a command once and return its reply.
 
-    Raises what redis-py raises: the error reply, or ConnectionError or TimeoutError when it is unknown
-    whether the command was executed. Raises `Unsent` when it certainly was not sent.
+    Raises redis-py's exceptions: the error reply, or ConnectionError or TimeoutError if the outcome is
+    unknown. Raises `Unsent` if the command was definitely not sent.
 
-    timeout_s  how long to wait for the reply; after that the connection is closed
-    waits      the command waits in the server's queue: the client's own socket timeout does not apply
+    timeout_s: the reply timeout, after which the connection is closed.
+    waits: whether the command waits in the server's queue. If so, the client's socket timeout does not apply.
     """
 
     words: Words
@@ -57,27 +57,29 @@ class Send(NamedTuple):
     waits: bool = False
 
     def reply_timeout_s(self, socket_timeout_s: float | None) -> float:
-        """Return how long to wait for the reply, given the client's own socket timeout."""
+        """Return the effective reply timeout, given the client's socket timeout."""
         if self.waits or socket_timeout_s is None:
             return self.timeout_s
         return min(self.timeout_s, socket_timeout_s)
 
 
 class Sleep(NamedTuple):
-    """Sleep for some seconds."""
+    """Effect: sleep."""
 
     seconds: float
 
 
 class LockMutex(NamedTuple):
-    """Wait for a mutex, and lock it."""
+    """Effect: acquire a mutex."""
 
     mutex: Mutex
 
 
 class Receive(NamedTuple):
-    """Send a command over a push connection, unless `words` is empty, and get what comes next: a reply, a
-    list that the server pushed, or None after the timeout. Raises as Send does."""
+    """Effect: send `words`, if any, on a push connection and return the next message.
+
+    The result is a reply, a push (as a list), or None on timeout. Raises the same exceptions as `Send`.
+    """
 
     connection: PushConnection
     words: Words
@@ -85,7 +87,7 @@ class Receive(NamedTuple):
 
 
 class Disconnect(NamedTuple):
-    """Close a push connection. After an error it may next be opened to another node."""
+    """Effect: close a push connection. After an error, it may reconnect to another node."""
 
     connection: PushConnection
     error: Exception | None = None
@@ -93,18 +95,18 @@ class Disconnect(NamedTuple):
 
 Effect = Union[Send, Sleep, LockMutex, Receive, Disconnect]
 Steps = Generator[Effect, Any, Result]
-"""A rule that is being carried out. It returns its result."""
+"""A rule: a generator that yields effects and returns a `Result`."""
 
 
 class Dependencies(NamedTuple):
-    """What a rule needs from outside: a monotonic clock in seconds, randomness, and ids that never repeat."""
+    """The injected inputs of a rule: a monotonic clock in seconds, randomness, and unique ids."""
 
     clock: Callable[[], float]
     rng: random.Random
     new_id: Callable[[], str]
 
     def deadline(self, timeout_s: float | None) -> float:
-        """Return when a timeout that begins now ends, on the clock. None is no timeout, and gives inf."""
+        """Return the clock time `timeout_s` from now, or infinity if `timeout_s` is None."""
         return math.inf if timeout_s is None else self.clock() + timeout_s
 
 
@@ -112,9 +114,9 @@ _MONOTONIC = getattr(time, "CLOCK_BOOTTIME", time.CLOCK_MONOTONIC)
 
 
 def clock() -> float:
-    """Return the monotonic time in seconds, as both runtimes use it.
+    """Return the monotonic time in seconds, for both runtimes.
 
-    It goes on while the machine is suspended, as the server's clock does: when the machine wakes,
-    somebody else may have the lock.
+    Where CLOCK_BOOTTIME exists, this includes time spent suspended. The server's clock keeps running during a
+    suspend, so another client may hold the lock when this machine resumes.
     """
     return time.clock_gettime(_MONOTONIC)

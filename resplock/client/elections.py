@@ -1,4 +1,4 @@
-"""Elections: one of several candidates leads, for as long as it holds a lock."""
+"""Leader election: the candidate that holds a lock is the leader."""
 
 from __future__ import annotations
 
@@ -13,22 +13,25 @@ from resplock.client.locks import AsyncLockBase, SyncLock
 from resplock.client.options import LockOptions
 from resplock.client.retries import COMMAND_ERRORS, RETRY_MOST_S
 
-if sys.version_info >= (3, 11):  # for annotations, which nobody evaluates before
+if sys.version_info >= (3, 11):  # used only in annotations, which are not evaluated
     from typing import Unpack
 
 _CANDIDATE = "candidate"
-"""The metadata field of the hold that names the leader."""
+"""The lock's metadata field that stores the leader's name."""
 _LOOK_EVERY_S = 5.0
-"""How often an observer asks for the leader without an event. Events of a failover may be lost."""
+"""How often an observer polls for the leader if no event arrives. A failover can drop events."""
 
 _NOT_ASKED = object()
-"""What an observer knows of the leader at first."""
+"""An observer's initial state, which differs from every leader and from None."""
 
 LostT = TypeVar("LostT")
 
 
 class Leader(NamedTuple):
-    """The leader of an election. A later leader has a higher fencing version."""
+    """The leader of an election: its candidate name and its fencing token (`version`).
+
+    Each new leader has a higher fencing token.
+    """
 
     candidate: str
     version: int
@@ -41,7 +44,7 @@ class _Candidacy(LockBase[LostT], Generic[LostT]):
 
     @property
     def is_leader(self) -> bool:
-        """Whether this candidate leads, as far as it knows without asking a server."""
+        """Whether this candidate is the leader, according to local state. Does not contact the server."""
         return self.remaining > 0
 
     def _leader(self) -> Steps[Leader | None]:
@@ -49,7 +52,7 @@ class _Candidacy(LockBase[LostT], Generic[LostT]):
         return None if info is None else _leader_of(info)
 
     def _next_leader(self, push_connection: PushConnection, known: object) -> Steps[Any]:
-        """Wait until the leader is not the known one, and return it."""
+        """Wait until the leader differs from `known`, and return the new leader or None."""
         while True:
             try:
                 yield Receive(push_connection, (), _LOOK_EVERY_S)
@@ -67,15 +70,16 @@ class _Candidacy(LockBase[LostT], Generic[LostT]):
 
 
 class Election(_Candidacy[Any], SyncLock):
-    """An election, in which one of several candidates leads.
+    """Leader election: at most one of the candidates that use the same name is the leader.
 
         while True:
             with resplock.Election(client, "scheduler", candidate="web-1") as election:
                 while not election.lost:
                     schedule(version=election.version)
 
-    It is a Lock, and has its properties: `version` fences the writes of the leader, `lost` and `on_lost`
-    tell that it no longer leads. That is normal in an election, so leaving the block then raises nothing.
+    An Election has the methods and properties of a Lock. `version` is the leader's fencing token, and `lost`
+    and `on_lost` report the loss of leadership. Such a loss is normal, so by default leaving the `with` block
+    does not raise an exception for it.
     """
 
     def __init__(
@@ -86,31 +90,40 @@ class Election(_Candidacy[Any], SyncLock):
         ttl: float | None = 10.0,
         **options: Unpack[LockOptions],
     ) -> None:
-        """candidate: the name of this candidate, which observers see. ttl: seconds until another
-        candidate may lead when this one has vanished.
+        """Create a candidate. It does not campaign until you call `campaign` or enter a `with` block.
 
-        options: those of Lock. `thread_local` and `raise_on_release_error` are False by default: the
-        candidate leads for all its threads.
+        Args:
+            redis: A redis-py client, or a list of clients, as for Lock.
+            name: The name of the election, which is the key of its lock.
+            candidate: This candidate's name, as reported to observers.
+            ttl: Seconds until another candidate can take over if this one stops renewing.
+            **options: See LockOptions. `thread_local` defaults to False, so all threads share the
+                leadership. `raise_on_release_error` also defaults to False.
         """
         super().__init__(redis, Target(name), ttl, _with_candidate(options, candidate))
         self.candidate = candidate
 
     def campaign(self, blocking_timeout: float | None = None) -> bool:
-        """Wait for at most `blocking_timeout` seconds to become the leader. Return whether this candidate
-        leads now."""
+        """Wait to become the leader, and return whether this candidate was elected.
+
+        `blocking_timeout` is the maximum wait in seconds. None uses the constructor's option, which defaults
+        to no limit. Raises the same exceptions as `acquire`.
+        """
         return self.acquire(blocking_timeout=blocking_timeout)
 
     def resign(self) -> None:
-        """Stop leading. The candidate that has waited longest leads at once."""
+        """Give up the leadership. The next candidate in the queue takes over immediately."""
         self.release()
 
     def leader(self) -> Leader | None:
-        """Ask the server for the leader; None when nobody leads."""
+        """Ask the server for the current leader. Return None if there is no leader."""
         return self._threads.run(self._leader())
 
     def observe(self) -> Iterator[Leader | None]:
-        """Yield the leader now, and then after each change that is noticed, without end. None: nobody
-        leads."""
+        """Yield the current leader and then each change, indefinitely. None means that there is no leader.
+
+        Changes in quick succession may be coalesced.
+        """
         known: Any = _NOT_ASKED
         push_connection = self._threads.push_connection(self._subscription)
         try:
@@ -122,7 +135,7 @@ class Election(_Candidacy[Any], SyncLock):
 
 
 class AsyncElection(_Candidacy[Any], AsyncLockBase):
-    """Election for asyncio. Its methods are awaited, and `observe` is an asynchronous iterator."""
+    """The asyncio version of Election. Await its methods, and use `async for` with `observe`."""
 
     def __init__(
         self,
@@ -132,24 +145,25 @@ class AsyncElection(_Candidacy[Any], AsyncLockBase):
         ttl: float | None = 10.0,
         **options: Unpack[LockOptions],
     ) -> None:
-        """See Election."""
+        """Create a candidate with a redis.asyncio client. See Election for the arguments."""
         super().__init__(redis, Target(name), ttl, _with_candidate(options, candidate))
         self.candidate = candidate
 
     def campaign(self, blocking_timeout: float | None = None) -> Coroutine[Any, Any, bool]:
-        """Do what Election.campaign does."""
+        """Wait to become the leader, and return whether this candidate was elected. See
+        `Election.campaign`."""
         return self.acquire(blocking_timeout=blocking_timeout)
 
     def resign(self) -> Coroutine[Any, Any, None]:
-        """Do what Election.resign does."""
+        """Give up the leadership. The next candidate in the queue takes over immediately."""
         return self.release()
 
     async def leader(self) -> Leader | None:
-        """Do what Election.leader does."""
+        """Ask the server for the current leader. Return None if there is no leader."""
         return await self._tasks.run(self._leader())
 
     async def observe(self) -> AsyncIterator[Leader | None]:
-        """Do what Election.observe does."""
+        """Yield the current leader (or None) and then each change. See `Election.observe`."""
         known: Any = _NOT_ASKED
         push_connection = self._tasks.push_connection(self._subscription)
         try:
@@ -167,7 +181,7 @@ def _with_candidate(options: LockOptions, candidate: str) -> LockOptions:
 
 
 def _leader_of(info: Fields) -> Leader | None:
-    """Return the holder of the lock under its candidate's name; under its owner if it gave none."""
+    """Return the lock's holder as a `Leader`, named by its candidate metadata or else by its owner."""
     owner = info.get("owner")
     if owner is None:
         return None

@@ -1,21 +1,19 @@
-"""A hold as its holder knows it: until when it certainly lasts, whether it was lost, and who has it.
+"""The client's view of a hold (one acquisition of a lock): its deadline, its loss, and its caller.
 
-Invariant: the local deadline is never later than the moment at which the server may grant the lock to
-somebody else. The server counts a TTL from when it executes the command, which is after the command was
-sent. So the deadline is counted from the sending, on the monotonic clock, less a margin for clocks that
-run at different speeds. A command that shortens the hold counts as soon as it is sent.
+Invariant: the local deadline is never later than the moment at which the server may grant the lock to another
+owner. The server starts a TTL when it executes the command, so the client measures from when it sent the
+command, on the monotonic clock, and subtracts a margin for clock drift. A command that shortens the hold
+moves the deadline as soon as it is sent.
 
-One lock object may serve several threads or tasks, as threading.Lock and asyncio.Lock do, and each
-releases what it has acquired itself. With a single hold for all, a caller that lost the lock would
-release it for the next holder.
+Like threading.Lock and asyncio.Lock, one lock object can serve several threads or tasks. Each has its own
+hold; with a single shared hold, a caller that had lost the lock would release the next holder's lock.
 
-- The caller is the thread or task that calls a method, whichever task awaits it then: before Python 3.12
-  `asyncio.wait_for(lock.acquire(), 3)` has another one do so.
-- A caller has the hold that it acquired. One that has acquired nothing has the earliest hold that was not
-  released, unless each thread is to have a hold of its own: so a task may release what another has acquired.
-  Not the latest: after the earliest was lost, that may belong to somebody else.
-- A process has the holds that it acquired. The child of a fork has none of its parent's, and what it does
-  with the object cannot touch them.
+- The caller is the thread or task that calls a method, even if another task awaits the result, as with
+  `asyncio.wait_for(lock.acquire(), 3)` before Python 3.12.
+- A caller sees the hold that it acquired. Unless the lock is thread-local, a caller that has acquired nothing
+  sees the oldest unreleased hold, so one task can release a lock that another acquired. The newest hold would
+  be wrong: if the oldest was lost, the newest may belong to an unrelated caller.
+- Holds belong to the process that acquired them. A forked child cannot see or affect its parent's holds.
 """
 
 from __future__ import annotations
@@ -33,23 +31,23 @@ from typing import Any, Generic, TypeVar, Union
 from resplock.client.effects import Mutex
 
 MARGIN_PART = 0.02
-"""The part of the TTL that the local deadline leaves out. Clocks that NTP disciplines differ by 0.001."""
+"""The fraction of the TTL that is subtracted for clock drift. NTP-disciplined clocks differ by 0.1%."""
 MARGIN_S = 0.002
 RENEWED_AFTER_PART = 1 / 3
-"""A hold is renewed after this part of its shortest possible duration."""
+"""A hold is renewed after this fraction of its shortest possible TTL."""
 
 
 class HoldState(Enum):
-    """Whether a hold lasts, and how it ended."""
+    """Whether a hold is still valid and, if not, how it ended."""
 
     HELD = auto()
     LOST = auto()
     ENDED = auto()
-    """Released, or no longer wanted by its holder."""
+    """Released or abandoned by the holder."""
 
 
 class Hold:
-    """One grant, from the reply to its release or loss. Safe to use from several threads."""
+    """One acquisition of a lock, from the grant to its release or loss. Thread-safe."""
 
     def __init__(
         self,
@@ -63,45 +61,45 @@ class Hold:
         mutex: Mutex,
         slot: int | None = None,
     ) -> None:
-        """ttl_s: 0 for a hold that does not expire. sent_at: a time before the grant was made."""
+        """Start a hold. `ttl_s` is 0 if it does not expire, and `sent_at` is a local time before the
+        grant."""
         self.title = title
         self.token = token
         self.version = version
         self.slot = slot
-        """The number of the hold, if it has one."""
+        """The semaphore slot, if any."""
         self.ttl_s = ttl_s
         self.mutex = mutex
-        """Locked while a command that changes the TTL is under way."""
+        """Locked while a command that changes the TTL is in flight."""
         self.reason: str | None = None
         """Why the hold was lost."""
         self.on_end: Callable[[], None] = _nothing
-        """Called once, when the hold is lost or ended, by the thread that notices it."""
+        """Called once when the hold is lost or ended, in the thread that detects the change."""
         self.on_shortened: Callable[[], None] = _nothing
-        """Called when the deadline has become earlier."""
+        """Called when the deadline moves earlier."""
         self._clock = clock
         self._state = HoldState.HELD
         self._guard = threading.Lock()
         self._least_ttl_in_doubt_s = math.inf
-        """The shortest TTL among the commands without a reply, which the server may still execute at any
-        time."""
+        """The shortest TTL of any unacknowledged renewal, which the server may still execute at any time."""
         self._deadline_ttl_s = ttl_s or math.inf
         """The TTL that the deadline was computed from."""
         self.deadline = _deadline(sent_at, ttl_s) if ttl_s else math.inf
-        """Until this time on the clock the hold certainly lasts."""
+        """The local time until which the hold is guaranteed to last."""
 
     # --- time ------------------------------------------------------------------------------------
 
     def renewed(self, sent_at: float, ttl_s: float) -> None:
-        """Compute the deadline anew: the server has confirmed a TTL, by a command that was sent at
-        `sent_at`."""
+        """Recompute the deadline after the server acknowledged a renewal that was sent at `sent_at`."""
         if ttl_s:
             self._deadline_ttl_s = min(ttl_s, self._least_ttl_in_doubt_s)
             self._move(_deadline(sent_at, self._deadline_ttl_s))
 
     def renewal_in_doubt(self, sent_at: float, ttl_s: float) -> Callable[[], None]:
-        """Allow for a command that is being sent and sets this TTL. Until its reply the server may
-        execute it at any time, also after a longer one. Returns a function that ends the doubt, to be
-        called with the reply."""
+        """Account for an in-flight renewal to `ttl_s`, and return a function to call when its reply arrives.
+
+        Until then, the server may execute the renewal at any time, even after a later one with a longer TTL.
+        """
         before = self._least_ttl_in_doubt_s, self._deadline_ttl_s, self.deadline
 
         def answered() -> None:
@@ -120,42 +118,42 @@ class Hold:
 
     @property
     def remaining_s(self) -> float:
-        """The seconds for which the hold certainly lasts."""
+        """The seconds until the deadline; negative if it has passed."""
         return self.deadline - self._clock()
 
     @property
     def renew_at(self) -> float:
-        """The time on the clock at which to renew the hold."""
+        """The local time at which the next renewal is due."""
         if self.deadline == math.inf:
             return math.inf
         ttl_s = min(self.ttl_s, self._deadline_ttl_s)
         return self.deadline - ttl_s * (1 - RENEWED_AFTER_PART) + margin_s(ttl_s)
 
-    # --- its end ---------------------------------------------------------------------------------
+    # --- release and loss ------------------------------------------------------------------------
 
     @property
     def is_held(self) -> bool:
-        """Whether the hold lasts. A deadline that has passed is noticed here."""
+        """Whether the hold is still valid. Marks the hold as lost if its deadline has passed."""
         if self._state is HoldState.HELD and self.deadline <= self._clock():
             self.lose("it was not renewed in time")
         return self._state is HoldState.HELD
 
     @property
     def is_ended(self) -> bool:
-        """Whether the holder has given up the hold. The server may not know it yet."""
+        """Whether the holder has given up the hold. The server may not have released it yet."""
         return self._state is HoldState.ENDED
 
     @property
     def is_lost(self) -> bool:
-        """Whether the hold ended without its holder's doing."""
+        """Whether the hold ended before the holder gave it up."""
         return not self.is_held and self._state is HoldState.LOST
 
     def lose(self, reason: str) -> None:
-        """Mark the hold as lost, unless it has ended already."""
+        """Mark the hold as lost, unless it has already ended."""
         self._finish(HoldState.LOST, reason)
 
     def end(self) -> None:
-        """Mark the hold as given up by its holder. From now on it cannot be lost."""
+        """Mark the hold as given up by its holder, after which it cannot be lost."""
         self._finish(HoldState.ENDED, None)
 
     def _finish(self, state: HoldState, reason: str | None) -> None:
@@ -169,7 +167,7 @@ class Hold:
 
 
 def margin_s(ttl_s: float) -> float:
-    """Return how many seconds before the end of its TTL a hold is no longer relied on."""
+    """Return the safety margin for clock drift, in seconds, to subtract from a TTL."""
     return ttl_s * MARGIN_PART + MARGIN_S
 
 
@@ -182,41 +180,41 @@ def _nothing() -> None:
 
 
 class LostBase:
-    """Whether a hold was lost: false while it lasts, true for ever once it is lost.
+    """A flag for one acquisition of a lock: false until the lock is lost, and then permanently true.
 
-    Each test of the truth value looks at the clock. So a program that was paused past its deadline learns
-    of the loss at once, before any thread or task has run.
+    Each truth test checks the clock, so a process that was paused past the lock's deadline sees the loss
+    immediately, before any background thread or task has run.
     """
 
     def __init__(self, hold: Hold | None) -> None:
-        """hold: None before anything was acquired."""
+        """Track `hold`, which is None if the lock has not been acquired."""
         self._hold = hold
 
     def __bool__(self) -> bool:
         return self._hold is not None and self._hold.is_lost
 
     def is_set(self) -> bool:
-        """Return whether the hold is lost, like threading.Event."""
+        """Return whether the lock was lost, like `threading.Event.is_set`."""
         return bool(self)
 
     @property
     def name(self) -> str | None:
-        """The name of the lock."""
+        """The name of the lock, or None if it had not been acquired."""
         return None if self._hold is None else self._hold.title
 
     @property
     def version(self) -> int | None:
-        """The fencing version of the hold."""
+        """The fencing token of this acquisition, or None if the lock had not been acquired."""
         return None if self._hold is None else self._hold.version
 
     @property
     def overdue_s(self) -> float:
-        """How many seconds ago the hold has ended at the latest; 0 if it was lost before its deadline."""
+        """The seconds since the lock's local deadline passed, or 0 if it has not passed."""
         return 0.0 if self._hold is None else max(-self._hold.remaining_s, 0.0)
 
     @property
     def reason(self) -> str | None:
-        """Why the hold was lost; None while it lasts."""
+        """Why the lock was lost, or None if it was not lost."""
         return self._hold.reason if self._hold is not None and self else None
 
     def __repr__(self) -> str:
@@ -227,11 +225,11 @@ LostT = TypeVar("LostT")
 Caller = Union[threading.Thread, "asyncio.Task[Any]"]
 
 _KEPT_MOST = 100
-"""How many holds that were never released are kept for callers that have acquired none."""
+"""The maximum number of unreleased holds that are kept for callers without a hold of their own."""
 
 
 _forks = 0
-"""How many forks lie between the first process and this one."""
+"""The fork generation: the number of forks between the original process and this one."""
 
 
 def _note_fork() -> None:
@@ -243,7 +241,7 @@ os.register_at_fork(after_in_child=_note_fork)
 
 
 class HoldRecord(Generic[LostT]):
-    """The hold of one caller, until it is released, and whether it was lost, which is kept longer."""
+    """One caller's hold, kept until its release, and the hold's `lost` flag, which outlives it."""
 
     __slots__ = ("_caller", "_forks", "hold", "lost")
 
@@ -255,17 +253,17 @@ class HoldRecord(Generic[LostT]):
 
     @property
     def is_of_this_process(self) -> bool:
-        """Whether the hold was acquired in this process, not before a fork."""
+        """Whether the hold was acquired in this process, and not inherited through a fork."""
         return self._forks == _forks
 
     @property
     def is_open(self) -> bool:
-        """Whether the hold was acquired in this process and not given up."""
+        """Whether the hold was acquired in this process and has not been given up."""
         return self.is_of_this_process and self.hold is not None and not self.hold.is_ended
 
     @property
     def has_caller_ended(self) -> bool:
-        """Whether the thread or task that acquired the hold has ended."""
+        """Whether the thread or task that acquired the hold has finished."""
         caller = None if self._caller is None else self._caller()
         if isinstance(caller, threading.Thread):
             return not caller.is_alive()
@@ -273,21 +271,24 @@ class HoldRecord(Generic[LostT]):
 
 
 class HoldRegistry(Generic[LostT]):
-    """Knows which caller has which hold of one lock object."""
+    """Maps the callers (threads or tasks) of one lock object to their holds."""
 
     def __init__(self, caller: Callable[[], Caller | None], *, is_shared: bool) -> None:
-        """caller: returns the thread or task that calls; None where there is no task. is_shared: whether
-        a caller that has acquired nothing sees the hold of another."""
+        """Create an empty registry.
+
+        caller: returns the current thread or task, or None outside a task.
+        is_shared: whether a caller that has acquired nothing sees another caller's hold.
+        """
         self.caller = caller
         self._is_shared = is_shared
         self._by_caller: dict[weakref.ref[Any], HoldRecord[LostT]] = {}
         self._swept_at = _KEPT_MOST
-        """From how many callers on those that have ended are forgotten."""
+        """The size of `_by_caller` at which garbage-collected callers are next removed."""
         self._all: list[HoldRecord[LostT]] = []
-        """In the order of their grants: the last record, and those before it that were not released."""
+        """The unreleased records and the newest record, in grant order."""
 
     def add(self, caller: Caller | None, hold: Hold, lost: LostT) -> None:
-        """Record the caller's new hold. Its former one is given up, and no longer renewed."""
+        """Record the caller's new hold. Its previous hold is abandoned and no longer renewed."""
         earlier = self.own(caller)
         if earlier is not None and earlier.hold is not None:
             earlier.hold.end()
@@ -300,10 +301,10 @@ class HoldRegistry(Generic[LostT]):
             self._forget_ended()
 
     def _forget_ended(self) -> None:
-        """Forget the holds and the callers that have ended, but for the last hold."""
+        """Drop the records of ended holds, except the newest, and of garbage-collected callers."""
         for record in self._all[:-1]:
             if not record.is_open:
-                with suppress(ValueError):  # another thread was faster
+                with suppress(ValueError):  # another thread already removed it
                     self._all.remove(record)
         del self._all[:-_KEPT_MOST]
         if len(self._by_caller) >= self._swept_at:
@@ -313,15 +314,15 @@ class HoldRegistry(Generic[LostT]):
             self._swept_at = max(_KEPT_MOST, 2 * len(self._by_caller))
 
     def own(self, caller: Caller | None) -> HoldRecord[LostT] | None:
-        """Return what the caller has acquired itself, in this process."""
+        """Return the record of the caller's own acquisition in this process, if any."""
         record = self._of_caller(caller) if self._all else None
         return _of_this_process(record) if _forks else record
 
     def of(self, caller: Caller | None) -> HoldRecord[LostT] | None:
-        """Return the record that the caller sees, and whose hold it may release.
+        """Return the record that the caller sees and may release.
 
-        A caller that has released its own hold in good order may get that of another caller, once that
-        one has ended.
+        In a shared registry, a caller that has cleanly released its own hold sees another caller's hold only
+        after that caller has finished.
         """
         own = self.own(caller)
         if not self._is_shared or (own is not None and (own.hold is not None or own.lost)):
@@ -332,7 +333,7 @@ class HoldRegistry(Generic[LostT]):
         return own or _of_this_process(self._last)
 
     def is_forked_copy(self, caller: Caller | None) -> bool:
-        """Return whether the caller's hold was acquired before a fork, by the parent process."""
+        """Return whether the caller's hold was inherited from the parent process through a fork."""
         record = (self._of_caller(caller) or self._last) if _forks else None
         return record is not None and not record.is_of_this_process
 

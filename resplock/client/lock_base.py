@@ -1,7 +1,7 @@
-"""What every lock object can do: acquire, renew, extend, release, and tell of its loss.
+"""The logic shared by all locks: acquire, renew, extend, release, and report a loss.
 
-The public classes in `locks.py` only run the rules of this module. All decisions are made here, for
-threads and for asyncio alike. What differs between the two is in a Runtime.
+The public classes in `locks.py` only run the rules (effect generators, see `effects`) defined here.
+Everything that differs between threads and asyncio is behind `Runtime`.
 """
 
 from __future__ import annotations
@@ -33,28 +33,28 @@ LostT = TypeVar("LostT")
 
 
 class Runtime(Scheduler, Protocol[LostT]):
-    """What threads and asyncio do in different ways."""
+    """The operations that are implemented differently for threads and for asyncio."""
 
     def mutex(self) -> Mutex:
         """Return a new, unlocked mutex."""
 
     def from_any_thread(self, action: Callable[[], None]) -> Callable[[], None]:
-        """Return a function that any thread may call, to run `action` where `call_at` would run it."""
+        """Return a thread-safe function that runs `action` in the same context as `call_at` does."""
 
     def push_connection(self) -> PushConnection:
         """Return a new push connection."""
 
     def loss_listener(self) -> LossListener:
-        """Return the listener that all locks of this client share."""
+        """Return the loss listener shared by all locks of this client."""
 
     def hold_registry(self, *, thread_local: bool) -> HoldRegistry[LostT]:
-        """Return the registry of a new lock object. thread_local: no thread sees the hold of another."""
+        """Return a registry for a new lock object. With `thread_local`, threads see only their own holds."""
 
     def new_lost(self, hold: Hold | None) -> LostT:
-        """Return the value of `lock.lost` for a hold; None before there is one."""
+        """Return the value of `lock.lost` for `hold`, which is None before the first acquisition."""
 
     def notify(self, lost: LostT, callbacks: list[Callable[[Any], object]]) -> None:
-        """Wake all that wait for the loss, and run the callbacks without blocking the caller."""
+        """Wake all waiters on `lost`, and run the callbacks without blocking the caller."""
 
 
 class LockBase(Generic[LostT]):
@@ -67,7 +67,7 @@ class LockBase(Generic[LostT]):
         options: ParsedOptions,
         dependencies: Dependencies | None = None,
     ) -> None:
-        """dependencies: None for this process's clock and randomness."""
+        """Initialize the lock. `dependencies` defaults to the real clock and randomness."""
         self._runtime = runtime
         self._target = with_options(target, options.words) if options.words else target
         self._settings = options.settings
@@ -77,67 +77,72 @@ class LockBase(Generic[LostT]):
         self._callbacks: list[Callable[[Any], object]] = []
         self._registry = runtime.hold_registry(thread_local=options.thread_local)
 
-    # --- looking at the hold ---------------------------------------------------------------------
+    # --- properties of the hold ------------------------------------------------------------------
 
     @property
     def name(self) -> str | bytes:
-        """The key, as it was given; of several keys, the first."""
+        """The lock's key, as passed to the constructor. For a MultiLock, the first key."""
         return self._target.names[0]
 
     @property
     def title(self) -> str:
-        """The name as text; several names are separated by commas."""
+        """The lock's key as a str. For a MultiLock, all keys, separated by commas."""
         return self._target.title
 
     @property
     def version(self) -> int | None:
-        """The fencing version of the hold, from its grant to its release; None without a hold.
+        """The fencing token, available from the grant until the release; otherwise None.
 
-        Send it along with each write to what the lock protects, and have that refuse a version lower than
-        one it has seen. Only this is safe whatever happens to this process.
+        Send it with every write to the protected resource, and have the resource reject a token lower than
+        the highest that it has seen. Only this check keeps writes safe if this process is paused or
+        disconnected.
         """
         hold = self._hold(self._caller)
         return None if hold is None else hold.version
 
     @property
     def slot(self) -> int | None:
-        """The number of a semaphore's hold that was asked for with `slot=True`, from 0 to its limit - 1; None
-        without a hold, and for all others.
+        """The slot number, from 0 to `limit` - 1, of an acquired Semaphore with `slot=True`; otherwise None.
 
-        Nobody else has it, from the grant to the release.
+        No other holder has the same slot at the same time.
         """
         hold = self._hold(self._caller)
         return None if hold is None else hold.slot
 
     @property
     def token(self) -> bytes | None:
-        """The owner under which the server knows the hold; None without a hold."""
+        """The owner ID that the server sees, or None if the lock is not acquired.
+
+        This is not the fencing token; for that, see `version`.
+        """
         hold = self._hold(self._caller)
         return None if hold is None else hold.token
 
     @property
     def lost(self) -> LostT:
-        """Whether the hold was lost: false, then true for ever. See `Lost`.
+        """A flag that is false until the lock is lost, and then permanently true. See `Lost`.
 
-        This is about the hold that was acquired last, also after its release. Each acquire begins a new
-        one.
+        The flag describes the most recent acquisition, even after its release. Each successful `acquire`
+        creates a new flag.
         """
         record = self._registry.of(self._caller)
         return self._runtime.new_lost(None) if record is None else record.lost
 
     @property
     def remaining(self) -> float:
-        """For how many seconds the hold certainly lasts without a further renewal: inf for a hold that
-        does not expire, 0 without a hold."""
+        """The seconds for which the lock is guaranteed to last without another renewal.
+
+        The value is infinite for a lock without a TTL, and 0 if the lock is not held.
+        """
         hold = self._hold(self._caller)
         return max(hold.remaining_s, 0.0) if hold is not None and hold.is_held else 0.0
 
     def on_lost(self, callback: Callable[[LostT], object]) -> None:
-        """Call `callback(lost)` once for each hold of this lock that is lost.
+        """Register `callback(lost)`, to be called once each time this lock is lost.
 
-        A hold is lost when the server says so, or when its local deadline passes without a renewal. The
-        callback runs in a thread of its own; for AsyncLock in the event loop, where it may also be a
-        coroutine function.
+        The lock is lost when the server reports the loss, or when the local deadline passes without a
+        renewal. The callback runs in its own thread. With the asyncio classes, it runs in the event loop and
+        may be a coroutine function.
         """
         self._callbacks.append(callback)
 
@@ -145,7 +150,7 @@ class LockBase(Generic[LostT]):
 
     @property
     def _caller(self) -> Caller | None:
-        """The thread or task that calls a method. Another task may carry out the rule for it."""
+        """The calling thread or task, which may differ from the task that runs the rule."""
         return self._registry.caller()
 
     def _acquire(
@@ -166,8 +171,9 @@ class LockBase(Generic[LostT]):
         return (yield from attempt.steps(partial(self._begin_hold, caller, owner)))
 
     def _refuse_second_hold(self, own: Hold | None, until: float) -> None:
-        """Raise LockError when the caller has a hold of this object, `own`, and asks for another that it can
-        never get."""
+        """Raise LockError if the caller already has the hold `own` and a second one cannot work: the lock is
+        shared, or the caller would wait for itself forever.
+        """
         if own is None or not own.is_held:
             return
         if self._target.is_shared:
@@ -193,7 +199,7 @@ class LockBase(Generic[LostT]):
     def _exit_block(self, caller: Caller | None) -> Steps[None]:
         """Release the lock at the end of a `with` block."""
         if self._registry.is_forked_copy(caller):
-            return  # this is the child of a fork within the block
+            return  # this process was forked inside the block
         try:
             yield from self._release(caller)
         except LockError as error:
@@ -242,10 +248,10 @@ class LockBase(Generic[LostT]):
     def _query(self, *words: Any) -> Steps[Any]:
         return (yield from ask(words, self._dependencies, self._settings.patience_s))
 
-    # --- from grant to end -----------------------------------------------------------------------
+    # --- hold lifecycle --------------------------------------------------------------------------
 
     def _begin_hold(self, caller: Caller | None, owner: bytes, grant: Grant) -> None:
-        """Give the new hold to the caller. When this is interrupted, nobody has it."""
+        """Register the new hold for the caller. If interrupted, abandon the hold."""
         hold = Hold(
             title=self._target.title,
             token=owner,
@@ -265,7 +271,7 @@ class LockBase(Generic[LostT]):
             raise
 
     def _start_timer(self, hold: Hold, lost: LostT) -> None:
-        """Begin to renew the hold, and to report its loss."""
+        """Schedule the hold's renewals and loss notification."""
         renew = self._rules.renew if self._settings.renews else None
         timer = HoldTimer(hold, self._runtime, renew, self._listen)
 
@@ -278,7 +284,7 @@ class LockBase(Generic[LostT]):
         hold.on_shortened = timer.reset
 
     def _listen(self, hold: Hold) -> None:
-        """Begin to listen for the loss of the hold."""
+        """Add the hold to the client's loss listener, and start the listener if necessary."""
         runtime, listener = self._runtime, self._runtime.loss_listener()
         if listener.add(hold, self._target.names):
             runtime.start(
@@ -298,7 +304,7 @@ class LockBase(Generic[LostT]):
 
 
 def new_id() -> str:
-    """Return a text that was never returned before, in any process: random bits of this one, and a number."""
+    """Return a globally unique id: a random per-process prefix and a counter."""
     return f"{_random_bits()}{next(_numbers):08x}"
 
 
@@ -311,11 +317,11 @@ _numbers = itertools.count()
 
 
 USUAL = Dependencies(clock, random.SystemRandom(), new_id)
-"""Those of all locks. This randomness has no state that a fork would copy."""
+"""The default dependencies. `SystemRandom` has no state that a fork would duplicate."""
 
 
 def new_token() -> bytes:
-    """Return an owner that nobody else uses, and that tells an operator the host and the process."""
+    """Return a unique owner ID that includes the host name and process ID, for operators."""
     return b"%b:%b" % (_origin(), new_id().encode())
 
 

@@ -1,4 +1,4 @@
-"""Lock, Semaphore, RWLock, MultiLock and their asyncio twins. `lock_base` makes all their decisions."""
+"""Lock, Semaphore, RWLock, MultiLock and their asyncio versions. The logic is in `lock_base`."""
 
 from __future__ import annotations
 
@@ -16,20 +16,19 @@ from resplock.client.options import LockOptions, read_options
 from resplock.client.tasks import AsyncLost, TaskRuntime
 from resplock.client.threads import Lost, ThreadRuntime
 
-if sys.version_info >= (3, 11):  # for annotations, which nobody evaluates before
+if sys.version_info >= (3, 11):  # used only in annotations, which are not evaluated
     from typing import Self, Unpack
 
 _NOT_IN_TIME = "Unable to acquire lock within the time specified"
 
 
 class SyncLock(LockBase[Lost]):
-    """The methods of every lock over a sync client."""
+    """The base class of all sync locks. `RWLock.reader` and `RWLock.writer` return instances of it."""
 
     def __init__(
         self, redis: Any, target: AnyTarget, ttl: float | None, options: LockOptions
     ) -> None:
-        """redis: a redis.Redis, also one of Sentinel, or a redis.RedisCluster; or a list of clients, one
-        for each node, any of which will do."""
+        """Initialize the lock. See Lock for the arguments."""
         self._threads = ThreadRuntime(redis)
         super().__init__(self._threads, target, read_options(ttl, options))
 
@@ -39,43 +38,60 @@ class SyncLock(LockBase[Lost]):
         blocking_timeout: float | None = None,
         token: str | bytes | None = None,
     ) -> bool:
-        """Acquire the lock. Return whether that succeeded in time.
+        """Acquire the lock. Return True on success, or False if it was not granted in time.
 
-        blocking, blocking_timeout (seconds): replace the options of the lock for this call. token: the
-        owner, instead of a random one; nobody else may use it.
+        Args:
+            blocking: Whether to wait for the lock. None uses the constructor's option.
+            blocking_timeout: The maximum wait in seconds. None uses the constructor's option.
+            token: The owner ID to use instead of a generated one. No other client may use the same ID.
 
-        Raises LockError when an operator has ended the wait, its subclass DeadlockError when waiting
-        would close a cycle, and redis-py's errors when the server refuses or nobody answers.
+        Raises:
+            DeadlockError: Waiting would deadlock. This is a subclass of LockError.
+            LockError: An operator ended the wait with CLIENT UNBLOCK, or the caller already holds this
+                semaphore or read lock through this object.
+            redis.RedisError: The server rejected the command, or no server replied.
         """
         return self._threads.run(self._acquire(self._caller, blocking, blocking_timeout, token))
 
     def release(self) -> None:
-        """Release the lock. Raises LockNotOwnedError when it was lost before, LockError without a hold."""
+        """Release the lock.
+
+        Raises:
+            LockNotOwnedError: The lock was lost before the release.
+            LockError: The lock was not acquired, or was already released.
+        """
         self._threads.run(self._release(self._caller))
 
     def extend(self, additional_time: float, replace_ttl: bool = False) -> Literal[True]:
-        """Add seconds to the remaining time or, with `replace_ttl`, replace it.
+        """Add `additional_time` seconds to the lock's remaining time, and return True.
 
-        Automatic renewal never shortens that time, and goes on when most of it has passed. Raises
-        LockNotOwnedError when the lock was lost, LockError without a hold or without a TTL.
+        With `replace_ttl`, set the remaining time to `additional_time` instead. Automatic renewal never
+        shortens the remaining time, and resumes when most of it has elapsed.
+
+        Raises:
+            LockNotOwnedError: The lock was lost.
+            LockError: The lock is not acquired, or has no TTL.
         """
         return self._threads.run(self._extend(self._caller, additional_time, replace_ttl))
 
     def reacquire(self) -> Literal[True]:
-        """Reset the remaining time to the lock's whole TTL. Raises the same errors as `extend`."""
+        """Reset the remaining time to the full TTL, and return True. Raises the same exceptions as
+        `extend`."""
         return self._threads.run(self._reacquire(self._caller))
 
     def locked(self) -> bool:
-        """Ask the server whether anybody holds the lock."""
+        """Ask the server whether any client holds the lock (for a MultiLock, any of the locks)."""
         return self._threads.run(self._locked())
 
     def owned(self) -> bool:
-        """Ask the server whether this object's hold is still valid."""
+        """Return whether the caller still holds the lock through this object, as confirmed by the server."""
         return self._threads.run(self._owned(self._caller))
 
     def info(self) -> dict[str, Any] | None:
-        """Return what LOCK.GET says of the lock, by field: its holder, version, remaining time and more;
-        None when nobody holds it or waits for it. Of several locks, this describes the first."""
+        """Return the LOCK.GET reply as a dict: the owner, fencing token, remaining time and other fields.
+
+        Return None if the lock has no holder and no waiter. For a MultiLock, describe the first lock.
+        """
         return self._threads.run(self._info())
 
     def __enter__(self) -> Self:
@@ -93,16 +109,16 @@ class SyncLock(LockBase[Lost]):
 
 
 class AsyncLockBase(LockBase[AsyncLost]):
-    """The methods of every lock over an asyncio client: those of SyncLock, awaited.
+    """The base class of all asyncio locks. It has the same methods as the sync locks, but awaitable.
 
-    The methods that concern the caller's own hold are no coroutine functions: they note the calling task
-    at the call.
+    Methods that depend on the caller's acquisition are plain functions that return a coroutine, so that they
+    identify the task that calls them rather than the task that awaits them.
     """
 
     def __init__(
         self, redis: Any, target: AnyTarget, ttl: float | None, options: LockOptions
     ) -> None:
-        """redis: as for SyncLock, but from redis.asyncio."""
+        """Initialize the lock with a redis.asyncio client. See Lock for the arguments."""
         self._tasks = TaskRuntime(redis)
         super().__init__(self._tasks, target, read_options(ttl, options))
 
@@ -112,34 +128,36 @@ class AsyncLockBase(LockBase[AsyncLost]):
         blocking_timeout: float | None = None,
         token: str | bytes | None = None,
     ) -> Coroutine[Any, Any, bool]:
-        """Do what SyncLock.acquire does. A task that is cancelled while it waits first gives up its place
-        in the queue."""
+        """Acquire the lock, and return whether it was granted in time. See `Lock.acquire`.
+
+        If the task is canceled while waiting, it leaves the server's queue first.
+        """
         return self._tasks.run(self._acquire(self._caller, blocking, blocking_timeout, token))
 
     def release(self) -> Coroutine[Any, Any, None]:
-        """Do what SyncLock.release does."""
+        """Release the lock. Raises LockNotOwnedError if it was lost. See `Lock.release`."""
         return self._tasks.run(self._release(self._caller))
 
     def extend(
         self, additional_time: float, replace_ttl: bool = False
     ) -> Coroutine[Any, Any, Literal[True]]:
-        """Do what SyncLock.extend does."""
+        """Add to the remaining time, in seconds, or replace it. See `Lock.extend`."""
         return self._tasks.run(self._extend(self._caller, additional_time, replace_ttl))
 
     def reacquire(self) -> Coroutine[Any, Any, Literal[True]]:
-        """Do what SyncLock.reacquire does."""
+        """Reset the remaining time to the full TTL. See `Lock.reacquire`."""
         return self._tasks.run(self._reacquire(self._caller))
 
     async def locked(self) -> bool:
-        """Do what SyncLock.locked does."""
+        """Ask the server whether any client holds the lock. See `Lock.locked`."""
         return await self._tasks.run(self._locked())
 
     def owned(self) -> Coroutine[Any, Any, bool]:
-        """Do what SyncLock.owned does."""
+        """Return whether the caller still holds the lock, as confirmed by the server."""
         return self._tasks.run(self._owned(self._caller))
 
     async def info(self) -> dict[str, Any] | None:
-        """Do what SyncLock.info does."""
+        """Return the LOCK.GET reply as a dict, or None. See `Lock.info`."""
         return await self._tasks.run(self._info())
 
     async def __aenter__(self) -> Self:
@@ -157,34 +175,45 @@ class AsyncLockBase(LockBase[AsyncLost]):
 
 
 class Lock(SyncLock):
-    """A lock that one client holds at a time.
+    """An exclusive distributed lock.
 
         with resplock.Lock(redis.Redis(port=7379), "orders/42", ttl=30.0) as lock:
             write(order, version=lock.version)
 
-    It is used like redis-py's Lock, which can also create it: `client.lock(name, timeout=30,
-    lock_class=resplock.Lock)`. In addition, `version` fences writes, waiting is in the server's queue, a
-    hold is renewed until it is released, and `lost` and `on_lost` tell of its loss.
+    The API follows redis-py's Lock, and redis-py can create this class with `client.lock(name, timeout=30,
+    lock_class=resplock.Lock)`. It adds a fencing token (`version`), server-side queuing, automatic renewal
+    until the release, and lost-lock notifications (`lost` and `on_lost`).
     """
 
     def __init__(
         self, redis: Any, name: Name, ttl: float | None = 30.0, **options: Unpack[LockOptions]
     ) -> None:
-        """ttl: seconds that a hold lasts without a renewal; None for a hold that lasts until it is
-        released. options: see LockOptions. Raises ValueError."""
+        """Create the lock object without acquiring the lock.
+
+        Args:
+            redis: A redis.Redis (also from Sentinel), a redis.RedisCluster, or a list of clients, one for
+                each node.
+            name: The lock's key.
+            ttl: How long the lock lasts without a renewal, in seconds. None means no expiry.
+            **options: See LockOptions.
+
+        Raises:
+            TypeError: An option is unknown, or an argument has the wrong type.
+            ValueError: `ttl` is not positive and finite, or the list of clients is empty.
+        """
         super().__init__(redis, Target(name), ttl, options)
 
 
 class AsyncLock(AsyncLockBase):
-    """A lock that one client holds at a time, for asyncio: `async with`, and methods are awaited.
+    """The asyncio version of Lock. Use `async with`, and await its methods.
 
-    Its arguments, properties and rules are those of Lock.
+    It has the same arguments, properties and behavior as Lock, but takes a redis.asyncio client.
     """
 
     def __init__(
         self, redis: Any, name: Name, ttl: float | None = 30.0, **options: Unpack[LockOptions]
     ) -> None:
-        """See Lock."""
+        """Create the lock object with a redis.asyncio client. See Lock for the arguments."""
         super().__init__(redis, Target(name), ttl, options)
 
 
@@ -192,15 +221,15 @@ AnyLock = TypeVar("AnyLock", SyncLock, AsyncLockBase)
 
 
 class Semaphore(SyncLock):
-    """A semaphore with `limit` permits. Each hold takes one or more of them.
+    """A distributed semaphore with `limit` permits. Each holder takes one or more permits.
 
         with resplock.Semaphore(client, "gpu", limit=4) as permit:
             ...
 
-    Like a Lock, one object serves one holder at a time. Threads may share it, because each has a hold of
-    its own; otherwise make one object for each holder. All users of a name must give the same limit.
+    Threads can share one object, because each thread has its own acquisition. Otherwise, create one object
+    for each concurrent holder. All clients of a semaphore must use the same limit, unless they use slots.
 
-    With `slot=True`, each hold also has a number that no other one has:
+    With `slot=True`, each holder also gets a unique slot number:
 
         with resplock.Semaphore(client, "workers", limit=10, slot=True) as worker:
             connect(f"account-{worker.slot}")
@@ -217,13 +246,22 @@ class Semaphore(SyncLock):
         slot: bool = False,
         **options: Unpack[LockOptions],
     ) -> None:
-        """permits: how many a hold takes, all at once. ttl, options: those of Lock. slot: whether each hold
-        gets a number, see the property `slot`. Then the limits may differ. Raises ValueError."""
+        """Create the semaphore object without acquiring permits. See Lock for the other arguments.
+
+        Args:
+            limit: The total number of permits.
+            permits: How many permits `acquire` takes, atomically.
+            slot: Whether to assign each holder a unique number (the `slot` property). Holders may then use
+                different limits.
+
+        Raises:
+            ValueError: `permits` is not between 1 and `limit`, or exceeds 1 with `slot=True`.
+        """
         super().__init__(redis, _semaphore(name, limit, permits, slot), ttl, options)
 
 
 class AsyncSemaphore(AsyncLockBase):
-    """Semaphore for asyncio. Make one object for each task that holds permits at the same time."""
+    """The asyncio version of Semaphore. Create one object for each task that holds permits concurrently."""
 
     def __init__(
         self,
@@ -236,62 +274,62 @@ class AsyncSemaphore(AsyncLockBase):
         slot: bool = False,
         **options: Unpack[LockOptions],
     ) -> None:
-        """See Semaphore."""
+        """Create the semaphore object with a redis.asyncio client. See Semaphore for the arguments."""
         super().__init__(redis, _semaphore(name, limit, permits, slot), ttl, options)
 
 
 class _ReadersAndWriters(Generic[AnyLock]):
-    """The base class of RWLock and AsyncRWLock. They differ in the class of the locks that they make."""
+    """The base class of RWLock and AsyncRWLock, which differ only in the lock class that they create."""
 
     _lock: Callable[..., AnyLock]
 
     def __init__(
         self, redis: Any, name: Name, ttl: float | None = 30.0, **options: Unpack[LockOptions]
     ) -> None:
-        """ttl, options: those of Lock, for readers and writers alike."""
+        """Create a read-write lock. See Lock for the arguments, which apply to both readers and writers."""
         self._name = name
         self._of: Callable[[Target], AnyLock] = partial(
             type(self)._lock, redis, ttl=ttl, options=options
         )
 
     def reader(self) -> AnyLock:
-        """Return a new lock, which readers hold together."""
+        """Return a new lock object for shared (read) access."""
         return self._of(_shared(self._name))
 
     def writer(self) -> AnyLock:
-        """Return a new lock, which one writer holds alone."""
+        """Return a new lock object for exclusive (write) access."""
         return self._of(Target(self._name))
 
 
 class RWLock(_ReadersAndWriters[SyncLock]):
-    """A lock that many readers or one writer hold.
+    """A distributed read-write lock, held by any number of readers or by one writer.
 
-        library = resplock.RWLock(client, "catalogue")
+        library = resplock.RWLock(client, "catalog")
         with library.reader() as lock:
             ...
         with library.writer() as lock:
             write(entry, version=lock.version)
 
-    Readers that come later do not overtake a waiting writer.
+    New readers do not overtake a waiting writer, so writers are not starved.
     """
 
     _lock = SyncLock
 
 
 class AsyncRWLock(_ReadersAndWriters[AsyncLockBase]):
-    """RWLock for asyncio: `async with library.reader() as lock`."""
+    """The asyncio version of RWLock. Use `async with library.reader() as lock`."""
 
     _lock = AsyncLockBase
 
 
 class MultiLock(SyncLock):
-    """Several locks, all or none, under one version.
+    """Several exclusive locks that are acquired atomically, with one fencing token.
 
         with resplock.MultiLock(client, ["account/1", "account/2"]) as locks:
             transfer(version=locks.version)
 
-    They are acquired at once, so the order of the names does not matter: no two MultiLocks wait for each
-    other.
+    The server grants all of the locks or none, so the order of the names does not matter, and two MultiLocks
+    cannot deadlock by each acquiring part of a set.
     """
 
     def __init__(
@@ -301,13 +339,17 @@ class MultiLock(SyncLock):
         ttl: float | None = 30.0,
         **options: Unpack[LockOptions],
     ) -> None:
-        """ttl, options: those of Lock, except `delay`, `at_least` and `metadata`. Raises ValueError when
-        there are no names, or one twice."""
+        """Create the lock object for the keys in `names`. See Lock for the other arguments.
+
+        Raises:
+            ValueError: `names` is empty, is a single string or has duplicates, or one of the unsupported
+                options `delay`, `at_least` and `metadata` is set.
+        """
         super().__init__(redis, _several(names, options), ttl, options)
 
 
 class AsyncMultiLock(AsyncLockBase):
-    """MultiLock for asyncio."""
+    """The asyncio version of MultiLock."""
 
     def __init__(
         self,
@@ -316,7 +358,7 @@ class AsyncMultiLock(AsyncLockBase):
         ttl: float | None = 30.0,
         **options: Unpack[LockOptions],
     ) -> None:
-        """See MultiLock."""
+        """Create the lock object with a redis.asyncio client. See MultiLock for the arguments."""
         super().__init__(redis, _several(names, options), ttl, options)
 
 
@@ -335,7 +377,7 @@ def _semaphore(name: Name, limit: int, permits: int, slot: bool) -> Target:
 
 
 def _several(names: Sequence[Name] | Name, options: LockOptions) -> Several:
-    """Check the names. A single one is refused: Python would take it for a sequence of letters."""
+    """Validate a MultiLock's arguments. A bare string is rejected: it would iterate as characters."""
     for single in ("delay", "at_least", "metadata"):
         if options.get(single):
             raise ValueError(f"{single} is for one lock, not for several at once")

@@ -1,10 +1,10 @@
-"""Learning at once that a hold was lost, over one connection for all holds of a client.
+"""Receive immediate notifications of lost holds, on one connection per client.
 
-Pure: see `effects`. After LOCK.WATCH the server pushes a message for each end of a hold that its owner
-did not ask for.
+Pure: see `effects`. After LOCK.WATCH, the server pushes a message whenever a watched owner's hold ends
+without that owner's request.
 
-Invariant: each hold is checked once after its owner is watched, on every new connection, so that no end
-is missed in between. Errors here harm nobody: renewals go on, and notice a loss later.
+Invariant: on every new connection, each hold is checked once after its owner is watched, so no earlier loss
+is missed. Errors here do not affect safety: renewals continue, and detect the loss later.
 """
 
 from __future__ import annotations
@@ -32,16 +32,15 @@ from resplock.client.retries import ErrorKind, RetryPauses, cause_of, kind_of, n
 logger = logging.getLogger("resplock.client")
 
 CHECK_EVERY_S = 15.0
-"""How often a quiet connection is checked, and how long it is kept without a hold."""
+"""The interval of the connection's health check. A check that finds no holds closes the connection."""
 _PUSH_TIMEOUT_S = 0.5
-"""How long to wait for a push before looking for new holds, which is how long they may have to wait."""
+"""How long to wait for a push before polling for new holds. Bounds the delay until a hold is watched."""
 OWNERS_MAX = 256
-"""How many owners the server watches for one connection. The loss of further holds is noticed when they
-are renewed."""
+"""The server's limit on watched owners per connection. Further holds detect a loss only on renewal."""
 
 
 class LossListener:
-    """Listens for the loss of all holds of one client. `add` is safe to use from several threads."""
+    """Listens for the loss of any hold of one client. `add` is thread-safe."""
 
     def __init__(self, owners_max: int = OWNERS_MAX) -> None:
         self._owners_max = owners_max
@@ -50,29 +49,28 @@ class LossListener:
         self._guard = threading.Lock()
 
     def add(self, hold: Hold, names: tuple[Name, ...]) -> bool:
-        """Listen for the loss of this hold until it ends. Return whether `listen` has to be started for
-        that."""
+        """Watch the hold until it ends. Return whether the caller must start `listen`."""
         with self._guard:
             self._names[hold] = names
             begins, self._is_listening = not self._is_listening, True
             return begins
 
     def note_release(self, released: Hold) -> None:
-        """Mark as lost the client's other holds with the same owner and version as a released one.
+        """Mark as lost any other hold of this client with the same owner and fencing token as `released`.
 
-        To the server they are one hold. It pushes nothing about an end that the owner has asked for.
+        The server sees them as one hold, and pushes no notification for a release by the owner.
         """
         if self._names:
             text = "it was released through another lock object"
             self._lose(released.token, released.version, text)
 
     def listen(self, connection: PushConnection, dependencies: Dependencies) -> Steps[None]:
-        """Listen until there was no hold for a while, or the server refuses it."""
+        """Listen until there have been no holds for a while, or the server rejects a command."""
         try:
             yield from self._listen(connection, dependencies)
         except GeneratorExit:
             raise
-        except BaseException:  # the task is cancelled
+        except BaseException:  # the task was canceled
             self._forget_all()
             yield Disconnect(connection)
             raise
@@ -83,7 +81,7 @@ class LossListener:
         while self._has_holds():
             try:
                 yield from self._listen_once(connection, dependencies.clock, pauses)
-            except Exception as error:  # noqa: BLE001 - renewals go on whatever it is
+            except Exception as error:  # noqa: BLE001 - renewals continue after any error
                 logger.debug("listening for the loss of locks: %s", cause_of(error))
                 if kind_of(error) is ErrorKind.FINAL:
                     self._forget_all()
@@ -92,7 +90,7 @@ class LossListener:
                 yield Sleep(pauses.next_s(dependencies.clock()))
 
     def _has_holds(self) -> bool:
-        """Return whether to go on. If not, the next hold has `listen` started again."""
+        """Return whether any holds remain. If not, the next `add` requests a restart of `listen`."""
         with self._guard:
             self._is_listening = bool(self._names)
             return self._is_listening
@@ -107,7 +105,7 @@ class LossListener:
     def _listen_once(
         self, connection: PushConnection, clock: Callable[[], float], pauses: RetryPauses
     ) -> Steps[None]:
-        """Listen over one connection until there are no holds. Raises all errors of the connection."""
+        """Listen on one connection until no holds remain. Connection errors propagate."""
         watched: set[Hold] = set()
         check_at = clock() + CHECK_EVERY_S
         while True:
@@ -130,11 +128,11 @@ class LossListener:
                 if not watched:
                     return
                 check_at = clock() + CHECK_EVERY_S
-                # Does this node still have a leader?
+                # Verify that this node can still reach a leader.
                 yield from self._check(connection, next(iter(watched)))
 
     def _current_holds(self) -> set[Hold]:
-        """Return the holds to listen for, and forget those that have ended."""
+        """Drop the holds that have ended, and return the rest."""
         holds = set(self._names)
         ended = {hold for hold in holds if not hold.is_held}
         for hold in ended:
@@ -142,8 +140,9 @@ class LossListener:
         return holds - ended
 
     def _check(self, connection: PushConnection, hold: Hold) -> Steps[None]:
-        """Ask whether the hold lasts. It may have ended before its owner was watched, and this node may
-        have lost contact with the others."""
+        """Verify the hold with LOCK.CHECK. It may have ended before its owner was watched, or this node may
+        be partitioned from the cluster.
+        """
         for name in self._names[hold]:
             if not (yield from self._send(connection, "LOCK.CHECK", name, hold.version)):
                 hold.lose(f"{text(name)!r} was ended by the server")
@@ -155,7 +154,7 @@ class LossListener:
         return reply
 
     def _receive(self, connection: PushConnection, words: Words, timeout_s: float) -> Steps[Any]:
-        """Return the reply to a command, or None after the timeout. Handle what is pushed meanwhile."""
+        """Return the reply to a command, or None on timeout. Handle any pushes that arrive first."""
         reply = yield Receive(connection, words, timeout_s)
         while isinstance(reply, list):
             self._read_push(reply)
@@ -163,8 +162,7 @@ class LossListener:
         return reply
 
     def _read_push(self, message: list[Any]) -> None:
-        """Handle a push about the end of a hold: `lock`, what happened, the database, the key, the owner,
-        the version and the reason."""
+        """Handle a lost-hold push: `lock`, event type, database, key, owner, fencing token, reason."""
         if message[0] != b"lock":
             return
         kind, _, key, owner, version, reason = message[1:]

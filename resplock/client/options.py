@@ -1,4 +1,4 @@
-"""The keyword arguments that every kind of lock takes."""
+"""Define and validate the keyword arguments that all lock types accept."""
 
 from __future__ import annotations
 
@@ -11,24 +11,28 @@ from resplock.client.effects import Word, Words
 
 
 class LockOptions(TypedDict, total=False):
-    """The keyword arguments of every lock. Durations are in seconds.
+    """The keyword arguments that all lock types accept. Durations are in seconds.
 
-    blocking                whether `acquire` waits; True
-    blocking_timeout        how long it waits at most; None, without limit
-    auto_renew              renew the hold until it is released; True
-    queue                   wait in the server's queue; True. Otherwise try again and again, with the
-                            pauses that the server advises: then waiting needs no connection
-    priority                the place in the queue: higher first, then first come, first served; 0
-    delay                   how long nobody gets the lock after a hold that ended without a release; 0
-    at_least                how long nobody gets the lock again, counted from the grant, even if it is
-                            released before; 0
-    metadata                fields that the server keeps with the hold and can search for
-    patience                how long to retry while there is no connection or no leader, before an
-                            error is raised; 10
-    thread_local            each thread has a hold of its own, as in redis-py; True
-    raise_on_release_error  leaving the block raises an error when the lock was lost; True
-    timeout                 redis-py's name for `ttl`
-    sleep                   the longest pause between two tries without `queue`; None, as advised
+    Attributes:
+        blocking: Whether `acquire` waits for the lock. Default: True.
+        blocking_timeout: The maximum time to wait. Default: None (no limit).
+        auto_renew: Whether to renew the lock until it is released. Default: True.
+        queue: Whether to wait in the server's queue. If False, the client polls with the backoff that the
+            server advises, and does not tie up a connection between attempts. Default: True.
+        priority: The priority in the queue. Higher values go first, and equal values are served in order of
+            arrival. Default: 0.
+        delay: The lock-delay: how long the lock stays unavailable after it is lost rather than released.
+            Default: 0.
+        at_least: The minimum hold time: how long after the grant the lock stays unavailable, even if it is
+            released sooner. Default: 0.
+        metadata: Fields to store with the lock. LOCK.LIST META searches them.
+        patience: How long to retry while there is no connection or no leader, before raising the error.
+            Default: 10.
+        thread_local: Whether each thread sees only its own acquisition, as in redis-py. Default: True.
+        raise_on_release_error: Whether leaving the `with` block raises an exception if the lock was lost.
+            If False, the loss is logged instead. Default: True.
+        timeout: redis-py's name for `ttl`. Overrides `ttl` if given.
+        sleep: The maximum delay between attempts if `queue` is False. Default: None (as the server advises).
     """
 
     blocking: bool
@@ -65,11 +69,11 @@ _TYPES: dict[str, tuple[str, tuple[type, ...]]] = {
     "timeout": _SECONDS_OR_NONE,
     "sleep": _SECONDS_OR_NONE,
 }
-"""The types of all keyword arguments: for messages, and for isinstance."""
+"""For each argument, its type as shown in error messages and the classes for `isinstance`."""
 
 
 class ParsedOptions(NamedTuple):
-    """The arguments of a lock, checked. words: those that become part of the command."""
+    """The validated arguments of a lock. `words` are the options to append to the acquire command."""
 
     settings: LockSettings
     words: Words
@@ -78,13 +82,13 @@ class ParsedOptions(NamedTuple):
 
 
 def read_options(ttl: float | None, options: LockOptions) -> ParsedOptions:
-    """Check the arguments of a lock, and fill in the defaults. Raises ValueError and TypeError."""
+    """Validate a lock's arguments and fill in the defaults. Raises TypeError or ValueError."""
     return _read(ttl, options) if options or type(ttl) not in (int, float) else _read_ttl(ttl)
 
 
 @lru_cache
 def _read_ttl(ttl: float) -> ParsedOptions:
-    """Do the same for a lock without further arguments, of which a program makes many."""
+    """Parse the common case of a TTL without options. Cached, because applications create many locks."""
     return _read(ttl, {})
 
 
@@ -128,7 +132,7 @@ def _check_type(name: str, value: Any) -> None:
 
 
 def _is_one_of(value: Any, types: tuple[type, ...]) -> bool:
-    """Return whether a value has one of these types. A bool is no number."""
+    """Return whether `value` has one of `types`. A bool does not count as a number."""
     return isinstance(value, types) and (bool in types or not isinstance(value, bool))
 
 
@@ -150,12 +154,12 @@ PATIENCE_S = 10.0
 
 
 class LockSettings(NamedTuple):
-    """The settings of one lock. Times are in seconds.
+    """The settings of one lock. Durations are in seconds.
 
-    ttl_s             0 for a hold that does not expire
-    blocking_timeout  None for no limit
-    pause_most_s      the longest pause between tries without the queue; None: as the server advises
-    patience_s        how long to retry without a connection or a leader before an error is raised
+    ttl_s: 0 if the lock does not expire.
+    blocking_timeout: None for no limit.
+    pause_most_s: the maximum delay between attempts when polling, or None to follow the server's advice.
+    patience_s: how long to retry without a connection or a leader before raising the error.
     """
 
     ttl_s: float
@@ -168,5 +172,5 @@ class LockSettings(NamedTuple):
 
     @property
     def ttl_ms(self) -> int:
-        """The TTL for the commands: at least 1 ms for a hold that expires, otherwise 0."""
+        """The TTL to send in commands: at least 1 ms, or 0 if the lock does not expire."""
         return max(round(self.ttl_s * 1000), 1) if self.ttl_s else 0

@@ -1,7 +1,7 @@
-"""Renewing, extending and releasing a hold, and the timer that renews it.
+"""Renew, extend and release a hold, and schedule its renewals.
 
-Pure: see `effects`. Every command names the hold's token and version, so that one that arrives late or
-twice never touches another hold.
+Pure: see `effects`. Every command includes the hold's owner and fencing token, so a delayed or duplicated
+command never affects another hold.
 """
 
 from __future__ import annotations
@@ -20,18 +20,18 @@ from resplock.client.options import LockSettings
 from resplock.client.retries import COMMAND_ERRORS, ErrorKind, RetryPauses, cause_of, kind_of
 
 _TRY_PART = 1 / 6
-"""The part of the TTL that one try to renew may take, so that there is time for others."""
+"""The fraction of the TTL that one renewal attempt may take, which leaves time for retries."""
 _PAUSE_PART = 1 / 12
 _TRY_LEAST_S = 0.05
 _CLEAN_UP_TIMEOUT_S = 1.0
-"""How long to try to release a hold that is lost anyway."""
+"""The reply timeout for releasing a hold that is already lost."""
 
 _MOMENT_S = 0.5
-"""A hold that is released sooner is not listened for, and costs nothing more than its two commands."""
+"""The delay before a hold is watched for loss. A shorter hold costs only its acquire and release."""
 
 
 class HoldRules:
-    """The rules for the holds of one lock."""
+    """The rules (effect generators) that send LOCK.RENEW and LOCK.RELEASE for one lock's holds."""
 
     def __init__(
         self, target: AnyTarget, settings: LockSettings, dependencies: Dependencies
@@ -41,17 +41,18 @@ class HoldRules:
         self._dependencies = dependencies
         self._clock = dependencies.clock
 
-    # --- time ------------------------------------------------------------------------------------
+    # --- renewal ---------------------------------------------------------------------------------
 
     def renew(self, hold: Hold) -> Steps[None]:
-        """Renew the hold to its own TTL, and never shorten it. Retries after every error until it is
-        renewed or lost."""
+        """Renew the hold to its full TTL, without ever shortening it. Retry after any error until the hold is
+        renewed or lost.
+        """
         yield from self._set_ttl(hold, lambda: max(hold.ttl_s, hold.remaining_s))
 
     def extend(self, hold: Hold, seconds: float, *, replaces: bool) -> Steps[None]:
-        """Add seconds to the time for which the hold certainly lasts, or replace that time.
+        """Add `seconds` to the hold's guaranteed remaining time, or replace that time.
 
-        Raises LockNotOwnedError, and what redis-py raises when the command itself is wrong.
+        Raises LockNotOwnedError if the hold is lost, and redis-py's exception if the command is invalid.
         """
         error = yield from self._set_ttl(
             hold, lambda: seconds if replaces else hold.remaining_s + seconds, is_final=_is_final
@@ -68,7 +69,7 @@ class HoldRules:
         ttl: Callable[[], float],
         is_final: Callable[[Exception], bool] = lambda _: False,
     ) -> Steps[Exception | None]:
-        """Retry until the TTL is set or the hold is lost, or until an error is final, which is returned."""
+        """Retry until the TTL is set, the hold is lost, or an error is final. Return the final error."""
         pauses = RetryPauses(self._dependencies.rng, most_s=hold.ttl_s * _PAUSE_PART)
         while hold.is_held:
             yield LockMutex(hold.mutex)
@@ -86,12 +87,12 @@ class HoldRules:
         return None
 
     def _try_to_set_ttl(self, hold: Hold, ttl_s: float) -> Steps[Exception | None]:
-        """Send one command for each key. Return the error, if another try may succeed."""
+        """Send LOCK.RENEW for each key. Return the error, or None if the hold was renewed or lost."""
         if not hold.is_held:
             return None
         sent_at, ttl_ms = self._clock(), max(round(ttl_s * 1000), 1)
         timeout_s = min(max(hold.ttl_s * _TRY_PART, _TRY_LEAST_S), REPLY_TIMEOUT_S)
-        answered = hold.renewal_in_doubt(sent_at, ttl_ms / 1000)  # also when this is cancelled
+        answered = hold.renewal_in_doubt(sent_at, ttl_ms / 1000)  # persists if this is canceled
         first, *_ = self._target.names
         for name in self._target.names:
             try:
@@ -102,19 +103,19 @@ class HoldRules:
                     hold.lose(str(error))
                     return None
                 if kind is not ErrorKind.IN_DOUBT and name == first:
-                    answered()  # nothing was done
+                    answered()  # no key was renewed
                 return cause_of(error)
         answered()
         hold.renewed(sent_at, ttl_ms / 1000)
         return None
 
-    # --- its end ---------------------------------------------------------------------------------
+    # --- release ---------------------------------------------------------------------------------
 
     def release(self, hold: Hold) -> Steps[None]:
-        """Release the hold. Raises LockNotOwnedError when it was lost.
+        """Release the hold. Raises LockNotOwnedError if it was lost.
 
-        After another error or an interruption the server may still have the hold, and this may be called
-        again. Nothing renews it meanwhile.
+        After any other error or an interruption, the server may still have the hold. The hold is no longer
+        renewed, and the release can be retried.
         """
         if hold.is_lost:
             yield from self._release_lost(hold)
@@ -135,8 +136,10 @@ class HoldRules:
             raise _not_owned(hold.title, str(gone)) from gone
 
     def _release_one(self, command: Send, hold: Hold, in_doubt: bool) -> Steps[Exception | None]:
-        """Release one key. Return the server's error if the hold was not ours. in_doubt: that may be
-        because an earlier try has released it."""
+        """Release one key. Return the server's error if the hold was already gone.
+
+        With `in_doubt`, an earlier attempt may have released the key, so a missing hold counts as success.
+        """
         pauses: RetryPauses | None = None
         while True:
             try:
@@ -160,7 +163,7 @@ class HoldRules:
         return RetryPauses(self._dependencies.rng, patience_s=self._settings.patience_s)
 
     def _release_lost(self, hold: Hold) -> Steps[None]:
-        """Release a lost hold all the same, if that is quickly done: the server may still have it."""
+        """Release a lost hold on a best-effort basis, because the server may still have it."""
         for name in self._target.names:
             try:
                 yield Send(release(name, hold.token, hold.version), _CLEAN_UP_TIMEOUT_S)
@@ -178,28 +181,28 @@ def _not_owned(title: str, reason: str | None) -> LockNotOwnedError:
 
 
 class Cancellable(Protocol):
-    """What `call_at` and `start` return."""
+    """The handle that `Scheduler.call_at` and `Scheduler.start` return."""
 
     def cancel(self) -> object: ...
 
 
 class Scheduler(Protocol):
-    """Does something later, or beside the caller. A Runtime is one."""
+    """Runs timers and background work. `Runtime` extends this protocol."""
 
     def clock(self) -> float:
         """Return the monotonic time in seconds."""
 
     def call_at(self, when: float, action: Callable[[], None]) -> Cancellable:
-        """Call `action`, which must not block, at a time on the clock."""
+        """Call `action`, which must not block, at the clock time `when`."""
 
     def start(self, steps: Steps[Any], then: Callable[[], None]) -> Cancellable:
-        """Carry out a rule beside the caller, and call `then` unless it was cancelled."""
+        """Run a rule in the background, and then call `then` unless the rule was canceled."""
 
 
 class HoldTimer:
-    """Renews a hold in time, notices that its deadline has passed, and starts to listen for its loss.
+    """Schedules a hold's renewals, the check of its deadline, and the start of loss notifications.
 
-    One timer at a time stands for the next of these. Safe to use from several threads.
+    A single timer is set for the earliest of these events. Thread-safe.
     """
 
     def __init__(
@@ -209,7 +212,7 @@ class HoldTimer:
         renew: Callable[[Hold], Steps[None]] | None,
         listen: Callable[[Hold], None],
     ) -> None:
-        """renew: None for a hold that is not renewed automatically."""
+        """Start the timer. `renew` is None if automatic renewal is off."""
         self._hold = hold
         self._scheduler = scheduler
         self._renew = renew
@@ -223,12 +226,12 @@ class HoldTimer:
             self._timer = scheduler.call_at(min(first_at, self._listen_at), self._check)
 
     def reset(self) -> None:
-        """Set the timer anew, because the hold has become shorter."""
+        """Reschedule the timer after the deadline moved earlier."""
         with self._guard:
             self._set_timer()
 
     def stop(self) -> None:
-        """Cancel the timer and a renewal that is under way."""
+        """Cancel the timer and any renewal in progress."""
         with self._guard:
             for each in (self._timer, self._renewal):
                 if each is not None:
@@ -246,7 +249,7 @@ class HoldTimer:
             self._timer = self._scheduler.call_at(when, self._check)
 
     def _check(self) -> None:
-        """Do what is due: renew the hold, listen for its loss, or notice that the deadline has passed."""
+        """Handle the timer: renew the hold, start listening for its loss, or detect a missed deadline."""
         with self._guard:
             try:
                 self._begin_renewal()

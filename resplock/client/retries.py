@@ -1,6 +1,7 @@
-"""What an error says about the command that met it, and when to send that command again.
+"""Classify command errors, and compute the backoff between retries.
 
-Pure; the randomness is injected. redis-py turns some error codes into classes, and leaves others in the text.
+Pure; randomness is injected. redis-py maps some error codes to exception classes, and leaves the others in
+the message.
 """
 
 from __future__ import annotations
@@ -32,26 +33,26 @@ class Unsent(Exception):
 
 
 COMMAND_ERRORS = (Unsent, exceptions.RedisError, OSError)
-"""All errors that a command may meet."""
+"""The exceptions that sending a command can raise."""
 
 
 class ErrorKind(Enum):
-    """What an error says about its command."""
+    """What an error implies about the outcome of its command."""
 
     NOT_EXECUTED = auto()
-    """The command was not executed, and may be sent again."""
+    """The command was not executed, and can be retried."""
     IN_DOUBT = auto()
-    """The command may have been executed. It may be sent again if a second execution does no harm."""
+    """The command may have been executed, and can be retried only if it is idempotent."""
     HOLD_GONE = auto()
-    """The command was about a hold that has ended."""
+    """The command referred to a hold that has ended."""
     QUEUE_FULL = auto()
-    """The lock's queue is full. The command may be sent again as a new request."""
+    """The lock's queue is full. The command can be retried as a new request."""
     UNBLOCKED = auto()
-    """An operator has ended the wait (CLIENT UNBLOCK)."""
+    """An operator ended the wait with CLIENT UNBLOCK."""
     DEADLOCK = auto()
-    """Waiting would close a cycle of owners that wait for each other."""
+    """Waiting would create a cycle of owners that wait for each other."""
     FINAL = auto()
-    """The command is wrong, or the client may not send it."""
+    """The command is invalid or not permitted, so a retry cannot succeed."""
 
 
 _BY_CODE = {
@@ -77,11 +78,11 @@ _BY_CLASS: tuple[tuple[tuple[type[Exception], ...], ErrorKind], ...] = (
         ErrorKind.NOT_EXECUTED,
     ),
 )
-"""The first class that fits counts: the first two are connection errors, too."""
+"""The first match wins: the classes in the first two rows are subclasses of ConnectionError."""
 
 
 def kind_of(error: Exception) -> ErrorKind:
-    """Return what an error says about its command."""
+    """Classify an error by what it implies about its command."""
     if isinstance(error, Unsent):
         is_final = kind_of(error.error) is ErrorKind.FINAL
         return ErrorKind.FINAL if is_final else ErrorKind.NOT_EXECUTED
@@ -94,28 +95,27 @@ def kind_of(error: Exception) -> ErrorKind:
 
 
 def _code_of(error: Exception) -> str:
-    """Return the first word of an error reply. redis-py keeps it when it has no class for the code."""
+    """Return the code (first word) of an error reply. redis-py keeps it if it has no class for the code."""
     return str(error).partition(" ")[0]
 
 
 def cause_of(error: Exception) -> Exception:
-    """Return the error to raise to the user: for `Unsent`, what prevented the sending."""
+    """Return the exception to raise to the application, unwrapping `Unsent`."""
     return error.error if isinstance(error, Unsent) else error
 
 
 def is_of_node(error: Exception) -> bool:
-    """Return whether another node may answer differently than with this error reply."""
+    """Return whether the error reply is specific to the node, so that another node might succeed."""
     return kind_of(error) in (ErrorKind.NOT_EXECUTED, ErrorKind.IN_DOUBT)
 
 
 def is_silence(error: Exception, command: Send) -> bool:
-    """Return whether a command that waits in the queue has no reply yet, which says nothing about the
-    node."""
+    """Return whether the error is a read timeout of a waiting command, which is not a node failure."""
     return command.waits and isinstance(error, exceptions.TimeoutError)
 
 
 def no_reply(command: object, timeout_s: float) -> exceptions.TimeoutError:
-    """Return the error for a reply that did not come in time."""
+    """Return the exception for a reply timeout."""
     return exceptions.TimeoutError(f"no reply to {command} within {timeout_s:g} s")
 
 
@@ -123,30 +123,30 @@ def no_reply(command: object, timeout_s: float) -> exceptions.TimeoutError:
 
 RETRY_FIRST_S = 0.02
 RETRY_MOST_S = 1.0
-"""Between tries while there is no leader, or no server: a new leader is elected within a second."""
+"""The maximum backoff while there is no leader or no server. An election takes at most about 1 s."""
 _RETRY_FACTOR = 2.0
 _RETRY_JITTER = 0.5
 
 
 class RetryPauses:
-    """The pauses between tries that meet no working server. The first is short, each is twice the last."""
+    """Exponential backoff with jitter, for retries while no server is available."""
 
     def __init__(
         self, rng: random.Random, *, patience_s: float = math.inf, most_s: float = RETRY_MOST_S
     ) -> None:
-        """patience_s: how long to retry, from the first error. most_s: the longest pause."""
+        """Retry for `patience_s` after the first error, with pauses of at most `most_s`."""
         self._rng = rng
         self._patience_s = patience_s
         self._most_s = most_s
         self.reset()
 
     def reset(self) -> None:
-        """Begin anew, because a server has answered."""
+        """Reset the backoff and the patience period, after a server has responded."""
         self._next_s = RETRY_FIRST_S
         self._until = math.inf
 
     def next_s(self, now: float) -> float:
-        """Return the pause after an error at `now`; inf when `patience_s` would end within it."""
+        """Return the pause after an error at `now`, or infinity if it would outlast `patience_s`."""
         self._until = min(self._until, now + self._patience_s)
         pause_s = min(self._next_s, self._most_s)
         self._next_s = pause_s * _RETRY_FACTOR
@@ -155,20 +155,20 @@ class RetryPauses:
 
 
 class AdvisedPauses:
-    """The pauses between tries of a lock that is held, as the server advises them in each refusal.
+    """The backoff for polling a held lock, as the server advises in each `held` reply.
 
-    The first is `retry_after_ms`, then come those of an exponential backoff. Jitter keeps clients from coming
-    back together.
+    The first pause is `retry_after_ms`, and later pauses grow exponentially. Jitter keeps clients from
+    retrying in lockstep.
     """
 
     def __init__(self, rng: random.Random, most_s: float | None = None) -> None:
-        """most_s: the caller's own limit for a pause."""
+        """Cap each pause at `most_s`, if given."""
         self._rng = rng
         self._most_s = most_s
         self._last_s = 0.0
 
     def next_s(self, refusal: Mapping[str, Any]) -> float:
-        """Return the pause after a refusal, which has the fields of the reply `held`."""
+        """Return the next pause, given the fields of a `held` reply."""
         if not self._last_s:
             pause_s = max(int(refusal["retry_after_ms"]), 1) / 1000
             self._last_s = int(refusal["backoff_initial_ms"]) / 1000
@@ -181,14 +181,14 @@ class AdvisedPauses:
         return pause_s if self._most_s is None else min(pause_s, self._most_s)
 
 
-# --- commands that may be repeated ---------------------------------------------------------------
+# --- idempotent commands -------------------------------------------------------------------------
 
 
 def ask(words: Words, dependencies: Dependencies, patience_s: float) -> Steps[Any]:
-    """Send a command that may be executed twice, and return its reply.
+    """Send an idempotent command and return its reply.
 
-    Retries for `patience_s` while there is no working server. Then, and when the server refuses the command,
-    raises what redis-py raises.
+    Retries for `patience_s` while no server is available. Raises redis-py's exception after that, or if the
+    server rejects the command.
     """
     pauses = RetryPauses(dependencies.rng, patience_s=patience_s)
     while True:

@@ -1,6 +1,6 @@
-"""The runtime of an asyncio client: carries out rules with tasks, over redis.asyncio.
+"""The asyncio runtime: runs rules (see `effects`) in tasks, over redis.asyncio.
 
-Where `threads.py` uses threads, this uses tasks and the event loop's own timers. See there how
+It mirrors `threads.py`, with tasks and event loop timers instead of threads. That module describes how
 connections are used.
 """
 
@@ -44,24 +44,27 @@ from resplock.client.retries import Unsent, no_reply
 
 if sys.version_info >= (3, 11):
     from asyncio import timeout as timeout_after
-else:  # which redis-py brings along
+else:  # async_timeout is a dependency of redis-py
     from async_timeout import timeout as timeout_after
 
 Result = TypeVar("Result")
 
 _NEVER_S = 3600.0
-"""The timeout that redis-py is given for its reads. Ours always ends before it."""
+"""The read timeout passed to redis-py. Our own timeout always expires first."""
 
 
 class AsyncLost(LostBase):
-    """Whether a hold was lost: the value of `AsyncLock.lost`. Like `Lost`, but `wait` is awaited."""
+    """The value of `AsyncLock.lost`: a flag that becomes permanently true when the lock is lost.
+
+    It works like `Lost`, except that `wait` must be awaited.
+    """
 
     def __init__(self, hold: Hold | None) -> None:
         super().__init__(hold)
         self._event = asyncio.Event()
 
     async def wait(self, timeout: float | None = None) -> bool:
-        """Wait until the hold is lost, for at most `timeout` seconds. Return whether it is lost."""
+        """Wait until the lock is lost or `timeout` seconds have passed. Return whether the lock was lost."""
         if not self:
             with suppress(asyncio.TimeoutError):
                 async with timeout_after(timeout):
@@ -69,28 +72,27 @@ class AsyncLost(LostBase):
         return bool(self)
 
     def set(self) -> None:
-        """Wake all that wait for the loss."""
+        """Wake all tasks that are blocked in `wait`. The client calls this when the lock is lost."""
         self._event.set()
 
 
 class TaskRuntime:
-    """Carries out the rules of an asyncio client's locks. See `lock_base.Runtime`."""
+    """Runs the rules of an asyncio client's locks. Implements `lock_base.Runtime`."""
 
     def __init__(self, client: Any) -> None:
         self._client = client
         self._connector = async_connector_for(client)
 
     async def run(self, steps: Steps[Result]) -> Result:
-        """Carry out a rule in this task, and return its result.
+        """Run a rule in this task, and return its result.
 
-        When the task is cancelled, the rule cleans up in a task of its own: a second cancellation does
-        not cut that short, and timeouts work in it (in Python 3.11 they do not in a task that is being
-        cancelled).
+        If the task is canceled, the rule cleans up in a separate task, so that a second cancellation cannot
+        interrupt the cleanup and timeouts still work (in Python 3.11, they fail in a task being canceled).
         """
         return await self._drive(steps)
 
     async def _drive(self, steps: Steps[Result], error: BaseException | None = None) -> Result:
-        """Carry out a rule from its beginning, or from an error on."""
+        """Run a rule from its start, or resume it by throwing `error` into it."""
         try:
             effect = next(steps) if error is None else steps.throw(error)
             while True:
@@ -102,7 +104,7 @@ class TaskRuntime:
                 except asyncio.CancelledError as cancelled:
                     await asyncio.shield(_start_task(self._clean_up(steps, cancelled)))
                     raise
-                except BaseException as raised:  # noqa: BLE001 - the rule decides, and raises it again
+                except BaseException as raised:  # noqa: BLE001 - the rule handles or re-raises it
                     effect = steps.throw(raised)
                 else:
                     effect = steps.send(answer)
@@ -111,7 +113,7 @@ class TaskRuntime:
             return result
 
     async def _clean_up(self, steps: Steps[Any], cancelled: asyncio.CancelledError) -> None:
-        """Carry out what the rule does about a cancellation. It ends by raising that again."""
+        """Throw the cancellation into the rule, and run its cleanup until it re-raises the cancellation."""
         with suppress(asyncio.CancelledError):
             await self._drive(steps, cancelled)
 
@@ -135,12 +137,15 @@ class TaskRuntime:
         return asyncio.Lock()
 
     def call_at(self, when: float, action: Callable[[], None]) -> asyncio.TimerHandle:
-        """Call `action`, which must not block, at a time on the clock."""
+        """Call `action`, which must not block, at the clock time `when`."""
         return asyncio.get_running_loop().call_later(max(when - clock(), 0.0), action)
 
     def from_any_thread(self, action: Callable[[], None]) -> Callable[[], None]:
-        """Return a function that any thread may call, and that runs `action` in this event loop: at once
-        when it is called there, otherwise soon; not at all when the loop is closed."""
+        """Return a thread-safe function that runs `action` in this event loop.
+
+        Called in the loop, the function runs `action` immediately. Called elsewhere, it schedules `action`,
+        or does nothing if the loop is closed.
+        """
         loop = asyncio.get_running_loop()
 
         def act() -> None:
@@ -153,7 +158,7 @@ class TaskRuntime:
         return act
 
     def start(self, steps: Steps[Any], then: Callable[[], None]) -> asyncio.Task[None]:
-        """Carry out a rule in a task of its own, and then call `then`."""
+        """Run a rule in a new task, and then call `then`."""
 
         async def work() -> None:
             await self.run(steps)
@@ -162,7 +167,7 @@ class TaskRuntime:
         return _start_task(work())
 
     def hold_registry(self, *, thread_local: bool) -> HoldRegistry[AsyncLost]:
-        """Return a registry by task. A task always sees the holds of others, too."""
+        """Return a registry keyed by task. Tasks always see each other's holds."""
         return HoldRegistry(_current_task, is_shared=True)
 
     def new_lost(self, hold: Hold | None) -> AsyncLost:
@@ -170,17 +175,17 @@ class TaskRuntime:
         return AsyncLost(hold)
 
     def push_connection(self, greeting: Words = ()) -> PushConnection:
-        """Return a new push connection. greeting: the command that is sent first, after each reconnect."""
+        """Return a new push connection. `greeting` is the command to send first on each connect."""
         return PushConnection(new_async_connector(self._client), greeting)
 
     def loss_listener(self) -> LossListener:
-        """Return the listener that all locks of this client share in this event loop."""
+        """Return the loss listener shared by all locks of this client in this event loop."""
         loop = asyncio.get_running_loop()
         listeners = get_or_make(_loss_listeners, loop, lambda _: weakref.WeakKeyDictionary())
         return get_or_make(listeners, self._connector, lambda _: LossListener())
 
     def notify(self, lost: AsyncLost, callbacks: list[Callable[[AsyncLost], object]]) -> None:
-        """Wake all that wait for the loss, and run each callback in a task of its own."""
+        """Wake all waiters on `lost`, and run each callback in its own task."""
         lost.set()
         for callback in callbacks:
             _start_task(_call_back(callback, lost))
@@ -190,7 +195,7 @@ class TaskRuntime:
 
 
 async def execute(connector: AsyncConnector, command: Send) -> Any:
-    """Send a command once, over one connection, and return its reply. Raises as `Send` says."""
+    """Send a command once and return its reply. See `Send` for the exceptions."""
     is_answered = False
     try:
         source = WaitingConnector(connector) if command.waits else connector
@@ -226,7 +231,9 @@ async def _read_reply(connection: Any, command: Send) -> Any:
 
 
 class WaitingConnector:
-    """Gives one waiting command its connection: see threads.WaitingPool."""
+    """Provides the connection for one waiting command: a pooled one if a wait slot is free, or else an extra
+    one. See `connectors.wait_slots`.
+    """
 
     def __init__(self, connector: AsyncConnector) -> None:
         self._connector = connector
@@ -234,7 +241,7 @@ class WaitingConnector:
         self._has_slot = False
 
     async def take(self) -> Any:
-        """Take a connection: see AsyncConnector."""
+        """Borrow a pooled connection, or open an extra one."""
         self._has_slot = self._slots.take()
         if not self._has_slot:
             connection = await self._connector.new_connection()
@@ -247,7 +254,7 @@ class WaitingConnector:
             raise
 
     async def give_back(self, connection: Any) -> None:
-        """Give the connection back, or close an extra one."""
+        """Return a pooled connection to its pool, or close an extra one."""
         if self._has_slot:
             self._slots.give_back()
             await self._connector.give_back(connection)
@@ -258,7 +265,7 @@ class WaitingConnector:
 async def _connect(
     connector: AsyncConnector, source: AsyncConnector | WaitingConnector, timeout_s: float
 ) -> Any:
-    """Return a connection to a node that is up. One that was not heard lately is sent a PING first."""
+    """Return a connection to a responsive node. Send a PING first if it has not replied recently."""
     if clock() - connector.heard_at < HEARD_LATELY_S:
         return await source.take()
     timeout_s = ping_timeout_s(timeout_s)
@@ -278,7 +285,7 @@ async def _connect(
 
 
 class PushConnection:
-    """A connection on which the server may push. See `effects`."""
+    """The asyncio implementation of `effects.PushConnection`."""
 
     def __init__(self, clients: Clients[AsyncConnector], greeting: Words) -> None:
         self._clients = clients
@@ -287,7 +294,7 @@ class PushConnection:
         self._connection: Any = None
 
     async def receive(self, words: Words, timeout_s: float) -> Any:
-        """Send the command, if there is one, and return what comes next, or None after the timeout."""
+        """Send `words`, if any, and return the next reply or push, or None on timeout."""
         if self._connection is None:
             self._connector = self._clients.current
             self._connection = await self._connector.new_connection()
@@ -300,7 +307,7 @@ class PushConnection:
         )
 
     async def close(self, error: Exception | None = None) -> None:
-        """Close the connection. After an error the next one may be to another node."""
+        """Close the connection. After an error, the next connection may go to another node."""
         connection, self._connection = self._connection, None
         if connection is not None:
             await connection.disconnect(nowait=True)
@@ -311,7 +318,7 @@ class PushConnection:
 _loss_listeners: weakref.WeakKeyDictionary[
     asyncio.AbstractEventLoop, weakref.WeakKeyDictionary[Clients[AsyncConnector], LossListener]
 ] = weakref.WeakKeyDictionary()
-"""By event loop and client."""
+"""The loss listeners, by event loop and client."""
 
 
 # --- tasks ---------------------------------------------------------------------------------------
@@ -335,7 +342,7 @@ async def _call_back(callback: Callable[[AsyncLost], object], lost: AsyncLost) -
 
 
 def _start_task(work: Coroutine[Any, Any, None]) -> asyncio.Task[None]:
-    """Start a task, and keep it until it is done: the event loop itself holds only a weak reference."""
+    """Start a task and keep a reference until it is done. The event loop holds only a weak reference."""
     task = asyncio.get_running_loop().create_task(work)
     _tasks.add(task)
     task.add_done_callback(_tasks.discard)

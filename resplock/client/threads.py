@@ -1,12 +1,12 @@
-"""The runtime of a sync client: carries out rules with threads, over redis.Redis, Sentinel and RedisCluster.
+"""The sync runtime: runs rules (see `effects`) in threads, over redis.Redis, Sentinel and RedisCluster.
 
-A command takes a connection from the client's own pool; one that waits may have an extra connection. redis-py
-does not retry commands here, only the establishing of a connection: if it sent a command twice without our
-knowing, the reply to a repetition could not be told from a refusal.
+A command borrows a connection from the client's pool; a waiting command may open an extra connection instead.
+redis-py retries only connecting, never a command: after a hidden retry, the reply to the duplicate would be
+indistinguishable from a rejection.
 
-All threads are daemons: one for the timers of this process, some that renew holds, one for each client that
-listens for the loss of its holds, one for each callback. A lock that is released within half a second needs
-no thread for renewing or listening.
+All threads are daemons: one timer thread per process, a pool of renewal workers, one loss listener per
+client, and one thread per callback. A lock that is released within 500 ms needs no renewal or listener
+thread.
 """
 
 from __future__ import annotations
@@ -62,20 +62,23 @@ logger = logging.getLogger("resplock.client")
 
 
 class Lost(LostBase):
-    """Whether a hold was lost: the value of `Lock.lost`. It can be used like a threading.Event."""
+    """The value of `Lock.lost`: a flag that becomes permanently true when the lock is lost.
+
+    Test it with `if lock.lost`, or use `is_set` and `wait` as with a threading.Event.
+    """
 
     _event: threading.Event | None = None
-    """Made when somebody waits."""
+    """Created by the first call to `wait`."""
 
     def wait(self, timeout: float | None = None) -> bool:
-        """Block until the hold is lost, for at most `timeout` seconds. Return whether it is lost."""
+        """Block until the lock is lost or `timeout` seconds have passed. Return whether the lock was lost."""
         with _event_guard:
             event = self._event = self._event or threading.Event()
-        # Only then look at the hold: it is marked as lost before `set` looks for the event.
+        # Create the event before checking the hold, which is marked as lost before `set` reads `_event`.
         return bool(self) or event.wait(timeout) or bool(self)
 
     def set(self) -> None:
-        """Wake all that wait for the loss."""
+        """Wake all threads that are blocked in `wait`. The client calls this when the lock is lost."""
         with _event_guard:
             event = self._event
         if event is not None:
@@ -83,27 +86,27 @@ class Lost(LostBase):
 
 
 _event_guard = threading.Lock()
-"""Locked while somebody looks for the event of a Lost, or makes it."""
+"""Protects the lazy creation of `Lost._event`."""
 
 
 class ThreadRuntime:
-    """Carries out the rules of a sync client's locks. See `lock_base.Runtime`."""
+    """Runs the rules of a sync client's locks. Implements `lock_base.Runtime`."""
 
     def __init__(self, client: Any) -> None:
         self._client = client
         self._connector = connector_for(client)
 
     def run(self, steps: Steps[Result]) -> Result:
-        """Carry out a rule in this thread, and return its result."""
+        """Run a rule in this thread, and return its result."""
         try:
             return self._drive(steps)
         except BaseException as error:
-            if getgeneratorstate(steps) == GEN_CLOSED:  # the rule itself has raised it
+            if getgeneratorstate(steps) == GEN_CLOSED:  # the rule itself raised the error
                 raise
-            return self._drive(steps, error)  # a signal has come between two steps
+            return self._drive(steps, error)  # a signal arrived between two steps
 
     def _drive(self, steps: Steps[Result], error: BaseException | None = None) -> Result:
-        """Carry out a rule from its beginning, or from an error on."""
+        """Run a rule from its start, or resume it by throwing `error` into it."""
         try:
             effect = next(steps) if error is None else steps.throw(error)
             while True:
@@ -112,7 +115,7 @@ class ThreadRuntime:
                         answer = execute(self._connector.current, effect)
                     else:
                         answer = self._do(effect)
-                except BaseException as raised:  # noqa: BLE001 - the rule decides, and raises it again
+                except BaseException as raised:  # noqa: BLE001 - the rule handles or re-raises it
                     effect = steps.throw(raised)
                 else:
                     effect = steps.send(answer)
@@ -138,33 +141,33 @@ class ThreadRuntime:
     mutex = staticmethod(threading.Lock)
 
     def call_at(self, when: float, action: Callable[[], None]) -> Timer:
-        """Call `action`, which must not block, at a time on the clock."""
+        """Call `action`, which must not block, at the clock time `when`."""
         return timer_thread().add(when, action)
 
     def from_any_thread(self, action: Callable[[], None]) -> Callable[[], None]:
-        """Return `action` itself, which may run in any thread."""
+        """Return `action` unchanged, because it may run in any thread."""
         return action
 
     def start(self, steps: Steps[Any], then: Callable[[], None]) -> Background:
-        """Carry out a rule in a thread of its own, and then call `then`."""
+        """Run a rule in a worker thread, and then call `then`."""
         return Background(self, steps, then)
 
     def hold_registry(self, *, thread_local: bool) -> HoldRegistry[Lost]:
-        """Return a registry by thread. Without `thread_local` a thread sees the holds of others, too."""
+        """Return a registry keyed by thread. Without `thread_local`, threads see each other's holds."""
         return HoldRegistry(threading.current_thread, is_shared=not thread_local)
 
     new_lost = Lost
 
     def push_connection(self, greeting: Words = ()) -> PushConnection:
-        """Return a new push connection. greeting: the command that is sent first, after each reconnect."""
+        """Return a new push connection. `greeting` is the command to send first on each connect."""
         return PushConnection(new_connector(self._client), greeting)
 
     def loss_listener(self) -> LossListener:
-        """Return the listener that all locks of this client share."""
+        """Return the loss listener shared by all locks of this client."""
         return get_or_make(_loss_listeners, self._connector, lambda _: LossListener())
 
     def notify(self, lost: Lost, callbacks: list[Callable[[Lost], object]]) -> None:
-        """Wake all that wait for the loss, and run each callback in a thread of its own."""
+        """Wake all waiters on `lost`, and run each callback in its own thread."""
         lost.set()
         for callback in callbacks:
             _start_daemon("resplock-lost", partial(callback, lost))
@@ -174,7 +177,7 @@ class ThreadRuntime:
 
 
 def execute(connector: Connector, command: Send) -> Any:
-    """Send a command once, over one connection, and return its reply. Raises as `Send` says."""
+    """Send a command once and return its reply. See `Send` for the exceptions."""
     is_answered = False
     try:
         give_back, connection = _connect(connector, command)
@@ -197,7 +200,7 @@ def execute(connector: Connector, command: Send) -> Any:
 
 
 READS_WITH_TIMEOUT = "timeout" in signature(Connection.read_response).parameters
-"""Whether redis-py takes the timeout of a single reply, as it does since version 8."""
+"""Whether redis-py accepts a timeout for a single reply, as it does since version 8."""
 
 
 def _read_reply(connection: Any, command: Send) -> Any:
@@ -216,11 +219,11 @@ def _read_reply(connection: Any, command: Send) -> Any:
 
 
 Taken = tuple[Callable[[Any], object], Any]
-"""What gives a connection back, and the connection."""
+"""A borrowed connection, as (release function, connection)."""
 
 
 def _take(connector: Connector, command: Send) -> Taken:
-    """Take a connection from the pool; for a command that waits, make an extra one when no slot is free."""
+    """Borrow a pooled connection. A waiting command opens an extra one if no wait slot is free."""
     pool = connector.pool()
     if not command.waits:
         return pool.release, pool.get_connection()
@@ -246,10 +249,10 @@ def _disconnect(connection: Any) -> None:
 
 
 def _connect(connector: Connector, command: Send) -> Taken:
-    """Take a connection to a node that is up.
+    """Borrow a connection to a responsive node.
 
-    redis-py may take many seconds to notice that a node hangs, and cannot be interrupted. So a node that was
-    not heard lately is sent a PING by another thread, which can be abandoned.
+    redis-py can take many seconds to detect a hung node, and cannot be interrupted. If the node has not
+    replied recently, a separate thread, which can be abandoned, connects and sends a PING.
     """
     if clock() - connector.heard_at < HEARD_LATELY_S:
         return _take(connector, command)
@@ -260,7 +263,7 @@ def _connect(connector: Connector, command: Send) -> Taken:
         try:
             give_back, connection = _take(connector, command)
             _ping(give_back, connection, timeout_s)
-        except BaseException as error:  # noqa: BLE001 - the waiting thread raises it
+        except BaseException as error:  # noqa: BLE001 - the waiting thread re-raises it
             if found.set_running_or_notify_cancel():
                 found.set_exception(error)
             return
@@ -279,7 +282,7 @@ def _connect(connector: Connector, command: Send) -> Taken:
 
 
 def _ping(give_back: Callable[[Any], object], connection: Any, timeout_s: float) -> None:
-    """Wait for the reply to a PING. The connection is closed and released when there is none."""
+    """Send a PING and wait for the reply. On failure, close and release the connection."""
     is_answered = False
     try:
         connection.send_command("PING")
@@ -294,7 +297,7 @@ def _ping(give_back: Callable[[Any], object], connection: Any, timeout_s: float)
 
 
 class PushConnection:
-    """A connection on which the server may push. See `effects`."""
+    """The sync implementation of `effects.PushConnection`."""
 
     def __init__(self, clients: Clients[Connector], greeting: Words) -> None:
         self._clients = clients
@@ -303,7 +306,7 @@ class PushConnection:
         self._connection: Any = None
 
     def receive(self, words: Words, timeout_s: float) -> Any:
-        """Send the command, if there is one, and return what comes next, or None after the timeout."""
+        """Send `words`, if any, and return the next reply or push, or None on timeout."""
         if self._connection is None:
             self._connector = self._clients.current
             self._connection = extra_connection(self._connector.pool())
@@ -316,7 +319,7 @@ class PushConnection:
         return self._connection.read_response(disable_decoding=True, push_request=True)
 
     def close(self, error: Exception | None = None) -> None:
-        """Close the connection. After an error the next one may be to another node."""
+        """Close the connection. After an error, the next connection may go to another node."""
         connection, self._connection = self._connection, None
         if connection is not None:
             connection.disconnect()
@@ -328,7 +331,7 @@ class PushConnection:
 
 
 class Background:
-    """A rule that is carried out in a thread of its own."""
+    """A rule that runs in a worker thread."""
 
     def __init__(self, runtime: ThreadRuntime, steps: Steps[Any], then: Callable[[], None]) -> None:
         self._is_cancelled = False
@@ -341,27 +344,26 @@ class Background:
         _workers.start(work)
 
     def cancel(self) -> None:
-        """Do not call `then`. The rule notices by itself that its hold has ended."""
+        """Skip the call to `then`. The rule stops by itself when it sees that its hold has ended."""
         self._is_cancelled = True
 
 
 class Workers:
-    """Threads for work beside the callers. Each waits for more when it has done its work, so that many
-    renewals need few threads."""
+    """A pool of background threads. Idle threads are reused, so many renewals need few threads."""
 
     def __init__(self, idle_s: float = 10.0) -> None:
-        """idle_s: how long a thread waits for more work before it ends."""
+        """Create an empty pool whose threads exit after `idle_s` seconds without work."""
         self._idle_s = idle_s
         self._guard = threading.Lock()
         self._idle: list[SimpleQueue[Callable[[], object]]] = []
-        """What the waiting threads wait for. The last one is the next to get work."""
+        """The work queues of the idle threads, used as a stack."""
 
     def __len__(self) -> int:
-        """Return how many threads wait for work."""
+        """Return the number of idle threads."""
         return len(self._idle)
 
     def start(self, work: Callable[[], object]) -> None:
-        """Have the work done by a thread that is free, or by a new one."""
+        """Run `work` in an idle thread, or in a new thread if none is idle."""
         with self._guard:
             if self._idle:
                 self._idle.pop().put(work)
@@ -372,7 +374,7 @@ class Workers:
         more: SimpleQueue[Callable[[], object]] = SimpleQueue()
         while True:
             work()
-            del work  # and with it the hold that was renewed
+            del work  # drop the reference to the renewed hold
             with self._guard:
                 self._idle.append(more)
             try:
@@ -382,7 +384,7 @@ class Workers:
                     if more in self._idle:
                         self._idle.remove(more)
                         return
-                work = more.get()  # it was put there just now
+                work = more.get()  # work was assigned just as the wait timed out
 
 
 _workers = Workers()
@@ -393,40 +395,41 @@ def _start_daemon(name: str, work: Callable[[], object]) -> None:
 
 
 class Timer:
-    """An action that is due at some time."""
+    """A scheduled action that can be canceled."""
 
     __slots__ = ("action",)
 
     def __init__(self, action: Callable[[], None]) -> None:
         self.action: Callable[[], None] | None = action
-        """None once it has run or was cancelled."""
+        """The action, or None once it has run or been canceled."""
 
     def cancel(self) -> None:
-        """Do not run the action, unless it has run."""
+        """Cancel the action if it has not run yet."""
         self.action = None
 
 
 class TimerThread:
-    """Runs the actions of timers when they are due, all in one thread."""
+    """A single thread that runs the actions of all timers when they are due."""
 
     _SWEPT_FROM = 256
-    """From how many timers on the cancelled ones are removed, whenever the number has doubled since."""
+    """The minimum heap size at which `add` removes canceled timers. It repeats when the size doubles."""
 
     def __init__(self) -> None:
         self._heap: list[tuple[float, int, Timer]] = []
         self._numbers = itertools.count()
         self._guard = threading.RLock()
-        """Locked directly, not through the Condition: Ctrl-C may come within that, and leave it locked."""
+        """Acquired directly: Ctrl-C inside the Condition's `__enter__` or `__exit__` could leave it
+        locked."""
         self._changed = threading.Condition(self._guard)
         self._swept_at = self._SWEPT_FROM
         _start_daemon("resplock-timers", self._run)
 
     def __len__(self) -> int:
-        """Return how many timers are kept in memory, cancelled ones among them."""
+        """Return the number of timers in the heap, including canceled ones."""
         return len(self._heap)
 
     def add(self, when: float, action: Callable[[], None]) -> Timer:
-        """Run `action` at a time on the clock."""
+        """Schedule `action` for the clock time `when`."""
         timer = Timer(action)
         with self._guard:
             if len(self._heap) >= self._swept_at:
@@ -437,7 +440,7 @@ class TimerThread:
         return timer
 
     def _sweep(self) -> None:
-        """Remove the cancelled timers."""
+        """Remove the canceled timers."""
         self._heap = [each for each in self._heap if each[2].action is not None]
         heapq.heapify(self._heap)
         self._swept_at = max(self._SWEPT_FROM, 2 * len(self._heap))
@@ -459,7 +462,7 @@ class TimerThread:
                     action, timer.action = timer.action, None
                     if action is not None:
                         return action
-                    self._sweep()  # so that this thread does not wake for each of many short holds
+                    self._sweep()  # avoids a wakeup for each of many short holds
                     continue
                 self._changed.wait(self._heap[0][0] - now if self._heap else None)
 
@@ -469,7 +472,7 @@ _timer_thread_guard = threading.Lock()
 
 
 def timer_thread() -> TimerThread:
-    """Return the timer thread of this process, started when it is first needed."""
+    """Return this process's timer thread, starting it on first use."""
     global _timer_thread
     if (found := _timer_thread) is not None:
         return found
@@ -485,7 +488,7 @@ _loss_listeners: weakref.WeakKeyDictionary[Clients[Connector], LossListener] = (
 
 
 def _forget_threads() -> None:
-    """Begin anew in the child of a fork, which has none of its parent's threads and holds."""
+    """Reset the module's state in a forked child, which inherits no threads or holds."""
     global _timer_thread, _timer_thread_guard, _event_guard, _loss_listeners, _workers
     _timer_thread = None
     _timer_thread_guard = threading.Lock()
