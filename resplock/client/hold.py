@@ -31,7 +31,7 @@ from typing import Any, Generic, TypeVar, Union
 from resplock.client.effects import Mutex
 
 MARGIN_PART = 0.02
-"""The fraction of the TTL that is subtracted for clock drift. NTP-disciplined clocks differ by 0.1%."""
+"""The fraction of the TTL that is subtracted for clock drift. Clock rates under NTP differ by 0.1%."""
 MARGIN_S = 0.002
 RENEWED_AFTER_PART = 1 / 3
 """A hold is renewed after this fraction of its shortest possible TTL."""

@@ -1,29 +1,29 @@
-"""The RESP protocol: from a client's bytes to typed operations, and from results back to bytes.
+"""The RESP protocol: parse client bytes into typed operations, and encode the results as replies.
 
-Pure. A command passes through the files in this order:
+Pure. The modules, in the order in which a command passes through them:
 
-    parser.py             splits bytes into commands within fixed limits; oversized.py stands for larger
-                          ones
-    repeated_command.py   a shortcut past the parser, for a command that a client repeats with other keys
-    commands/             the command table, which declares every command once, by a page as in Redis's
-                          manual; `find` looks them up by name
-    command.py            the type of a declaration, and everything that is derived from it
-    notation.py           ... reads its page
-    syntax_reader.py      ... reads the line of syntax on it into arguments
-    arguments.py          ... the types of its arguments
-    flags.py              ... its flags
-    shapes.py             ... replies of LOCK commands, with their fields
-    failures.py           ... its error codes
-    binder.py             turns words into an Operation, Query or Call, with functions compiled from
-                          declarations
-    checks.py             ... the number parsers and errors that those functions use
-    replies.py            encodes results and values as RESP2 or RESP3; quoting.py quotes bytes in errors
-    events.py             the texts that subscribers get when a lock changes
-    introspection.py      COMMAND, COMMAND DOCS and HELP, which show the table as Redis shows its own
-    keys.py               finds the keys in a call
-    access.py             the table as access rules see it, and what a call does with its keys
-    redaction.py          calls without their passwords, for logs
-    reference.py          writes the table to docs/reference.md
+    parser.py             splits bytes into commands, within fixed limits
+      oversized.py        the placeholder for a command that exceeds those limits
+    repeated_command.py   a fast path that skips the parser for a command repeated with different keys
+    commands/             the command table: one declaration per command, looked up with `find`
+    command.py            the `Command` declaration type and its derived properties
+      notation.py         parses a declaration's page (its documentation, in the style of the Redis manual)
+      syntax_reader.py    parses the page's syntax line into arguments
+      arguments.py        argument types
+      flags.py            command flags
+      shapes.py           reply schemas of the LOCK commands
+      failures.py         error codes
+    binder.py             generates each command's binder, which turns argv into an Operation, Query or Call
+      checks.py           the integer parsers and error factories that binders use
+    replies.py            encodes results and values as RESP2 or RESP3
+      quoting.py          quotes client bytes in error messages
+    events.py             the Pub/Sub messages for lock events
+    introspection.py      COMMAND, COMMAND DOCS and HELP
+    keys.py               extracts a command's keys
+    access.py             the command table for ACL rules, and the keys and channels that a command accesses
+    redaction.py          removes passwords from commands before they are logged
+    reference.py          generates docs/reference.md from the command table
 
-No module here knows what a command does: `state` does for operations and queries, and `server` for calls.
+This package executes no commands other than introspection: `state` executes operations and queries, and
+`server` executes calls (node-local commands).
 """

@@ -1,7 +1,4 @@
-"""The command table as access rules see it, and the keys and channels that a call uses.
-
-Pure.
-"""
+"""The command catalog for ACL rules, and the keys and channels that a command accesses. Pure."""
 
 from __future__ import annotations
 
@@ -19,7 +16,7 @@ from resplock.resp.flags import Flag
 from resplock.resp.introspection import uses_of_keys
 
 _SUBSCRIBES: Final = {"SUBSCRIBE": False, "SSUBSCRIBE": False, "PSUBSCRIBE": True}
-"""Whether the channels of each command are patterns."""
+"""Maps each subscribe command to whether its arguments are patterns."""
 _PUBLISHES: Final = ("PUBLISH", "SPUBLISH")
 
 
@@ -41,9 +38,10 @@ _ONLY_IN_RULES: Final = """
     xgroup|create xgroup|createconsumer xgroup|delconsumer xgroup|destroy xgroup|help xgroup|setid
     xinfo|consumers xinfo|groups xinfo|help xinfo|stream
 """
-"""The other commands and subcommands of Redis 8.8, Valkey 9.1 and their Sentinels, which rules may name.
+"""Commands of Redis 8.8, Valkey 9.1 and their Sentinels that resplock lacks but ACL rules may name.
 
-They are not in `KINDS`, because that would change the errors that scripts get during `apply`."""
+Adding them to `KINDS` instead would change the errors that scripts get during `apply`.
+"""
 
 
 def _subject(command: Command, parent: Command | None = None) -> Subject:
@@ -54,7 +52,7 @@ def _subject(command: Command, parent: Command | None = None) -> Subject:
         command.full_name,
         frozenset(categories),
         parent.full_name if parent is not None else "",
-        # As in Redis, where the words after DEBUG are arguments.
+        # As in Redis, which treats DEBUG's subcommands as plain arguments.
         bool(command.subcommands) and command.name != "DEBUG",
         Flag.NO_AUTH in command.flags,
     )
@@ -79,7 +77,7 @@ IN_SCRIPTS: Final = [CATALOGUE[name.decode().lower()] for name in {**OF_STRINGS,
 
 
 def keys_of(command: Command, argv: list[bytes]) -> list[KeyUse]:
-    """Return the keys that a call uses. A call that is not valid uses none: it is refused for that."""
+    """Return the keys that a command reads or writes. An invalid command has none; it is rejected anyway."""
     if not command.key_specs:
         return []
     try:
@@ -93,7 +91,7 @@ def keys_of(command: Command, argv: list[bytes]) -> list[KeyUse]:
 
 
 def channels_of(command: Command, argv: list[bytes]) -> list[ChannelUse]:
-    """Return the channels that a call publishes or subscribes to."""
+    """Return the channels that a command publishes or subscribes to."""
     if command.name in _PUBLISHES:
         return [ChannelUse(argv[1])]
     if command.name in _SUBSCRIBES:

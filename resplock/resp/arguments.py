@@ -1,10 +1,11 @@
-"""The types of arguments, in which the command table is written.
+"""The argument types that command declarations use.
 
-Pure, and only data. Arity, syntax, checks, key positions, COMMAND DOCS and the reference page are all
-derived from them (`command.py`, `binder.py`, `introspection.py`, `reference.py`).
+Pure data. Arity, syntax, validation, key positions, COMMAND DOCS and the command reference are all derived
+from these types (see `command.py`, `binder.py`, `introspection.py` and `reference.py`).
 
-An argument without a token is identified by its position. An argument with one (`TTL ms`) is an option:
-if it is optional, it can be anywhere after the positional arguments.
+An argument without a token (a leading keyword) is positional. An optional argument with a token, such as
+`[TTL ms]`, is an option, and can appear anywhere after the positional arguments. A word is one element of
+argv.
 """
 
 import msgspec
@@ -13,9 +14,9 @@ from resplock import limits
 
 
 class Count(msgspec.Struct, frozen=True):
-    """The allowed number of items in a counted list, whose first word is that number.
+    """The allowed length of a counted list: a list preceded by its number of items, as with `numkeys`.
 
-    name   the name of that word in the syntax
+    name: the name of the count in the syntax line.
     """
 
     least: int
@@ -24,20 +25,19 @@ class Count(msgspec.Struct, frozen=True):
 
 
 class Argument(msgspec.Struct, frozen=True):
-    """The fields that all types of arguments have.
+    """The base class of all argument types.
 
-    A declaration gives only what its line of syntax does not say; `notation.py` adds the rest.
+    A declaration sets only the fields that its page does not supply; `syntax_reader.py` fills in the rest.
 
-    summary   what the argument means, in a sentence
-    name      the name in the syntax: `key`, or `ms` in `TTL ms`
-    field     the name of the value in the Operation or in Call.values (default: derived from `name`)
-    token     the word that introduces the argument
-    multiple  the argument can be repeated: `section [section ...]`, together with its token if it has
-              one
-    counted   the argument is a list preceded by its length: `META n k v ...`
-    unique    the list has no duplicate items, or for pairs, no duplicate first parts
-    absent    the meaning of leaving the argument out, if the default value alone does not say it
-    known_as  the name in errors, if that is neither the token nor the name
+        summary   a one-sentence description
+        name      the name in the syntax line: `key`, or `ms` in `TTL ms`
+        field     the name of the value in the Operation or in `Call.values` (default: derived from `name`)
+        token     the keyword that introduces the argument
+        multiple  whether the argument can be repeated, as in `section [section ...]`, along with any token
+        counted   the allowed length, if the argument is a list preceded by its length: `META n k v ...`
+        unique    whether duplicate items (for pairs, duplicate first elements) are rejected
+        absent    the documented default, if the field's default value does not explain it
+        known_as  the name in error messages, if it is neither the token nor the name
     """
 
     summary: str = ""
@@ -53,29 +53,29 @@ class Argument(msgspec.Struct, frozen=True):
 
     @property
     def label(self) -> str:
-        """The name of the argument in errors."""
+        """The argument's name in error messages."""
         return self.known_as or self.token or self.name
 
     @property
     def target(self) -> str:
-        """The name of the argument's value."""
+        """The field name under which the argument's value is stored."""
         return self.field or self.name.replace("-", "_")
 
     @property
     def expects(self) -> str:
-        """The allowed values, as in "must be an integer from 0 to 15"."""
+        """A description of the allowed values for error messages, such as "an integer from 0 to 15"."""
         raise NotImplementedError
 
     @property
     def parts(self) -> "tuple[Argument, ...]":
-        """The arguments inside a OneOf or a Block."""
+        """The nested arguments of a `OneOf` or a `Block`."""
         return ()
 
 
 class Text(Argument, frozen=True, kw_only=True):
-    """A string of bytes with a limited length.
+    """A byte string of `least` to `most` bytes.
 
-    `printable` is the error for bytes outside `!`..`~`, if they are not allowed.
+    If `printable` is set, bytes outside `!` to `~` are rejected with that error message.
     """
 
     least: int = 0
@@ -88,9 +88,9 @@ class Text(Argument, frozen=True, kw_only=True):
 
 
 class Key(Text, frozen=True, kw_only=True):
-    """The key of a lock. In an Operation it becomes the lock's full name.
+    """A key. In an Operation, it becomes a lock name: the database prefix plus the key.
 
-    does   what the command does with this key, in Redis's words, if that differs from its other key
+    does: the Redis key flags (such as "RO access"), which override the command's `key_flags`.
     """
 
     least: int = 1
@@ -99,17 +99,17 @@ class Key(Text, frozen=True, kw_only=True):
 
 
 class Pattern(Text, frozen=True, kw_only=True):
-    """A glob, see `resplock.glob`."""
+    """A glob pattern. See `resplock.glob`."""
 
     least: int = 1
     most: int = limits.PATTERN_BYTES_MAX
 
 
 class Wording(msgspec.Struct, frozen=True):
-    """Redis's texts for an invalid number, which clients may check for.
+    """Redis's error messages for an invalid integer, which clients may match on.
 
-    Most of Redis's commands have one text for all errors. `out_of_range` and `too_small` are for
-    integers, where the command has a text of its own for them.
+    Most Redis commands use `not_integer` for every error. `out_of_range` and `too_small` override it for a
+    well-formed integer outside the range.
     """
 
     not_integer: str = "value is not an integer or out of range"
@@ -119,11 +119,11 @@ class Wording(msgspec.Struct, frozen=True):
 
 
 class Integer(Argument, frozen=True, kw_only=True):
-    """A decimal number from `least` to `most`, without a plus sign, spaces or leading zeros.
+    """A decimal integer from `least` to `most`, without a plus sign, spaces or leading zeros.
 
-    cached   the same few values are common, such as TTLs, so their parsed numbers are cached
-    at_most  the field of an earlier argument that this one must not exceed
-    wording  the errors of Redis's commands; resplock's own commands name the range instead
+    cached: whether to cache parsed values, for arguments such as TTLs that have a few common values.
+    at_most: the field name of an earlier argument that this one must not exceed.
+    wording: the error messages for Redis commands. resplock's own commands report the range instead.
     """
 
     least: int = 0
@@ -144,11 +144,11 @@ class Integer(Argument, frozen=True, kw_only=True):
 
 
 ANY_INTEGER = Integer(least=-limits.INTEGER_MAX - 1)
-"""An integer of 64 bits."""
+"""Any signed 64-bit integer."""
 
 
 class Decimal(Argument, frozen=True, kw_only=True):
-    """A decimal number, for commands with a grammar."""
+    """A decimal number. Only for commands that have a hand-written `Grammar`; binders cannot parse it."""
 
     @property
     def expects(self) -> str:
@@ -156,7 +156,7 @@ class Decimal(Argument, frozen=True, kw_only=True):
 
 
 class PureToken(Argument, frozen=True, kw_only=True):
-    """A word without a value, such as WAITERS: True if it is given. Its name is the word."""
+    """A keyword without a value, such as WAITERS. It binds to True if present, under the keyword's name."""
 
     @property
     def expects(self) -> str:
@@ -164,13 +164,13 @@ class PureToken(Argument, frozen=True, kw_only=True):
 
 
 class OneOf(Argument, frozen=True, kw_only=True):
-    """Exactly one of several arguments.
+    """Exactly one of several alternatives.
 
-    If they are plain words (`RELEASE | KEEP`), the value is the given word as a str in
-    capitals. Otherwise the chosen argument has its own value under its own name. With `flag`,
-    the value is whether that word was given.
+    If all alternatives are keywords (`RELEASE | KEEP`), the value is the chosen keyword as an upper-case str
+    or, if `flag` is set, whether the keyword equals `flag`. Otherwise, the chosen alternative binds its value
+    under its own name.
 
-    `wording` is Redis's text for any other word, with `{}` in its place, if that is not a syntax error.
+    `wording` is Redis's error for any other word, with `{}` for that word. The default is a syntax error.
     """
 
     arguments: tuple[Argument, ...] = ()
@@ -187,14 +187,14 @@ class OneOf(Argument, frozen=True, kw_only=True):
 
     @property
     def of_words(self) -> bool:
-        """Whether all alternatives are plain words."""
+        """Whether all alternatives are plain keywords."""
         return all(isinstance(part, PureToken) for part in self.arguments)
 
 
 class Block(Argument, frozen=True, kw_only=True):
-    """Arguments that belong together.
+    """A sequence of arguments that belong together.
 
-    If it is counted, or repeated up to the end, its value is a tuple of tuples.
+    If the block is counted or repeated, its value is a tuple of tuples.
     """
 
     arguments: tuple[Argument, ...] = ()
@@ -213,7 +213,7 @@ class Block(Argument, frozen=True, kw_only=True):
 
 
 class Conflict(msgspec.Struct, frozen=True):
-    """Two options, by their labels, that cannot be given together, and the reason."""
+    """Two mutually exclusive options, identified by their labels, and the reason for the conflict."""
 
     one: str
     other: str
@@ -221,35 +221,33 @@ class Conflict(msgspec.Struct, frozen=True):
 
 
 def words(*alternatives: str, joint: str = "or") -> str:
-    """Return the alternatives as a phrase: `A`, `A or B`, or `A, B or C`."""
+    """Join the alternatives into a phrase: `A`, `A or B`, or `A, B or C`."""
     if len(alternatives) < 2:
         return "".join(alternatives)
     return f"{', '.join(alternatives[:-1])} {joint} {alternatives[-1]}"
 
 
 def is_option(argument: Argument) -> bool:
-    """Return whether a token identifies the argument, so that it can be anywhere after the
-    positional ones.
-    """
+    """Return whether the argument is an option: optional, and identified by a token, not by position."""
     return argument.optional and starts_with_token(argument)
 
 
 def starts_with_token(argument: Argument) -> bool:
-    """Return whether the argument begins with a word of its own."""
+    """Return whether the argument always starts with a keyword."""
     if argument.token:
         return True
     return isinstance(argument, OneOf) and all(map(starts_with_token, argument.arguments))
 
 
 def least_size(argument: Argument) -> int:
-    """Return the smallest number of words that the argument takes."""
+    """Return the minimum number of words that the argument consumes; 0 if it is optional."""
     if argument.optional:
         return 0
     return least_size_given(argument)
 
 
 def least_size_given(argument: Argument) -> int:
-    """Return the smallest number of words that the argument takes if it is given."""
+    """Return the minimum number of words that the argument consumes when it is present."""
     token = 1 if argument.token else 0
     if isinstance(argument, PureToken):
         return 1
@@ -262,7 +260,7 @@ def least_size_given(argument: Argument) -> int:
 
 
 def is_fixed(argument: Argument) -> bool:
-    """Return whether the argument always takes the same number of words."""
+    """Return whether the argument always consumes the same number of words."""
     if argument.optional or argument.multiple or argument.counted:
         return False
     sizes = set(map(least_size_given, argument.parts))
@@ -270,7 +268,7 @@ def is_fixed(argument: Argument) -> bool:
 
 
 def syntax(argument: Argument) -> str:
-    """Return the syntax as on a manual page: `[TTL ms]`, `<RELEASE | KEEP>`, `META n field value [...]`."""
+    """Format the argument as in the Redis manual, such as `[TTL ms]` or `<RELEASE | KEEP>`."""
     parts = list(map(syntax, argument.parts))
     if isinstance(argument, PureToken):
         text = argument.token
@@ -292,5 +290,5 @@ def syntax(argument: Argument) -> str:
 
 
 def repeated(argument: Argument, text: str) -> str:
-    """Return the part that is repeated: with the token if every item needs it, otherwise the item alone."""
+    """Return the part of `text` that repeats: all of it for a `OneOf`, otherwise without the token."""
     return text if isinstance(argument, OneOf) else text.removeprefix(argument.token + " ")

@@ -1,8 +1,8 @@
-"""Binders, which turn a client's words into an Operation, a Query or a Call.
+"""Generate binders: functions that validate a command's argv and build an Operation, a Query or a Call.
 
-Pure. Every command of every client is bound, so this must be fast. Each declaration is therefore compiled
-at import into a single function without abstractions, as `dataclasses` does for `__init__`. For
-`LOCK.RELEASE key owner [VERSION v]` it is essentially
+Pure. Binding is on the hot path of every command, so each declaration is compiled on first use into one flat
+function, as `dataclasses` does for `__init__`. The binder of `LOCK.RELEASE key owner [VERSION v]` is
+essentially:
 
     def bind(argv, db):
         count = len(argv)
@@ -22,11 +22,11 @@ at import into a single function without abstractions, as `dataclasses` does for
                 ...
         return Release(prefixes[db] + v_key, v_owner, v_version)
 
-Options that go into a struct of their own (`Nested`) cost nothing if none of them is given: a single
-branch skips their values and the check for conflicts.
+Options that belong to a nested struct (`Nested`) cost nothing if none of them is given: a single branch skips
+their values and the conflict checks.
 
-The source never contains anything that a client sent. `Command.binder_source` holds it, and tracebacks
-show its lines. Errors are created by closures, off the hot path.
+The generated source never contains client input. It is available as `Command.binder_source`, and appears in
+tracebacks. Errors are built by closures, off the hot path.
 """
 
 from __future__ import annotations
@@ -69,10 +69,10 @@ if TYPE_CHECKING:
 
 
 class Call(msgspec.Struct, frozen=True):
-    """A command that the node answers itself, with its values by the names of the declared arguments.
+    """A bound node-local command. `values` maps the declared arguments' field names to their values.
 
-    Text is bytes, numbers are int, a choice among words is a str in capitals, and lists are tuples. An
-    argument that was not given is None, or False for a word without a value, or () for a list.
+    Strings are bytes, numbers are int, a choice of keywords is an upper-case str, and lists are tuples. An
+    omitted argument is None, or False for a keyword without a value, or () for a list.
     """
 
     command: Command
@@ -85,7 +85,7 @@ Binder: TypeAlias = Callable[[list[bytes], int], Bound]
 
 
 def default_of(builds: type[Any], argument: Argument) -> object:
-    """Return the value of an argument that was not given, which is the default of its field in `builds`."""
+    """Return the value of an omitted argument, which is the default of its field in `builds`."""
     for field in msgspec.structs.fields(builds):
         if field.name == argument.target and field.default is not msgspec.NODEFAULT:
             return field.default
@@ -93,7 +93,7 @@ def default_of(builds: type[Any], argument: Argument) -> object:
 
 
 def compile_binder(command: Command) -> tuple[Binder, str]:
-    """Return the binder of a command, and its source code."""
+    """Generate and compile a command's binder. Return the function and its source code."""
     writer = _Writer(command)
     writer.write()
     source = "\n".join(writer.lines) + "\n"
@@ -104,10 +104,10 @@ def compile_binder(command: Command) -> tuple[Binder, str]:
 
 
 class _Writer:
-    """Writes the source code of one binder.
+    """Generates the source code of one binder.
 
-    The position of the next word is either known when the code is written (`known_at`), or held by the
-    variable `at` at run time (`known_at` is None).
+    `known_at` is the argv index of the next word if that index is known statically. Otherwise `known_at` is
+    None, and the generated variable `at` tracks the index at run time.
     """
 
     def __init__(self, command: Command) -> None:
@@ -115,9 +115,7 @@ class _Writer:
         self.lines: list[str] = []
         self.depth = 0
         self.known_at: int | None = len(command.words)
-        self.bits: dict[
-            str, int
-        ] = {}  # the bits of `seen`, by the option's label and by its target
+        self.bits: dict[str, int] = {}  # the bit in `seen`, by option label and by target
         self.bits_used = 0
         self.loops = 0
         self.errors = (
@@ -133,7 +131,7 @@ class _Writer:
             "Call": Call,
         }
 
-    # --- the shape of the function ---
+    # --- function structure ---
 
     def write(self) -> None:
         command = self.command
@@ -150,7 +148,7 @@ class _Writer:
             self.end()
 
     def end(self) -> None:
-        """Write the check for conflicts, and the return statement."""
+        """Emit the conflict checks and the return statements."""
         nested, conflicts = self.command.nested, self.command.conflicts
         if nested is None:
             assert not conflicts, "only options that make a nested struct are compared"
@@ -188,7 +186,7 @@ class _Writer:
         self.line(f"return {self.result({nested.field: 'nested'})}")
 
     def made(self, builds: type[Any], inside: list[str], values: dict[str, Argument]) -> str:
-        """Return the expression that creates the nested struct, or the fuller one."""
+        """Return the expression that constructs the nested struct `builds` from the fields `inside`."""
         always = self.command.nested.always if self.command.nested is not None else {}
         given = []
         for target in inside:
@@ -200,7 +198,7 @@ class _Writer:
     def initial_values(
         self, arguments: tuple[Argument, ...], *, certain: bool
     ) -> Iterator[tuple[str, object]]:
-        """Yield the names and initial values of arguments that may not be given."""
+        """Yield the field name and default value of each argument that may be omitted."""
         for argument in arguments:
             required = certain and not argument.optional
             if argument.parts and not _has_value(argument):
@@ -215,7 +213,7 @@ class _Writer:
         return nested is not None and argument.target in nested.targets
 
     def default(self, argument: Argument) -> object:
-        """Return the value of an argument that is not given."""
+        """Return the value of an omitted argument."""
         builds = self.command.builds
         if builds is not None and argument.target in builds.__struct_fields__:
             return default_of(builds, argument)
@@ -225,9 +223,10 @@ class _Writer:
         return False if isinstance(argument, PureToken) else None
 
     def result(self, more: dict[str, str] | None = None, builds: type[Any] | None = None) -> str:
-        """Return the expression that creates the Operation, Query or Call from the values and from `more`.
+        """Return the expression that constructs the Operation, Query or Call.
 
-        builds: its type, unless it is the usual one.
+        more: expressions for additional fields.
+        builds: the type to construct instead of the command's usual one.
         """
         values = {each.target: each for each in _values(self.command.arguments)}
         builds = builds or self.command.builds
@@ -250,10 +249,10 @@ class _Writer:
                 given.append(by_field[field])
         return f"{builds.__name__}({', '.join(given)})"
 
-    # --- arguments in a row ---
+    # --- argument sequences ---
 
     def sequence(self, arguments: tuple[Argument, ...], *, last: bool) -> None:
-        """Write the code for positional arguments, then for options. `last`: no argument follows them."""
+        """Emit code for the positional arguments and then the options. With `last`, nothing may follow."""
         positional = [each for each in arguments if not is_option(each)]
         options = [each for each in arguments if is_option(each)]
         for number, argument in enumerate(positional):
@@ -267,7 +266,7 @@ class _Writer:
                 self.line("raise too_many(argv)")
 
     def positional(self, argument: Argument, behind: int, *, ends: bool) -> None:
-        """Write the code for one positional argument, which at least `behind` words follow."""
+        """Emit code for a positional argument that is followed by at least `behind` words."""
         if not argument.optional:
             self.value(argument, behind, ends=ends)
             return
@@ -276,7 +275,7 @@ class _Writer:
             self.value(argument, behind, ends=ends)
 
     def options(self, options: list[Argument], *, last: bool) -> None:
-        """Write the code for options, which can be in any order, each at most once."""
+        """Emit the loop that parses options, which can appear in any order, each at most once."""
         self.forget_position()
         self.loops += 1
         table = f"options_{self.loops}"
@@ -311,7 +310,7 @@ class _Writer:
                     self.line("break")
 
     def option(self, option: Argument, table: str, labels: list[str]) -> None:
-        """Write the code for one option whose token has been read."""
+        """Emit code for one option whose token has been consumed."""
         if not option.multiple or not isinstance(option, OneOf):
             self.once(option, labels)
         if isinstance(option, PureToken):
@@ -329,7 +328,7 @@ class _Writer:
             self.value(option, 0, ends=False, table=table)
 
     def once(self, option: Argument, labels: list[str], label: str = "") -> None:
-        """Write the check that an option is not given twice."""
+        """Emit the check that rejects a duplicate option."""
         bit = 1 << self.bits_used
         self.bits_used += 1
         parts = option.parts if isinstance(option, Block) else ()
@@ -341,10 +340,10 @@ class _Writer:
             self.line(f"raise {twice}(argv[at - 1])")
         self.line(f"seen |= {bit}")
 
-    # --- one argument's words ---
+    # --- single arguments ---
 
     def value(self, argument: Argument, behind: int, *, ends: bool, table: str = "") -> None:
-        """Write the code that reads an argument's words, after its token if it has one, into its variable."""
+        """Emit code that reads an argument's words, after any token, into its variable."""
         if argument.counted:
             self.counted(argument, behind)
         elif isinstance(argument, Block) and argument.multiple:
@@ -363,7 +362,7 @@ class _Writer:
             self.scalar(argument, self.take(), f"v_{argument.target}")
 
     def scalar(self, argument: Argument, source: str, variable: str) -> None:
-        """Write the code that checks one word and assigns it to a variable."""
+        """Emit code that validates one word and assigns it to `variable`."""
         target = argument.target
         if isinstance(argument, Integer):
             parse = self.bound(f"parse_{target}", integer_parser(argument, self.errors))
@@ -387,7 +386,7 @@ class _Writer:
             wrong = f"not {argument.least} <= len({variable}) <= {argument.most}"
         else:
             wrong = f"len({variable}) > {argument.most}"
-        # Otherwise the parser checks the length.
+        # The parser already enforces the default maximum length.
         if argument.least or argument.most < limits.ARGUMENT_BYTES_MAX:
             bad = self.bound(f"bad_{target}", self.errors.bad_length(argument))
             with self.indented(f"if {wrong}:"):
@@ -399,7 +398,7 @@ class _Writer:
                 self.line(f"raise {unprintable}()")
 
     def choice(self, argument: OneOf) -> None:
-        """Write the code for a choice among words."""
+        """Emit code for a choice of keywords."""
         variable = f"v_{argument.target}"
         table = self.bound(
             f"words_{argument.target}",
@@ -414,7 +413,7 @@ class _Writer:
             self.line(f"{variable} = {variable} == {argument.flag!r}")
 
     def alternatives(self, argument: OneOf) -> None:
-        """Write the code for a choice among options with values, such as EXPIRES <BEFORE t | AFTER t>."""
+        """Emit code for a choice of options with values, such as EXPIRES <BEFORE t | AFTER t>."""
         table = self.bound(
             f"words_{argument.target}",
             {part.token.encode(): number for number, part in enumerate(argument.arguments, 1)},
@@ -439,9 +438,7 @@ class _Writer:
             self.line(f"raise {bad}(argv[at - 1])")
 
     def lone_word_or_options(self, argument: OneOf) -> None:
-        """Write the code for CLIENT KILL: a single last word is the first alternative, more are
-        the second.
-        """
+        """Emit code for CLIENT KILL: one remaining word is the first alternative; more are the second."""
         single, options = argument.arguments
         self.forget_position()
         with self.indented("if count - at == 1:"):
@@ -450,7 +447,7 @@ class _Writer:
             self.sequence(options.parts, last=True)
 
     def several(self, argument: Argument, table: str) -> None:
-        """Write the code that reads all words up to the end, or up to the next option's token."""
+        """Emit code for a repeated argument, which ends at the end of argv or at the next option."""
         self.forget_position()
         items = f"items_{argument.target}"
         self.line(f"{items} = []")
@@ -466,7 +463,7 @@ class _Writer:
         self.line(f"v_{argument.target} = tuple({items})")
 
     def tuples(self, argument: Block) -> None:
-        """Write the code that reads all words up to the end, in groups of one per part."""
+        """Emit code for a repeated block, which consumes the remaining words in fixed-size groups."""
         self.forget_position()
         with self.indented(f"if (count - at) % {len(argument.parts)}:"):
             self.line("raise too_many(argv)")
@@ -480,7 +477,7 @@ class _Writer:
         self.line(f"v_{argument.target} = tuple({items})")
 
     def counted(self, argument: Argument, behind: int) -> None:
-        """Write the code for a number, and for as many items as it says."""
+        """Emit code for a counted list: a count followed by that many items."""
         assert argument.counted is not None
         self.forget_position()
         parts = argument.parts or (argument,)
@@ -528,7 +525,7 @@ class _Writer:
         self.depth -= 1
 
     def bound(self, name: str, value: object) -> str:
-        """Make `value` available to the source code, and return its name, which is `name` or similar."""
+        """Add `value` to the generated code's globals, and return its name: `name`, made unique."""
         name = name.replace("-", "_").replace(":", "_")
         unique, number = name, 1
         while unique in self.names and self.names[unique] is not value:
@@ -538,17 +535,17 @@ class _Writer:
         return unique
 
     def at(self) -> str:
-        """Return the expression for the position of the next word."""
+        """Return the expression for the index of the next word."""
         return "at" if self.known_at is None else str(self.known_at)
 
     def forget_position(self) -> None:
-        """Write the position into the variable `at`, because from here on it is known only at run time."""
+        """Switch to tracking the index in the variable `at`, because it is no longer known statically."""
         if self.known_at is not None:
             self.line(f"at = {self.known_at}")
             self.known_at = None
 
     def take(self) -> str:
-        """Return the expression for the next word, and advance the position."""
+        """Consume the next word, and return the expression for it."""
         if self.known_at is not None:
             self.known_at += 1
             return f"argv[{self.known_at - 1}]"
@@ -564,14 +561,14 @@ def _all_arguments(arguments: tuple[Argument, ...]) -> Iterator[Argument]:
 
 
 def _has_value(argument: Argument) -> bool:
-    """Return whether the argument has a value of its own, rather than one for each part."""
+    """Return whether the argument binds to a single value, rather than to one value per part."""
     if isinstance(argument, OneOf):
         return argument.of_words
     return not isinstance(argument, Block) or argument.multiple or argument.counted is not None
 
 
 def _values(arguments: tuple[Argument, ...]) -> Iterator[Argument]:
-    """Yield the arguments that have a value, in order."""
+    """Yield the arguments that bind to a value, in order."""
     for argument in arguments:
         if _has_value(argument):
             yield argument
@@ -580,7 +577,7 @@ def _values(arguments: tuple[Argument, ...]) -> Iterator[Argument]:
 
 
 def _field_of(argument: Argument) -> str:
-    """Return the field of the Operation that takes the argument's value."""
+    """Return the Operation field that receives the argument's value."""
     is_one_key = isinstance(argument, Key) and not (argument.counted or argument.multiple)
     return "name" if is_one_key else argument.target
 
@@ -588,24 +585,24 @@ def _field_of(argument: Argument) -> str:
 def _as_operand(argument: Argument) -> str:
     """Return the expression for the argument's value in an Operation.
 
-    It repeats the code of `types.lock_name`, because a call would take as long as binding one argument.
+    `types.lock_name` is inlined, because a call would cost as much as binding one argument.
     """
     variable = f"v_{argument.target}"
     return f"prefixes[db] + {variable}" if _field_of(argument) == "name" else variable
 
 
 def _labels(argument: Argument) -> list[str]:
-    """Return the words that introduce an option, for errors."""
+    """Return the keywords that can introduce an option, as str for error messages."""
     return [argument.token] if argument.token else [part.token for part in argument.parts]
 
 
 def _tokens(argument: Argument) -> list[bytes]:
-    """Return the words that introduce an option, as clients send them."""
+    """Return the keywords that can introduce an option, as bytes."""
     return [label.encode() for label in _labels(argument)]
 
 
 def _takes_the_rest(positional: list[Argument]) -> bool:
-    """Return whether the code of the last argument already ensures that no word follows it."""
+    """Return whether the last argument's code already consumes or rejects all remaining words."""
     if not positional:
         return False
     final = positional[-1]

@@ -1,8 +1,8 @@
-"""Functions that compiled binders call: parsers of numbers, and factories of errors.
+"""Runtime support for generated binders: integer parsers and error factories.
 
-Pure, apart from the cache of parsed numbers, which does not affect results. The errors of resplock's own
-commands name the argument, the allowed values and the given one, which is quoted and shortened. Redis's
-commands have Redis's exact texts.
+Pure, except for a cache of parsed integers that does not affect results. Errors of resplock's own commands
+name the argument, the allowed values and the given value (quoted and truncated). Redis commands use Redis's
+exact messages.
 """
 
 from __future__ import annotations
@@ -16,14 +16,14 @@ from resplock.resp.arguments import Argument, Conflict, Integer, OneOf, Text, wo
 from resplock.resp.quoting import quote, verbatim
 
 INTEGERS_CACHED_MAX = 1024
-"""The number of cached integers for one range, after which the cache is cleared."""
+"""The maximum size of one range's integer cache. A full cache is cleared."""
 INTEGER_DIGITS_MAX = 19
 """The number of digits in 2^63 - 1."""
 ZERO = ord("0")
 
 
 def parse_integer(raw: bytes) -> int | None:
-    """Parse a decimal number of up to 19 digits as Redis does (string2ll). Return None if it is invalid."""
+    """Parse a decimal integer of up to 19 digits like Redis's string2ll. Return None if it is invalid."""
     digits = raw[1:] if raw.startswith(b"-") else raw
     if not digits.isdigit() or len(digits) > INTEGER_DIGITS_MAX:
         return None
@@ -36,22 +36,22 @@ integer_caches: dict[tuple[int, int], dict[bytes, int]] = {}
 
 
 def known_integers(argument: Integer) -> dict[bytes, int]:
-    """Return the cache of parsed numbers for an argument's range, by their bytes.
+    """Return the cache that maps raw bytes to parsed integers for the argument's range.
 
-    All commands with the same range share a cache. A lookup is faster than parsing, and a million holds
-    with the same TTL share one int.
+    All arguments with the same range share a cache. A lookup is faster than parsing, and a million holds with
+    the same TTL share one int object.
     """
     return integer_caches.setdefault((argument.least, argument.most), {})
 
 
 def integer_parser(argument: Integer, errors: Errors) -> Callable[[bytes], int]:
-    """Return the function that parses an integer argument. It raises CommandError."""
+    """Return a parser for an integer argument. The parser raises CommandError."""
     least, most = argument.least, argument.most
     cache = known_integers(argument) if argument.cached else None
 
     def parse(raw: bytes) -> int:
         if raw.isdigit() and len(raw) < INTEGER_DIGITS_MAX and raw[0] != ZERO:
-            number: int | None = int(raw)  # the usual case, which saves a call
+            number: int | None = int(raw)  # fast path: saves a call
         else:
             number = parse_integer(raw)
         if number is None or not least <= number <= most:
@@ -66,7 +66,7 @@ def integer_parser(argument: Integer, errors: Errors) -> Callable[[bytes], int]:
 
 
 def count_parser(argument: Argument, errors: Errors) -> Callable[[bytes], int]:
-    """Return the function that parses the number of items in a counted list."""
+    """Return a parser for the length of a counted list."""
     count = argument.counted
     assert count is not None
     label = f"{argument.token} {count.name}".strip()
@@ -77,18 +77,18 @@ def count_parser(argument: Argument, errors: Errors) -> Callable[[bytes], int]:
 # --- errors --------------------------------------------------------------------------------------
 
 VISIBLE = bytes(range(0x21, 0x7F))
-"""The bytes that a client's name can contain."""
+"""The bytes allowed in a client name: printable ASCII without the space."""
 
 Raiser: TypeAlias = Callable[..., CommandError]
 
 
 def raiser(text: str) -> Raiser:
-    """Return a function that creates an error with this text."""
+    """Return a factory for an error with a fixed message."""
     return lambda: CommandError(text)
 
 
 class Errors:
-    """Creates the functions that create a command's errors. Most take the invalid word."""
+    """Builds the error factories (`Raiser`) for one command. Most factories take the invalid word."""
 
     def __init__(self, command: str) -> None:
         self.command = command
@@ -151,9 +151,9 @@ class Errors:
 
 
 class RedisErrors(Errors):
-    """Creates the errors of one of Redis's commands, with Redis's text if it has one.
+    """The `Errors` of a Redis command, with Redis's messages where they exist.
 
-    syntax_error  the text for an unexpected word, with `{}` in its place
+    syntax_error: the message for an unexpected word, with `{}` for that word.
     """
 
     def __init__(self, command: str, syntax_error: str) -> None:

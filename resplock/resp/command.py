@@ -1,7 +1,7 @@
-"""The declaration of a command, and everything that is derived from it.
+"""`Command`: the declaration of a command, and the properties derived from it.
 
-Pure. The fields of `Command` are written by hand, and its properties are derived from them. The code that
-checks the arguments is compiled when a declaration is created, see `binder.py`.
+Pure. A declaration sets the fields of `Command`; everything else is derived. The page is parsed and the
+binder (see `binder.py`) is compiled lazily, on first use.
 """
 
 from __future__ import annotations
@@ -41,13 +41,13 @@ GRAMMARS: Final[dict[bytes, Grammar]] = {
     **data_types.GRAMMARS,
     **{name.encode(): grammar for name, grammar in keyspace.GRAMMARS.items()},
 }
-"""The grammars in `resplock.redis`, by the command's name."""
+"""The hand-written argument parsers in `resplock.redis`, by command name."""
 _NO_GLOSSARY: Final = Glossary()
 _OPERATIONS: Final = frozenset(get_args(Operation))
 
 
 class Route(Enum):
-    """How a command is carried out."""
+    """How a command is executed. The values appear in the command reference."""
 
     LOCAL = "Answered by the node itself from its local state."
     LOG = "Decided by the cluster as an entry of the Raft log."
@@ -55,7 +55,7 @@ class Route(Enum):
 
 
 class Group(StrEnum):
-    """The section of the reference page that a command belongs to."""
+    """A command's group in COMMAND DOCS, which is also its section in the command reference."""
 
     LOCK = "lock"
     STRING = "string"
@@ -83,15 +83,14 @@ ERRORS_BY_ROUTE: dict[Route, tuple[str, ...]] = {
 
 
 class Nested(msgspec.Struct, frozen=True):
-    """A struct inside the Operation or Query that a command builds, made from the options named
-    like its fields.
+    """A struct inside a command's Operation or Query, built from the options that match its field names.
 
-        field   the struct's field in what the command builds; its default means that no option was given
-        builds  the type of the struct
-        always  values of fields that have no option, or whose option was not given; if there are any, the
-                struct is always created
-        fuller  the types of the struct and of what the command builds if an option says something that
-                `builds` has no field for
+    field   the field of the Operation or Query that holds the struct; its default means "no options"
+    builds  the struct's type
+    always  values for fields that have no option or whose option is omitted; if not empty, the struct is
+            always built
+    fuller  the extended (struct type, operation type) to use if an option that `builds` has no field for
+            is given a non-default value
     """
 
     field: str
@@ -110,30 +109,28 @@ class Nested(msgspec.Struct, frozen=True):
 class Command:
     """The declaration of a command.
 
-    text          its page, as `notation.py` describes it
-    builds        the Operation or Query that the arguments are turned into; without it they become a
-                  Call
-    flags         Redis's flags; key positions and the effects of `route` are derived
-    key_flags     what the command does with its keys, in Redis's words, if its flags do not say it all
-    shapes        replies that are declared in `shapes.py`; the text has the others
-    where         the types of values in the syntax
-    glossary      what the words of all commands of a file mean
-    notes         further paragraphs for the reference page, which several commands share
-    errors        codes besides ERR, those of authentication and those of `route`
-    categories    ACL categories besides those that follow from its group and flags
-    level         the feature level from which clusters have the command; `redis.data_types` has it for those
-                  on elements
-    batchable     whether the command can share a log entry with others; by default, FAST ones can. SET can
-                  too: it is not FAST only because values in Redis are often long, and those of locks
-                  are not. Commands that name many keys, or can have a long reply, cannot
-    nested        the struct inside `builds` that some of the arguments are turned into
-    conflicts     options that contradict each other
-    bare          the container can also be called without a subcommand
-    grammar       parses the words in place of the declared arguments, which are then only documentation;
-                  those in `resplock.redis` are found by the command's name
-    syntax_error  the text of one of Redis's commands for an unexpected word, with `{}` in its place
-    excess        the text of one of Redis's commands for too many words, if it is not the usual error
-                  for a wrong number of arguments
+    text          the command's page: its syntax and documentation, in the format of `notation.py`
+    builds        the Operation or Query type that the arguments bind to, or None for a node-local `Call`
+    flags         Redis command flags, except `movablekeys`, which is derived from the key positions
+    key_flags     Redis key flags, such as "RW access delete", if `flags` do not imply them
+    shapes        replies declared in `shapes.py`; `text` declares the others
+    where         the types of the values in the syntax line
+    glossary      argument descriptions and types shared by the commands of a module
+    notes         additional paragraphs for the command reference, shared by several commands
+    errors        error codes other than ERR, the authentication errors and those implied by `route`
+    categories    ACL categories other than those implied by the group and flags
+    level         the feature level that introduced the command; `redis.data_types` supplies it for the
+                  collection commands
+    batchable     whether the command can share a log entry with others (default: whether it is FAST).
+                  SET is batchable: it lacks FAST only because Redis values are often large, unlike lock
+                  values. Commands with many keys or a potentially large reply are not batchable.
+    nested        the struct inside `builds` that some of the options bind to
+    conflicts     mutually exclusive options
+    bare          whether a container command can also be called without a subcommand
+    grammar       a hand-written parser that replaces the generated binder, so that the declared arguments
+                  only document the command; grammars in `resplock.redis` are looked up by name
+    syntax_error  a Redis command's message for an unexpected word, with `{}` for that word
+    excess        a Redis command's message for too many arguments, if not the usual arity error
     """
 
     text: str
@@ -160,10 +157,10 @@ class Command:
     subcommands: tuple[Command, ...] = ()
 
     name: str = field(init=False)
-    """In capitals; a subcommand's begins with the name of its container: `CLIENT ID`."""
+    """The upper-case name. A subcommand's name includes its container, as in `CLIENT ID`."""
     route: Route = field(init=False)
     children: dict[bytes, Command] = field(init=False)
-    """The subcommands by the last word of their name, in capitals."""
+    """The subcommands, by the last word of their upper-case name."""
 
     def __post_init__(self) -> None:
         name = name_in(self.text)
@@ -176,7 +173,7 @@ class Command:
             "level": max(self.level, level_of_command(key)),
             "children": children,
         }
-        self.__dict__.update(derived)  # the only change to an object that is frozen
+        self.__dict__.update(derived)  # the only mutation of this frozen object
         assert len(children) == len(self.subcommands), name
         assert all(sub.words[:-1] == self.words for sub in self.subcommands), name
 
@@ -192,7 +189,7 @@ class Command:
 
     @cached_property
     def full_name(self) -> str:
-        """The name as COMMAND shows it: `client|id`."""
+        """The name as COMMAND reports it, such as `client|id`."""
         return self.name.lower().replace(" ", "|")
 
     def walk(self) -> Iterator[Command]:
@@ -202,13 +199,13 @@ class Command:
 
     @property
     def is_our_own(self) -> bool:
-        """Whether resplock defines the command, so that its errors can say what is allowed.
+        """Whether this is a resplock command (LOCK or RAFT), whose errors can describe the allowed input.
 
-        Redis's commands keep Redis's texts, because clients compare them.
+        Redis commands keep Redis's messages, because clients match on them.
         """
         return self.group in (Group.LOCK, Group.RAFT)
 
-    # --- what the text says; it is read when it is needed, which most commands are not in most servers ---
+    # --- the page, parsed lazily because a typical server never uses most commands ---
 
     @cached_property
     def _page(self) -> Page:
@@ -216,7 +213,7 @@ class Command:
 
     @property
     def syntax(self) -> str:
-        """The syntax as a manual page shows it."""
+        """The syntax line, as in the Redis manual."""
         return self._page.syntax
 
     @property
@@ -226,12 +223,12 @@ class Command:
 
     @cached_property
     def details(self) -> tuple[str, ...]:
-        """Further paragraphs for the reference page."""
+        """The additional paragraphs for the command reference."""
         return (*self._page.details, *self.notes)
 
     @property
     def complexity(self) -> str:
-        """The complexity, in Redis's words."""
+        """The time complexity, in the style of the Redis manual."""
         return self._page.complexity
 
     @property
@@ -241,12 +238,12 @@ class Command:
 
     @cached_property
     def replies(self) -> tuple[Reply, ...]:
-        """The replies that the command can give."""
+        """The command's possible replies."""
         return (*self.shapes, *self._page.replies)
 
     @cached_property
     def arguments(self) -> tuple[Argument, ...]:
-        """The arguments, in the order of the syntax."""
+        """The arguments, in syntax order."""
         return read_arguments(self._page, self.where, self.glossary)
 
     @cached_property
@@ -255,7 +252,9 @@ class Command:
 
     @cached_property
     def bind(self) -> Binder:
-        """bind(argv, db) -> Operation, Query or Call. Raises CommandError. `db` is from 0 to 15."""
+        """The binder: `bind(argv, db)` returns an Operation, Query or Call, or raises CommandError. `db` is
+        from 0 to 15.
+        """
         return self._compiled[0]
 
     @property
@@ -267,39 +266,37 @@ class Command:
 
     @cached_property
     def least_words(self) -> int:
-        """The smallest number of words in a call, including the name."""
+        """The minimum length of argv, including the command name."""
         if self.subcommands and not self.bare:
             return len(self.words) + 1
         return len(self.words) + sum(map(least_size, self.arguments))
 
     def has_arity(self, argv: list[bytes]) -> bool:
-        """Return whether a call has a valid number of words."""
+        """Return whether the length of `argv` matches the arity."""
         count, arity = len(argv), self.arity
         return count == arity if arity > 0 else count >= -arity
 
     @cached_property
     def arity(self) -> int:
-        """The arity as in Redis: the number of words, or minus the smallest number if it can vary."""
+        """The Redis arity: the length of argv, or the negated minimum length if the length varies."""
         fixed = all(map(is_fixed, self.arguments)) and not self.subcommands
         return self.least_words if fixed else -self.least_words
 
     def wrong_arity(self) -> CommandError:
-        """Return the error for a wrong number of words."""
+        """Return the "wrong number of arguments" error."""
         text = f"wrong number of arguments for '{self.full_name}' command"
         if self.is_our_own:
             text += f", usage: {self.syntax}"
         return self.rejected(text)
 
     def rejected(self, text: str) -> CommandError:
-        """Return the error for a call that is rejected before it runs. For EXEC it says that the
-        transaction was discarded.
-        """
+        """Return the error for a command that is rejected before execution: EXECABORT for EXEC, or ERR."""
         if self.name == "EXEC":
             return CommandError(f"Transaction discarded because of: {text}", "EXECABORT")
         return CommandError(text)
 
     def too_many(self, argv: list[bytes]) -> CommandError:
-        """Return the error for more words than a command with optional arguments takes."""
+        """Return the error for excess arguments to a command with a variable arity."""
         if self.excess:
             return CommandError(self.excess)
         if self.is_our_own or len(self.words) == 1:
@@ -309,7 +306,7 @@ class Command:
             f"unknown subcommand or wrong number of arguments for '{word}'. Try {container} HELP."
         )
 
-    # --- what COMMAND and the access rules show ---
+    # --- metadata for COMMAND and ACL rules ---
 
     @cached_property
     def all_flags(self) -> tuple[Flag, ...]:
@@ -319,7 +316,7 @@ class Command:
 
     @cached_property
     def acl_categories(self) -> tuple[str, ...]:
-        """The ACL categories without their @: those that Redis would derive, and lock or raft."""
+        """The ACL categories, without `@`: the ones that Redis would derive, plus `lock` or `raft`."""
         flags, is_container = self.flags, bool(self.subcommands) and not self.bare
         found = []
         if self.group is Group.LOCK:
@@ -352,14 +349,14 @@ class Command:
 
     @cached_property
     def all_errors(self) -> tuple[str, ...]:
-        """The codes of all errors that the command can return."""
+        """All error codes that the command can return."""
         access = () if Flag.NO_AUTH in self.flags else ("NOAUTH",)
         codes = ("ERR", *self.errors, *ERRORS_BY_ROUTE[self.route], *access)
         return tuple(dict.fromkeys(codes))
 
     @cached_property
     def is_batchable(self) -> bool:
-        """Whether the command can share a log entry with others, also those of the same client."""
+        """Whether the command can share a log entry with other commands, even from the same client."""
         return Flag.FAST in self.flags if self.batchable is None else self.batchable
 
     # --- keys ---
@@ -374,21 +371,21 @@ class Command:
         return self._finder.specs
 
     def keys(self, argv: list[bytes]) -> list[bytes]:
-        """Return the keys in `argv`, whose number of words must be valid.
+        """Return the keys in `argv`, which must match the arity.
 
-        Raises CommandError with the text of COMMAND GETKEYS.
+        Raises CommandError with the message of COMMAND GETKEYS.
         """
         return [key for key, _ in self._finder.find(argv)]
 
     def keys_with_specs(self, argv: list[bytes]) -> list[tuple[bytes, KeySpec]]:
-        """Return the keys as `keys` does, each with the specification that found it."""
+        """Like `keys`, but pair each key with the key specification that matched it."""
         return self._finder.find(argv)
 
 
 def _with_facts(
     make: Callable[Concatenate[str, _Facts], Command],
 ) -> Callable[_Facts, Callable[[str], Command]]:
-    """Return a function that takes all but the text, and returns one that takes the text."""
+    """Curry `make(text, ...)` so that it is called as `make(...)(text)`."""
 
     def take_facts(*values: _Facts.args, **more: _Facts.kwargs) -> Callable[[str], Command]:
         return lambda text: make(text, *values, **more)
@@ -397,7 +394,7 @@ def _with_facts(
 
 
 command = _with_facts(Command)
-"""Declares a command: first what the program must know, then the page for people.
+"""Declare a command: first the `Command` fields, then the page.
 
     command(ops.GetLock, group=Group.LOCK)('''
         LOCK.GET key [WAITERS]
@@ -413,7 +410,7 @@ def help_of(
     flags: tuple[Flag, ...] = ANYTIME,
     categories: tuple[str, ...] = (),
 ) -> Command:
-    """Return the HELP subcommand of a container."""
+    """Return the declaration of a container command's HELP subcommand."""
     text = f"{container} HELP\nPrints this help."
     return Command(text, None, flags, group=group, shapes=(HELP,), categories=categories)
 

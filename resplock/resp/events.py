@@ -1,10 +1,11 @@
-"""The events of locks, as subscribers see them: channels, kinds of events and texts.
+"""Lock events as subscribers see them: channels, event types and message formats.
 
-Pure. The channels are those of Redis's keyspace notifications, and one more for each key:
+Pure. The channels are Redis's keyspace notification channels, plus one more per key:
 
-    __keyspace@<db>__:<key>        the event's kind
-    __keyevent@<db>__:<kind>       the key
-    __lock__:<key>                 event=expired db=0 owner=me version=7 reason=
+    channel                    message
+    __keyspace@<db>__:<key>    the event type
+    __keyevent@<db>__:<kind>   the key
+    __lock__:<key>             event=expired db=0 owner=me version=7 reason=
 
 Source: https://redis.io/docs/latest/develop/pubsub/keyspace-notifications
 """
@@ -19,7 +20,7 @@ from resplock.types import key_of
 
 
 class EventKind(NamedTuple):
-    """A kind of event. `reasons` describes the values that its `reason` can have."""
+    """The documentation of an event type. `reasons` describes the possible values of its `reason`."""
 
     name: str
     meaning: str
@@ -61,17 +62,17 @@ EVENT_KINDS: Final[dict[str, EventKind]] = {
         ),
     )
 }
-"""Every kind of event, in the order of the reference page."""
+"""All event types by name, in the order of the command reference."""
 
 KEYSPACE_PREFIXES: Final = tuple(b"__keyspace@%d__:" % db for db in range(DATABASES))
 KEYEVENT_PREFIXES: Final = tuple(b"__keyevent@%d__:" % db for db in range(DATABASES))
-"""The prefixes of each database's channels."""
+"""The channel prefixes, indexed by database."""
 LOCK_PREFIX: Final = b"__lock__:"
 
 _PLAIN = "".join(chr(byte) for byte in range(0x21, 0x7F) if chr(byte) != "%")
 
 LOSSES: Final = frozenset({"expired", "broken", "deleted"})
-"""The kinds of events that always mean a hold was ended by something other than its owner."""
+"""The event types that always mean that a hold ended without its owner's request."""
 
 
 def is_loss(event: Event) -> bool:
@@ -80,9 +81,9 @@ def is_loss(event: Event) -> bool:
 
 
 def event_line(event: Event) -> bytes:
-    """Return the text that is published on a lock's own channel: `field=value` pairs, separated by spaces.
+    """Format the message for the lock's `__lock__:` channel: space-separated `field=value` pairs.
 
-    In values, percent signs and bytes outside of `!` to `~` are written as %XX, as in URLs.
+    In values, `%` and bytes outside `!` to `~` are percent-encoded, as in URLs.
     """
     owner = quote_from_bytes(event.owner, _PLAIN)
     reason = quote_from_bytes(event.reason, _PLAIN)
@@ -93,7 +94,7 @@ def event_line(event: Event) -> bytes:
 
 
 def loss_push(event: Event) -> Push:
-    """Return the push for connections that watch the owner of a lost hold."""
+    """Return the push message for connections that watch the owner of a lost hold (LOCK.WATCH)."""
     kind = event.kind.encode()
     db, key = event.name[0], key_of(event.name)
     return Push((b"lock", kind, db, key, event.owner, event.version, event.reason))

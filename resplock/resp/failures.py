@@ -1,8 +1,8 @@
-"""The codes of error replies: what each one means and what to do about it.
+"""The documentation of error codes: the meaning of each code and how to handle it.
 
-Pure, and only data. `replies.py` words the errors that results of operations become; all others are raised
-as CommandError. Clients retry some of Redis's codes automatically with the same command, so such a code is
-sent only when the command certainly had no effect.
+Pure data. `replies.py` formats the errors that come from operation results; all other errors are raised as
+CommandError. Clients automatically retry the command after some Redis error codes, so those codes are sent
+only if the command definitely had no effect.
 """
 
 import msgspec
@@ -137,4 +137,4 @@ ERRORS: dict[str, ErrorCode] = {
         ),
     )
 }
-"""Every error code, in the order of the reference page."""
+"""The documented error codes, in the order of the command reference."""

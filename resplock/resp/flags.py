@@ -1,13 +1,10 @@
-"""Redis's command flags, and those that many commands share.
-
-Pure, and only data.
-"""
+"""Redis command flags, and common combinations of them. Pure data."""
 
 from enum import StrEnum
 
 
 class Flag(StrEnum):
-    """Redis's command flags, by the names that COMMAND shows."""
+    """A Redis command flag. The value is the name that COMMAND reports."""
 
     WRITE = "write"
     DENYOOM = "denyoom"
@@ -38,4 +35,4 @@ ADD = (Flag.WRITE, Flag.DENYOOM, Flag.FAST)
 ADD_SLOWLY = (Flag.WRITE, Flag.DENYOOM)
 ANYTIME = (Flag.LOADING, Flag.STALE)
 ADMIN_ANYTIME = (Flag.ADMIN, Flag.NOSCRIPT, *ANYTIME)
-"""Also while the node loads, or knows of no leader."""
+"""The ANYTIME combinations allow a command even while the node is loading or has no leader."""

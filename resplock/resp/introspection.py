@@ -1,11 +1,10 @@
-"""COMMAND, its subcommands and the HELP commands, which show the command table as Redis 7 does.
+"""Implement COMMAND, its subcommands and the HELP commands from the command table.
 
-Pure. `answer` returns the whole reply to any of these commands, and the functions below it build the
-parts. The replies follow Redis 7, because its clients read them: redis-cli takes its hints from COMMAND
-DOCS, and cluster clients take key positions from COMMAND.
+Pure. `answer` is the entry point. The replies follow Redis 7 because clients parse them: redis-cli takes its
+hints from COMMAND DOCS, and cluster clients take key positions from COMMAND.
 
-The information about one command is built and encoded only once, because a single call can
-ask for it a thousand times.
+Each command's description is built and encoded only once, because a single request can ask for it a thousand
+times.
 """
 
 from collections.abc import Callable
@@ -37,9 +36,9 @@ from resplock.resp.values import Constant, Members, Simple
 
 
 def answer(call: Call) -> Any:
-    """Return the reply to COMMAND, one of its subcommands, or HELP, as a value for `replies.encode`.
+    """Return the reply to COMMAND, a COMMAND subcommand or a HELP command, as a value for `replies.encode`.
 
-    Raises CommandError, and KeyError for a command that is not in `ANSWERS`.
+    Raises CommandError, or KeyError if the command is not in `ANSWERS`.
     """
     return ANSWERS[call.command.name](call)
 
@@ -49,7 +48,7 @@ def answer(call: Call) -> Any:
 
 @cache
 def command_info(command: Command) -> Constant:
-    """Return one element of COMMAND's reply."""
+    """Return a command's entry in the COMMAND reply."""
     return Constant(_command_info(command))
 
 
@@ -66,7 +65,8 @@ def _command_info(command: Command) -> list[Any]:
         _simple_set("@" + category for category in command.acl_categories),
         Members(command.tips),
         Members(tuple(_key_spec(spec, command) for spec in specs)),
-        [command_info(sub) for sub in command.subcommands] or Members(()),  # as Redis has it
+        [command_info(sub) for sub in command.subcommands]
+        or Members(()),  # Redis sends an empty set
     ]
 
 
@@ -75,7 +75,7 @@ def _simple_set(words: Any) -> Members:
 
 
 def _fixed_keys(specs: tuple[KeySpec, ...]) -> tuple[int, int, int]:
-    """Return the first key, the last key and the step of those at fixed positions, or zeros, as in Redis."""
+    """Return (first key, last key, step) for the keys at fixed positions, or zeros if there are none."""
     fixed = [spec for spec in specs if not spec.keyword and not spec.counted]
     if not fixed:
         return 0, 0, 0
@@ -104,7 +104,7 @@ def _key_spec(spec: KeySpec, command: Command) -> dict[str, Any]:
 
 
 def key_uses(command: Command, spec: KeySpec) -> tuple[str, ...]:
-    """Return what a command does with these keys, in Redis's words."""
+    """Return the Redis key flags (RO, RW, access, update and so on) of a key specification."""
     reads = Flag.READONLY in command.flags
     implied = ("RO", "access") if reads else ("RW", "access", "update")
     return tuple((spec.does or command.key_flags).split()) or implied
@@ -115,9 +115,9 @@ def _key_flags(command: Command, spec: KeySpec) -> Members:
 
 
 def uses_of_keys(command: Command, argv: list[bytes]) -> list[tuple[bytes, tuple[str, ...]]]:
-    """Return the keys of a call with what it does with each, in Redis's words. Raises CommandError."""
+    """Return each key in `argv` with its Redis key flags. Raises CommandError."""
     found = command.keys_with_specs(argv)
-    if "variable_flags" in command.key_flags:  # SET: whether it also reads depends on its options
+    if "variable_flags" in command.key_flags:  # SET reads its key only with the GET option
         reads = b"GET" in (word.upper() for word in argv[3:])
         uses = ("RW", "access", "update") if reads else ("OW", "update")
         return [(key, uses) for key, _ in found]
@@ -125,12 +125,12 @@ def uses_of_keys(command: Command, argv: list[bytes]) -> list[tuple[bytes, tuple
 
 
 def all_info() -> list[Constant]:
-    """Return COMMAND's reply."""
+    """Return the reply to COMMAND."""
     return [command_info(command) for command in COMMANDS.values()]
 
 
 def info(names: tuple[bytes, ...]) -> list[Constant | None]:
-    """Return COMMAND INFO's reply, with None for an unknown name."""
+    """Return the reply to COMMAND INFO, with None for each unknown name."""
     if not names:
         return [*all_info()]
     found = map(look_up, names)
@@ -141,14 +141,14 @@ def info(names: tuple[bytes, ...]) -> list[Constant | None]:
 
 
 def docs(names: tuple[bytes, ...]) -> dict[str, Constant]:
-    """Return COMMAND DOCS's reply, which leaves out unknown names."""
+    """Return the reply to COMMAND DOCS, omitting unknown names."""
     found = map(look_up, names) if names else COMMANDS.values()
     return {command.full_name: command_docs(command) for command in found if command}
 
 
 @cache
 def command_docs(command: Command) -> Constant:
-    """Return one value of COMMAND DOCS's reply."""
+    """Return a command's entry in the COMMAND DOCS reply."""
     return Constant(_command_docs(command))
 
 
@@ -171,9 +171,9 @@ def _docs_of_all(arguments: tuple[Argument, ...]) -> list[dict[str, Any]]:
 
 
 def _argument_docs(argument: Argument) -> list[dict[str, Any]]:
-    """Return the documentation of an argument in Redis's terms.
+    """Describe an argument in the format of COMMAND DOCS.
 
-    Redis has no counted lists, so those become an integer and the items.
+    That format has no counted lists, so such a list becomes an integer followed by the items.
     """
     if not argument.counted:
         return [_flagged(argument, _typed(argument))]
@@ -193,7 +193,7 @@ def _typed(argument: Argument) -> dict[str, Any]:
     name = argument.name
     match argument:
         case Key():
-            # A key that declares its own use is the second of two, see `Command.key_specs`.
+            # Assumes that a key with its own flags is the second of two; see `Command.key_specs`.
             return {"name": name, "type": "key", "key_spec_index": int(bool(argument.does))}
         case Pattern():
             return {"name": name, "type": "pattern"}
@@ -214,7 +214,7 @@ def _typed(argument: Argument) -> dict[str, Any]:
 
 
 def _flagged(argument: Argument, shown: dict[str, Any]) -> dict[str, Any]:
-    """Add the token and the flags of an argument to its type, in Redis's order."""
+    """Add the argument's token and flags to its description, in Redis's field order."""
     inner = shown.pop("arguments", None)
     if argument.token:
         shown["token"] = argument.token
@@ -236,7 +236,7 @@ def _flagged(argument: Argument, shown: dict[str, Any]) -> dict[str, Any]:
 
 
 def names(category: bytes | None = None, pattern: bytes | None = None) -> list[str]:
-    """Return COMMAND LIST's reply: all names, those in an ACL category, or those that match a glob."""
+    """Return the reply to COMMAND LIST, optionally filtered by ACL category or glob pattern."""
     commands = [each for command in COMMANDS.values() for each in command.walk()]
     if category is not None:
         wanted = category.decode("latin-1").lower()
@@ -248,7 +248,7 @@ def names(category: bytes | None = None, pattern: bytes | None = None) -> list[s
 
 
 def categories() -> list[str]:
-    """Return all ACL categories that commands have."""
+    """Return all ACL categories in use."""
     commands = [each for command in COMMANDS.values() for each in command.walk()]
     return list(dict.fromkeys(name for each in commands for name in each.acl_categories))
 
@@ -256,17 +256,17 @@ def categories() -> list[str]:
 def _list(call: Call) -> list[str]:
     values = call.values
     if values["module"] is not None:
-        return []  # there are no modules
+        return []  # resplock has no modules
     return names(values["aclcat"], values["pattern"])
 
 
 def keys(argv: list[bytes]) -> list[bytes]:
-    """Return COMMAND GETKEYS's reply for a whole command. Raises CommandError with Redis's text."""
+    """Return the reply to COMMAND GETKEYS for `argv`. Raises CommandError with Redis's message."""
     return [key for key, _ in _keys(argv)[1]]
 
 
 def keys_and_flags(argv: list[bytes]) -> list[list[Any]]:
-    """Return COMMAND GETKEYSANDFLAGS's reply. Raises CommandError as `keys` does."""
+    """Return the reply to COMMAND GETKEYSANDFLAGS for `argv`. Raises CommandError like `keys`."""
     command, found = _keys(argv)
     return [[key, _simple_set(uses)] for key, uses in uses_of_keys(command, argv)] if found else []
 
@@ -285,7 +285,7 @@ def _keys(argv: list[bytes]) -> tuple[Command, list[tuple[bytes, KeySpec]]]:
         found = command.keys_with_specs(argv)
     except CommandError:
         if Flag.NO_MANDATORY_KEYS in command.flags:
-            return command, []  # also if the number of keys is invalid
+            return command, []  # even if the number of keys is invalid
         raise
     if not found:
         raise CommandError("The command has no key arguments")
@@ -293,7 +293,7 @@ def _keys(argv: list[bytes]) -> tuple[Command, list[tuple[bytes, KeySpec]]]:
 
 
 def help_of(container: Command) -> list[Simple]:
-    """Return the reply to a container's HELP, such as CLIENT HELP."""
+    """Return the reply to a container command's HELP, such as CLIENT HELP."""
     lines = [f"{container.name} <subcommand> [<arg> [value] [opt] ...]. Subcommands are:"]
     if container.bare:
         lines += ["(no subcommand)", f"    {container.summary}"]
@@ -337,4 +337,4 @@ ANSWERS: dict[str, Callable[[Call], Any]] = {
     "LOCK.HELP": lambda _call: lock_help(),
     **{f"{name.decode()} HELP": _help for name, command in COMMANDS.items() if command.subcommands},
 }
-"""The functions that `answer` uses, by the name of the command."""
+"""The handlers for `answer`, by command name."""

@@ -1,4 +1,4 @@
-"""Finds the keys in a call of a command, and describes where they are as Redis does.
+"""Extract a command's keys, and describe their positions as Redis key specifications.
 
 Pure. The positions are derived from the declared arguments.
 """
@@ -14,14 +14,14 @@ from resplock.resp.arguments import Argument, Key, is_option, least_size, least_
 
 
 class KeySpec(msgspec.Struct, frozen=True):
-    """The positions of a command's keys, in the terms of Redis's key specifications.
+    """The positions of some of a command's keys, modeled on Redis key specifications.
 
-    keyword    search for this word from position `index` on; without it, the keys begin at `index`
-    counted    the first word found is the number of keys
-    step       the distance from one key to the next
-    many       all words from there to the end are keys, except for the last `behind` words
-    more       the number of keys after the first
-    does       what the command does with the keys, see `Key`
+    keyword  the keyword that precedes the keys, searched for from `index`; if empty, they start at `index`
+    counted  whether the keys are preceded by their number
+    step     the distance from one key to the next
+    many     whether the keys extend to the end of argv, except for the last `behind` words
+    more     the number of keys after the first
+    does     the Redis key flags; see `Key`
     """
 
     index: int
@@ -35,15 +35,15 @@ class KeySpec(msgspec.Struct, frozen=True):
 
     @property
     def last_key(self) -> int:
-        """The position of the last of `many` keys, where -1 is the last word."""
+        """The index of the last key if `many` is set, counted from the end: -1 is the last word."""
         return -1 - self.behind
 
 
 class KeyFinder:
-    """Finds the keys in the calls of one command.
+    """Extracts the keys from one command's argv.
 
-    first        the position of the first argument
-    can_repeat   options can be repeated, of which the last one counts; ours cannot
+    first: the index of the first argument.
+    can_repeat: whether an option can be repeated, with the last one winning. Generated binders reject that.
     """
 
     def __init__(self, arguments: tuple[Argument, ...], first: int, *, can_repeat: bool) -> None:
@@ -53,9 +53,9 @@ class KeyFinder:
         self._option_sizes = {each.token.encode(): least_size_given(each) for each in options}
 
     def find(self, argv: list[bytes]) -> list[tuple[bytes, KeySpec]]:
-        """Return the keys in `argv`, whose number of words must be valid, each with what found it.
+        """Return each key in `argv`, which must match the arity, with the specification that matched it.
 
-        Raises CommandError with the text of COMMAND GETKEYS.
+        Raises CommandError with the message of COMMAND GETKEYS.
         """
         found: list[tuple[bytes, KeySpec]] = []
         for spec in self.specs:
@@ -78,7 +78,7 @@ class KeyFinder:
         return found
 
     def _option_at(self, spec: KeySpec, argv: list[bytes]) -> int | None:
-        """Return the position of the word before these keys; None if it is not there."""
+        """Return the index of the specification's keyword in `argv`, or None if it is absent."""
         found, at = None, spec.index
         while at < len(argv):
             word = argv[at].upper()
@@ -91,7 +91,7 @@ class KeyFinder:
 
 
 def _joined(specs: Iterator[KeySpec]) -> tuple[KeySpec, ...]:
-    """Return the specifications, with one for keys that follow each other."""
+    """Merge the specifications of adjacent single keys."""
     found: list[KeySpec] = []
     for spec in specs:
         if found and spec == KeySpec(found[-1].index + found[-1].more + 1):
@@ -102,7 +102,7 @@ def _joined(specs: Iterator[KeySpec]) -> tuple[KeySpec, ...]:
 
 
 def _key_specs(arguments: tuple[Argument, ...], index: int) -> Iterator[KeySpec]:
-    """Yield the key specifications of arguments, of which the first is at position `index`."""
+    """Yield the key specifications of `arguments`, the first of which is at `index` in argv."""
     for number, argument in enumerate(arguments, 1):
         group = (argument, *argument.parts)
         keys = [part for part in group if isinstance(part, Key)]

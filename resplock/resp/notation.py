@@ -1,37 +1,37 @@
-"""Reads the text that declares a command, which is written like a page of Redis's manual.
+"""Parse a command's page: the text of its declaration, written in the style of the Redis manual.
 
     LPOS key element [RANK rank] [COUNT num-matches]
     Returns the index of matching items in a list.
 
-    Further paragraphs are for the reference page.
-    * RANK (default 1): Begin with this match: 1 is the first one, -1 the last one.
-    * COUNT (default one match): Return up to so many indexes; all with 0.
+    Later paragraphs appear only in the command reference.
+    * RANK (default 1): The match to start from: 1 is the first, and -1 is the last.
+    * COUNT (default one match): The maximum number of indexes, or 0 for all.
     -> integer: The index of the match.
     -> array: With COUNT, the indexes.
     O(N) where N is the length of the list
     Tips: nondeterministic_output
 
-Pure. The first line is the syntax, see `syntax_reader.py`; it goes on in lines that begin with a bracket. The
-complexity is O(1) if nothing is said. The tips are Redis's own, for cluster clients.
+Pure. The first line is the syntax (see `syntax_reader.py`), which continues on lines that start with `[` or
+`<`. The complexity defaults to O(1). The tips are Redis command tips for cluster clients.
 
-**A star** explains a part of the syntax. It begins with that part:
+**A `*` line** describes an argument. It starts with the argument's label:
 
     key              a value
     key ...          a repeated value
     TTL              an option
-    LIMIT count      a value inside an option, if `count` means something else in other places
-    NX | XX          a choice, by the words that its alternatives begin with
+    LIMIT count      a value inside an option, if `count` has another meaning elsewhere
+    NX | XX          a choice, labeled by the first word of each alternative
     field value ...  values that are repeated together
 
-Behind it may stand `as condition`, the name in COMMAND DOCS if that is not the word itself, and
-`(default always)`.
+The label may be followed by `as NAME`, which overrides the argument's name in COMMAND DOCS, and then by
+`(default TEXT)`.
 
-**An arrow** precedes a reply: its type, which is one of RespType, and when it is given. If a command has two
-replies of one type, each has a name: `-> integer unblocked: ...`. Below a map are its fields:
-`- leader (bulk string or nil): ...`. One that may be missing is `(map, optional)`.
+**A `->` line** describes a reply: its `RespType`, and when it is sent. Two replies of the same type need
+names: `-> integer unblocked: ...`. A map's fields follow on lines such as `- leader (bulk string or nil):
+...`, and a field that may be absent is marked as in `(map, optional)`.
 
-The text is for people, and reads best as they know it. What the program must know, such as operations, ranges
-and flags, is declared in Python, where mypy and editors follow the names; see `command.py`.
+The page uses a format that readers already know. Operations, ranges and flags are declared in Python instead,
+where mypy and editors can follow the names; see `command.py`.
 """
 
 from __future__ import annotations
@@ -48,8 +48,9 @@ from resplock.resp.arguments import Argument, Count
 from resplock.resp.shapes import Field, Reply, RespType
 
 Types: TypeAlias = Mapping[str, Argument | Count]
-"""The types of values, by the words that a star would explain: arguments without what the text says of them.
-All other values are a Text. A Count is the number in front of a list."""
+"""Argument types, by the labels that `*` lines use. The page supplies the remaining fields of each argument.
+An unlisted value is a `Text`, and a `Count` is the length that precedes a list.
+"""
 _NOTHING: Types = MappingProxyType({})
 
 _KINDS = "|".join(RespType)
@@ -64,7 +65,7 @@ _BEGINNINGS = ("* ", "-> ", "- ", _TIPS, *_COMPLEXITY)
 
 
 class Explained(NamedTuple):
-    """What a line with a star says."""
+    """The content of a `*` line: an argument's name override, documented default and description."""
 
     name: str = ""
     absent: str = ""
@@ -72,29 +73,29 @@ class Explained(NamedTuple):
 
 
 class Glossary:
-    """What the words of several commands mean: lines with a star, and types."""
+    """Argument descriptions (`*` lines) and types that several commands share."""
 
     def __init__(self, text: str = "", types: Types = _NOTHING) -> None:
         self._text = text
         self.types = types
 
     def extended(self, text: str, types: Types = _NOTHING) -> Glossary:
-        """Return a glossary with more words, or with other meanings of these."""
+        """Return a copy of the glossary with additional or overriding entries."""
         return Glossary(f"{self._text}\n{text}", {**self.types, **types})
 
     @cached_property
     def explained(self) -> dict[str, Explained]:
-        """The lines with a star, by what they explain."""
+        """The parsed `*` lines, by label."""
         found = [_parts(_EXPLAINED, block, "a glossary") for block in _blocks(self._text)]
         return {what: Explained(*said) for what, *said in found}
 
 
 class Page:
-    """The text of one command, in its parts."""
+    """A command's parsed page."""
 
     def __init__(self, text: str) -> None:
         syntax = _SYNTAX.match(text)
-        assert syntax is not None  # any text has a first line
+        assert syntax is not None  # the pattern matches any text
         self.syntax = " ".join(syntax[0].split())
         self.complexity = "O(1)"
         self.tips: tuple[str, ...] = ()
@@ -123,7 +124,8 @@ class Page:
 
 
 def name_in(text: str) -> str:
-    """Return the name of the command: the words in capitals at the beginning."""
+    """Return the command name: the leading upper-case words of `text`. Raises ValueError if there are
+    none."""
     found = _NAME.match(text)
     if found is None:
         raise ValueError(f"{text[:60]!r} does not begin with the name of a command")
@@ -131,7 +133,7 @@ def name_in(text: str) -> str:
 
 
 def _blocks(text: str) -> Iterator[str]:
-    """Yield each paragraph, sentence, reply and so on in one line."""
+    """Split the text into paragraphs and marked entries (`*`, `->` and so on), each joined into one line."""
     block: list[str] = []
     for line in map(str.strip, text.splitlines()):
         if block and (not line or line.startswith(_BEGINNINGS)):
@@ -144,7 +146,7 @@ def _blocks(text: str) -> Iterator[str]:
 
 
 def _parts(pattern: re.Pattern[str], block: str, place: str) -> tuple[str, ...]:
-    """Return the parts of a line with a star, an arrow or a dash. Raises ValueError."""
+    """Return the regex groups of a `*`, `->` or `-` line. Raises ValueError if it is malformed."""
     found = pattern.fullmatch(block)
     if found is None:
         raise ValueError(f"{place}: cannot read {block!r}, see {__name__}")

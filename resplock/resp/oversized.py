@@ -1,9 +1,9 @@
-"""The stand-in for a command that exceeds the limits on the number or length of arguments.
+"""The placeholder for a command that exceeds the limits on argument count or size.
 
-Pure. It has a module of its own because the parser is compiled with mypyc, which cannot
-compile a subclass of list.
+Pure. This is a separate module because the parser is compiled with mypyc, which cannot compile a subclass of
+list.
 """
 
 
 class Oversized(list[bytes]):
-    """A command whose bytes were read to the end and discarded. Its only item is the reason."""
+    """A command that was read to its end and discarded. Its only item is the error message."""

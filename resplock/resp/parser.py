@@ -1,37 +1,37 @@
-r"""The parser of RESP requests: it turns a client's bytes into commands, in bounded memory and time.
+r"""Parse a client's bytes into RESP commands, in bounded memory and time.
 
-Pure. It accepts what Redis accepts from clients: arrays of bulk strings, and inline commands.
-The exact scanner (`Parser._scan`) is the definition, and `take_canonical` is a shortcut for
-the encoding that clients really use.
+Pure. Like Redis, the parser accepts arrays of bulk strings and inline commands. The exact scanner
+(`Parser._scan`) defines the behavior, and `take_canonical` is a fast path for the canonical encoding that
+real clients use.
 
 Invariants:
 
-- The commands and the error do not depend on how the bytes are divided among `feed` calls. So the
-  position of each decision depends on the stream alone, and not on which further bytes have arrived.
-- No byte of an incomplete command is scanned twice: `_need` is the number of bytes that must have arrived
-  before another attempt is useful.
-- The parser holds at most one incomplete command, and the bytes that were fed and not yet processed. The
-  bytes of a command that exceeds the limits in `resplock.limits` are counted and discarded as they
-  arrive, and an `Oversized` takes the command's place.
+- The commands and any error do not depend on how the bytes are split across `feed` calls. Each decision is
+  made at a position that depends only on the stream, not on how many later bytes have arrived.
+- No byte of an incomplete command is scanned twice: `_need` is the number of bytes that must be available
+  before another attempt can make progress.
+- The parser buffers at most one incomplete command, plus bytes that were fed but not yet processed. A command
+  that exceeds the limits in `resplock.limits` is counted and discarded as it arrives, and is replaced by an
+  `Oversized`.
 
-Why the shortcut is exact: `b"\r\n".join` is the inverse of `data.split(b"\r\n")`. So if the parts that
-`split` returns are `*n`, `$length`, argument, `$length`, argument, and so on, if each length is canonical
-and equals that of the argument after it, and if one more part follows (so that the last argument ended
-with CRLF), then the bytes ARE the canonical encoding of those arguments, and the exact scanner would read
-the same ones and stop at the same position. Everything else is left to the exact scanner: a header of
-another type or spelling (`*03`, `$+4`, `>3`, `:1`, `$-1`, an inline command, a blank line) is in none of
-the tables, a bulk string without its CRLF (`$4`, `PINGXX`) has the wrong length, and an argument that
-contains CRLF shifts the parts. This is also why hiredis is not used: for requests, `split` with this
-check is two to three times as fast as its Reader, which would also have to be guarded against headers
-that make it allocate memory.
+Why the fast path is correct: `b"\r\n".join` is the inverse of `data.split(b"\r\n")`. Suppose that `split`
+returns `*n`, `$length`, argument, `$length`, argument and so on, that each length is canonical and matches
+its argument, and that one more part follows (so the last argument ended with CRLF). Then the bytes are the
+canonical encoding of those arguments, and the exact scanner would read the same arguments and stop at the
+same position. Everything else falls back to the exact scanner: a header of another type or spelling (`*03`,
+`$+4`, `>3`, `:1`, `$-1`, an inline command, a blank line) is in none of the lookup tables, a bulk string
+without its CRLF (`$4`, `PINGXX`) has the wrong length, and an argument that contains CRLF shifts the parts.
+
+hiredis is not used: for requests, `split` with this check is two to three times as fast as its Reader, which
+would also need protection against headers that make it allocate memory.
 
 The parser is intentionally stricter than Redis 7 in these cases:
 
-- CRLF must follow the count, each length and each bulk string. Redis skips two bytes without checking
-  them, so a proxy and the server can disagree about where a command begins.
-- The limits before authentication also apply to inline commands.
+- CRLF must follow the count, each length and each bulk string. Redis skips two bytes without checking them,
+  so a proxy and the server can disagree about where a command starts.
+- The limits for unauthenticated clients also apply to inline commands.
 - A NUL byte in an inline command is an error. Redis never finds the end of such a line, and hangs.
-- HTTP requests and the first byte of a TLS handshake get an error that says so.
+- HTTP requests and TLS handshakes get a specific error message.
 """
 
 import re
@@ -58,49 +58,49 @@ ARRAY, BULK, TLS_HANDSHAKE = b"*$\x16"
 INLINE_BYTES_UNAUTHENTICATED_MAX = (
     ARGUMENTS_UNAUTHENTICATED_MAX * ARGUMENT_BYTES_UNAUTHENTICATED_MAX
 )
-"""The longest inline command before authentication, roughly what the limits on arrays allow."""
+"""The maximum size of an inline command before authentication; roughly the limit for arrays."""
 
 TOO_MANY = "a command may have {most} arguments at most, its name included, and this one has {sent}"
 TOO_LONG = "an argument may have {most} bytes at most, and this command has one of {sent}"
 TOO_LARGE = "a command may have {most} bytes at most, and this one has {sent}"
 
-# --- tables, so that the headers of ordinary commands never need parsing --------------------------
+# --- lookup tables, so that the headers of ordinary commands need no parsing ---------------------
 
 TABLED_BYTES_MAX = 1024
 """The longest argument whose header is in the tables. Arguments up to this length are always allowed."""
 COUNTS = {b"*%d" % count: count for count in range(1, ARGUMENTS_MAX + 1)}
 """The number of arguments, by canonical array header."""
 SPANS = {b"*%d" % count: 1 + 2 * count for count in range(1, ARGUMENTS_MAX + 1)}
-"""The number of lines in an array whose arguments are single lines, by canonical header."""
+"""The number of lines in an array whose arguments contain no CRLF, by canonical array header."""
 LENGTHS = {b"$%d" % length: length for length in range(TABLED_BYTES_MAX + 1)}
 """The length of a bulk string, by canonical header."""
 length_header = [b"$%d" % length for length in range(TABLED_BYTES_MAX + 1)].__getitem__
-"""Return the canonical header of a bulk string of this length. Raises IndexError over TABLED_BYTES_MAX."""
+"""Return the canonical bulk string header for a length. Raises IndexError above TABLED_BYTES_MAX."""
 
 assert TABLED_BYTES_MAX <= ARGUMENT_BYTES_UNAUTHENTICATED_MAX <= ARGUMENT_BYTES_MAX
 assert INLINE_BYTES_MAX <= ARGUMENT_BYTES_MAX <= COMMAND_BYTES_MAX
 
 LONE_SPLITS_MAX = 2 * 9 + 1
-"""The most splits in `Parser.lone`. Data with more lines is rarely a single command, and on a pipelined
-connection every chunk would be split twice."""
+"""The maximum number of splits in `Parser.lone`. Data with more lines is rarely a single command, and without
+a limit every chunk of a pipelined connection would be split twice.
+"""
 WINDOW_BYTES = 64 * 1024
-"""The number of bytes that are split at once for `take_canonical`."""
+"""The maximum number of bytes to split for one `take_canonical` call."""
 assert WINDOW_BYTES <= COMMAND_BYTES_MAX
 
 # --- patterns ------------------------------------------------------------------------------------
 
 integer = re.compile(rb"0|-?[1-9][0-9]{0,18}").fullmatch
-"""A decimal integer as Redis's string2ll accepts it: no plus sign, leading zero or minus zero."""
+"""Match a decimal integer as Redis's string2ll does: no plus sign, leading zero or negative zero."""
 
 ignored_run = re.compile(rb"(?:[ \t\r\x0b\x0c]{0,64}\n|\*(?:0|-[1-9])\r\n){1,256}").match
-"""A run of blank lines and empty arrays, matched together so that a flood of them is not parsed
-one by one."""
+"""Match a run of blank lines and empty arrays, so that a flood of them is not parsed one by one."""
 
 foreign_request = re.compile(
     rb"(?i)\s*(?:HOST:|POST(?:\s|$)"
     rb"|(?:GET|HEAD|PUT|DELETE|OPTIONS|PATCH|CONNECT|TRACE|PRI)\s+\S+\s+HTTP/)"
 ).match
-"""A line of an HTTP request, which a browser can be tricked into sending. `GET key` does not match."""
+"""Match a line of an HTTP request, which a browser can be tricked into sending, but not `GET key`."""
 
 inline_argument = re.compile(
     rb"[ \t\n\r\x0b\x0c]*(?![ \t\n\r\x0b\x0c])"
@@ -110,10 +110,11 @@ inline_argument = re.compile(
     rb"|(?=[ \t\n\r]|\Z))",
     re.DOTALL,
 ).match
-"""One argument of an inline command: an unquoted part, then at most one quoted part, which ends it.
+"""Match one argument of an inline command: an unquoted part, then at most one final quoted part.
 
-It takes linear time, because no byte can match two of its parts. (Possessive quantifiers would express
-that, but Python 3.11.2 matches them incorrectly.)"""
+Matching takes linear time, because no byte can match two parts of the pattern. (Possessive quantifiers would
+make that explicit, but Python 3.11.2 matches them incorrectly.)
+"""
 
 replace_escapes = re.compile(rb"\\(?:x([0-9a-fA-F]{2})|(.))", re.DOTALL).sub
 ESCAPES = {b"n": b"\n", b"r": b"\r", b"t": b"\t", b"b": b"\b", b"a": b"\a"}
@@ -123,8 +124,8 @@ ESCAPES = {b"n": b"\n", b"r": b"\r", b"t": b"\t", b"b": b"\b", b"a": b"\a"}
 class Parser:
     """The parser of one connection. `feed` takes bytes, and `commands` returns complete commands.
 
-    The caller must stop reading from the socket when `buffered` exceeds its limit, and close a connection
-    that stays `partial` for too long.
+    The caller must stop reading from the socket when `buffered` exceeds the caller's limit, and must close a
+    connection that stays `partial` for too long.
     """
 
     __slots__ = (
@@ -151,23 +152,23 @@ class Parser:
         """Whether `commands` stopped at its limit or before an error, and must be called again."""
         self._data = b""
         self._position = 0
-        """The position in `_data` up to which all bytes have been processed."""
+        """The offset in `_data` of the first unprocessed byte."""
         self._more = bytearray()
-        """The bytes that follow `_data`, fed before all of it was processed."""
+        """The bytes that follow `_data`, fed before `_data` was fully processed."""
         self._need = 0
-        """The number of bytes needed from `_position` on to make progress; 0 between two commands."""
+        """The number of bytes from `_position` that are needed to make progress; 0 between commands."""
         self._searched = -1
-        """The number of bytes of `_more` known to have no LF; -1 unless an inline command is incomplete."""
+        """The length of the prefix of `_more` that has no LF; -1 unless an inline command is incomplete."""
         self._begun = 0
-        """The position in `_data` of the incomplete array; negative if its first bytes were dropped."""
+        """The offset in `_data` of the incomplete array; negative if its first bytes were dropped."""
         self._arguments: list[bytes] = []
         """The complete arguments of the incomplete array."""
         self._left = 0
         """The number of arguments missing from the incomplete array; 0 if there is none."""
         self._room = 0
-        """The number of bytes that the missing arguments can have in all."""
+        """The remaining byte budget for the arguments of the incomplete array."""
         self._refusal = ""
-        """The reason for skipping the incomplete array, with a place for its length, or empty."""
+        """The error message template if the incomplete array is being skipped; otherwise empty."""
         self._passing = 0
         """The number of bytes left to skip in a bulk string, including its CRLF."""
         self._error: str | None = None
@@ -175,7 +176,7 @@ class Parser:
 
     @property
     def authenticated(self) -> bool:
-        """Whether the limits for authenticated clients apply. It can be changed between two commands."""
+        """Whether the limits for authenticated clients apply. May be changed between commands."""
         return self._authenticated
 
     @authenticated.setter
@@ -185,8 +186,8 @@ class Parser:
         self._set_direct()
 
     def _set_direct(self) -> None:
-        # `_direct`: `_data` holds all the bytes and begins with a command, and the limits for authenticated
-        # clients apply. So `commands` can try the shortcut, and `feed` can replace an empty `_data`.
+        # `_direct` means that `_data` holds all buffered bytes and starts at a command, and that the client
+        # is authenticated. `commands` can then try the fast path, and `feed` can replace an empty `_data`.
         self._direct = (
             self._authenticated
             and not (self._need or self._left or self._position or self._more)
@@ -195,24 +196,22 @@ class Parser:
 
     @property
     def buffered(self) -> int:
-        """The number of bytes that were fed and belong to commands not returned yet."""
+        """The number of bytes that were fed for commands that have not been returned yet."""
         begun = self._begun if self._left else self._position
         return len(self._data) - begun + len(self._more)
 
     @property
     def partial(self) -> bool:
-        """Whether the last `commands` call ended inside a command, so that more bytes are needed."""
+        """Whether the last `commands` call stopped in the middle of a command."""
         return self._need > 0
 
     @property
     def idle(self) -> bool:
-        """Whether no bytes are waiting and the limits for authenticated clients apply, so that
-        shortcuts can be tried on a chunk.
-        """
+        """Whether the buffer is empty and the client is authenticated, so fast paths may be used."""
         return self._direct and not self._data
 
     def feed(self, data: bytes) -> None:
-        """Add bytes from the socket, without parsing them yet. After an error they are ignored."""
+        """Buffer bytes from the socket without parsing them. After a protocol error, they are ignored."""
         if self._direct and not self._data:
             self._data = data
         elif self._error is None:
@@ -220,11 +219,10 @@ class Parser:
             self._direct = False
 
     def lone(self, data: bytes) -> list[bytes] | None:
-        """Return the arguments if `data` is exactly one command in canonical encoding and no
-        bytes are waiting.
+        """Return the arguments if `data` is exactly one canonically encoded command and the parser is idle.
 
-        This is the usual case on a connection without pipelining, and takes half as long as `feed` and
-        `commands`. None means only that the shortcut does not apply: `feed` the data then.
+        This is the usual case without pipelining, and is twice as fast as `feed` plus `commands`. None means
+        only that this fast path does not apply, and that the caller must `feed` the data.
         """
         if not self._direct or self._data:
             return None
@@ -236,14 +234,14 @@ class Parser:
             if list(map(length_header, map(len, arguments))) == parts[1:-1:2]:
                 return arguments
         except IndexError:
-            pass  # an argument longer than the table
+            pass  # an argument is longer than TABLED_BYTES_MAX
         return None
 
     def commands(self, limit: int = PIPELINE_DEPTH_MAX) -> list[list[bytes]]:
-        """Return up to `limit` (at least 1) complete commands, in order.
+        """Return up to `limit` (at least 1) complete commands, in order, each a nonempty argv list.
 
-        Each is a list of at least one argument. Raises ProtocolError if the bytes are invalid, and on
-        every later call. The commands before the error are returned first (see `again`).
+        Raises ProtocolError for invalid input, and again on every later call. The commands that precede the
+        error are returned first (see `again`).
         """
         found: list[list[bytes]] = []
         canonical = self._authenticated
@@ -261,8 +259,8 @@ class Parser:
         try:
             self._scan(found, limit, canonical)
         except ProtocolError as error:
-            # The next call checks these bytes again, because the limits are wider if one of the commands is
-            # an AUTH.
+            # The next call rescans these bytes, because an AUTH among the commands in `found` may raise the
+            # limits.
             self.again = True
             if not found:
                 self._die(str(error))
@@ -280,10 +278,10 @@ class Parser:
     # --- the exact scanner ---------------------------------------------------------------------
 
     def _scan(self, found: list[list[bytes]], limit: int, canonical: bool) -> None:
-        """Append commands to `found` until it has `limit` of them or more bytes are needed.
+        """Append commands to `found` until it has `limit` commands or more bytes are needed.
 
-        canonical: whether to try `take_canonical`. It is tried once for the same bytes, or again while
-        there is a further window.
+        canonical: whether to try `take_canonical`. It is tried only once on the same bytes, and again for
+        each later window.
         """
         if self._need:
             if not self._enough():
@@ -313,8 +311,8 @@ class Parser:
         self.again = not self._need and bool(self._data or self._more)
 
     def _take_window(self, found: list[list[bytes]], limit: int) -> bool:
-        """Try `take_canonical` on a window, small for a small `limit`. Return whether to try it
-        on the next one.
+        """Try `take_canonical` on the next window of bytes, which is smaller for a small `limit`. Return
+        whether to try the following window too.
         """
         begin = self._position
         window = self._data[begin : begin + min(WINDOW_BYTES, 512 * (limit - len(found)))]
@@ -322,7 +320,7 @@ class Parser:
         return self._position > begin and len(self._data) - begin > WINDOW_BYTES
 
     def _enough(self) -> bool:
-        """Return whether the bytes that were missing have arrived."""
+        """Return whether enough bytes have arrived to resume scanning."""
         have = len(self._data) - self._position + len(self._more)
         if self._searched < 0 or have > self._inline_bytes_max:
             return have >= self._need
@@ -342,7 +340,7 @@ class Parser:
         self._searched = -1
 
     def _read_count(self) -> None:
-        """Read `*N`, which begins an array, or skip an empty one."""
+        """Read the array header `*N`, or skip an empty array."""
         data, begin = self._data, self._position
         end = data.find(CRLF, begin, begin + HEADER_BYTES_MAX)
         if end < 0:
@@ -369,7 +367,7 @@ class Parser:
             self._position = ignored.end()
 
     def _read_bulks(self) -> None:
-        """Read `$length`, argument, and so on, until the array is complete or bytes are missing."""
+        """Read bulk strings until the array is complete or more bytes are needed."""
         data, position = self._data, self._position
         append, left, room = self._arguments.append, self._left, self._room
         try:
@@ -401,9 +399,7 @@ class Parser:
             self._position, self._left, self._room = position, left, room
 
     def _pass_over(self) -> None:
-        """Read the rest of an array without keeping it. When it is complete, an `Oversized`
-        takes its place.
-        """
+        """Discard the rest of an oversized array, and replace it with an `Oversized` once it is complete."""
         data, position = self._data, self._position
         left, room, passing = self._left, self._room, self._passing
         self._arguments = []
@@ -441,7 +437,7 @@ class Parser:
             self._refusal = ""
 
     def _read_length(self, data: bytes, begin: int, end: int) -> int | None:
-        """Return the length in a header that is not in the tables, or None if the header is incomplete."""
+        """Parse a bulk string header that is not in the tables. Return None if it is incomplete."""
         if begin < len(data) and data[begin] != BULK:
             raise ProtocolError(f"Protocol error: expected '$', got '{printable(data[begin])}'")
         if end < 0:
@@ -470,7 +466,7 @@ class Parser:
             self._need = len(data) - begin + 1
             self._searched = 0
             return
-        line = data[begin:end]  # a CR at the end counts as a blank
+        line = data[begin:end]  # a trailing CR counts as whitespace
         if foreign_request(line):
             raise ProtocolError("Protocol error: this port speaks RESP, not HTTP")
         if b"\0" in line:
@@ -490,10 +486,10 @@ class Parser:
 
 
 def take_canonical(parts: list[bytes], found: list[list[bytes]], limit: int) -> int:
-    """Append commands in canonical encoding to `found` until it has `limit` of them.
+    """Append canonically encoded commands to `found` until it has `limit` commands.
 
-    parts: bytes that begin with a command, split at each CRLF. Return the number of bytes left over,
-    which is all of them if one argument contains CRLF or is longer than the tables allow.
+    `parts` is the input, starting at a command and split at each CRLF. Return the number of unconsumed bytes.
+    Nothing is consumed if any argument contains CRLF or is longer than TABLED_BYTES_MAX.
     """
     last = len(parts) - 1
     before = len(found)
@@ -517,11 +513,11 @@ def take_canonical(parts: list[bytes], found: list[list[bytes]], limit: int) -> 
 
 
 def split_inline(line: bytes) -> list[bytes]:
-    r"""Split an inline command into arguments as sdssplitargs of Redis does. Return [] if it is blank.
+    r"""Split an inline command into arguments like Redis's sdssplitargs. Return [] for a blank line.
 
-    Blanks separate arguments. In double quotes, \n, \r, \t, \b, \a and \xHH are escapes, and any other
+    Whitespace separates arguments. In double quotes, \n, \r, \t, \b, \a and \xHH are escapes, and any other
     escaped byte stands for itself. In single quotes, only \' is an escape, even after another backslash.
-    Raises ProtocolError if a quote is not closed, or not followed by a blank.
+    Raises ProtocolError if a quote is unclosed or the closing quote is not followed by whitespace.
     """
     if not (b'"' in line or b"'" in line or b"\x0b" in line or b"\x0c" in line):
         return line.split()
@@ -543,16 +539,14 @@ def split_inline(line: bytes) -> list[bytes]:
 
 
 def unescaped(match: re.Match[bytes]) -> bytes:
-    """Return the byte that an escape in double quotes stands for."""
+    """Decode one escape sequence of a double-quoted argument."""
     if match[1] is not None:
         return bytes.fromhex(match[1].decode())
     return ESCAPES.get(match[2], match[2])
 
 
 def parse_integer(text: bytes) -> int | None:
-    """Parse a signed 64-bit integer in canonical decimal form, as string2ll of Redis does.
-    Return None if it is invalid.
-    """
+    """Parse a canonical signed 64-bit integer like Redis's string2ll. Return None if it is invalid."""
     if integer(text) is None:
         return None
     value = int(text)
@@ -560,5 +554,5 @@ def parse_integer(text: bytes) -> int | None:
 
 
 def printable(byte: int) -> str:
-    """Return a client's byte as an error text can show it."""
+    """Format a byte for an error message, escaping it unless it is printable ASCII."""
     return chr(byte) if 0x20 <= byte < 0x7F else f"\\x{byte:02x}"

@@ -1,12 +1,12 @@
-"""Quoting of a client's bytes in messages.
+"""Quote and escape client-supplied bytes for messages.
 
-Pure. In errors the text is always short. It is also printable, except in Redis's own errors.
+Pure. In errors, quoted text is always truncated. It is also escaped, except in Redis-compatible errors.
 """
 
 from typing import Final
 
 QUOTED_BYTES_MAX: Final = 128
-"""The number of an argument's bytes that an error shows, as in Redis."""
+"""The maximum number of bytes of an argument that an error shows, as in Redis."""
 
 _ESCAPES: Final[dict[int, str]] = {
     byte: f"\\x{byte:02x}" for byte in range(256) if not 0x20 <= byte < 0x7F
@@ -22,31 +22,31 @@ _DOUBLE_QUOTED: Final[dict[int, str]] = {
 
 
 def printable(raw: bytes, most: int = QUOTED_BYTES_MAX) -> str:
-    """Return the first `most` bytes, escaping those that are not printable ASCII as Redis does."""
+    """Return the first `most` bytes, with everything but printable ASCII escaped as in Redis."""
     return raw[:most].decode("latin-1").translate(_ESCAPES)
 
 
 def verbatim(raw: bytes, most: int = QUOTED_BYTES_MAX) -> str:
-    """Return the first `most` bytes unescaped, up to a NUL, as Redis's errors show them.
+    """Return the first `most` bytes, unescaped and cut at the first NUL, as Redis errors show them.
 
-    Bytes that are not UTF-8 become surrogates, which `replies.encode_failure` turns back into
-    those bytes.
+    Invalid UTF-8 is decoded to surrogates, which `replies.encode_failure` converts back to the original
+    bytes.
     """
     return raw[:most].partition(b"\0")[0].decode("utf-8", "surrogateescape")
 
 
 def escape(raw: bytes) -> str:
-    """Return all bytes, escaped as Redis does between double quotes."""
+    """Escape all of `raw` as Redis does inside double quotes."""
     return raw.decode("latin-1").translate(_DOUBLE_QUOTED)
 
 
 def quote(raw: bytes, most: int = QUOTED_BYTES_MAX) -> str:
-    """Return `raw` in single quotes, followed by dots if it is longer than `most` bytes."""
+    """Return `raw` escaped and in single quotes, followed by `...` if it was truncated to `most` bytes."""
     return f"'{printable(raw, most)}'" + ("..." if len(raw) > most else "")
 
 
 def readable(value: bytes) -> str:
-    """Return the text of the bytes. What cannot be seen, or would reorder the line, becomes an escape."""
+    """Decode UTF-8 for display, escaping invalid bytes and invisible or text-reordering characters."""
     text = value.decode(errors="backslashreplace")
     if text.isprintable():
         return text

@@ -1,7 +1,4 @@
-"""Commands without their secrets, as MONITOR, SLOWLOG and the log show them.
-
-Pure.
-"""
+"""Remove secrets from commands before they appear in MONITOR, SLOWLOG or the server log. Pure."""
 
 from __future__ import annotations
 
@@ -13,7 +10,7 @@ REDACTED: Final = b"(redacted)"
 
 
 def redacted(command: Command, argv: list[bytes]) -> list[bytes]:
-    """Return the words of a call with its passwords, and the user names beside them, replaced."""
+    """Return a copy of `argv` with passwords, and the user names of AUTH and HELLO, redacted."""
     shown = list(argv)
     match command.name:
         case "AUTH":

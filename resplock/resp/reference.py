@@ -1,12 +1,11 @@
-"""Write the reference page, docs/reference.md, from the command table.
+"""Generate the command reference, docs/reference.md, from the command table.
 
-    python -m resplock.resp.reference                            to the standard output
-    python -m resplock.resp.reference docs/reference.md          to that file
-    python -m resplock.resp.reference --check docs/reference.md  exit with status 1 if the file is out of
-                                                                 date
+    python -m resplock.resp.reference                            write to stdout
+    python -m resplock.resp.reference docs/reference.md          write to the file
+    python -m resplock.resp.reference --check docs/reference.md  exit with status 1 if the file is stale
 
-Pure, apart from `main`. No part of the page is written by hand, and its order is that of the table, so
-the page changes only with the table.
+Pure, except for `main`. The whole file is generated, in the order of the command table, so the output is
+deterministic.
 """
 
 import sys
@@ -40,7 +39,8 @@ DEFAULT_PATH = Path("docs/reference.md")
 
 _FIRST = "0.1.0"
 _SHARED_FIELDS_MIN = 3
-"""A reply refers to an earlier one instead of repeating its fields if there are at least this many."""
+"""The minimum number of identical fields for which a reply links to an earlier one instead of repeating
+them."""
 
 _TITLES = {
     Group.LOCK: ("Locks", "The lock table, the same on every node."),
@@ -85,7 +85,7 @@ _TITLES = {
 }
 
 _ROUTES = {Route.LOCAL: "local", Route.LOG: "log", Route.READ: "read"}
-"""The word for each route in the last line of a command."""
+"""The label of each route in the last line of a command's section."""
 
 _PREFACE = f"""
 Every command, with its arguments, replies and errors. This page is generated from the command table
@@ -111,7 +111,7 @@ answer ERR, and NOAUTH if the server has a password. The first word stands for:
 
 
 def page() -> str:
-    """Return the whole page."""
+    """Return the complete reference as Markdown."""
     return "\n".join(_lines()).rstrip() + "\n"
 
 
@@ -151,7 +151,7 @@ def _in(group: Group) -> list[Command]:
 
 
 def _is_help(command: Command) -> bool:
-    """Return whether this is the HELP of a container, which the container's section mentions."""
+    """Return whether this is a HELP subcommand, which gets no section of its own."""
     return command.name.endswith(" HELP")
 
 
@@ -169,8 +169,8 @@ def anchor(heading: str) -> str:
 
 
 def _command(command: Command, described: dict[tuple[Field, ...], str]) -> Iterator[str]:
-    """Yield the section of a command. described: the replies that earlier sections described, by
-    their fields.
+    """Yield the lines of a command's section. `described` maps the fields of replies in earlier sections to
+    links to those replies.
     """
     yield from ("", f"### {command.name}", "")
     if command.subcommands and not command.bare:
@@ -188,7 +188,7 @@ def _command(command: Command, described: dict[tuple[Field, ...], str]) -> Itera
 
 
 def _facts(command: Command) -> str:
-    """Return one line with the route, the complexity and the errors of a command."""
+    """Return a section's last line: the route, complexity, ACL categories, release and errors."""
     implied = ("ERR", "NOAUTH", *ERRORS_BY_ROUTE[command.route])
     errors = ", ".join(code for code in command.all_errors if code not in implied)
     categories = " ".join(f"@{category}" for category in command.acl_categories)
@@ -199,7 +199,7 @@ def _facts(command: Command) -> str:
 
 
 def _wrapped_syntax(command: Command) -> list[str]:
-    """Return the syntax in lines, without breaking an argument unless it is longer than a line."""
+    """Wrap the syntax line between arguments."""
     lines = [command.name]
     for argument in command.arguments:
         part = syntax(argument)
@@ -224,11 +224,11 @@ def _arguments(command: Command) -> Iterator[str]:
 
 
 _A_KEY = ("`key`", "The lock.", f"1 to {limits.KEY_BYTES_MAX} bytes", "")
-"""The row of a key, which is left out because the preface describes keys."""
+"""The table row of a plain key argument, which is omitted because the preface describes keys."""
 
 
 def _rows(command: Command, argument: Argument, prefix: str = "") -> Iterator[tuple[str, ...]]:
-    """Yield a row for the argument, and one for each argument inside it that has its own value."""
+    """Yield table rows for the argument and for each nested argument that has its own value."""
     of_words = isinstance(argument, OneOf) and argument.of_words
     if not argument.parts or argument.token or argument.summary or of_words:
         yield (
@@ -272,7 +272,7 @@ def _range(argument: Argument) -> str:
 
 
 def _default(command: Command, argument: Argument) -> str:
-    """Return the value of an argument that is not given: the declared text, or the default in `builds`."""
+    """Return the default to show: the documented text, or else the field's default in `builds`."""
     if argument.absent:
         return argument.absent
     if argument.optional and isinstance(argument, Integer) and command.builds:
@@ -374,7 +374,7 @@ def _unsupported() -> Iterator[str]:
 
 
 def _table(head: tuple[str, ...], rows: Sequence[tuple[str, ...]]) -> Iterator[str]:
-    """A Markdown table, without the columns that are empty."""
+    """Yield the lines of a Markdown table, omitting empty columns."""
     used = [place for place in range(len(head)) if any(row[place] for row in rows)]
     yield ""
     for row in (head, ("---",) * len(head), *rows):
@@ -383,7 +383,7 @@ def _table(head: tuple[str, ...], rows: Sequence[tuple[str, ...]]) -> Iterator[s
 
 
 def main(arguments: list[str]) -> int:
-    """Run the command line above, and return the exit status."""
+    """Run the command line (see the module docstring), and return the exit status."""
     check = "--check" in arguments
     paths = [Path(each) for each in arguments if each != "--check"]
     if not check:

@@ -1,23 +1,23 @@
-"""A shortcut for commands that a client repeats with only the key changed.
+"""A fast path for commands that a client repeats with only the key changed.
 
-Pure. That is what clients mostly send: `LOCK.ACQUIRE key owner TTL 30000` for one key after another,
-singly or in a pipeline. So the encoding and the operation of a command are kept, and for later ones only
-the key is extracted. Measured for parsing and binding together, a single ACQUIRE takes 0.8 instead of 1.5
-microseconds, and one of 16 in a pipeline 0.5 instead of 1.7.
+Pure. Most traffic has this form: `LOCK.ACQUIRE key owner TTL 30000` for one key after another, pipelined or
+not. The command's encoding and bound operation are cached, and later commands only need their key extracted.
+Parsing and binding a single LOCK.ACQUIRE takes 0.8 instead of 1.5 microseconds, or 0.5 instead of 1.7 per
+command in a pipeline of 16.
 
-The parser and the binders define the result. None means only that the shortcut does not apply, and that
-they must process the bytes.
+The parser and the binders define the correct result. None means only that the fast path does not apply, and
+that the bytes must take the normal path.
 
-Why the shortcut is exact: let `head` be a command's canonical encoding up to the digits of its key's
-length, and `tail` everything after the key. Then by construction
+Why the fast path is correct: let `head` be a command's canonical encoding up to the digits of its key's
+length, and `tail` everything after the key. Then, by construction,
 
     data == head + (tail + head).join(bulks) + tail
 
-for the `bulks` that `split` returns, whatever bytes they contain. If each of them is also `length CRLF
-key`, with the canonical length of just that key, then `data` IS the canonical encoding of these commands,
-and the exact scanner would read the same ones. A key that contains CRLF, or even `tail + head`, cannot
-cause a wrong result: at most the shortcut does not apply. Binders check a key independently of the other
-arguments, so once they have accepted those, they accept them with every key of a valid length.
+for the `bulks` that `split` returns, whatever bytes they contain. If each bulk also has the form `length CRLF
+key`, with the canonical length of exactly that key, then `data` is the canonical encoding of these commands,
+and the exact scanner (`Parser._scan`) would read the same commands. A key that contains CRLF, or even `tail +
+head`, can disable the fast path but cannot produce a wrong result. Binders validate the key independently of
+the other arguments, so arguments that were accepted once are valid with any key of a valid length.
 """
 
 from __future__ import annotations
@@ -33,25 +33,25 @@ from resplock.resp.parser import CRLF
 from resplock.types import DB_PREFIXES
 
 CHUNK_BYTES_MAX = 16 * 1024
-"""The longest chunk that the shortcut is tried on. It limits the cost of a search for input made to be slow,
-and the number of commands in a chunk (the shortest one with a key has 17 bytes)."""
+"""The largest chunk for the fast path. This bounds the search time on adversarial input, and the number of
+commands in a chunk (the shortest command with a key has 17 bytes).
+"""
 assert CHUNK_BYTES_MAX < 17 * PIPELINE_DEPTH_MAX
 assert CHUNK_BYTES_MAX < ARGUMENT_BYTES_MAX
 
 COMMON_BYTES_MAX = 512
-"""The longest command that is kept, not counting its key."""
+"""The size of the largest command that is cached, excluding its key."""
 COMMANDS_KEPT_MAX = 8
-"""The number of commands that are kept for one client."""
+"""The maximum number of cached commands per client."""
 PREFIX_BYTES = 16
-"""The number of leading bytes that distinguish the kept commands, which reach as far as `LOCK.A`
-and `LOCK.R`."""
+"""The length of the prefix that serves as the cache key. It is long enough to tell `LOCK.A` from `LOCK.R`."""
 
 _NONE = bytes(CHUNK_BYTES_MAX + 1)
-"""Too long for anything to start with it."""
+"""A sentinel that is too long to be a prefix of any chunk."""
 
 
 def _length_lines() -> list[bytes]:
-    """Return the line with a key's length, indexed by the length of that line and the key together."""
+    """Return a table that maps `len(line) + len(key)` to `line`, the key's length followed by CRLF."""
     by_size = [_NONE] * (CHUNK_BYTES_MAX + 1)
     for length in range(1, KEY_BYTES_MAX + 1):
         line = b"%d\r\n" % length
@@ -64,14 +64,14 @@ _LENGTH_LINES: Final = _length_lines()
 
 @final
 class RepeatedCommand:
-    """The common part of commands that differ only in their key, which is their first argument."""
+    """A template for commands that differ only in their first argument, the key."""
 
     __slots__ = ("_between", "_common", "_kind", "_tail", "head", "name")
 
     def __init__(self, arguments: list[bytes], operation: Operation) -> None:
-        """Keep one such command. `operation` is what its binder returned, whose first field is the name."""
+        """Build the template from one command and its bound `operation`, whose first field is `name`."""
         self.name = arguments[0]
-        """The command's, as it is written."""
+        """The command name, as the client spelled it."""
         self.head = b"*%d\r\n$%d\r\n%b\r\n$" % (len(arguments), len(self.name), self.name)
         bulks = [b"$%d\r\n%b\r\n" % (len(argument), argument) for argument in arguments[2:]]
         self._tail = CRLF + b"".join(bulks)
@@ -80,13 +80,13 @@ class RepeatedCommand:
         self._common = astuple(operation)[1:]
 
     def take(self, data: bytes, db: int) -> Operation | list[Operation] | None:
-        """Return the operation of `data` if it is one such command, or a list of them if it is a
-        pipeline, otherwise None.
+        """Return the operation if `data` is one matching command, a list if it is a pipeline of matching
+        commands, or else None.
         """
         head, tail = self.head, self._tail
         if not (data.startswith(head) and data.endswith(tail)):
             return None
-        # In an incomplete command they can overlap.
+        # In an incomplete command, the head and the tail can overlap.
         if not len(head) + len(tail) <= len(data) <= CHUNK_BYTES_MAX:
             return None
         kind = self._kind
@@ -104,8 +104,8 @@ class RepeatedCommand:
 
 
 def attaches(operation: Operation) -> bool:
-    """Return whether the operation ties a hold or a place to its connection, so that
-    `options.client` must name it.
+    """Return whether the operation ties a hold or a queue entry to its connection, in which case
+    `options.client` must identify the connection.
     """
     return type(operation) in _WITH_OPTIONS and _ties(cast("Acquire", operation).options)
 
@@ -118,11 +118,11 @@ _WITH_OPTIONS: Final = frozenset({Acquire, AcquireHold, AcquireAll})
 
 
 def learn(kept: dict[bytes, RepeatedCommand], arguments: list[bytes], operation: Operation) -> None:
-    """Keep the common part of a command, and of the operation that its binder returned, for later ones.
+    """Cache a command and its bound operation as a template for later commands.
 
-    kept: the kept commands by their first PREFIX_BYTES bytes. The command's first argument must be
-    a Key. A command is not kept if its operation does not begin with `name`, such as DEL of several keys,
-    or if it is tied to its connection: it can block, and then no command after it runs.
+    `kept` maps the first PREFIX_BYTES bytes of each cached command to its template. The command's first
+    argument must be a `Key`. A command is not cached if its operation does not start with `name` (such as a
+    multi-key DEL), or if it is tied to its connection: it may block, and then later commands must not run.
     """
     if sum(map(len, arguments)) - len(arguments[1]) > COMMON_BYTES_MAX:
         return

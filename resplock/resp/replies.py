@@ -1,15 +1,13 @@
-"""The encoding of replies: Python values and results as RESP2 or RESP3.
+"""Encode Python values and state machine results as RESP2 or RESP3 replies.
 
-Pure. `encode` takes Python values, for commands that the node answers itself. `encode_result`
-takes the results of operations and queries. Callers on the hot path use the tables below,
-which hold the encoders by type.
+Pure. `encode` takes Python values, for node-local commands. `encode_result` takes the results of operations
+and queries. Hot paths index the encoder tables (such as `ENCODERS`) by type directly.
 
-The encoders of maps are compiled from their declarations in `shapes.py`: one template for each protocol,
-which `%` fills with the values that an `attrgetter` reads. That is faster than joining pieces, and
-Granted, the most frequent reply, takes little more than one call into C.
+Map encoders are generated from the declarations in `shapes.py`: one template per protocol, filled by `%` with
+the values from an `attrgetter`. This is faster than joining pieces, and encoding `Granted`, the most frequent
+reply, takes little more than one call into C.
 
-The text of an error never contains CR, LF or NUL, whatever a client sent, so it cannot end
-the line early.
+Invariant: an error message never contains CR, LF or NUL, so client input cannot end the line early.
 
 Source: the Redis serialization protocol specification, https://redis.io/docs/reference/protocol-spec
 """
@@ -32,14 +30,14 @@ from resplock.script.values import shortest_number
 from resplock.types import key_of
 
 ERROR_BYTES_MAX: Final = 1024
-"""The longest error reply, including its code."""
+"""The maximum size of an error reply, including its code."""
 INTEGERS_PREBUILT: Final = 1024
-"""The number of integer replies (:0, :1, ...) that are built in advance."""
+"""The number of precomputed integer replies (:0, :1, ...)."""
 DEADLOCK_STEPS_SHOWN_MAX: Final = 8
-"""The number of steps of a deadlock's cycle that an error shows."""
+"""The maximum number of steps of the cycle that a DEADLOCK error shows."""
 _STEP_BYTES_MAX: Final = 24
 HUNDREDTHS_PREBUILT: Final = 512
-"""The number of doubles (0.0, 0.01, ...) that are built in advance."""
+"""The number of precomputed double replies (0.0, 0.01, ...)."""
 
 Encoder: TypeAlias = Callable[[Any], bytes]
 Encoders: TypeAlias = dict[type[Any], Encoder]
@@ -51,10 +49,10 @@ PipelineEncoders: TypeAlias = dict[type[Any], PipelineEncoder]
 
 
 def encode(value: object, protocol: int) -> bytes:
-    """Encode a Python value as a reply of RESP `protocol`, which is 2 or 3.
+    """Encode a Python value as a reply in RESP version `protocol` (2 or 3).
 
-    The value can be None, bool, int (64 bits), float, bytes or str (bulk strings), list or tuple, dict,
-    set or frozenset, or one of the types in `values.py`.
+    The value can be None, a bool, a 64-bit int, a float, bytes or str (as a bulk string), a list, tuple,
+    dict, set or frozenset, or one of the types in `values.py`.
     """
     return VALUE_ENCODERS[protocol][type(value)](value)
 
@@ -65,9 +63,9 @@ def encode_error(error: CommandError) -> bytes:
 
 
 def encode_failure(code: str, text: str) -> bytes:
-    """Encode an error reply, which is one line of at most ERROR_BYTES_MAX bytes.
+    """Encode an error reply as one line, truncated to ERROR_BYTES_MAX bytes.
 
-    Surrogates that `quoting.verbatim` made from a client's bytes become those bytes again.
+    Surrogates from `quoting.verbatim` are converted back to the client's original bytes.
     """
     line = f"{code} {text}"
     try:
@@ -111,7 +109,7 @@ _INTEGERS = [b":%d\r\n" % number for number in range(INTEGERS_PREBUILT)]
 
 
 def decimal_digits(value: float) -> bytes:
-    """Encode the shortest digits that give the same double again, and `inf`, `-inf` and `nan` as in Redis."""
+    """Format a double with the fewest digits that round-trip, or as `inf`, `-inf` or `nan` like Redis."""
     return repr(value).removesuffix(".0").encode()
 
 
@@ -164,7 +162,7 @@ def _value_encoders(protocol: int) -> Encoders:
         return head + b"".join(flat)
 
     def unordered(value: set[Any] | frozenset[Any]) -> bytes:
-        # Sets have no order, so their items are sorted to make the same reply always the same bytes.
+        # Sort the items so that equal sets always encode to the same bytes.
         return b"%b%d\r\n%b" % (set_mark, len(value), b"".join(sorted(each(value))))
 
     set_mark, push_mark = (b"~", b">") if in_three else (b"*", b"*")
@@ -201,9 +199,9 @@ VALUE_ENCODERS: Final[dict[int, Encoders]] = {
 
 
 def _hundredths(protocol: int) -> Encoder:
-    """Return the encoder of an integer in hundredths as a double: 150 is 1.5.
+    """Return an encoder that sends an integer number of hundredths as a double: 150 becomes 1.5.
 
-    Most are built in advance, because multipliers and jitters are small.
+    Small values are precomputed, which covers most backoff multipliers and jitters.
     """
     double = VALUE_ENCODERS[protocol][float]
     prebuilt = [double(hundredths / 100) for hundredths in range(HUNDREDTHS_PREBUILT)]
@@ -217,7 +215,7 @@ def _hundredths(protocol: int) -> Encoder:
 
 
 def _convert(field: Field, protocol: int) -> Encoder | None:
-    """Return the encoder of a field's value, or None for integers, which the template formats."""
+    """Return the encoder of a field's value, or None for an integer, which the template formats itself."""
     values = VALUE_ENCODERS[protocol]
     if field.name == "key":
         return lambda name: _bulk(key_of(name))
@@ -256,13 +254,13 @@ def _maps_encoder(fields: tuple[Field, ...], protocol: int) -> Encoder:
 
 
 def _either_encoder(field: Field, with_it: Encoder, without: Encoder) -> Encoder:
-    """Return the encoder of a map that leaves this field out while it is None."""
+    """Return a map encoder that omits `field` if its value is None."""
     read = attrgetter(field.attribute)
     return lambda item: without(item) if read(item) is None else with_it(item)
 
 
 def _map_template(fields: tuple[Field, ...], protocol: int) -> tuple[bytes, list[Field]]:
-    """Return a template of a declared map for `%`, and the fields whose values it takes."""
+    """Return the `%` template of a declared map, and the non-constant fields that fill it."""
     value = VALUE_ENCODERS[protocol]
     count = len(fields)
     template = b"%%%d\r\n" % count if protocol == 3 else b"*%d\r\n" % (2 * count)
@@ -305,7 +303,7 @@ def _map_encoder(fields: tuple[Field, ...], protocol: int) -> Encoder:
 def _optional_map_encoder(reply: Reply, protocol: int) -> Encoder:
     """Return the encoder of a declared map with optional fields.
 
-    It makes a template for each combination of them, when it comes up first.
+    The encoder builds a template for each combination of present fields on first use.
     """
     assert reply.of is not None
     defaults = {each.name: each.default for each in msgspec.structs.fields(reply.of)}
@@ -347,9 +345,10 @@ def _stale(outcome: ops.Stale) -> bytes:
 
 
 def _unblocked(outcome: ops.Unblocked) -> bytes:
-    """Encode the reason for which a wait ended.
+    """Encode the error for a wait that was interrupted.
 
-    A client whose connection was considered closed by mistake still has it, and may still have its place.
+    A client that receives "disconnected" was wrongly presumed gone. It may still have its queue entry, so it
+    gets INDOUBT.
     """
     if outcome.reason == "disconnected":
         return _TAKEN_FOR_CLOSED
@@ -367,7 +366,7 @@ def _queue_full(outcome: ops.QueueFull) -> bytes:
 
 
 def _deadlock(outcome: ops.Deadlock) -> bytes:
-    """Encode the cycle from the asking owner back to itself. A long one is shortened in the middle."""
+    """Encode the DEADLOCK error with the cycle, starting at the requester. A long cycle is elided."""
     cycle = outcome.cycle
     left_out = max(len(cycle) - DEADLOCK_STEPS_SHOWN_MAX, 0)
     shown = cycle[: DEADLOCK_STEPS_SHOWN_MAX - 1] + cycle[-1:] if left_out else cycle
@@ -402,9 +401,7 @@ def _busy(outcome: ops.Busy) -> bytes:
 
 
 def _moved(outcome: ops.Moved) -> bytes:
-    """Name the leader's address as Redis does, without brackets around an IPv6 host: clients
-    split at the last colon.
-    """
+    """Encode a MOVED error. As in Redis, an IPv6 host has no brackets: clients split at the last colon."""
     place = outcome.address.replace("[", "").replace("]", "")
     return encode_failure("MOVED", f"{outcome.slot} {place}")
 
@@ -424,7 +421,7 @@ def _values_reply(protocol: int) -> Encoder:
 
 
 def _taken_encoder(protocol: int) -> Encoder:
-    """Return the encoder of what a client may have waited for."""
+    """Return the encoder of `Taken`, the result of a blocking pop."""
 
     def taken(outcome: ops.Taken) -> bytes:
         if outcome.popped is not None:
@@ -496,7 +493,7 @@ _UNAPPLIED: Encoders = {
     ops.Moved: _moved,
     ops.Loading: _loading,
 }
-"""The encoders of results of commands that were not applied, for operations and queries alike."""
+"""The encoders of results that do not come from the state machine, shared by operations and queries."""
 
 
 def _array(encoded: list[bytes]) -> bytes:
@@ -547,7 +544,7 @@ def _members_3(answer: ops.Members) -> bytes:
 
 
 def _string_encoders(protocol: int) -> Encoders:
-    """Return the encoders for results of string commands."""
+    """Return the encoders for the results of Redis string, collection and script commands."""
     array = VALUE_ENCODERS[protocol][tuple]
 
     def scores(score: float | None) -> bytes:
@@ -587,9 +584,9 @@ def _string_encoders(protocol: int) -> Encoders:
 
 
 def _released_encoder(protocol: int) -> Encoder:
-    """Return the encoder of Released.
+    """Return the encoder of `Released`.
 
-    Almost every release is of the only hold with no waiters, so that reply is built in advance.
+    The usual reply (no reentrant holds left, no waiter promoted) is precomputed.
     """
     encode_map = _map_encoder(shapes.RELEASED.fields, protocol)
     usual = encode_map(ops.Released())
@@ -603,7 +600,7 @@ def _released_encoder(protocol: int) -> Encoder:
 
 
 def _outcome_encoders(protocol: int) -> Encoders:
-    """Return the encoders for results of operations. Blocked has none, because it is never sent."""
+    """Return the encoders for the results of operations. `Blocked` has none because it is never sent."""
     return {
         ops.Granted: _map_encoder(shapes.GRANTED.fields, protocol),
         ops.GrantedNumber: _map_encoder(shapes.GRANTED_SLOT.fields, protocol),
@@ -654,9 +651,7 @@ def _executed_encoder(protocol: int) -> Encoder:
 
 
 def encode_results(results: Sequence[Any], encoders: Encoders, alike: PipelineEncoders) -> bytes:
-    """Encode the replies to several commands. `alike` has faster encoders for results that all
-    have the same type.
-    """
+    """Encode the replies to a pipeline. `alike` has faster encoders for results that all have one type."""
     kind = type(results[0])
     encode_alike = alike.get(kind)
     if encode_alike is not None and list(map(type, results)).count(kind) == len(results):
@@ -665,7 +660,7 @@ def encode_results(results: Sequence[Any], encoders: Encoders, alike: PipelineEn
 
 
 def _grants_encoder(protocol: int) -> PipelineEncoder:
-    """Return the encoder of several Granted, which uses one template for all and takes a fifth less time."""
+    """Return the encoder of several `Granted` results. One combined template takes 20% less time."""
     template, varying = _map_template(shapes.GRANTED.fields, protocol)
     assert all(_convert(field, protocol) is None for field in varying), "integers only"
     read: Callable[[Any], Any] = attrgetter(*[field.attribute for field in varying])
@@ -677,7 +672,7 @@ def _grants_encoder(protocol: int) -> PipelineEncoder:
 
 
 def _releases_encoder(protocol: int) -> PipelineEncoder:
-    """Return the encoder of several Released, which are almost always the same reply."""
+    """Return the encoder of several `Released` results, which are almost always identical."""
     encode_one = _released_encoder(protocol)
 
     def releases(outcomes: Sequence[ops.Released]) -> bytes:
@@ -696,14 +691,14 @@ PIPELINE_ENCODERS: Final[dict[int, PipelineEncoders]] = {
     }
     for protocol in (2, 3)
 }
-"""The pipeline encoders for `encode_results`, for the most frequent types of results."""
+"""The pipeline encoders for `encode_results`, by protocol, for the most frequent result types."""
 
 
 # --- results of queries --------------------------------------------------------------------------
 
 
 def encode_result(result: ops.Answer | ops.NotDone, protocol: int) -> bytes:
-    """Encode the reply to a command that came to this result."""
+    """Encode the result of an operation or a query as a reply."""
     return ENCODERS[protocol][type(result)](result)
 
 
@@ -721,13 +716,13 @@ def _library(info: ops.LibraryInfo) -> dict[str, Any]:
 
 
 def _library_counts(counts: ops.LibraryCounts) -> dict[str, Any]:
-    """Return the reply of FUNCTION STATS. No function is running while a query is answered."""
+    """Return the reply to FUNCTION STATS. No function can be running while a query is evaluated."""
     lua = {"libraries_count": counts.libraries, "functions_count": counts.functions}
     return {"running_script": None, "engines": {"LUA": lua}}
 
 
 def _answer_encoders(protocol: int) -> Encoders:
-    """Return the encoders for results of queries."""
+    """Return the encoders for the results of queries."""
     lock_info = _optional_map_encoder(shapes.LOCK_INFO, protocol)
 
     def lock_page(page: ops.LockPage) -> bytes:
@@ -755,7 +750,7 @@ def _answer_encoders(protocol: int) -> Encoders:
         type(None): VALUE_ENCODERS[protocol][type(None)],
         ops.LockPage: lock_page,
         int: _integer,
-        bool: _boolean_2,  # a bool is an int
+        bool: _boolean_2,  # sent as an integer in RESP3 too
         ops.Stats: _map_encoder(shapes.STATS.fields, protocol),
         ops.Advised: _map_encoder(shapes.ADVICE.fields, protocol),
         **_string_encoders(protocol),
@@ -780,4 +775,4 @@ MAY_BE_ERRORS: Final[tuple[type[Any], ...]] = (
     ops.Scripted,
     *_UNAPPLIED,
 )
-"""The types of results whose replies are errors, or can be."""
+"""The result types that can encode to an error reply."""

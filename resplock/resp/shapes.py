@@ -1,8 +1,8 @@
-"""The declared replies of commands, with their fields and types.
+"""Reply schemas: the declared replies of the LOCK commands, with their fields and types.
 
-Pure, and only data. Each command lists its replies from here. Both the encoders (`replies.py`) and the
-reference page (`reference.py`) are built from these declarations, so that a field's name, order and type
-are stated once.
+Pure data. Commands refer to these declarations in `Command.shapes`. Both the encoders (`replies.py`) and the
+command reference (`reference.py`) are generated from them, so each field's name, order and type is stated
+once.
 """
 
 from __future__ import annotations
@@ -36,11 +36,11 @@ class RespType(StrEnum):
 class Field(msgspec.Struct, frozen=True):
     """One field of a map reply.
 
-    source    the attribute of the result that holds its value (default: the field's name); dots descend
+    source    the dotted attribute path of the value in the result (default: `name`)
     constant  the field's fixed value, if it has one
-    fields    the fields of each map, if the field is an array of maps
-    optional  the field is left out while its value is the default of the result's type, or None in an array
-              of maps
+    fields    the fields of each map, if this field is an array of maps
+    optional  whether the field is omitted if its value is the result type's default (or None, in an array
+              of maps)
     """
 
     name: str
@@ -54,15 +54,15 @@ class Field(msgspec.Struct, frozen=True):
 
     @property
     def attribute(self) -> str:
-        """Return the attribute path from which the encoder reads the value."""
+        """The attribute path from which the encoder reads the value."""
         return self.source or self.name
 
 
 class Reply(msgspec.Struct, frozen=True):
-    """One of the replies that a command can give.
+    """One of a command's possible replies.
 
-    name    short and unique within the command, such as `granted`
-    of      the type of the result that it is built from, for commands that reach the lock table
+    name: a short name that is unique within the command, such as `granted`.
+    of: the result type that the reply encodes, for commands that reach the state machine.
     """
 
     name: str
@@ -101,9 +101,9 @@ _METADATA = Field("metadata", RespType.MAP, "The fields that META set when the l
 
 
 def _advice(path: str) -> tuple[Field, ...]:
-    """Return the fields that advise when to try again.
+    """Return the backoff advice fields, read from the attribute prefix `path`.
 
-    The multiplier and the jitter are stored in hundredths and sent as decimals.
+    The multiplier and the jitter are stored in hundredths and sent as doubles.
     """
     return (
         Field(

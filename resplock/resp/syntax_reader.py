@@ -1,17 +1,17 @@
-"""Reads the syntax of a command, as in the manual of Redis, into its arguments.
+"""Parse a command's syntax line, in the notation of the Redis manual, into `Argument` objects.
 
     LOCK.KEEPALIVE owner [TTL ms] [VERSIONS n key version [key version ...]]
 
     owner                      a value
-    WITHSCORES                 a word in capitals is given as it stands
-    [...]                      can be left out
-    <ON | OFF>, [NX | XX]      one of these
-    [TTL ms]                   an option: a word in capitals, and what belongs to it
-    key version [key ...]      can be repeated; the brackets say once more what
-    n key version [key ...]    the same, behind the number of items, if the type of `n` is a Count
+    WITHSCORES                 an upper-case word is a literal keyword (token)
+    [...]                      optional
+    <ON | OFF>, [NX | XX]      a choice
+    [TTL ms]                   an option: a keyword and its values
+    key [key ...]              a repetition; the brackets must repeat the preceding words
+    n key [key ...]            a counted list, if the type of `n` is a `Count`
 
-Pure. `arguments.syntax` is the way back. Errors name the command and the place. They come when the arguments
-are first needed, so the tests read every command.
+Pure. `arguments.syntax` is the inverse. Errors name the command and the position. Parsing is lazy, so the
+tests parse every command to surface these errors.
 """
 
 from __future__ import annotations
@@ -28,9 +28,9 @@ _WORDS = re.compile(r"\.\.\.|[][<>|]|[^][<>|\s]+")
 
 
 def read_arguments(page: Page, where: Types, glossary: Glossary) -> tuple[Argument, ...]:
-    """Return the arguments of a command. Raises ValueError.
+    """Return a command's arguments. Raises ValueError if the declaration is invalid.
 
-    where: the types that only this command has
+    where: the command's own argument types, which override the glossary.
     """
     name = name_in(page.syntax)
     words = _WORDS.findall(page.syntax, len(name))
@@ -42,7 +42,7 @@ def read_arguments(page: Page, where: Types, glossary: Glossary) -> tuple[Argume
 
 
 class _Item:
-    """A part of the syntax: a value, a word in capitals, a choice, or several items in a row."""
+    """A node of the syntax tree: a value, a keyword, a choice or a sequence."""
 
     def __init__(self, begin: int, name: str = "") -> None:
         self.begin = begin
@@ -56,7 +56,7 @@ class _Item:
 
     @property
     def label(self) -> str:
-        """The words by which it is explained."""
+        """The label that identifies the item in `*` lines and in `Types`."""
         if self.token:
             return self.token
         joint = " | " if self.is_choice else " "
@@ -65,7 +65,7 @@ class _Item:
 
 
 class _Reader:
-    """Turns the words of the syntax into items."""
+    """A recursive descent parser that turns the words of a syntax line into `_Item` trees."""
 
     def __init__(self, command: str, words: list[str], types: Types) -> None:
         self._command = command
@@ -88,7 +88,7 @@ class _Reader:
         return self._words[self._at] if self._at < len(self._words) else ""
 
     def _items(self, token: str) -> list[_Item]:
-        """Read up to the end of a bracket or an alternative. token: the word in capitals before them."""
+        """Parse items up to the end of a bracket or an alternative. `token` is the preceding keyword."""
         items: list[_Item] = []
         while self._next not in ("", "]", ">", "|", "..."):
             begin = self._at
@@ -102,7 +102,7 @@ class _Reader:
         return self._counted(items, token)
 
     def _bracket(self) -> _Item | None:
-        """Read `[...]` or `<...>`. Return None if it repeats what is before it."""
+        """Parse `[...]` or `<...>`. Return None if it is a repetition of the preceding items."""
         opened = self._next
         self._at += 1
         item = self._row()
@@ -124,7 +124,7 @@ class _Reader:
         return None if repeats else item
 
     def _row(self) -> _Item:
-        """Read one alternative, or all of a bracket without a choice."""
+        """Parse one alternative, or the whole content of a bracket without alternatives."""
         begin, token = self._at, ""
         if self._next.isupper():
             token = self._next
@@ -138,7 +138,7 @@ class _Reader:
             item = _Item(begin)
             item.inside = items
         if token and item.multiple and item.begin == begin and not item.is_choice:
-            # `GET pattern [GET pattern ...]`: each one has the word, so it is a block of one option.
+            # In `GET pattern [GET pattern ...]` the keyword repeats too, so wrap the option in a block.
             item.multiple, item.token = False, token
             whole = _Item(begin)
             whole.inside, whole.multiple = [item], True
@@ -147,7 +147,7 @@ class _Reader:
         return item
 
     def _repeat(self, items: list[_Item], begin: int) -> None:
-        """Mark the last items, which the bracket at `begin` has repeated."""
+        """Mark as repeatable the trailing items that the bracket at `begin` repeats."""
         again = self._words[begin + 1 : self._at - 2]
         first = begin - len(again)
         repeated = [item for item in items if item.begin >= first]
@@ -161,7 +161,7 @@ class _Reader:
         items[-len(repeated) :] = [item]
 
     def _counted(self, items: list[_Item], token: str) -> list[_Item]:
-        """Join each list with the number in front of it."""
+        """Merge each repeated item with a preceding `Count` into a counted list."""
         for at in range(len(items) - 1, 0, -1):
             name = items[at - 1].name
             if items[at].multiple and name:
@@ -173,7 +173,7 @@ class _Reader:
 
 
 class _Maker:
-    """Makes arguments of items, with what is said of them."""
+    """Builds `Argument` objects from syntax items, their declared types and their descriptions."""
 
     def __init__(
         self, command: str, explained: dict[str, list[Explained]], where: Types, glossary: Glossary
@@ -185,13 +185,13 @@ class _Maker:
         self._used: dict[str, int] = {}
 
     def check(self) -> None:
-        """Check that everything that is said of this command was about a part of its syntax."""
+        """Raise ValueError if a declared type or a `*` line matches nothing in the syntax line."""
         counts = {label for label, kind in self._where.items() if isinstance(kind, Count)}
         for label in {*self._where, *self._explained} - counts - set(self._used):
             raise ValueError(f"{self._command}: its syntax has no {label!r}")
 
     def argument(self, item: _Item, option: str) -> Argument:
-        """Return the argument for an item. option: the word in capitals that begins what it is in."""
+        """Return the argument for an item. `option` is the keyword of the enclosing option, if any."""
         labels = (f"{option} {item.label}", item.label)
         kinds: tuple[type[Argument], ...] = (OneOf,) if item.is_choice else (Block,)
         if not item.inside:
@@ -225,7 +225,7 @@ class _Maker:
         return replace(declared, **changes)
 
     def _said(self, labels: tuple[str, ...]) -> Explained:
-        """Return what the page says; of words that the syntax has twice, in the order of the lines."""
+        """Return the page's `*` line for an item. Repeated labels use their lines in order."""
         for label in labels:
             if said := self._explained.get(label):
                 times = self._used[label] = self._used.get(label, 0) + 1
@@ -233,7 +233,7 @@ class _Maker:
         return Explained()
 
     def _declared(self, labels: tuple[str, ...]) -> Argument | None:
-        """Return the type that only this command has, which replaces all that the glossary says."""
+        """Return the command's own type for an item, which overrides the glossary's type and description."""
         for label in labels:
             kind = self._where.get(label)
             if isinstance(kind, Argument):
@@ -242,7 +242,7 @@ class _Maker:
         return None
 
     def _known(self, labels: tuple[str, ...]) -> tuple[Argument | None, Explained]:
-        """Return what the glossary says."""
+        """Return the glossary's type and description for an item."""
         types, explained = self._glossary.types, self._glossary.explained
         kind = next((types[label] for label in labels if label in types), None)
         said = next((explained[label] for label in labels if label in explained), Explained())
@@ -250,6 +250,6 @@ class _Maker:
 
 
 def _field_of(item: _Item) -> str:
-    """Return the name of an option's value: `TTL ms` is ttl_ms, and `COUNT n` is count."""
+    """Return the field name for an option's value: `ttl_ms` for `TTL ms`, and `count` for `COUNT n`."""
     field = item.token.lower().replace("-", "_")
     return f"{field}_ms" if item.name == "ms" else field

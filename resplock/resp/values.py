@@ -1,7 +1,4 @@
-"""Types of reply values that Python does not have, for `replies.encode`.
-
-Pure.
-"""
+"""Wrappers for the RESP types that have no Python equivalent, for `replies.encode`. Pure."""
 
 from __future__ import annotations
 
@@ -24,27 +21,27 @@ class ErrorValue(msgspec.Struct, frozen=True):
 
 
 class Verbatim(msgspec.Struct, frozen=True):
-    """A human-readable text, such as INFO's. A bulk string in RESP2."""
+    """A RESP3 verbatim string, such as the reply to INFO. A bulk string in RESP2."""
 
     text: str
 
 
 class Members(msgspec.Struct, frozen=True):
-    """A set with a fixed order, whose items need not be hashable. An array in RESP2."""
+    """A RESP3 set with a fixed order, whose items need not be hashable. An array in RESP2."""
 
     items: tuple[Any, ...]
 
 
 class Push(msgspec.Struct, frozen=True):
-    """A message that is not a reply, such as one to a subscriber. An array in RESP2."""
+    """A RESP3 push (an out-of-band message), such as a Pub/Sub message. An array in RESP2."""
 
     items: tuple[Any, ...]
 
 
 class Constant(msgspec.Struct, frozen=True, eq=False):
-    """A value that never changes, and is encoded only once, whatever its size.
+    """An immutable value whose encoding is cached, regardless of its size.
 
-    The encoded bytes are kept until the process ends, so a client's command must never create one.
+    The cache is never evicted, so instances must never be created per request.
     """
 
     value: Any

@@ -1,7 +1,7 @@
-"""The command table: every command by its name.
+"""The command table: all command declarations, by name.
 
-Pure. `find` and `Command.bind` turn a client's words into an Operation, a Query or a Call. `elements`
-has what the commands on hashes, sets, sorted sets and lists have in common.
+Pure. `find` and `Command.bind` turn a client's argv into an Operation, a Query or a Call. Each `*_commands`
+module declares one family of commands, and `elements` has the definitions shared by the collection commands.
 """
 
 from collections.abc import Iterator
@@ -76,7 +76,7 @@ _MODULES = (
 
 
 def _with_subcommands(declared: list[Command]) -> Iterator[Command]:
-    """Yield the commands, of which containers have those whose names begin with their own."""
+    """Yield the top-level commands, with each subcommand attached to its container."""
     inside: dict[str, list[Command]] = {}
     for command in declared:
         container, _, subcommand = command.name.partition(" ")
@@ -93,16 +93,16 @@ COMMANDS: dict[bytes, Command] = {
     command.name.encode(): command
     for command in _with_subcommands([each for module in _MODULES for each in module.COMMANDS])
 }
-"""Every command by its name in capitals. Subcommands are in the `children` of their container."""
+"""The top-level commands, by upper-case name. Subcommands are in their container's `children`."""
 
 
 def find(argv: list[bytes]) -> Command:
-    """Return the command, or the subcommand, that `argv` calls. `argv` must not be empty.
+    """Return the command or subcommand that `argv` invokes. `argv` must not be empty.
 
-    Raises CommandError with Redis's text if the command or subcommand is unknown. If Redis has it, the
-    text goes on to say why resplock does not support it (`resplock.redis.unsupported`).
+    Raises CommandError with Redis's message if the name is unknown. For an unsupported Redis command, the
+    message also gives the reason (see `resplock.redis.unsupported`).
     """
-    # Most clients send names in capitals. Only the others need the second lookup.
+    # Most clients send upper-case names, which avoids the second lookup.
     command = COMMANDS.get(argv[0]) or COMMANDS.get(argv[0].upper())
     if command is None:
         raise _unknown_command(argv)
@@ -138,7 +138,7 @@ def _unknown_command(argv: list[bytes]) -> CommandError:
 
 
 def look_up(full_name: bytes) -> Command | None:
-    """Return the command with this name as COMMAND shows it, such as `client|id`, in any case."""
+    """Look up a command by its COMMAND name, such as `client|id`, ignoring case. Return None if unknown."""
     name, bar, subcommand = full_name.upper().partition(b"|")
     command = COMMANDS.get(name)
     if command is None or not bar:
@@ -147,7 +147,7 @@ def look_up(full_name: bytes) -> Command | None:
 
 
 class Promise(NamedTuple):
-    """Something that the table says about a command. `kind` is "command", "reply" or "error"."""
+    """A documented behavior that tests must cover. `kind` is "command", "reply" or "error"."""
 
     command: str
     kind: str
@@ -155,9 +155,9 @@ class Promise(NamedTuple):
 
 
 def promises() -> Iterator[Promise]:
-    """Yield everything the table promises: each callable command with its replies and errors.
+    """Yield a `Promise` for each callable command, and for each of its declared replies and error codes.
 
-    A test collects what its calls get as replies, and compares them to check that every promise is kept.
+    A test compares these with the replies that it observes, to verify that every one of them can occur.
     """
     for top in COMMANDS.values():
         for command in top.walk():

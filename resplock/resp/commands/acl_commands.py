@@ -1,7 +1,4 @@
-"""Redis's ACL commands: users and their permissions.
-
-Pure, and only data.
-"""
+"""Declarations of the ACL commands, which manage users and permissions. Pure data."""
 
 from functools import partial
 

@@ -1,6 +1,6 @@
-"""Redis's commands that wait for elements of lists and sorted sets.
+"""Declarations of the blocking list and sorted set commands, such as BLPOP and BZPOPMIN.
 
-Pure, and only data. `resplock.redis.blocking_pops` reads the arguments, as scripts do too.
+Pure data. `resplock.redis.blocking_pops` parses the arguments, for both clients and scripts.
 """
 
 from functools import partial

@@ -1,7 +1,4 @@
-"""Redis's CLIENT commands, about the current connection and the others.
-
-Pure, and only data.
-"""
+"""Declarations of the CLIENT commands, which inspect and manage connections. Pure data."""
 
 from functools import partial
 
@@ -18,7 +15,7 @@ TIMEOUT = Wording(
 
 
 def _printable(error: str, field: str = "") -> Text:
-    """Return a text that cannot contain spaces, newlines or special characters."""
+    """Return a `Text` argument that rejects spaces, newlines and special characters with `error`."""
     most = limits.ARGUMENT_BYTES_UNAUTHENTICATED_MAX
     return Text(field=field, most=most, printable=error)
 

@@ -1,6 +1,7 @@
-"""Redis's CLUSTER commands, with which cluster clients find the leader.
+"""Declarations of the CLUSTER commands, which Redis Cluster clients use to find the leader.
 
-Pure, and only data. DOC
+Pure data. To these clients, the cluster is one shard: the leader owns every hash slot, and the other nodes
+are its replicas.
 """
 
 from functools import partial

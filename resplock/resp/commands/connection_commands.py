@@ -1,7 +1,4 @@
-"""Redis's commands about the connection itself, such as PING, HELLO and AUTH.
-
-Pure, and only data.
-"""
+"""Declarations of the connection commands, such as PING, HELLO and AUTH. Pure data."""
 
 from functools import partial
 

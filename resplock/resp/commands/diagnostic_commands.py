@@ -1,7 +1,4 @@
-"""Redis's commands for observing a running server: MONITOR, SLOWLOG, LATENCY, MEMORY and DEBUG.
-
-Pure, and only data.
-"""
+"""Declarations of the diagnostic commands: MONITOR, SLOWLOG, LATENCY, MEMORY and DEBUG. Pure data."""
 
 from functools import partial
 

@@ -1,7 +1,4 @@
-"""What the commands on hashes, sets, sorted sets and lists have in common.
-
-Pure, and only data.
-"""
+"""Argument types and documentation shared by the hash, set, sorted set and list commands. Pure data."""
 
 from resplock.limits import (
     ARGUMENTS_MAX,
@@ -16,13 +13,13 @@ from resplock.resp.notation import Glossary
 BOUNDS = (
     f"A key has at most {ELEMENTS_MAX:,} elements, with {COLLECTION_BYTES_MAX:,} bytes in all.",
 )
-"""What the reference page says of each command that adds elements."""
+"""The size limit note in the documentation of each command that adds elements."""
 DRAWN = Integer(
     "How many different ones. If it is negative, they can be repeated.",
     least=-ELEMENTS_MAX,
     most=INTEGER_MAX // 2,
 )
-"""How many random elements a command may return."""
+"""The count argument of HRANDFIELD, SRANDMEMBER and ZRANDMEMBER."""
 POPPED = Key("The keys. The first one that exists is popped from.", does="RW access delete")
 
 GLOSSARY = Glossary(

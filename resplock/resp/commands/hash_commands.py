@@ -1,6 +1,6 @@
-"""Redis's commands on hashes: each key is a lock, and its fields are the holders.
+"""Declarations of the hash commands. Each key is a lock, and its fields are the holders.
 
-Pure, and only data. `resplock.redis.hashes` reads the arguments, as scripts do too.
+Pure data. `resplock.redis.hashes` parses the arguments, for both clients and scripts.
 """
 
 from functools import partial

@@ -1,6 +1,6 @@
-"""Redis's commands about all keys of a database, and about how a key is stored.
+"""Declarations of the commands that act on a whole database or inspect how a key is stored.
 
-Pure, and only data. `resplock.redis.keyspace` reads the arguments.
+Pure data. `resplock.redis.keyspace` parses the arguments.
 """
 
 from functools import partial

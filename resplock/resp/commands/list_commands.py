@@ -1,6 +1,6 @@
-"""Redis's commands on lists.
+"""Declarations of the list commands.
 
-Pure, and only data. `resplock.redis.lists` reads the arguments, as scripts do too.
+Pure data. `resplock.redis.lists` parses the arguments, for both clients and scripts.
 """
 
 from functools import partial

@@ -1,7 +1,4 @@
-"""The LOCK commands, which work on the lock table.
-
-Pure, and only data.
-"""
+"""Declarations of the LOCK commands, resplock's native locking API. Pure data."""
 
 from functools import partial
 
@@ -25,7 +22,7 @@ from resplock.resp.notation import Glossary
 
 _WATCH = (Flag.PUBSUB, Flag.NOSCRIPT, *ANYTIME)
 _KEYS_MAX = limits.ARGUMENTS_MAX // 2
-"""The most keys that VERSIONS takes. The parser's limit on a command's arguments is reached first."""
+"""The maximum number of keys after VERSIONS. The parser's limit on arguments is reached first."""
 _ACQUIRE_COMPLEXITY = "O(sqrt(N) + log(M)) for a lock with N holders and M waiters"
 _QUEUE_ERRORS = ("QUEUEFULL", "DEADLOCK", "UNBLOCKED", "WRONGTYPE")
 _HOLD_ERRORS = ("NOTHELD", "NOTOWNER", "STALE", "WRONGTYPE")

@@ -1,7 +1,4 @@
-"""Redis's commands for subscriptions and messages.
-
-Pure, and only data.
-"""
+"""Declarations of the Pub/Sub commands. Pure data."""
 
 from functools import partial
 

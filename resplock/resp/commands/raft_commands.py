@@ -1,7 +1,4 @@
-"""The RAFT commands, for operators and health checks of the cluster.
-
-Pure, and only data.
-"""
+"""Declarations of the RAFT commands, for cluster administration and health checks. Pure data."""
 
 from functools import partial
 

@@ -1,6 +1,6 @@
-"""Redis's commands for scripts and functions, and the grammars that read their arguments.
+"""Declarations and argument parsers of the scripting commands, such as EVAL, SCRIPT, FCALL and FUNCTION.
 
-Pure. Each run is one log entry.
+Pure. Each script run is one log entry.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ from resplock.resp.quoting import verbatim
 from resplock.types import LockName, lock_name
 
 _SHA_BYTES = 40
-"""The length of a SHA1 in hex. Redis checks it before it reports an error in the keys."""
+"""The length of a SHA1 in hex. Redis checks this length before it validates the keys."""
 
 
 def _evaluation(*, by_sha: bool = False, read_only: bool = False) -> Parse:
@@ -44,7 +44,7 @@ def _keys_and_arguments(
 ) -> tuple[tuple[LockName, ...], tuple[bytes, ...]]:
     if (
         argv[2] == b"1" and len(argv) > 3 and 0 < len(argv[3]) <= limits.KEY_BYTES_MAX
-    ):  # the usual call
+    ):  # fast path: one key
         return (lock_name(db, argv[3]),), tuple(argv[4:])
     count = integer(argv[2])
     if count > len(argv) - 3:
@@ -122,7 +122,7 @@ def _list_libraries(argv: list[bytes], db: int) -> ops.ListLibraries:
     return ops.ListLibraries(pattern, with_code)
 
 
-# --- the declarations ----------------------------------------------------------------------------
+# --- declarations --------------------------------------------------------------------------------
 
 _NOT_CACHED = ("NOSCRIPT", "WRONGTYPE")
 _RUN = (Flag.NOSCRIPT, Flag.SKIP_MONITOR, Flag.NO_MANDATORY_KEYS)

@@ -1,6 +1,6 @@
-"""Redis Sentinel's commands, which Sentinel clients use to find the leader.
+"""Declarations of the SENTINEL commands, which Sentinel clients use to find the leader.
 
-Pure, and only data. Every node answers as a Sentinel that monitors one master, the leader.
+Pure data. Every node acts as a Sentinel that monitors one master: the leader.
 """
 
 from functools import partial
@@ -12,7 +12,7 @@ from resplock.resp.notation import Glossary
 MASTER_NAME = b"resplock"
 
 _FLAGS = (Flag.SENTINEL, *ANYTIME)
-"""Redis has ADMIN among them. Here all clients may ask who leads, also by the rule -@dangerous."""
+"""Unlike in Redis, these flags omit ADMIN, so that users with -@dangerous can still find the leader."""
 _GLOSSARY = Glossary(
     f"* master-name: The name of the master, which is always `{MASTER_NAME.decode()}`."
 )

@@ -1,7 +1,4 @@
-"""Redis's commands about the server, such as COMMAND, CONFIG and INFO.
-
-Pure, and only data.
-"""
+"""Declarations of the server commands, such as COMMAND, CONFIG and INFO. Pure data."""
 
 from functools import partial
 

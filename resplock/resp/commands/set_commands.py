@@ -1,6 +1,7 @@
-"""Redis's commands on sets: each key is a lock, and its members are the holders.
+"""Declarations of the set commands. Each key is a lock, and its members are the holders.
 
-Pure, and only data. `resplock.redis.hashes` and `resplock.redis.sets` read the arguments, as scripts do too.
+Pure data. `resplock.redis.hashes` and `resplock.redis.sets` parse the arguments, for both clients and
+scripts.
 """
 
 from functools import partial
@@ -15,14 +16,16 @@ from resplock.resp.commands.elements import BOUNDS, DRAWN, GLOSSARY
 from resplock.resp.flags import ADD, ADD_SLOWLY, READ, READ_SLOWLY, WRITE
 
 TOGETHER = (f"The keys may have {COMBINED_ELEMENTS_MAX:,} members together.",)
-"""What the reference page says of each command that combines keys."""
+"""The size limit note in the documentation of each command that combines several keys."""
 
 _DRAWN = Block(
     name="options",
     absent="one",
     arguments=(msgspec.structs.replace(DRAWN, name="count"),),
 )
-"""COMMAND DOCS shows it as in its relatives, which have an option behind the number."""
+"""The count of SRANDMEMBER. It is a block so that COMMAND DOCS matches HRANDFIELD and ZRANDMEMBER, whose
+count is followed by an option.
+"""
 
 _command = partial(
     command, group=Group.SET, since="0.3.0", errors=("WRONGTYPE",), glossary=GLOSSARY

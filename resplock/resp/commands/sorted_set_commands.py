@@ -1,7 +1,7 @@
-"""Redis's commands on sorted sets: each key is a lock, and its members are the holders.
+"""Declarations of the sorted set commands. Each key is a lock, and its members are the holders.
 
-Pure, and only data. `resplock.redis.sorted_sets` and `resplock.redis.sets` read the arguments, as scripts do
-too.
+Pure data. `resplock.redis.sorted_sets` and `resplock.redis.sets` parse the arguments, for both clients and
+scripts.
 """
 
 from functools import partial

@@ -1,6 +1,6 @@
-"""SORT and SORT_RO.
+"""Declarations of SORT and SORT_RO.
 
-Pure, and only data. `resplock.redis.sorting` reads the arguments, as scripts do too.
+Pure data. `resplock.redis.sorting` parses the arguments, for both clients and scripts.
 """
 
 from functools import partial

@@ -1,6 +1,6 @@
-"""Redis's commands on string keys. Each key is a lock, and its value is the owner.
+"""Declarations of the string and key commands. Each key is a lock, and its value is the owner.
 
-Pure, and only data. `resplock.redis.strings` reads the arguments, as it does for scripts.
+Pure data. `resplock.redis.strings` parses the arguments, for both clients and scripts.
 """
 
 from functools import partial
@@ -33,7 +33,7 @@ _PAST = "An expiry in the past deletes the key."
 
 
 def _time(unit: str, *, at: bool = False, past: bool = False) -> Integer:
-    """Return the argument for the time until a key expires, or `at` which it does, also in the `past`."""
+    """Return an expiry argument: a TTL, or a Unix time if `at`. With `past`, it may be zero or negative."""
     most = EXPIRY_MS_MAX // 1000 if unit == "seconds" else EXPIRY_MS_MAX
     return Integer(least=-most if past else 1, most=most, unit=unit, unix_time=at)
 

@@ -1,7 +1,4 @@
-"""Redis's transactions, which run several commands as one log entry.
-
-Pure, and only data.
-"""
+"""Declarations of the transaction commands. A MULTI/EXEC block runs as one log entry. Pure data."""
 
 from functools import partial
 
