@@ -1,38 +1,38 @@
-"""The clients of this node: their connections, and what the server keeps for them.
+"""Client connections and the per-client state that this node keeps.
 
-I/O layer. A module imports only those below it in this list:
+I/O layer. A module imports only the modules below it in this list:
 
-    user_changes          what a change of users means for connections
-    registry              all connections: admission, deadlines, memory
-    dispatch              the part of the server that answers a command: log, lock table or this node
+    user_changes          applies ACL changes to open connections
+    registry              all connections: admission, timeouts, memory limit
+    dispatch              routes a command to the log, the read path or a local handler
     transaction_commands  MULTI, EXEC and WATCH
-    known_commands        commands that came with a later feature level
-    busy_key              RESTORE without a valid payload
-    flush                 FLUSHALL in pieces
-    slow_queue            slow commands of all clients, one after the other
-    connection            one connection: bytes in, replies out
-    lifecycle             its states: open, draining, closed
-    shortcuts             commands that it proposes as soon as it has read them
-    binders               their binders
-    listing               the lines of CLIENT LIST
-    transaction           the commands that it has queued since MULTI
-    output                the protocol and order of its replies
-    attachments           holds and queue places that end with a connection
-    registry_interface    the registry, as a connection sees it
-    starting              what clients may do before a node knows its users
-    logins                users and their passwords
-    access                what a user may do
-    claims                the locks that a user has through this node
-    rate_limit            a limit for what happens in a second
+    known_commands        rejects commands above the cluster's feature level
+    busy_key              RESTORE with an invalid payload
+    flush                 incremental FLUSHDB and FLUSHALL
+    slow_queue            throttles the expensive commands of all clients
+    listing               CLIENT LIST lines
+    connection            one connection: parsing, command order, backpressure
+    lifecycle             connection states
+    shortcuts             fast path that bypasses the dispatcher
+    transaction           commands queued since MULTI
+    output                reply encoding and buffering
+    attachments           holds and queue entries that end with their connection
+    registry_interface    the registry's interface to a connection
+    starting              restricts clients until a restarted node has the current ACL users
+    logins                ACL users and authentication
+    access                per-user permission and limit checks
+    binders               binder lookup for the fast path
+    claims                per-user quotas on locks and waiters
+    rate_limit            per-second rate limiter
 
     publish               PUBLISH and SPUBLISH
-    lock_events           events of locks, for subscribers
-    leader_events         changes of leader, for Sentinel clients
-    pubsub                subscriptions and their messages
-    monitors              MONITOR
     promises              CLIENT ALIVE
-    traffic               the bytes that clients send and receive
+    lock_events           keyspace notifications and lock events
+    leader_events         Sentinel failover notifications
+    pubsub                subscriptions and message delivery
+    monitors              MONITOR
+    traffic               network byte counters
     pause                 CLIENT PAUSE
-    turn_budget           the time that all clients together have in one turn of the event loop
-    listener              the port
+    turn_budget           the time that all clients share per event loop iteration
+    listener              listening sockets
 """

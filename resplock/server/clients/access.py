@@ -1,8 +1,8 @@
-"""What each user may do, as the connections of this node need it.
+"""Per-user ACL permission and limit checks for this node's connections.
 
-I/O layer, but without any I/O. Connections of one user share an `Access`. It is replaced when the user
-changes, so that nothing has to be looked up for each command. A user with full access costs nothing. For most
-others, one dict has the commands and one function the keys that the fast paths need.
+I/O layer, but does no I/O. All connections of a user share one `Access`, which is replaced when the user
+changes, so commands need no user lookup. A user with full access and no limits skips all checks. For most
+other users, the fast path checks the command with one dict lookup and the key with one function call.
 """
 
 from __future__ import annotations
@@ -46,16 +46,16 @@ from resplock.state.table import LockTable
 from resplock.types import LockName, key_of, lock_name
 
 DEFAULT: Final = b"default"
-"""The user of everybody who names no other."""
+"""The user of clients that have not authenticated as another user."""
 
 _CHECKED_IN_LOG: Final = (Evaluate, CallFunction, KeepAlive)
-"""They use keys that are not known before."""
+"""Operations whose keys are not known in advance, so permissions are checked when they are applied."""
 _NAMING_THEIR_USER: Final = (*_CHECKED_IN_LOG, ListLocks, ListKeys, ScanKeys)
 _ONE_KEY: Final = (KeySpec(1),)
 
 
 class Access:
-    """What the connections of one user may do."""
+    """One user's permissions and limits, shared by all of the user's connections."""
 
     __slots__ = (
         "_claims",
@@ -72,13 +72,13 @@ class Access:
     )
 
     def __init__(self, user: User, former: Access | None = None, level: int = levels.FIRST) -> None:
-        """former: what the user could do before its last change, if this node knows. level: the feature level
-        of the cluster.
+        """former: the user's previous `Access`, if this node has one.
+        level: the cluster's feature level.
         """
         self.user = user
         self.level = level
         self.rules_at = user.changed_at
-        """The log index at which the user's permissions changed last. A new password changes none."""
+        """The log index of the last change to the user's permissions or limits. Passwords do not count."""
         if former is not None and _has_same_permissions(user, former.user):
             self.rules_at = former.rules_at
         self.permissions = Permissions(user)
@@ -87,12 +87,13 @@ class Access:
         bounds = user.bounds
         has_bounds = bool(bounds.commands or bounds.locks or bounds.waiters)
         self.is_free = self.has_full_access and not has_bounds
-        """Whether no command has to be checked."""
+        """Whether all checks can be skipped: the user has full access and no command, lock or waiter
+        limit."""
         self.proposals: Binders = PROPOSALS[level]
-        """The commands that the fast paths may bind, if `may_use_key` allows their first argument."""
+        """The write commands that may take the fast path, if `may_use_key` allows their first argument."""
         self.queries: Binders = QUERIES[level]
         self.may_use_key: Callable[[bytes], bool] | None = None
-        """Returns whether the fast paths may use a key; None if they may use all keys."""
+        """Tests whether the fast path may use a key; None if all keys are allowed."""
         self._commands = RateLimit(bounds.commands)
         self._claims = (
             Claims(bounds.locks, bounds.waiters) if bounds.locks or bounds.waiters else None
@@ -122,10 +123,10 @@ class Access:
         db: int,
         table: LockTable,
     ) -> None:
-        """Count a command towards those that the user may send in one second. Raises BUSY.
+        """Count a command against the user's per-second rate limit. Raises BUSY if the limit is exceeded.
 
-        Each lock that exists may be renewed and released in spite of the limit, and clients may prepare for
-        that. Else a loop of other commands would lose the locks of the same user.
+        Writes to existing locks, and the commands that clients send to prepare for them, have an extra
+        allowance. Otherwise a flood of other commands could keep the user from renewing or releasing locks.
         """
         most = self.user.bounds.commands
         if not most or self._commands.take(stamp_ms):
@@ -135,7 +136,7 @@ class Access:
         if command.route is Route.LOG:
             names = [lock_name(db, use.key) for use in keys_of(command, argv)]
             if command.name == "LOCK.KEEPALIVE" and command.has_arity(argv):
-                # One stands for all of the owner.
+                # Charge one of the owner's locks on behalf of all of them.
                 names = list(islice(table.owners.any_of(argv[1]), 1))
             elif command.group is Group.SCRIPTING:
                 names = _in_any_database(table, names)
@@ -144,7 +145,7 @@ class Access:
         raise _exceeds(self.user, f"{most} commands a second on each node")
 
     def denial(self, command: Command, argv: list[bytes]) -> Denial | None:
-        """Return why the user may not make a call, or None if it may."""
+        """Return the reason why the user may not run a command, or None if the command is allowed."""
         if self.has_full_access:
             return None
         subject = CATALOGUE[command.full_name]
@@ -156,16 +157,21 @@ class Access:
         )
 
     def admit(self, bound: Bound, node: Node) -> Bound:
-        """Return what the user may ask of the node. Raises BUSY if it would have too many locks or places."""
+        """Enforce the user's lock and waiter quotas, and return the command adapted to the user's
+        permissions.
+
+        Raises BUSY if a quota would be exceeded, or CommandError as `_in_the_name_of` does.
+        """
         if self._claims is not None and not isinstance(bound, Call | Query):
             if exceeded := self._claims.add(node, bound):
                 raise _exceeds(self.user, exceeded)
         return self._in_the_name_of(bound)
 
     def _in_the_name_of(self, bound: Bound) -> Bound:
-        """Return an operation that names the user, if the keys that it uses are not known before.
+        """Return the command with the user's name if its keys are not known in advance.
 
-        Raises CommandError if it needs the permission to read all keys.
+        Also hides client addresses from users who may not see them. Raises CommandError for a SORT that
+        requires read access to all keys, unless the user has that access.
         """
         if self.has_full_access:
             return bound
@@ -180,25 +186,26 @@ class Access:
         )
 
     def allows_still(self, former: Access, command: Command, argv: list[bytes]) -> bool:
-        """Return whether a call that was made by former permissions may go on as it is."""
+        """Return whether a command that was admitted under the `former` permissions is still valid as is."""
         if self.denial(command, argv) is not None:
             return False
         try:
             bound = command.bind(argv, 0)
         except CommandError:
-            return True  # it was refused for that
+            return True  # already rejected by the binder
         try:
             made, now = former._in_the_name_of(bound), self._in_the_name_of(bound)
         except CommandError:
             return False
-        # It goes by the permissions at its own log index: see `name_user`.
+        # These operations are checked against the permissions at their own log index; see `name_user`.
         if isinstance(made, _CHECKED_IN_LOG) and isinstance(now, _CHECKED_IN_LOG):
             now = replace(now, user=made.user)
         return made == now
 
     def name_user(self, operation: Operation) -> Operation:
-        """Return an operation that was bound by former permissions, to be checked when it is applied if that
-        is needed now. With full access, it named no user."""
+        """Add the user's name to an operation that was bound under earlier permissions, if it now needs an
+        apply-time check. Operations that were bound with full access carry no user name.
+        """
         if self.has_full_access:
             return operation
         if isinstance(operation, Execute):
@@ -209,11 +216,11 @@ class Access:
 
     @property
     def _hides_addresses(self) -> bool:
-        """Whether the user may not know where clients are: it may not call CLIENT LIST."""
+        """Whether client addresses must be hidden from the user, who may not call CLIENT LIST."""
         return self.permissions.denial(CATALOGUE["client|list"], [b"LIST"], (), ()) is not None
 
     def may_see(self, key: bytes) -> bool:
-        """Return whether the user may know what happens to a key."""
+        """Return whether the user may see a key and its events."""
         return self.has_full_access or self.permissions.may_read(key)
 
 
@@ -225,7 +232,7 @@ def _prepares(command: Command) -> bool:
 
 
 def _in_any_database(table: LockTable, names: list[LockName]) -> list[LockName]:
-    """Return a script's keys in a database that has all of them, if any: the script can call SELECT."""
+    """Return a script's keys in a database that has all of them, if any, since scripts can call SELECT."""
     if None not in map(table.locks.get, names):
         return names
     for db in range(limits.DATABASES):
@@ -239,7 +246,7 @@ def _has_same_permissions(user: User, other: User) -> bool:
 
 
 def check_connections(user: User, count: int) -> None:
-    """Raise BUSY if a user has `count` connections to this node already, and may have no more."""
+    """Raise BUSY if `count` existing connections to this node already reach the user's limit."""
     most = user.bounds.connections
     if most and count >= most:
         raise _exceeds(user, f"{most} connections to each node")
@@ -255,13 +262,13 @@ def _never(_: bytes) -> bool:
 
 
 def default_user(password: str) -> User:
-    """Return the user `default` as the setting `requirepass` describes it."""
+    """Return the `default` user as defined by the `requirepass` setting."""
     hashes = (password_hash(password.encode(errors="surrogateescape")),) if password else ()
     return User(DEFAULT, True, not password, hashes, (FULL_ACCESS,))
 
 
 def has_password(user: User, password: bytes) -> bool:
-    """Return whether a password lets somebody in as this user."""
+    """Return whether the user is enabled and accepts this password."""
     hashed = password_hash(password)
     matches = [compare_digest(hashed, each) for each in user.passwords]
     return user.is_on and (user.needs_no_password or any(matches))

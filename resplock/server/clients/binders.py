@@ -1,6 +1,6 @@
-"""The binders that a connection finds with one lookup, for the commands of its hottest paths.
+"""Binder lookup for the fast path. A binder converts a command's arguments to an operation or a query.
 
-Pure. Every other command is found with `resplock.resp.commands.find`, and runs by itself.
+Pure. All other commands are looked up with `resplock.resp.commands.find` and dispatched individually.
 """
 
 from __future__ import annotations
@@ -17,9 +17,9 @@ Binders: TypeAlias = dict[bytes, Callable[[list[bytes], int], Any]]
 
 
 def _is_hot(command: Command) -> bool:
-    """Return whether a command needs no other care than to be bound.
+    """Return whether a command can be bound and submitted without help from the dispatcher.
 
-    Clients are told of a message before its sender, and whoever waits for an element is blocked.
+    Publishing needs the dispatcher to count the receivers, and blocking pops need to block the connection.
     """
     return (
         command.is_batchable
@@ -30,7 +30,7 @@ def _is_hot(command: Command) -> bool:
 
 
 def _binders(route: Route, level: int) -> Binders:
-    """Return the binders of a route at a feature level, by name in capitals and in small letters."""
+    """Return the binders of a route at a feature level, by upper-case and lower-case command name."""
     return {
         spelling: command.bind
         for name, command in COMMANDS.items()
@@ -40,10 +40,11 @@ def _binders(route: Route, level: int) -> Binders:
 
 
 PROPOSALS: Final = {level: _binders(Route.LOG, level) for level in levels.KNOWN}
-"""By feature level, binders of the commands that are proposed together with their neighbours in a pipeline.
+"""The binders of pipelined writes that can be proposed together, by feature level.
 
-A command that is not FAST is missing: a KEEPALIVE costs as much as its owner has holds, and a pipeline
-of them must not become one log entry."""
+Commands that are not batchable are excluded. For example, the cost of LOCK.KEEPALIVE grows with the owner's
+holds, so a pipeline of them must not become one log entry.
+"""
 
 QUERIES: Final = {level: _binders(Route.READ, level) for level in levels.KNOWN}
-"""Likewise, binders of the queries that may follow proposals into the log, each as a Look."""
+"""The binders of queries that may follow pipelined writes into the log as a `Look`, by feature level."""

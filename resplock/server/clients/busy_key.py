@@ -1,6 +1,6 @@
-"""Answers a RESTORE without a valid payload. As in Redis, BUSYKEY comes before the payload's error.
+"""Handles RESTORE with an invalid payload. As in Redis, BUSYKEY takes precedence over the payload error.
 
-I/O layer. Such a command cannot be proposed, so a query finds out whether the key exists.
+I/O layer. The command cannot be proposed, so a query checks whether the key exists.
 """
 
 from __future__ import annotations
@@ -21,16 +21,16 @@ _EMPTY_PAYLOAD: Final = seal(STRING, [b""])
 def look_for_key(
     connection: Connection, engine: Engine, command: Command, argv: list[bytes], error: CommandError
 ) -> bool:
-    """Reply BUSYKEY once the key is known to exist, otherwise `error`, which RESTORE's binder raised.
+    """Reply BUSYKEY if the key exists, otherwise `error`, which RESTORE's binder raised.
 
-    Return False, without a reply, if Redis would not look for the key either.
+    Return False without replying if Redis would not check the key either.
     """
     if not command.has_arity(argv):
         return False
     try:
         restore = command.bind([*argv[:2], b"0", _EMPTY_PAYLOAD, *argv[4:]], connection.db)
     except CommandError:
-        return False  # an option is wrong
+        return False  # invalid option
     if not isinstance(restore, Restore) or restore.replaces:
         return False
     connection.await_delivery(Route.LOCAL)
@@ -39,7 +39,7 @@ def look_for_key(
 
 
 class _KeyCheck:
-    """The client of the query. It turns the answer into the reply to RESTORE."""
+    """The engine client for the existence check. Converts the result to RESTORE's reply."""
 
     sender: Final = b""
 

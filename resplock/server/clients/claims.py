@@ -1,8 +1,8 @@
-"""The locks and places in queues that a user has through this node, for the limits of users.
+"""Enforces per-user quotas on the locks and queue entries that a user obtains through this node.
 
-I/O layer, but without any I/O. Nothing is counted while a user stays below its limits: what it has asked for
-is looked up in the lock table only when the list grows too long. What it got before the node was started, or
-through other nodes, does not count.
+I/O layer, but does no I/O. Requests are recorded as claims. Stale claims are pruned against the state machine
+only when a quota would be exceeded. Locks obtained through other nodes, or before this node started, do not
+count.
 """
 
 from __future__ import annotations
@@ -28,27 +28,27 @@ from resplock.state.table import LockTable
 from resplock.types import LockName
 
 _GIVING_UP: Final = (Release, Cancel, Delete, DeleteAll, DeleteIf, GetDelete)
-"""Operations that never add to what a user has."""
+"""Operations that never increase a user's quota usage."""
 
 
 class _Claim(NamedTuple):
-    """Something that a user has asked for."""
+    """A request for a lock or a queue entry, counted against a quota."""
 
     owner: bytes
-    """Who holds the lock then; empty if that is not known."""
+    """The lock's owner if the request succeeds; empty if unknown."""
     number: int
-    """The place of the command among all that this node has proposed or forwarded."""
+    """The command's sequence number among all commands that this node has proposed or forwarded."""
 
 
 class _Progress(NamedTuple):
-    """How far the node is. While this stays the same, no claim can end, so one check of them is enough.
+    """The node's apply and reply progress. No claim can end while it is unchanged, so pruning is skipped.
 
-    Otherwise each command in the pipeline of a user at its limit would check all claims again.
+    Otherwise every pipelined command of a user who is at a quota would scan all claims again.
     """
 
     applied_index: int
     applying: int
-    """The index of the last command of an entry that is applied in pieces."""
+    """The index of the latest applied command, which advances while an entry is applied incrementally."""
     answered: int
 
     @classmethod
@@ -57,21 +57,21 @@ class _Progress(NamedTuple):
 
 
 class Claims:
-    """What one user has asked for, as far as it may still exist."""
+    """The locks and queue entries that one user has requested and may still have."""
 
     def __init__(self, locks_max: int, waiters_max: int) -> None:
-        """A limit of 0 is none."""
+        """A limit of 0 means unlimited."""
         self._locks_max = locks_max
         self._waiters_max = waiters_max
         self._locks: dict[LockName, _Claim] = {}
-        """The keys that did not exist when the user named them."""
+        """Claims on keys that did not exist at the time of the request."""
         self._places: dict[LockName, _Claim] = {}
-        """The locks that the user wanted to wait for."""
+        """Claims on queue entries, by lock."""
         self._locks_checked_at: _Progress | None = None
         self._places_checked_at: _Progress | None = None
 
     def add(self, node: Node, operation: Operation) -> str:
-        """Count what an operation may create. Return the limit that it would exceed, or an empty string."""
+        """Record an operation's claims. Return a description of the exceeded quota, or an empty string."""
         if isinstance(operation, _GIVING_UP):
             return ""
         what: Any = operation
@@ -114,7 +114,7 @@ class Claims:
 
 
 def _owner_of(operation: Operation) -> bytes:
-    """Return who holds the lock if the operation gets it; empty if that is not known."""
+    """Return the lock's owner if the operation succeeds; empty if unknown."""
     if isinstance(operation, SetString | SetIf):
         return operation.value
     return operation.owner if isinstance(operation, Acquire | AcquireAll) else b""

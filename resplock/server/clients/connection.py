@@ -1,31 +1,29 @@
-"""One client's connection: bytes in, commands to the engine, replies out, in order.
+"""A client connection: parses commands, submits them to the engine, and writes the replies in order.
 
-I/O layer: an asyncio.Protocol round the pure parser. It decides when a command may run. `dispatch` passes
-the command to the part of the server that answers it, `output` encodes the reply, `attachments` holds what
-the log knows of the connection, and `lifecycle` draws its states.
+I/O layer: an asyncio.Protocol around the pure parser. This module decides when a command may run. `dispatch`
+routes the command, `output` encodes the reply, `attachments` has the connection's identity in the log, and
+`lifecycle` has the state diagram.
 
-Program order: an operation (a command that may change the table) is proposed as soon as it is read, also
-while earlier ones are outstanding, because the log keeps their order. A query that was read together with
-operations, and behind them, goes into the log with them. Other queries are asked of the node, consecutive
-ones together. Where the kind of command changes otherwise (a query after outstanding operations, an operation
-after a query, a local command after either), the rest waits in the backlog until everything outstanding is
-answered.
+Program order: an operation (a write) is proposed as soon as it is parsed, even while earlier operations are
+outstanding, because the log preserves their order. A query that follows operations in the same socket read
+enters the log with them. Other queries take the node's read path, where consecutive ones run together. At any
+other change of command type (a query after outstanding operations, an operation after a query, a local
+command after either), the remaining commands wait in the backlog until all outstanding ones have replies.
 
-A client that waits in a lock's queue, or for an item of a list, is blocked: what it sends next waits in the
-backlog. Its socket is still read, to notice when the client leaves and to give up its place. A client that
-shuts down its sending side while it is blocked has left.
+Blocking: while a client waits for a lock or a list element, its later commands stay in the backlog. The
+socket is still read, to detect a disconnect and remove the waiter. If a blocked client half-closes the
+connection, that counts as a disconnect.
 
-Back-pressure, never a close: no more commands of a client run while PIPELINE_DEPTH_MAX of them are
-outstanding, or while more than OUTPUT_PAUSE_BYTES of its replies are unread. Its socket is read at most
-QUERY_BUFFER_BYTES_MAX ahead of that. `Clients` closes connections that take far too much.
+Backpressure never closes a connection. A client's commands stop running while PIPELINE_DEPTH_MAX of them are
+outstanding, or while more than OUTPUT_PAUSE_BYTES of replies are unsent. The socket is read at most
+QUERY_BUFFER_BYTES_MAX ahead. `Clients` closes connections that use far too much memory.
 
-Bytes that are not RESP end a connection, after an error: see `_linger`. A command that is only too large is
-answered with an error, as an unknown command is.
+A protocol error closes the connection after an error reply; see `_linger`. An oversized command only gets an
+error reply, like an unknown command.
 
-Fairness: the work of one client in one turn of the event loop is bounded, so that others wait for
-milliseconds, whatever it sends. After PIPELINE_DEPTH_MAX commands, or one local command that is not flagged
-FAST, the rest waits for the next turn. So does everything that takes long once the clients together have
-used their time: see `TurnBudget`.
+Fairness: a client's work per turn (event loop iteration) is limited, so no input delays other clients by more
+than milliseconds. The connection yields until the next turn after PIPELINE_DEPTH_MAX commands, or after one
+local command that is not flagged FAST. Expensive work also yields once the shared `TurnBudget` is spent.
 """
 
 from __future__ import annotations
@@ -73,22 +71,23 @@ from resplock.types import LockName
 logger = structlog.get_logger()
 
 LEARN_EVERY = 17
-"""Every 17th single operation becomes a model for recognising repeated ones. Learning from each would cost
-clients that never repeat themselves too much. The number is odd, so that of two commands that alternate, such
-as ACQUIRE and RELEASE, both are learned."""
+"""Every 17th unpipelined operation is cached as a `RepeatedCommand`. Caching every one would be too expensive
+for clients that never repeat a command. The interval is odd so that two alternating commands, such as
+LOCK.ACQUIRE and LOCK.RELEASE, are both cached.
+"""
 
 _SHORT_READ_BYTES = 128
-"""Shorter reads are run in this turn, even if the turn budget is spent."""
+"""Reads up to this size are processed immediately, even if the turn budget is spent."""
 
 _LARGE_READ_BYTES = 32 * 1024
-"""Larger reads are charged to the clients' memory at once. The sweep of `Clients` counts the others."""
+"""Larger reads count toward the client memory limit immediately; smaller ones at the `Clients` sweep."""
 
 _TURN_BYTES_PER_COMMAND = 256
-"""So many bytes of a large read count as one command of the turn: one may have a thousand arguments."""
+"""In a large read, this many bytes count as one command of the turn: a command may have 1,000 arguments."""
 
 _PROPOSE: Final = Route.LOG
 _OPEN: Final = State.OPEN
-"""Final names of the module, which machine code finds faster than attributes."""
+"""Module-level `Final` aliases, which the compiled build loads faster than enum attributes."""
 
 _SHUTTING_DOWN = ErrorValue(
     "INDOUBT",
@@ -99,12 +98,12 @@ _NO_ITEM_HERE = ErrorValue("UNBLOCKED", "this node is shutting down: wait at ano
 
 
 Dispatch: TypeAlias = "Callable[[Connection, Command, list[bytes]], None]"
-"""Runs a command whose turn has come: see `resplock.server.clients.dispatch`. Raises CommandError."""
+"""Runs a command that is next in order; see `resplock.server.clients.dispatch`. Raises CommandError."""
 
 
 @final
 class Connection(asyncio.Protocol):
-    """The connection of one client. CLIENT LIST shows its public fields, and local commands change them."""
+    """A client connection. CLIENT LIST shows its public fields, and local commands modify them."""
 
     def __init__(self, registry: Registry[Connection], engine: Engine, dispatch: Dispatch) -> None:
         self._registry = registry
@@ -114,10 +113,9 @@ class Connection(asyncio.Protocol):
         self.address = ""
         self.local_address = ""
         self.is_tls = False
-        """Whether the client has connected with TLS."""
         self.name = b""
         self.sender = b""
-        """Who the client is, as holds name it."""
+        """The client's packed user, name and address, which are recorded in its holds."""
         self.library_name = b""
         self.library_version = b""
         self.db = 0
@@ -127,47 +125,50 @@ class Connection(asyncio.Protocol):
         self.read_only = False
         self.subscriptions = 0
         self.commands_run = 0
-        self.last: Command | bytes | None = None  # the command that was run last, or its name
+        self.last: Command | bytes | None = None  # the last command run, or its name
         self.created_ms = 0
         self.parser = Parser()
         self.output = Output(registry.errors)
         self.attachment = Attachment(engine)
         self._transport: asyncio.Transport | None = None
         self._single: tuple[Client | None, int] = (self, 1)  # `Engine.submit_one` takes this pair
-        self._plain = True  # no MULTI, no CLIENT REPLY SKIP, no subscriber in RESP2, no pause
-        self._monitored = False  # some client monitors
+        self._plain = True  # no MULTI, REPLY SKIP, RESP2 subscription, pause or startup wait
+        self._monitored = False  # this node has a MONITOR client
         self.fast_path = True
-        """Whether `data_received` may take its shortcuts: nothing above applies."""
+        """Whether `data_received` may take the fast path: `_plain` and not `_monitored`."""
         self._backlog: deque[list[bytes]] = deque()
         self._outstanding = 0
-        self._outstanding_route: Route | None = _PROPOSE  # None: the last one may block
+        self._outstanding_route: Route | None = _PROPOSE  # None: the last command may block
         self.transaction: Transaction | None = None
         """The commands queued since MULTI; None outside of a transaction."""
         self.watched_keys: dict[LockName, int] = {}
-        """The keys of WATCH, each with the number that the log gave for it."""
+        """The keys of WATCH, each with its modification number at that time."""
         self.watch_failed = False
-        """Whether a WATCH has failed, so that the next EXEC must not run."""
+        """Whether a WATCH has failed, in which case the next EXEC must abort."""
         self._reading = True
         self._writable = True
-        self._has_more = False  # some of what was read has not run yet
+        self._has_more = False  # some received input has not run yet
         self._state = State.OPEN
-        self._failure: ProtocolError | None = None  # sent once everything before it is answered
+        self._failure: ProtocolError | None = None  # sent after all earlier replies
         self._linger_timer: asyncio.TimerHandle | None = None
-        self._yielding = False  # its turn is over, and it waits for the next one
-        self._yield_at = PIPELINE_DEPTH_MAX  # its turn ends when `commands_run` reaches this
+        self._yielding = False  # waiting for the next turn
+        self._yield_at = PIPELINE_DEPTH_MAX  # yield when `commands_run` reaches this
         self.was_authenticated = False
         self.access = registry.logins.default
-        """What the client's user may do. Before AUTH, the user is `default`."""
+        """The permissions of the client's user, which is `default` before AUTH."""
         self.rules_at = self.access.rules_at
-        """The log index of the change of permissions that has refused what the client had asked before."""
+        """The log index of the latest permission change that invalidates this client's in-flight commands."""
         self.asked: bytes | Sequence[list[bytes]] | None = None
-        """All that is unanswered, as bytes or words, if it was read at once; otherwise None."""
+        """All outstanding commands, raw or parsed, if they arrived in one read; otherwise None.
+
+        They are checked again when the user's permissions change.
+        """
         self._shortcuts = Shortcuts(self.access)
 
     # --- asyncio.Protocol ------------------------------------------------------------------------
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        self._transport = cast(asyncio.Transport, transport)  # uvloop does not derive from it
+        self._transport = cast(asyncio.Transport, transport)  # uvloop's is not a subclass
         self.output.open(self._transport.write)
         if transport.get_extra_info("ssl_object") is not None:
             self.is_tls = True
@@ -176,13 +177,13 @@ class Connection(asyncio.Protocol):
         refusal = self._registry.admit(self, self._transport)
         self._sign()
         if refusal is not None:
-            self.output.reply_unmuted(refusal)  # no command's error, so it is not counted as one
+            self.output.reply_unmuted(refusal)  # not counted as a command error
             self.close()
 
     def data_received(self, data: bytes) -> None:
-        # Shortcuts for what `_run_parsed` and `_run` do, without the steps that only mixed pipelines need.
-        # They save a third of the CPU time of a repeated operation (a tenth without pipelining), and a
-        # quarter of that of any other single operation.
+        # Fast paths that bypass `_run_parsed` and `_run`, skipping steps that only mixed pipelines need. They
+        # save 33% of the CPU time of a repeated operation (10% without pipelining), and 25% for any other
+        # single operation.
         if len(data) > _SHORT_READ_BYTES and self._registry.turn_budget.is_spent():
             self.end_turn()
         elif not (self._outstanding or self._has_more) and self.fast_path and self._writable:
@@ -204,7 +205,7 @@ class Connection(asyncio.Protocol):
             self._registry.charge_memory(len(data))
 
     def eof_received(self) -> bool:
-        """Answer what the client has sent, then close. Return whether the socket must stay open for that."""
+        """Reply to the received commands, then close. Return whether the socket must stay open until then."""
         if self.is_closed:
             return False
         self._state = State.DRAINING
@@ -221,7 +222,7 @@ class Connection(asyncio.Protocol):
         self._single = (None, 1)  # breaks a reference cycle
         if self._linger_timer is not None:
             self._linger_timer.cancel()
-        self._stop(State.CLOSED)  # commands that have not begun are dropped
+        self._stop(State.CLOSED)  # drops commands that have not started
         self._backlog.clear()
         self._registry.remove(self)
 
@@ -237,7 +238,7 @@ class Connection(asyncio.Protocol):
     # --- commands in -----------------------------------------------------------------------------
 
     def _propose_repeated(self, repeated: RepeatedCommand, data: bytes) -> bool:
-        """Propose what was read if it consists of repetitions of this command. Return whether it did."""
+        """Propose `data` if it consists only of repetitions of a cached command. Return whether it did."""
         if (
             self._yielding
             or not self.parser.idle
@@ -259,7 +260,7 @@ class Connection(asyncio.Protocol):
     def _propose_one(
         self, bind: Callable[[list[bytes], int], Operation], argv: list[bytes]
     ) -> None:
-        """Propose the single command that was read, while nothing is outstanding."""
+        """Propose an unpipelined command. No other command may be outstanding."""
         self.commands_run += 1
         self.last = argv[0]
         self.asked = (argv,)
@@ -309,7 +310,7 @@ class Connection(asyncio.Protocol):
             self._close_if_answered()
 
     def _run(self, commands: Sequence[list[bytes]]) -> None:
-        """Run commands up to the first one that has to wait. The rest becomes the backlog."""
+        """Run commands until one has to wait, and move the remaining commands to the backlog."""
         if not self._monitored:
             self._run_unmonitored(commands)
             return
@@ -324,7 +325,7 @@ class Connection(asyncio.Protocol):
                 return
 
     def _run_unmonitored(self, commands: Sequence[list[bytes]]) -> None:
-        """Do the work of `_run`, without showing the commands to monitors."""
+        """Implement `_run`, without feeding the commands to MONITOR clients."""
         self.asked = None if self._outstanding else commands
         flows = self._may_propose()
         if flows and self._propose_all(commands):
@@ -369,7 +370,7 @@ class Connection(asyncio.Protocol):
             self._backlog.extend(commands[done:])
 
     def _propose_all(self, commands: Sequence[list[bytes]]) -> bool:
-        """Propose a whole pipeline if it consists of valid operations only. Return whether it did."""
+        """Propose a whole pipeline if it consists only of valid fast path writes. Return whether it did."""
         operations = self._shortcuts.bind_all(commands, self.db)
         if operations is None:
             return False
@@ -393,7 +394,7 @@ class Connection(asyncio.Protocol):
         return []
 
     def _propose_attached(self, operation: Any) -> None:
-        """Propose an operation that may block, or that asks for a hold with ONCLOSE. Raises BUSY."""
+        """Propose an operation that may block or that requests an ONCLOSE hold. Raises BUSY."""
         options = operation.options
         attached = self.attachment.attach(operation, options)
         if options.wait_ms > 0 and options.blocking:
@@ -409,7 +410,7 @@ class Connection(asyncio.Protocol):
         self._engine.submit_waiting(self, operation)
 
     def reads_locally(self, command: Command) -> bool:
-        """Return whether READONLY lets this node answer a query from what it has applied."""
+        """Return whether READONLY allows serving a query from this node's possibly stale state."""
         return self.read_only and command.route is Route.READ and command.group is not Group.LOCK
 
     def propose(self, operation: Operation) -> None:
@@ -422,7 +423,10 @@ class Connection(asyncio.Protocol):
             self._submit([operation])
 
     def _find(self, argv: list[bytes]) -> Command:
-        """Return the command. An unknown one also counts for CLIENT REPLY SKIP. Raises CommandError."""
+        """Look up a command. Raises CommandError if it is unknown or oversized.
+
+        Such a command still consumes a CLIENT REPLY SKIP and fails an open transaction.
+        """
         try:
             if isinstance(argv, Oversized):
                 raise CommandError(argv[0].decode())
@@ -461,7 +465,7 @@ class Connection(asyncio.Protocol):
         return True
 
     def _is_delayed(self, command: Command, argv: list[bytes]) -> bool:
-        """Return whether a command has to wait for the end of a pause, or of the start of this node."""
+        """Return whether a command must wait for CLIENT PAUSE to end or for this node to finish starting."""
         if self._plain or not command.has_arity(argv):
             return False
         registry = self._registry
@@ -473,7 +477,7 @@ class Connection(asyncio.Protocol):
     # --- replies out -----------------------------------------------------------------------------
 
     def deliver(self, results: Sequence[Result]) -> None:
-        """Send the results of the oldest outstanding commands, and run what waited for them."""
+        """Send the results of the oldest outstanding commands, and resume the commands behind them."""
         if self._state is not _OPEN and self.is_closed:
             self._drop(results)
             return
@@ -485,16 +489,17 @@ class Connection(asyncio.Protocol):
             self._resume()
 
     def confirm_subscription(self, value: Push, subscriptions: int) -> None:
-        """Send the confirmation of a (un)subscription, which CLIENT REPLY does not mute.
+        """Send a subscribe or unsubscribe confirmation, which CLIENT REPLY does not mute.
 
-        subscriptions: how many the client has now.
+        subscriptions: the client's new subscription count.
         """
         self.output.reply_unmuted(value)
         self.subscriptions = subscriptions
         self._update_mode()
 
     def reply_later(self) -> Callable[[Any], None]:
-        """Return a function that a local command calls with its reply. Later commands wait for it."""
+        """Return a callback that sends a local command's deferred reply. Later commands wait for that
+        reply."""
         self.await_delivery()
 
         def answer(value: Any) -> None:
@@ -503,21 +508,21 @@ class Connection(asyncio.Protocol):
         return answer
 
     def finish(self, reply: Callable[[], None]) -> None:
-        """End a wait that `await_delivery` began: `reply` writes to the output, and later commands go on."""
+        """Complete a command after `await_delivery`: call `reply` to write its output, then resume."""
         self._outstanding -= 1
         reply()
         self.output.send()
         self._resume()
 
     def await_delivery(self, route: Route = Route.LOCAL) -> None:
-        """Count a command whose result comes through `deliver`. Later ones wait, unless both are queries."""
+        """Mark a command as outstanding until `deliver`. Later commands wait, unless both are queries."""
         self._outstanding_route = route
         self._outstanding += 1
 
     def push(self, data: bytes) -> None:
-        """Send bytes that are not the reply to a command. Disconnect a client that does not read them.
+        """Send an out-of-band message. Disconnect the client if too much output is unsent.
 
-        This never raises an error: whoever publishes has other subscribers to tell.
+        Never raises, because the publisher has other subscribers to serve.
         """
         if self._transport is None or self.is_closed:
             return
@@ -533,21 +538,21 @@ class Connection(asyncio.Protocol):
 
     @property
     def user_name(self) -> bytes:
-        """The user that the client is logged in as."""
+        """The name of the client's ACL user."""
         return self.access.user.name
 
     def may_see(self, key: bytes) -> bool:
-        """Return whether the client may know what happens to a key."""
+        """Return whether the client may see a key and its events."""
         return self.access.may_see(key)
 
     def disconnect(self, reason: str) -> None:
-        """Close the connection at once, and log why."""
+        """Close the connection immediately, and log the reason."""
         self._registry.close(self, reason)
 
-    # --- back-pressure ---------------------------------------------------------------------------
+    # --- backpressure ----------------------------------------------------------------------------
 
     def end_turn(self) -> None:
-        """Let other clients run. The rest of this client's commands waits for the next turn."""
+        """Yield to other clients, deferring this client's remaining commands to the next turn."""
         if not self._yielding:
             self._yielding = True
             self._registry.turn_budget.defer(self._begin_turn)
@@ -559,7 +564,7 @@ class Connection(asyncio.Protocol):
             self._resume()
 
     def _regulate_reading(self) -> None:
-        """Pause or resume reading, so that the socket is read exactly while its commands can run."""
+        """Pause or resume reading from the socket, depending on whether more commands can run."""
         transport = self._transport
         if transport is None or transport.is_closing() or self.is_closed:
             return
@@ -576,7 +581,7 @@ class Connection(asyncio.Protocol):
                 transport.pause_reading()
 
     def _resume(self) -> None:
-        """Run the backlog, then what is not parsed yet, after something was answered or sent."""
+        """Run the backlog and then the unparsed input, after the reason for waiting has cleared."""
         if self._state is State.LEAVING:
             self._close_if_answered()
             return
@@ -586,10 +591,10 @@ class Connection(asyncio.Protocol):
         self._run_parsed()
         self._regulate_reading()
 
-    # --- the end ---------------------------------------------------------------------------------
+    # --- closing ---------------------------------------------------------------------------------
 
     def _close_if_answered(self) -> None:
-        """Close the connection once everything is answered, or only a blocked command is outstanding."""
+        """Close the connection if no command is outstanding, or only a blocked one."""
         if self.is_closed:
             return
         if self._is_only_blocked:
@@ -610,8 +615,8 @@ class Connection(asyncio.Protocol):
     def _linger(self) -> None:
         """Send the remaining replies and EOF, then wait up to LINGER_MS_MAX for the client to close.
 
-        Bytes that arrive meanwhile are read and dropped. Closing a socket with unread bytes would reset the
-        connection, and then the client's system may discard replies that it has received.
+        Further input is read and discarded. Closing a socket with unread input would send a TCP reset, and
+        the client's kernel might then discard replies that it has already received.
         """
         transport = self._transport
         if transport is None or transport.is_closing() or self._state is State.DRAINING:
@@ -627,28 +632,28 @@ class Connection(asyncio.Protocol):
         self._linger_timer = self._registry.call_later(LINGER_MS_MAX / 1000, self.close)
 
     def close(self) -> None:
-        """Send the remaining replies, then close. Outstanding commands are not answered."""
+        """Flush buffered replies and close. Outstanding commands get no reply."""
         self._stop(State.CLOSED)
         if self._transport is not None:
             self.output.send()
             self._transport.close()
 
     def close_when_answered(self) -> None:
-        """Close the connection once the commands that have begun are answered."""
+        """Close the connection once all received commands have replies."""
         if self._state is _OPEN:
             self._state = State.DRAINING
             self._close_if_answered()
 
     def abort(self) -> None:
-        """Close at once, without sending the remaining replies."""
+        """Close immediately, discarding buffered replies."""
         self._stop(State.CLOSED)
         if self._transport is not None:
             self._transport.abort()
 
     def leave(self) -> None:
-        """Run no more commands, and close the connection once those that have begun are answered.
+        """Stop running commands for a node shutdown, and close once the outstanding commands have replies.
 
-        Those that wait in a queue are not waited for: their places end here.
+        A blocked command is not awaited: it gets an error, and its queue entry ends.
         """
         if self.is_closed:
             return
@@ -661,27 +666,27 @@ class Connection(asyncio.Protocol):
         self._close_if_answered()
 
     def _stop(self, state: State) -> None:
-        """Run nothing more for this client, and deliver no results to it any more."""
+        """Enter a closed state, and end the attached holds and queue entries."""
         self._state = state
         self.attachment.end()
 
     def _drop(self, results: Sequence[Result]) -> None:
-        """Drop results that the client can no longer receive. A lock granted after a wait is given back."""
+        """Discard results for a closed connection, giving back any lock or element that it was blocked on."""
         if self.blocked:
             self.attachment.give_back(results[-1])
         self._outstanding -= len(results)
 
-    # --- state that commands change --------------------------------------------------------------
+    # --- connection state ------------------------------------------------------------------------
 
     def set_protocol(self, protocol: int) -> None:
-        """Reply in RESP2 or RESP3 from now on. RESP2 ends LOCK.WATCH, which needs pushes."""
+        """Switch to RESP2 or RESP3. RESP2 cancels LOCK.WATCH, which needs push messages."""
         self.output.set_protocol(protocol)
         if protocol == 2:
             self._registry.lock_events.remove(self)
         self._update_mode()
 
     def set_transaction(self, transaction: Transaction | None) -> None:
-        """Queue commands in a transaction from now on; None: run them again."""
+        """Start queuing commands in `transaction`, or stop queuing if it is None."""
         self.transaction = transaction
         self._update_mode()
 
@@ -691,18 +696,18 @@ class Connection(asyncio.Protocol):
         self._update_mode()
 
     def node_mode_changed(self) -> None:
-        """Take note that MONITOR or CLIENT PAUSE has begun or ended on this node."""
+        """Adapt to the start or end of MONITOR, CLIENT PAUSE or the node's startup restrictions."""
         self._update_mode()
         if self._has_more:
             self._registry.call_soon(self._resume)
 
     def _apply_skip(self) -> None:
-        """Mute the command that begins now, or end the muting, while CLIENT REPLY SKIP is in force."""
+        """Advance CLIENT REPLY SKIP: mute the command that starts now, or unmute after the skipped one."""
         self.output.apply_skip()
         self._update_mode()
 
     def _update_mode(self) -> None:
-        """Update what depends on protocol, subscriptions, MULTI, MONITOR, CLIENT REPLY and pauses."""
+        """Recompute the fast path flags after a change to any mode that they depend on."""
         registry = self._registry
         self._plain = (
             not self.output.is_skipping
@@ -716,7 +721,7 @@ class Connection(asyncio.Protocol):
 
     @property
     def is_closed(self) -> bool:
-        """Whether no more commands run for the client and no more results reach it."""
+        """Whether the connection has stopped running commands and delivering results."""
         state = self._state
         return state is State.CLOSED or state is State.LINGERING
 
@@ -727,20 +732,20 @@ class Connection(asyncio.Protocol):
 
     @property
     def in_subscriber_mode(self) -> bool:
-        """Whether the client may only call commands for subscribers: it has subscriptions, in RESP2."""
+        """Whether the client is restricted to subscriber commands, because it has subscriptions in RESP2."""
         return self.subscriptions > 0 and self.output.protocol == 2
 
     def introduce(self, name: bytes) -> None:
-        """Take the name that the client gives itself."""
+        """Set the client's name, for CLIENT SETNAME and HELLO."""
         self.name = name
         self._sign()
 
     def _sign(self) -> None:
-        """Sign the client's commands from now on with its present user and name."""
+        """Rebuild `sender` from the current user and client name."""
         self.sender = pack_sender(self.access.user.name, self.name, self.address)
 
     def reset(self) -> None:
-        """Put the connection into the state of a new one, for RESET."""
+        """Restore the connection's initial state, for RESET."""
         self.db = 0
         self.name = b""
         self.no_evict = self.no_touch = self.read_only = False
@@ -757,12 +762,12 @@ class Connection(asyncio.Protocol):
         self.authenticated = self.parser.authenticated = self._registry.logins.is_open
 
     def authenticate(self, access: Access) -> None:
-        """Log the client in."""
+        """Mark the client as authenticated with the given permissions."""
         self.authenticated = self.parser.authenticated = self.was_authenticated = True
         self.use(access)
 
     def use(self, access: Access) -> None:
-        """Follow the rules of a user from now on."""
+        """Switch to a user's permissions."""
         former = self.user_name
         self.access, self.rules_at = access, access.rules_at
         self._registry.user_changed(self, former)
@@ -771,16 +776,14 @@ class Connection(asyncio.Protocol):
 
     @property
     def last_command(self) -> str:
-        """The command that was run last, as CLIENT LIST names it; `NULL` before the first."""
-        if isinstance(
-            self.last, bytes
-        ):  # a known name, of PROPOSALS or QUERIES, so it may be shown
+        """The last command's name as shown by CLIENT LIST; `NULL` before the first command."""
+        if isinstance(self.last, bytes):  # a key of PROPOSALS or QUERIES, so safe to show
             return self.last.decode().lower()
         return self.last.full_name if self.last else "NULL"
 
     @property
     def socket(self) -> Any:
-        """The client's socket, for questions to the kernel; None once it is closed."""
+        """The client's socket, for querying kernel statistics; None once it is closed."""
         return self._transport.get_extra_info("socket") if self._transport else None
 
     @property
@@ -791,7 +794,7 @@ class Connection(asyncio.Protocol):
 
     @property
     def memory(self) -> int:
-        """The approximate number of bytes that this process keeps for the client."""
+        """The approximate memory used for this client, in bytes."""
         held = self.parser.buffered + self.unsent
         held += bytes_for_exec(self.transaction, self.watched_keys)
         held += self._registry.pubsub.of(self).bytes
@@ -802,12 +805,12 @@ class Connection(asyncio.Protocol):
 
     @property
     def unsent(self) -> int:
-        """The number of bytes of replies that the client has not read."""
+        """The number of bytes in the transport's write buffer."""
         return self._transport.get_write_buffer_size() if self._transport else 0
 
     @property
     def blocked(self) -> bool:
-        """Whether the last command may block, such as LOCK.ACQUIRE with WAIT, and is not answered."""
+        """Whether a blocking command, such as LOCK.ACQUIRE with WAIT, is outstanding."""
         return self._outstanding_route is None and self._outstanding > 0
 
     @property
@@ -826,5 +829,5 @@ class Connection(asyncio.Protocol):
         return self._state is not _OPEN
 
     def describe(self) -> dict[str, Any]:
-        """Return the fields that name the client in log lines."""
+        """Return the fields that identify the client in log lines."""
         return {"client": self.id, "address": self.address}

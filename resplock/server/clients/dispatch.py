@@ -1,7 +1,7 @@
-"""Passes each command to the part of the server that answers it: the log, the lock table or this node.
+"""Routes each command to the log, the read path or a local handler.
 
-I/O layer. A `Connection` decides when a command runs, then calls `Dispatcher.dispatch`. Most commands do
-not come here: the connection itself proposes what it finds in `binders`, together with its neighbours.
+I/O layer. A `Connection` decides when a command runs, then calls `Dispatcher.dispatch`. Most commands bypass
+this module: the connection itself batches and proposes the commands in `binders`.
 """
 
 from __future__ import annotations
@@ -30,16 +30,15 @@ from resplock.server.reporting import audit
 from resplock.server.reporting.audit import AUDITED
 
 AnswerLocally: TypeAlias = Callable[[Connection, Call], Any]
-"""Runs a command that concerns only this node or this connection. Returns the value of the reply, NO_REPLY
-or REPLIES_LATER; raises CommandError."""
+"""Runs a node-local command. Returns the reply value, NO_REPLY or REPLIES_LATER; raises CommandError."""
 
 NoteDenial: TypeAlias = Callable[[Connection, str, bytes, bytes], None]
-"""Notes that a client was denied something: (connection, reason, subject, user)."""
+"""Records an ACL denial: (connection, reason, subject, user)."""
 
 NO_REPLY: Final = object()
-"""The command has no reply, or has sent it already."""
+"""Returned by a handler whose command has no reply, or that has already sent the reply."""
 REPLIES_LATER: Final = object()
-"""The reply will come through `Connection.reply_later` or `Connection.deliver`."""
+"""Returned by a handler that will reply through `Connection.reply_later` or `Connection.deliver`."""
 
 _FOR_SUBSCRIBERS = frozenset(
     {
@@ -47,7 +46,7 @@ _FOR_SUBSCRIBERS = frozenset(
         *("PING", "QUIT", "RESET"),
     }
 )
-"""The only commands that a subscriber may call in RESP2, which cannot tell a message from a reply."""
+"""The only commands allowed for a RESP2 subscriber, which cannot distinguish messages from replies."""
 
 
 def _not_started(_: Connection, __: Call) -> Any:
@@ -62,7 +61,7 @@ class Dispatcher:
     ) -> None:
         self.answer_locally: AnswerLocally = _not_started
         self.answer_in_transaction: AnswerLocally = _not_started
-        """Both are set by the server once it is complete, before the first client connects."""
+        """The server sets both callbacks once it is constructed, before the first client connects."""
         self._engine = engine
         self._pubsub = pubsub
         self._starting = starting
@@ -70,7 +69,7 @@ class Dispatcher:
         self._slow_queue = SlowQueue(engine)
 
     def dispatch(self, connection: Connection, command: Command, argv: list[bytes]) -> None:
-        """Run a command whose turn has come, or queue it for EXEC. Raises CommandError if it is refused."""
+        """Run a command, or queue it for EXEC. Raises CommandError if the command is rejected."""
         try:
             bound = self._admit(connection, command, argv)
         except CommandError:
@@ -81,7 +80,7 @@ class Dispatcher:
             self._pass_on(connection, command, argv, bound)
 
     def _admit(self, connection: Connection, command: Command, argv: list[bytes]) -> Bound | None:
-        """Return a command that may run now; None if it is queued or answered. Raises CommandError."""
+        """Check and bind a command. Return None if it was queued or handled here. Raises CommandError."""
         try:
             self._check(connection, command, argv)
         except CommandError as error:
@@ -97,13 +96,13 @@ class Dispatcher:
         return self._bind(connection, command, argv)
 
     def _check(self, connection: Connection, command: Command, argv: list[bytes]) -> None:
-        """Raise CommandError if the client may not call a command now, whether it runs or is queued."""
+        """Raise CommandError if the client may not run or queue a command now."""
         if self._starting:
             self._starting.check(command)
         if not connection.authenticated and Flag.NO_AUTH not in command.flags:
             raise CommandError("Authentication required.", "NOAUTH")
         if not command.is_batchable:
-            connection.end_turn()  # binding alone may take long, also when it is queued or refused
+            connection.end_turn()  # binding can be slow, even for a queued or rejected command
         check_command(self._engine, command)
         if not connection.access.is_free:
             self._check_access(connection, command, argv)
@@ -111,7 +110,7 @@ class Dispatcher:
             audit.record(connection, command, argv)
 
     def _bind(self, connection: Connection, command: Command, argv: list[bytes]) -> Bound | None:
-        """Return a command that runs now; None if it is answered. Raises CommandError."""
+        """Bind a command's arguments. Return None if `look_for_key` will reply. Raises CommandError."""
         try:
             bound = command.bind(argv, connection.db)
         except CommandError as error:
@@ -120,7 +119,7 @@ class Dispatcher:
                     return None
             if command.name == "WATCH" and command.has_arity(argv):
                 connection.watch_failed = (
-                    True  # Redis would watch this key, which cannot exist here
+                    True  # Redis would accept this key, but it is invalid here
                 )
             raise
         if isinstance(bound, Query):
@@ -129,7 +128,7 @@ class Dispatcher:
         return connection.access.admit(bound, self._engine.node)
 
     def _check_access(self, connection: Connection, command: Command, argv: list[bytes]) -> None:
-        """Raise NOPERM if the client's user may not make a call, and BUSY if it makes too many."""
+        """Raise NOPERM if the user may not run a command, or BUSY if the user's rate limit is exceeded."""
         access = connection.access
         table = self._engine.node.table
         access.count_command(now_ms(), connection.id, command, argv, connection.db, table)
@@ -142,7 +141,7 @@ class Dispatcher:
     def _pass_on(
         self, connection: Connection, command: Command, argv: list[bytes], bound: Bound
     ) -> None:
-        """Pass a bound command to the part that answers it."""
+        """Route a bound command to the component that executes it."""
         if isinstance(bound, Call):
             self._run_locally(connection, bound)
         elif connection.reads_locally(command):
@@ -152,7 +151,7 @@ class Dispatcher:
                 connection.await_delivery(Route.READ)
                 self._engine.ask(connection, cast(Query, bound))
             else:
-                # The answer may be a page of a megabyte, so no other query is outstanding beside it.
+                # The reply may be a 1 MB page, so no other query of this client runs concurrently.
                 connection.await_delivery()
                 is_allowed = partial(_is_allowed, connection, command, argv)
                 self._slow_queue.add(connection, cast(Query, bound), is_allowed)
@@ -176,7 +175,7 @@ class Dispatcher:
             connection.propose(cast(Operation, bound))
 
     def _run_locally(self, connection: Connection, call: Call) -> None:
-        """Run a local command. The observer times those that are not FAST."""
+        """Run a local command, and record its duration unless it is flagged FAST."""
         if not _is_timed(call.command):
             self._reply(connection, call)
             return
@@ -198,12 +197,12 @@ class Dispatcher:
 
 
 def _is_timed(command: Command) -> bool:
-    """Return whether INFO commandstats has this command."""
+    """Return whether a command is tracked in INFO commandstats."""
     return command.route is Route.LOCAL and Flag.FAST not in command.flags
 
 
 def _is_allowed(connection: Connection, command: Command, argv: list[bytes]) -> bool:
-    """Return whether a client may still make a call that it began earlier."""
+    """Return whether a client is still permitted to run a command that it started earlier."""
     return connection.access.denial(command, argv) is None
 
 

@@ -1,7 +1,7 @@
-"""FLUSHDB and FLUSHALL, in pieces if there are too many keys for one log entry.
+"""FLUSHDB and FLUSHALL, run incrementally if there are too many keys for one log entry.
 
-A piece is a page of SCAN and the deletion of its keys. So no entry takes long, however many keys there are,
-and other commands run in between. Keys that existed at the start are deleted; keys set meanwhile may stay.
+Each step scans one page of keys and deletes them, so every entry is quick to apply and other commands can
+interleave. All keys that existed at the start are deleted; keys that are set during the flush may survive.
 """
 
 from __future__ import annotations
@@ -34,7 +34,7 @@ _DONE: Final = Done()
 
 
 class FlushJob:
-    """One FLUSHDB or FLUSHALL. It asks the engine in its client's place, and answers the client."""
+    """One FLUSHDB or FLUSHALL. Submits its steps to the engine on the client's behalf, then replies."""
 
     sender: Final = b""
 
@@ -45,7 +45,7 @@ class FlushJob:
         operation: Flush,
         is_allowed: Callable[[], bool],
     ) -> None:
-        """is_allowed: returns whether the client may still flush. It is asked before each further piece."""
+        """is_allowed: returns whether the client still has permission to flush; checked before each step."""
         self._engine = engine
         self.connection = connection
         self._is_allowed = is_allowed
@@ -60,11 +60,11 @@ class FlushJob:
         self._submit()
 
     def deliver(self, results: Sequence[Result]) -> None:
-        """Continue with the next piece, or answer the client that the flush is done or why it failed."""
+        """Continue with the next step, or reply to the client with success or the error."""
         (result,) = results
         match result:
             case Busy() if self._is_in_pieces:
-                self._submit()  # the same entry had much else to do
+                self._submit()  # the entry's work limit was reached: retry
             case Busy():
                 self._is_in_pieces = True
                 self._scan()
@@ -80,7 +80,7 @@ class FlushJob:
                 self.connection.deliver([result])
 
     def abort(self) -> None:
-        """Close the client's connection, because the client cannot be answered."""
+        """Close the client's connection, because no reply can be given."""
         self.connection.abort()
 
     def _submit(self) -> None:
@@ -88,7 +88,7 @@ class FlushJob:
             self._engine.submit(self, [self._piece])
 
     def _goes_on(self) -> bool:
-        """Return whether the client may still flush, and tell it if not."""
+        """Return whether the client still has permission to flush. If not, reply with an error."""
         if self._is_allowed():
             return True
         self.connection.deliver([InDoubt() if self._has_deleted else RULES_CHANGED])

@@ -1,10 +1,10 @@
-"""Refuses what not all members of the cluster know yet, because the feature level has not risen.
+"""Rejects commands that require a higher feature level than the cluster has reached.
 
-I/O layer. Otherwise the log would have commands that some nodes cannot read. The error says which nodes hold
-the level back.
+I/O layer. During a rolling upgrade, such commands would put entries in the log that older nodes cannot
+decode. The error names the nodes that hold the level back.
 
-Scripts call such commands when all nodes apply them, and the error that they get must be the same on every
-node: that of the old level. Only the reply to the client says more.
+Scripts run on every replica, so a script that calls such a command must get the same error everywhere: the
+error of the old level. Only the reply to the client is extended with an explanation.
 """
 
 from __future__ import annotations
@@ -27,13 +27,13 @@ _UNDECLARED: Final = b"access a key that it did not declare in KEYS"
 
 
 def check_command(engine: Engine, command: Command) -> None:
-    """Raise CommandError if the command came with a later feature level."""
+    """Raise CommandError if the command requires a higher feature level."""
     if command.level > engine.node.core.configuration.level:
         raise _unavailable(engine, command.name, command.level)
 
 
 def check_query(engine: Engine, name: str, query: Query) -> None:
-    """Raise CommandError if the options of a query came with a later feature level.
+    """Raise CommandError if a query's options require a higher feature level.
 
     `resplock.node.admission` does the same for operations.
     """
@@ -44,7 +44,8 @@ def check_query(engine: Engine, name: str, query: Query) -> None:
 def _unavailable(engine: Engine, what: str, level: int) -> CommandError:
     """Return the error for a feature above this node's level.
 
-    A node that has just started may not know the level of the cluster yet, so its clients should retry.
+    A node that has not caught up since it started may not know the cluster's level, so its error is
+    retryable.
     """
     if not engine.node.is_abreast:
         return CommandError(
@@ -55,7 +56,7 @@ def _unavailable(engine: Engine, what: str, level: int) -> CommandError:
 
 
 def explain(engine: Engine, error: bytes) -> bytes:
-    """Return the error of a script; if a later feature level knows what it called, with the level's name."""
+    """Return a script's error, naming the required feature level if a higher one would allow the call."""
     present = engine.node.table.feature_level
     if present >= levels.NEWEST or not engine.node.is_abreast:
         return error

@@ -1,11 +1,11 @@
-"""Publishes changes of leader to Sentinel clients, as this node learns of them.
+"""Publishes leader changes to Sentinel clients, as this node observes them.
 
-I/O layer. Each event has a channel of its own, with Sentinel's text:
+I/O layer. Each event has its own channel and uses Sentinel's message format:
 
     +switch-master   resplock <old host> <old port> <new host> <new port>
-    +slave           slave <host:port> <host> <port> @ resplock <new host> <new port>, of the old leader
-    +sdown, +odown   master resplock <host> <port>: no leader is known any more
-    -sdown, -odown   the same, when the same leader is back
+    +slave           slave <host:port> <host> <port> @ resplock <new host> <new port>, for the old leader
+    +sdown, +odown   master resplock <host> <port>, when the leader is lost
+    -sdown, -odown   master resplock <host> <port>, when the same leader returns
 """
 
 from __future__ import annotations
@@ -18,21 +18,23 @@ from resplock.server.topology import NodeView, View
 
 
 class LeaderEvents:
-    """Compares the cluster with its state at the last call, and publishes the difference."""
+    """Polls the cluster view, and publishes the leader changes since the previous poll."""
 
     def __init__(
         self, view: Callable[[], View], pubsub: PubSub, is_tls: bool | None = None
     ) -> None:
-        """view: returns the cluster as this node knows it now. is_tls: see `PubSub.publish`."""
+        """view: returns this node's current view of the cluster.
+        is_tls: see `PubSub.publish`.
+        """
         self._is_tls = is_tls
         self._view = view
         self._pubsub = pubsub
         self._seen: View | None = None
-        self._leader: NodeView | None = None  # the last one known
+        self._leader: NodeView | None = None  # the last known leader
         self._is_down = False
 
     def publish_changes(self) -> None:
-        """Publish what has changed since the last call. Costs next to nothing if nothing has."""
+        """Publish the changes since the last call. Nearly free if the view is unchanged."""
         view = self._view()
         if view is self._seen:
             return

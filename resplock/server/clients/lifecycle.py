@@ -1,18 +1,18 @@
-"""The states of a client's connection and the steps between them.
+"""The states of a client connection, and the transitions between them.
 
-            client sends EOF                    everything is answered
+            client sends EOF                    all replies are sent
 OPEN ------------------------------> DRAINING -------------------------+
   |                                   ^                                |
-  | bytes that are not RESP           | client sends EOF               |
+  | protocol error                    | client sends EOF               |
   v                                   |                                v
 REJECTING ----------------------------+                              CLOSED
   |                                                                    ^
-  | everything is answered                                             |
+  | all replies are sent                                               |
   v                         client sends EOF, or LINGER_MS_MAX later   |
 LINGERING -------------------------------------------------------------+
 
-QUIT, CLIENT KILL, a missed deadline, a lost socket: any state -> CLOSED
-This node shuts down: any state but the last two -> LEAVING -> CLOSED once everything is answered
+QUIT, CLIENT KILL, a timeout, a lost connection: any state -> CLOSED
+Node shutdown: OPEN, DRAINING or REJECTING -> LEAVING -> CLOSED once all replies are sent
 """
 
 from __future__ import annotations
@@ -21,19 +21,20 @@ import enum
 
 
 class State(enum.Enum):
-    """How far a connection has come. Only the last two run nothing more for the client."""
+    """A connection's state. LINGERING and CLOSED count as closed: no commands run and no results are sent."""
 
     OPEN = "open"
     DRAINING = "draining"
-    """The client sends nothing more. The commands that were read are still run and answered."""
+    """No more input is expected. Commands that were already received still run and get replies."""
     REJECTING = "rejecting"
-    """The client sent bytes that are not RESP. The commands before them are still run and answered, then
-    the client gets the error."""
+    """The client violated the protocol. Earlier commands still run and get replies, followed by the error."""
     LEAVING = "leaving"
-    """This node shuts down. The commands that have begun are answered, so that the client does not have to
-    guess what became of them, and no others are run."""
+    """The node is shutting down. Outstanding commands get replies, so that the client learns their outcome,
+    but no new commands start.
+    """
     LINGERING = "lingering"
-    """The error is sent. The socket is read until the client closes it: closing it with unread bytes would
-    reset the connection, and the client's system might throw away replies that it has received."""
+    """The protocol error was sent, and input is discarded until the client closes. Closing with unread input
+    would send a TCP reset, and the client's kernel might discard replies that it has already received.
+    """
     CLOSED = "closed"
     """The socket is closing or closed. Results that arrive now cannot be delivered."""

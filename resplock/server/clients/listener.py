@@ -1,11 +1,11 @@
-"""The port to which clients connect.
+"""The listening sockets for client connections.
 
-I/O layer. A starting server binds the port first and listens on it last. If the port is taken, it must not
-have begun a cluster; and until it can answer, clients are refused instead of being left to wait.
+I/O layer. During startup, the server binds the port first and listens last. A port conflict is thus detected
+before a cluster is bootstrapped, and connections are refused instead of hanging until the server is ready.
 
-libuv accepts one connection from a listening socket in each turn of the event loop. When all clients connect
-at once, as after a failover, the last of a thousand would wait for a thousand turns, each with the work of
-the clients before it. So each socket is registered with the loop several times.
+libuv accepts one connection per listening socket per event loop iteration. If 1,000 clients connect at the
+same time, as after a failover, the last would wait for 1,000 iterations, each busy with the earlier clients'
+work. Each socket is therefore registered with the loop several times.
 """
 
 from __future__ import annotations
@@ -22,24 +22,26 @@ from resplock.errors import ConfigError
 
 
 class Listener:
-    """The port for clients. `bind` makes it."""
+    """A bound TCP port, created by `bind`."""
 
     def __init__(self, host: str, sockets: list[socket.socket], flag: str = "--port") -> None:
-        """sockets: bound sockets, one for each address of the host. flag: the setting that chose the port."""
+        """sockets: one bound socket for each address of the host.
+        flag: the command-line option that set the port, for error messages.
+        """
         self._host = host
         self._flag = flag
         self._sockets = sockets
         self._servers: list[asyncio.Server] = []
         self.port: int = sockets[0].getsockname()[1]
-        """The port that is bound. If 0 was asked for, the system has chosen it."""
+        """The bound port, which the kernel chose if port 0 was requested."""
 
     async def open(self, connect: Callable[[], asyncio.Protocol]) -> None:
-        """Listen, and call `connect` for the protocol of each client. Raises ConfigError."""
+        """Start listening, with `connect` as the protocol factory. Raises ConfigError."""
         loop = asyncio.get_running_loop()
         for bound in self._sockets:
             try:
                 bound.listen(limits.LISTEN_BACKLOG)
-            except OSError as error:  # another process has bound it as well, and listened first
+            except OSError as error:  # another process also bound the port, and listened first
                 raise _cannot_listen(self._host, self.port, error, self._flag) from error
             for _ in range(limits.ACCEPTED_PER_TURN):
                 self._servers.append(
@@ -49,7 +51,7 @@ class Listener:
                 )
 
     def close(self) -> None:
-        """Accept no more connections. May be called twice."""
+        """Stop accepting connections. Idempotent."""
         for server in self._servers:
             server.close()
         for bound in self._sockets:
@@ -62,11 +64,13 @@ NewSocket: TypeAlias = "Callable[[int, int], socket.socket]"
 async def bind(
     host: str, port: int, new_socket: NewSocket = socket.socket, flag: str = "--port"
 ) -> Listener:
-    """Bind the port for this process. Clients can connect once it is opened. Raises ConfigError.
+    """Bind a port. Clients can connect after `Listener.open`. Raises ConfigError.
 
-    `localhost` stands for this machine over IPv4 and IPv6, `*` for all of its addresses. Both do without IPv6
-    where the system has none. new_socket: makes a socket of a family and type. flag: the setting that chose
-    the port, for errors.
+    The host `localhost` means the IPv4 and IPv6 loopback addresses, and `*` means all addresses. Both skip
+    IPv6 if the system does not support it.
+
+    new_socket: creates a socket, given its family and type.
+    flag: the command-line option that set the port, for error messages.
     """
     try:
         addresses = await _find_addresses(host, port)
@@ -82,16 +86,16 @@ async def bind(
 
 
 _BOTH = {"localhost": ("127.0.0.1", "::1"), "*": ("0.0.0.0", "::")}
-"""The hosts that stand for an address of each family."""
+"""Host names that expand to one IPv4 and one IPv6 address."""
 _FREE_PORT_TRIES = 16
-"""How many free ports are tried until one is free on all addresses."""
+"""The maximum number of ephemeral ports to try, to find one that is free on all addresses."""
 
 _Address: TypeAlias = "tuple[socket.AddressFamily, Any, bool]"
-"""A family, an address with its port, and whether the system may do without this address."""
+"""An address family, a socket address, and whether to skip the address if the system does not support it."""
 
 
 async def _find_addresses(host: str, port: int) -> list[_Address]:
-    """Return the addresses of a host to listen on. Raises OSError."""
+    """Resolve a host to the addresses to listen on. Raises OSError."""
     loop = asyncio.get_running_loop()
     names = _BOTH.get(host, (host,))
     found: dict[_Address, None] = {}
@@ -104,7 +108,7 @@ async def _find_addresses(host: str, port: int) -> list[_Address]:
 
 
 def _bind_all(addresses: list[_Address], port: int, new_socket: NewSocket) -> list[socket.socket]:
-    """Bind a socket for each address, all to the same port. 0: choose a free one. Raises OSError."""
+    """Bind one socket per address, all to the same port; 0 picks a free port. Raises OSError."""
     bound: list[socket.socket] = []
     try:
         for family, address, is_optional in addresses:
@@ -129,7 +133,7 @@ _NO_SUCH_FAMILY = (errno.EADDRNOTAVAIL, errno.EAFNOSUPPORT)
 
 
 def _bind_one(bound: socket.socket, address: Any) -> socket.socket:
-    """Bind a new socket. If that fails, close it. Raises OSError."""
+    """Bind a new socket, and close it on failure. Raises OSError."""
     try:
         bound.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
         if bound.family == socket.AF_INET6:
@@ -143,10 +147,10 @@ def _bind_one(bound: socket.socket, address: Any) -> socket.socket:
 
 
 def keep_alive(connected: Any, interval_s: int) -> None:
-    """Turn on TCP keepalive, so that the system notices when the other machine has gone.
+    """Enable TCP keepalive, so that the kernel detects a dead peer.
 
-    As in Redis (anetKeepAlive), the first probe is sent after `interval_s` of silence. The connection is lost
-    after three unanswered probes, that is after twice the interval. 0 leaves the socket as it is.
+    As in Redis (anetKeepAlive), the first probe is sent after `interval_s` of silence. The connection is
+    dropped after three unanswered probes, or twice the interval in total. An interval of 0 does nothing.
     """
     if not interval_s or connected.family not in (socket.AF_INET, socket.AF_INET6):
         return
@@ -155,7 +159,7 @@ def keep_alive(connected: Any, interval_s: int) -> None:
         "TCP_KEEPINTVL": max(interval_s // 3, 1),
         "TCP_KEEPCNT": 3,
     }
-    # The client may have gone already, or the system may not accept so long an interval.
+    # The client may already have disconnected, or the kernel may reject the interval as too long.
     with contextlib.suppress(OSError):
         connected.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
         for option, value in options.items():

@@ -1,6 +1,6 @@
-"""The lines of CLIENT LIST, which ACL LOG also shows.
+"""Formats the lines of CLIENT LIST, which CLIENT INFO and ACL LOG also show.
 
-I/O layer, though it only asks the kernel for totals.
+I/O layer; its only I/O is reading socket statistics from the kernel.
 """
 
 from __future__ import annotations
@@ -13,9 +13,9 @@ from resplock.server.clocks import now_ms
 
 
 def client_line(clients: Registry[Connection], connection: Connection) -> str:
-    """Return the line of a connection in CLIENT LIST, with a line feed.
+    """Return a connection's CLIENT LIST line, including the line feed.
 
-    It has the fields of Redis 7.2, and the totals of Redis 8.
+    The line has the fields of Redis 7.2, plus the totals that Redis 8 added.
     """
     subscriptions = clients.pubsub.of(connection)
     sent, received = transferred(connection.socket)

@@ -1,21 +1,22 @@
-"""Publishes events of locks to the clients of this node, as the node applies them.
+"""Publishes lock events and keyspace notifications to this node's subscribers, as the node applies them.
 
-I/O layer, though it only calls `Subscriber.push`. Every node publishes to its own clients what it applies:
-committed events, in the order of the log, each once. So a connected client misses nothing after the reply to
-its SUBSCRIBE. When a node cannot publish everything, because a part of the log came as a snapshot or because
-too much happens, it closes the connections that subscribe to events.
+I/O layer; its only I/O is `Subscriber.push`. Every node publishes committed events to its own clients,
+exactly once and in log order, so a connected client misses nothing after the reply to its SUBSCRIBE. If a
+node cannot publish every event, because it installed a snapshot or the event queue overflowed, it disconnects
+the subscribers.
 
-Without subscribers the lock table keeps no events. With some, an event that none of them gets costs a few
-lookups, because channel names are taken apart at SUBSCRIBE instead of being put together for each event:
+Without subscribers, the state machine collects no events. Otherwise, an event that matches no subscription
+costs only a few lookups, because channel names are parsed at SUBSCRIBE into these indexes, instead of being
+built for each event:
 
     names       the locks whose `__keyspace@<db>__:<key>` has subscribers
-    keys        the keys of `__lock__:<key>`
-    kinds       the kinds, each with its databases, of `__keyevent@<db>__:<kind>`
-    prefixes    the beginnings of the keys that a pattern may match
-    owners      the owners that clients follow with LOCK.WATCH
+    keys        the keys whose `__lock__:<key>` has subscribers
+    kinds       the (kind, database) pairs whose `__keyevent@<db>__:<kind>` has subscribers
+    prefixes    the key prefixes that a pattern may match
+    owners      the owners that clients watch with LOCK.WATCH
 
-Bounds (limits.py): the events published in one turn, and those that wait for later turns. `PubSub` has
-more.
+limits.py limits the events that are published per turn, and the queue of events for later turns. `PubSub` has
+further limits.
 """
 
 from __future__ import annotations
@@ -48,7 +49,7 @@ _KEYSPACES = {head.removesuffix(b":"): db for db, head in enumerate(KEYSPACE_PRE
 _KEYEVENTS = {head.removesuffix(b":"): db for db, head in enumerate(KEYEVENT_PREFIXES)}
 _LOCKS = LOCK_PREFIX.removesuffix(b":")
 _OF_LEADERS = b"+"
-"""Beginning of the channels on which a node tells Sentinel clients of the leader."""
+"""The prefix of Sentinel's leader change channels."""
 _SPECIAL = b"*?[\\"
 _CHANNELS = 3
 _HEAD_BYTES = len(KEYSPACE_PREFIXES[-1])
@@ -56,7 +57,7 @@ _EVERY_KIND = [(kind, db) for kind in EVENT_KINDS for db in range(limits.DATABAS
 
 
 class LockEvents:
-    """The events of locks, as clients of one node subscribe to them."""
+    """Matches applied events against this node's subscriptions, and publishes them."""
 
     def __init__(
         self,
@@ -64,7 +65,7 @@ class LockEvents:
         keep_events: Callable[[bool], None],
         call_soon: Callable[[Callable[[], None]], object],
     ) -> None:
-        """`keep_events` tells the node whether to keep the events that it applies."""
+        """keep_events: turns the node's collection of events on or off."""
         self._pubsub = pubsub
         self._keep_events = keep_events
         self._call_soon = call_soon
@@ -74,14 +75,14 @@ class LockEvents:
         self._kinds_in_any_db: frozenset[str] = frozenset()
         self._keyspace_prefixes = _Prefixes(0)
         self._lock_prefixes = _Prefixes(1)
-        self._coverage: dict[bytes, _Coverage] = {}  # of each pattern
+        self._coverage: dict[bytes, _Coverage] = {}  # by pattern
         self._others = 0
-        """Channels and patterns with subscribers on which clients may publish."""
+        """The number of other subscribed channels and patterns, which may receive messages from PUBLISH."""
         self._followers = SubscribersByName()  # by owner
         self._followed: dict[Subscriber, dict[bytes, None]] = {}
         self._waiting: deque[Event | Published] = deque()
         self.hides_keys = False
-        """Whether there are users who may not read all keys. They get no events of the others."""
+        """Whether any user lacks full access, so that events must be filtered by key permissions."""
         pubsub.set_observer(self)
 
     # --- channels and patterns: SubscriptionObserver ---------------------------------------------
@@ -132,13 +133,14 @@ class LockEvents:
     # --- owners: LOCK.WATCH and LOCK.UNWATCH -----------------------------------------------------
 
     def followed_owners(self, subscriber: Subscriber) -> tuple[bytes, ...]:
-        """Return the owners that a client follows, in the order in which it began to."""
+        """Return the owners that a client watches, in subscription order."""
         return tuple(self._followed.get(subscriber, ()))
 
     def follow_owners(self, subscriber: Subscriber, owners: Sequence[bytes]) -> int:
-        """Tell a client when holds of these owners end unasked. Return how many owners it follows then.
+        """Subscribe a client to the lost holds of these owners, for LOCK.WATCH. Return its watch count.
 
-        Raises BUSY, and changes nothing, if a bound would be exceeded.
+        A hold is lost if it ends without a release by its owner. Raises BUSY, and changes nothing, if a limit
+        would be exceeded.
         """
         own = self._followed.get(subscriber, {})
         if len(own) + len(set(owners).difference(own)) > limits.OWNERS_WATCHED_MAX:
@@ -157,7 +159,7 @@ class LockEvents:
         return len(own)
 
     def unfollow_owners(self, subscriber: Subscriber, owners: Iterable[bytes]) -> int:
-        """Tell a client no more of these owners. Return how many owners it still follows."""
+        """Stop watching these owners, for LOCK.UNWATCH. Return the client's remaining watch count."""
         own = self._followed.get(subscriber, {})
         for owner in owners:
             if owner in own:
@@ -169,19 +171,19 @@ class LockEvents:
         return len(own)
 
     def followed_bytes(self, subscriber: Subscriber) -> int:
-        """Return the total length of the names of the owners that a client follows."""
+        """Return the total length of the owner names that a client watches."""
         own = self._followed.get(subscriber)
         return sum(map(len, own)) if own else 0
 
     def remove(self, subscriber: Subscriber) -> None:
-        """Make a client follow no owner any more."""
+        """Cancel all of a client's owner watches."""
         if subscriber in self._followed:
             self.unfollow_owners(subscriber, self.followed_owners(subscriber))
 
     # --- publishing ------------------------------------------------------------------------------
 
     def publish(self, events: Sequence[Event | Published]) -> None:
-        """Publish events: the first ones now, the others in later turns."""
+        """Publish events, deferring those over the per-turn limit to later turns."""
         idle = not self._waiting
         names, kinds = self._names, self._kinds_in_any_db
         has_rarer_subscribers = bool(
@@ -204,11 +206,11 @@ class LockEvents:
             self._publish_some()
 
     def _may_interest(self, event: Event) -> bool:
-        """Return whether a client may get the event by its key, by a pattern or by its owner."""
+        """Return whether the event may match a key, pattern or owner subscription."""
         name = event.name
         if self._keys and name[1:] in self._keys:
             return True
-        # `by_end` is looked at first: it is mostly empty, and calling `in` costs more.
+        # Test `by_end` first: it is usually empty, and the `in` call is more expensive.
         if self._keyspace_prefixes.by_end and name in self._keyspace_prefixes:
             return True
         if self._lock_prefixes.by_end and name in self._lock_prefixes:
@@ -216,7 +218,7 @@ class LockEvents:
         return event.owner in self._followers
 
     def disconnect_subscribers(self, reason: str = "a part of the log came as a snapshot") -> None:
-        """Close the connections that subscribe to events, so that clients know that they missed some."""
+        """Disconnect all event subscribers, so that they know that they have missed events."""
         self._waiting.clear()
         for subscriber in self._subscribers():
             subscriber.disconnect(f"it missed events of locks: {reason}")
@@ -246,12 +248,12 @@ class LockEvents:
             self._call_soon(self._publish_some)
 
     def _put(self, outbox: Outbox, event: Event) -> None:
-        """Put an event into the outbox: as in Redis, first for its key, then for its kind. Ours come last."""
+        """Add an event to the outbox: keyspace and then keyevent, as in Redis, then resplock's messages."""
         name, kind, pubsub = event.name, event.kind, self._pubsub
         db, key = name[0], key_of(name)
         outbox.secret = key if self.hides_keys else None
         if kind == "del":
-            # Subscribers to all kinds know no event besides those of holds.
+            # Only explicit subscribers get `del`; wildcard subscribers expect only events about holds.
             if (kind, db) in self._kinds:
                 pubsub.put(outbox, KEYEVENT_PREFIXES[db] + b"del", key, ending=b":del")
             return
@@ -278,18 +280,18 @@ class _Coverage(NamedTuple):
     """The events that a pattern may match."""
 
     keyspaces: tuple[bytes, ...]
-    """Beginnings of lock names, each with its database's byte, for `__keyspace@<db>__:<key>`."""
+    """Lock name prefixes, each starting with the database byte, for `__keyspace@<db>__:<key>`."""
     locks: tuple[bytes, ...]
-    """Beginnings of keys, for `__lock__:<key>`."""
+    """Key prefixes, for `__lock__:<key>`."""
     kinds: tuple[tuple[str, int], ...]
-    """Kinds with their databases, for `__keyevent@<db>__:<kind>`."""
+    """(kind, database) pairs, for `__keyevent@<db>__:<kind>`."""
 
     def __bool__(self) -> bool:
         return any(map(len, self))
 
 
 def _coverage_of(pattern: bytes) -> _Coverage:
-    """Return the events that a pattern may match: perhaps too many, never too few."""
+    """Return a superset of the events that a pattern matches."""
     if not pattern:
         return _Coverage((), (), ())
     specials = [at for at, byte in enumerate(pattern) if byte in _SPECIAL]
@@ -308,9 +310,9 @@ def _coverage_of(pattern: bytes) -> _Coverage:
 
 
 def _rest_after(head: bytes, literal: bytes) -> bytes | None:
-    """Return the known beginning of a channel's rest, behind `head`, if the channel begins with `literal`.
+    """Return the part of a pattern's `literal` prefix that follows the channel prefix `head`.
 
-    Return None if no channel begins with both.
+    Return b"" if `literal` ends within `head`, or None if no channel can start with both.
     """
     if literal.startswith(head):
         return literal[len(head) :]
@@ -318,7 +320,7 @@ def _rest_after(head: bytes, literal: bytes) -> bytes | None:
 
 
 class _Prefixes:
-    """A multiset of prefixes. `name in prefixes`: does the name, from a fixed position on, begin with one?"""
+    """A multiset of prefixes. `name in prefixes` tests whether `name[at:]` starts with any of them."""
 
     __slots__ = ("_at", "_counts", "by_end")
 
@@ -326,7 +328,7 @@ class _Prefixes:
         self._at = at
         self._counts: Counter[bytes] = Counter()
         self.by_end: dict[int, frozenset[bytes]] = {}
-        """The prefixes, by the position in a name at which they end."""
+        """The prefixes, grouped by the offset in a name at which they end."""
 
     def __contains__(self, name: bytes) -> bool:
         at = self._at
@@ -336,7 +338,7 @@ class _Prefixes:
         return False
 
     def count(self, prefixes: Iterable[bytes], add: bool) -> None:
-        """Add prefixes or remove them."""
+        """Add or remove prefixes."""
         prefixes = list(prefixes)
         _count(self._counts, prefixes, add)
         for length in {len(prefix) for prefix in prefixes}:
@@ -360,7 +362,7 @@ def _put(names: set[T], name: T, add: bool) -> None:
 
 
 def _count(counts: Counter[T], items: Iterable[T], add: bool) -> None:
-    """Count items up or down. An item whose count reaches 0 is removed."""
+    """Increment or decrement the count of each item, removing items that reach 0."""
     for item in items:
         counts[item] += 1 if add else -1
         if not counts[item]:

@@ -1,7 +1,7 @@
-"""Users as the clients of this node meet them: logging in, and what a change of their rules means.
+"""ACL user lookup and authentication for this node's clients.
 
-I/O layer, but without any I/O. The users come from the lock table, so they are the same on all nodes. As long
-as no command has changed `default`, the setting `requirepass` describes it.
+I/O layer, but does no I/O. Users are stored in the replicated state machine, so all nodes have the same ones.
+Until a command modifies `default`, the `requirepass` setting defines that user.
 """
 
 from __future__ import annotations
@@ -21,26 +21,28 @@ logger = structlog.get_logger()
 
 
 class Logins:
-    """The users of one node, and what each of them may do."""
+    """This node's view of the ACL users, with a cached `Access` for each."""
 
     def __init__(self, users: Callable[[], Users], password: str) -> None:
-        """users: returns the users in the lock table. password: the setting `requirepass`."""
+        """users: returns the users in the state machine.
+        password: the `requirepass` setting.
+        """
         self._present_users = users
         self.last_known: Users | None = None
-        """The users to go by while the present ones are not known."""
+        """The users to fall back on until a restarted node has caught up; otherwise None."""
         self._password = password
         self._accesses: dict[bytes, Access] = {}
         self.denials = Denials()
         self.level = levels.FIRST
         """The feature level of the cluster."""
         self.default = Access(default_user(password))
-        """What `default` may do."""
+        """The permissions of the `default` user."""
 
     def _users(self) -> Users:
         return self._present_users() if self.last_known is None else self.last_known
 
     def forget_last_known(self) -> None:
-        """Go by the present users. Whoever has logged in with rules that have changed must do so again."""
+        """Switch to the current users. Clients whose user has changed meanwhile must authenticate again."""
         if self.last_known is not None:
             known, self.last_known = self.last_known, None
             self._users().removed.update(user.name for user in known.all())
@@ -63,32 +65,32 @@ class Logins:
         return [users[name] for name in sorted(users)]
 
     def access(self, user: User) -> Access:
-        """Return what a user may do. All connections of the user share it."""
+        """Return a user's `Access`, which all of the user's connections share."""
         known = self._accesses.get(user.name)
         if known is None or known.user != user or known.level != self.level:
             known = self._accesses[user.name] = Access(user, known, self.level)
         return known
 
     def log_in(self, name: bytes, password: bytes) -> Access:
-        """Return what a user may do, if the password is right. Raises WRONGPASS."""
+        """Verify a password and return the user's `Access`. Raises WRONGPASS."""
         user = self.get(name)
         if user is None or not has_password(user, password):
             raise CommandError("invalid username-password pair or user is disabled.", "WRONGPASS")
         return self.access(user)
 
     def take_removed(self) -> set[bytes]:
-        """Return the users that were deleted since the last call, though they may exist again."""
+        """Return the names of the users deleted since the last call, even if they have been recreated."""
         users = self._users()
         removed, users.removed = users.removed, set()
         return removed
 
     def set_password(self, password: str) -> None:
-        """Take over a changed `requirepass`."""
+        """Apply a new `requirepass` value."""
         self._password = password
         self.refresh()
 
     def refresh(self) -> None:
-        """Take over the present rules of all users."""
+        """Drop the cached permissions of deleted users, and reload the `default` user."""
         users = self._users()
         self._accesses = {
             name: access for name, access in self._accesses.items() if self.get(name) is not None

@@ -1,8 +1,7 @@
-"""MONITOR: shows clients the commands that other clients of this node send.
+"""MONITOR: streams the commands of this node's clients to monitoring clients.
 
-It costs nothing while nobody monitors: a connection checks once for each read, not for each command. As in
-Redis, monitors see neither the commands of operators, nor commands that are refused before they are looked
-at, nor passwords.
+Without monitors, the only cost is one check per socket read, not per command. As in Redis, monitors do not
+see admin commands, passwords, or commands that are unknown, unauthenticated or have the wrong arity.
 """
 
 from __future__ import annotations
@@ -21,16 +20,16 @@ class Monitor(Protocol):
     """A connection that has called MONITOR."""
 
     def push(self, data: bytes) -> None:
-        """Send bytes that are not the reply to a command."""
+        """Send an out-of-band message."""
 
 
 class Monitors:
-    """The monitors of this node, and the lines that they get in this turn of the event loop."""
+    """This node's MONITOR clients, and the lines buffered for them in the current event loop iteration."""
 
     def __init__(
         self, changed: Callable[[], None], call_soon: Callable[[Callable[[], None]], object]
     ) -> None:
-        """`changed` is called when the first monitor comes and when the last one leaves."""
+        """changed: called when the first monitor is added and when the last one is removed."""
         self._monitors: dict[Monitor, None] = {}
         self._lines: list[bytes] = []
         self._changed = changed
@@ -46,18 +45,16 @@ class Monitors:
         return monitor in self._monitors
 
     def add(self, monitor: Monitor) -> None:
-        """Show a client all commands from now on."""
         self._monitors[monitor] = None
         if len(self._monitors) == 1:
             self._changed()
 
     def remove(self, monitor: Monitor) -> None:
-        """Show a client no more commands."""
         if self._monitors.pop(monitor, self) is None and not self._monitors:
             self._changed()
 
     def show(self, argv: list[bytes], db: int, address: str, *, authenticated: bool) -> None:
-        """Show a command. db, authenticated: those of its client before the command ran."""
+        """Queue a command for all monitors. `db` and `authenticated` are the client's state before it ran."""
         command = _shown(argv, authenticated=authenticated)
         if command is None:
             return

@@ -1,10 +1,10 @@
-"""Encodes the replies to one client and decides when they are written.
+"""Encodes and buffers the replies to one client.
 
-I/O layer, but it knows no socket, only a function that writes. Results of the node are written as they are
-delivered. Replies of commands that are answered at once are collected instead. The connection sends them
-together when it can run no more of what it has read, so they are written before anything is delivered.
+I/O layer, but uses a write callback instead of a socket. Results from the node are written as soon as they
+are delivered. Immediate replies are buffered, and the connection flushes them together when it has run all
+the input that it can, so they always precede later deliveries.
 
-CLIENT REPLY mutes every reply, but no message of a subscription.
+CLIENT REPLY mutes replies, but not pub/sub messages.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ from resplock.resp.values import ErrorValue
 from resplock.server.reporting.error_counts import ErrorCounts
 
 READS_TOGETHER_MAX = 16
-"""How many replies to queries are sent in one piece. Each may have about 15 KB."""
+"""The maximum number of query replies per write. Each can be about 15 KB."""
 
 
 class Skip(enum.Enum):
@@ -47,7 +47,7 @@ _MUTED = _Muted()
 
 @final
 class Output:
-    """The replies to one client."""
+    """The reply encoder and buffer of one client."""
 
     def __init__(self, errors: ErrorCounts) -> None:
         self.protocol = 2
@@ -62,23 +62,23 @@ class Output:
         self._skip = Skip.NO
 
     def open(self, write: Callable[[bytes], object]) -> None:
-        """Write with this function from now on."""
+        """Set the write callback."""
         self._write = write
 
     def use(self, encoders: dict[int, Encoders]) -> None:
-        """Encode results with these from now on, by protocol."""
+        """Set the result encoders, given by RESP version."""
         self._encoders_by_protocol = encoders
         self._choose_encoders()
 
     def close(self) -> None:
-        """Write nothing more."""
+        """Discard buffered and future replies."""
         self._write = _nothing
         self._collected.clear()
 
     # --- replies ---------------------------------------------------------------------------------
 
     def deliver(self, results: Sequence[Result]) -> None:
-        """Write the replies for results of the node."""
+        """Encode and write results from the node."""
         encoders = self._encoders
         if len(results) == 1:
             result = results[0]
@@ -87,7 +87,7 @@ class Output:
             self._write(encode_results(results, encoders, self._pipeline_encoders))
 
     def reply(self, value: Any) -> None:
-        """Collect the reply to a local command, or an error."""
+        """Buffer a local command's reply, or an error."""
         if self._encoders is _MUTED:
             return
         self.reply_unmuted(value)
@@ -97,17 +97,17 @@ class Output:
             self.send()
 
     def reply_result(self, result: Result) -> None:
-        """Collect the reply to a query that was answered at once."""
+        """Buffer the result of a query that was served from local state."""
         self._collected.append(self._encoders[type(result)](result))
         if len(self._collected) >= READS_TOGETHER_MAX:
             self.send()
 
     def reply_unmuted(self, value: Any) -> None:
-        """Collect a reply that CLIENT REPLY does not mute."""
+        """Buffer a reply that CLIENT REPLY does not mute."""
         self._collected.append(encode(value, self.protocol))
 
     def send(self) -> None:
-        """Write the collected replies."""
+        """Flush the buffered replies."""
         if self._collected:
             self._write(b"".join(self._collected))
             self._collected.clear()
@@ -115,7 +115,7 @@ class Output:
     # --- HELLO, CLIENT REPLY and RESET -----------------------------------------------------------
 
     def set_protocol(self, protocol: int) -> None:
-        """Reply in RESP2 or RESP3 from now on."""
+        """Switch to RESP2 or RESP3."""
         self.protocol = protocol
         self._choose_encoders()
 
@@ -127,16 +127,16 @@ class Output:
 
     @property
     def is_skipping(self) -> bool:
-        """Whether CLIENT REPLY SKIP is in force. Then `apply_skip` must be called for each command."""
+        """Whether CLIENT REPLY SKIP is active, in which case `apply_skip` must be called for each command."""
         return self._skip is not Skip.NO
 
     def apply_skip(self) -> None:
-        """Mute the command that begins now, or end the muting, while CLIENT REPLY SKIP is in force."""
+        """Advance CLIENT REPLY SKIP: mute the command that starts now, or unmute after the skipped one."""
         self._skip = Skip.THIS if self._skip is Skip.NEXT else Skip.NO
         self._choose_encoders()
 
     def reset(self) -> None:
-        """Reset to RESP2 and CLIENT REPLY ON. A SKIP that mutes this very RESET stays in force."""
+        """Reset to RESP2 and CLIENT REPLY ON. A SKIP that applies to the RESET itself still mutes it."""
         self._muted = False
         self.set_protocol(2)
 

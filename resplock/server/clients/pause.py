@@ -1,4 +1,4 @@
-"""CLIENT PAUSE: delays commands of all clients of this node for a while."""
+"""CLIENT PAUSE: temporarily delays the commands of all of this node's clients."""
 
 from __future__ import annotations
 
@@ -19,10 +19,10 @@ class PauseMode(enum.Enum):
 
 
 class Pause:
-    """The pause of this node. It is false while there is none."""
+    """This node's CLIENT PAUSE state. Truthy while a pause is active."""
 
     def __init__(self, loop: asyncio.AbstractEventLoop, changed: Callable[[], None]) -> None:
-        """`changed` is called when a pause begins, changes or ends."""
+        """changed: called when a pause starts, changes or ends."""
         self._loop = loop
         self._changed = changed
         self._mode = PauseMode.NONE
@@ -33,7 +33,7 @@ class Pause:
         return self._mode is not PauseMode.NONE
 
     def begin(self, mode: PauseMode, for_ms: int) -> None:
-        """Begin a pause, or extend the current one. As in Redis, the later end and the wider mode count."""
+        """Start or extend a pause. As in Redis, the later deadline and the stricter mode win."""
         until_ms = max(self._until_ms, now_ms() + for_ms)
         if self._mode is not PauseMode.ALL:
             self._mode = mode
@@ -56,7 +56,7 @@ class Pause:
             self._timer = None
 
     def delays(self, command: Command) -> bool:
-        """Return whether a command has to wait. CLIENT UNPAUSE never does: any client may end the pause."""
+        """Return whether a command must wait. CLIENT UNPAUSE never waits, so that a pause can be ended."""
         if self._mode is PauseMode.WRITE:
             return command.route is Route.LOG
         return self._mode is PauseMode.ALL and command.name != "CLIENT UNPAUSE"

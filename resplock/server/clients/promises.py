@@ -1,7 +1,8 @@
-"""CLIENT ALIVE: connections whose clients promise to be heard from, so that one connection can be one lock.
+"""CLIENT ALIVE: closes a connection if its client goes silent or its owner loses a lock.
 
-I/O layer, but without any I/O. A load balancer may drop a silent connection without a word to either side,
-and a client without pushes learns of a lost lock only when it asks. The end of its connection tells both.
+I/O layer, but does no I/O. This lets a client treat a connection as a lock. Otherwise, a load balancer may
+drop an idle connection without notifying either side, and a client without push messages learns of a lost
+lock only by polling.
 """
 
 from __future__ import annotations
@@ -15,7 +16,7 @@ _PUSHES: Final = 3
 
 
 class Promise:
-    """What one client has promised. It subscribes to the losses of an owner in place of the client."""
+    """One client's CLIENT ALIVE registration. Subscribes to an owner's lost holds on the client's behalf."""
 
     __slots__ = ("_client", "silent_ms")
 
@@ -23,34 +24,34 @@ class Promise:
     is_tls = False
 
     def __init__(self, client: Subscriber, silent_ms: int) -> None:
-        """silent_ms: how long the client may send nothing."""
+        """silent_ms: the longest time that the client may stay silent; 0 for no limit."""
         self._client = client
         self.silent_ms = silent_ms
 
     def may_see(self, key: bytes) -> bool:
-        """Return whether the client may know what happens to a key."""
+        """Return whether the client may see a key and its events."""
         return self._client.may_see(key)
 
     def push(self, _: bytes) -> None:
-        """Close the connection: the owner has lost a lock."""
+        """Close the connection, because the owner has lost a lock."""
         self._client.disconnect("its owner has lost a lock")
 
     def disconnect(self, reason: str) -> None:
-        """Close the connection: a loss may have been missed."""
+        """Close the connection, because a lost lock may have gone unreported."""
         self._client.disconnect(reason)
 
 
 class Promises:
-    """The promises of this node's clients."""
+    """The CLIENT ALIVE registrations of this node's clients."""
 
     def __init__(self, lock_events: LockEvents) -> None:
         self._lock_events = lock_events
         self._promises: dict[Subscriber, Promise] = {}
 
     def make(self, client: Subscriber, silent_ms: int, owner: bytes | None) -> None:
-        """Take a promise, in place of an earlier one. Raises BUSY if too many owners are followed.
+        """Register a client, replacing any earlier registration. Raises BUSY if too many owners are watched.
 
-        owner: whose losses end the connection, too.
+        owner: if given, the connection is also closed when this owner loses a lock.
         """
         promise = Promise(client, silent_ms)
         if owner is not None:
@@ -59,11 +60,11 @@ class Promises:
         self._promises[client] = promise
 
     def end(self, client: Subscriber) -> None:
-        """Release a client from its promise."""
+        """Cancel a client's registration."""
         if (promise := self._promises.pop(client, None)) is not None:
             self._lock_events.remove(promise)
 
     def is_broken(self, client: Subscriber, silent_ms: int) -> bool:
-        """Return whether a client was silent for longer than it had promised."""
+        """Return whether `silent_ms` of silence exceeds the client's limit."""
         promise = self._promises.get(client)
         return promise is not None and 0 < promise.silent_ms < silent_ms

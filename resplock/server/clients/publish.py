@@ -1,4 +1,4 @@
-"""Replies to PUBLISH and SPUBLISH with the number of receivers on this node, as nodes of a Redis Cluster do.
+"""Replies to PUBLISH and SPUBLISH with the number of receivers on this node, as Redis Cluster does.
 
 I/O layer.
 """
@@ -14,7 +14,7 @@ from resplock.server.clients.pubsub import PubSub
 
 
 class Publication:
-    """The client of a PUBLISH that is being decided. It turns the answer into the reply."""
+    """The engine client for an in-flight PUBLISH or SPUBLISH. Converts the result to the reply."""
 
     sender: Final = b""
 
@@ -32,5 +32,5 @@ class Publication:
         self.connection.deliver([result])
 
     def abort(self) -> None:
-        """Close the client's connection, because the client cannot be answered."""
+        """Close the client's connection, because no reply can be given."""
         self.connection.abort()

@@ -1,14 +1,14 @@
-"""The subscriptions of this node's clients, and the messages that are sent to them.
+"""Pub/sub subscriptions and message delivery for this node's clients.
 
-I/O layer, though it only calls `Subscriber.push`. As in Redis, a message goes to the subscribers of its
-channel first, then to those of each matching pattern, each time in the order in which they subscribed.
-Messages that are published together reach each subscriber in one piece.
+I/O layer; its only I/O is `Subscriber.push`. As in Redis, a message goes to the channel's subscribers first
+and then to the subscribers of each matching pattern, in subscription order. Messages that are published
+together reach each subscriber in one write.
 
-There is one shard, so a message also reaches clients that subscribed to its channel with SSUBSCRIBE. As in
-Redis, these subscriptions are counted separately.
+The cluster has a single shard, so messages that the server generates also reach SSUBSCRIBE subscribers of the
+channel. As in Redis, shard subscriptions are counted separately.
 
-Bounds (limits.py): subscriptions and patterns of one connection, different channels and patterns of the
-node. A subscriber that does not read is disconnected by its connection.
+limits.py limits the subscriptions and patterns per connection, and the distinct channels and patterns per
+node. `Connection.push` disconnects a subscriber that does not read its messages.
 """
 
 from __future__ import annotations
@@ -35,27 +35,27 @@ class Subscriber(Protocol):
     def is_tls(self) -> bool: ...
 
     def may_see(self, key: bytes) -> bool:
-        """Return whether the client may know what happens to a key."""
+        """Return whether the client may see a key and its events."""
 
     def push(self, data: bytes) -> None:
-        """Send bytes that are not the reply to a command."""
+        """Send an out-of-band message."""
 
     def disconnect(self, reason: str) -> None:
         """Close the connection, for example because it has missed messages."""
 
 
 class SubscriptionObserver(Protocol):
-    """Learns which channels and patterns have subscribers."""
+    """Receives notifications about which channels and patterns have subscribers."""
 
     def channel_changed(self, channel: bytes, has_subscribers: bool) -> None:
-        """Note that a channel has its first subscriber, or has lost its last one."""
+        """Handle a channel gaining its first subscriber or losing its last one."""
 
     def pattern_changed(self, pattern: bytes, has_subscribers: bool) -> None:
-        """Note that a pattern has its first subscriber, or has lost its last one."""
+        """Handle a pattern gaining its first subscriber or losing its last one."""
 
 
 class Subscriptions:
-    """The subscriptions of one client, each kind in the order in which it subscribed."""
+    """One client's channels, patterns and shard channels, each in subscription order."""
 
     __slots__ = ("bytes", "channels", "patterns", "shard_channels")
 
@@ -64,14 +64,14 @@ class Subscriptions:
         self.patterns: dict[bytes, None] = {}
         self.shard_channels: dict[bytes, None] = {}
         self.bytes = 0
-        """The total length of their names."""
+        """The total length of the channel names and patterns."""
 
     def __len__(self) -> int:
         return len(self.channels) + len(self.patterns) + len(self.shard_channels)
 
     @property
     def plain(self) -> int:
-        """The number of subscriptions by SUBSCRIBE and PSUBSCRIBE, which Redis counts together."""
+        """The number of SUBSCRIBE and PSUBSCRIBE subscriptions, which Redis counts together."""
         return len(self.channels) + len(self.patterns)
 
 
@@ -80,7 +80,7 @@ NO_SUBSCRIPTIONS = Subscriptions()
 
 
 class SubscribersByName:
-    """The subscribers of each channel, pattern or owner that has any, in the order of subscription."""
+    """Maps each subscribed channel, pattern or owner to its subscribers, in subscription order."""
 
     __slots__ = ("_table",)
 
@@ -126,7 +126,6 @@ class PubSub:
         self._subscriptions: dict[Subscriber, Subscriptions] = {}
 
     def set_observer(self, observer: SubscriptionObserver) -> None:
-        """Tell `observer` from now on which channels and patterns have subscribers."""
         self._observer = observer
 
     # --- subscribing -----------------------------------------------------------------------------
@@ -143,7 +142,7 @@ class PubSub:
         patterns: tuple[bytes, ...] = (),
         shard_channels: tuple[bytes, ...] = (),
     ) -> None:
-        """Raise BUSY if a client may not add these subscriptions, because a bound would be exceeded."""
+        """Raise BUSY if adding these subscriptions would exceed a per-connection or per-node limit."""
         own = self.of(subscriber)
         wanted_patterns = len(own.patterns) + len(set(patterns).difference(own.patterns))
         total = len(own.channels) + len(set(channels).difference(own.channels)) + wanted_patterns
@@ -159,7 +158,7 @@ class PubSub:
             raise _too_many(f"{limits.PATTERNS_MAX} patterns on this node")
 
     def subscribe(self, subscriber: Subscriber, channel: bytes) -> int:
-        """Subscribe to a channel and return the client's number of plain subscriptions.
+        """Subscribe to a channel (SUBSCRIBE), and return the client's number of non-shard subscriptions.
 
         Call `check_bounds` first.
         """
@@ -170,7 +169,7 @@ class PubSub:
         return own.plain
 
     def unsubscribe(self, subscriber: Subscriber, channel: bytes) -> int:
-        """Unsubscribe from a channel and return the client's number of plain subscriptions."""
+        """Unsubscribe from a channel (UNSUBSCRIBE), and return the number of non-shard subscriptions."""
         own = self.of(subscriber)
         if channel in own.channels:
             del own.channels[channel]
@@ -178,7 +177,7 @@ class PubSub:
         return own.plain
 
     def subscribe_shard(self, subscriber: Subscriber, channel: bytes) -> int:
-        """Subscribe with SSUBSCRIBE, and return the client's number of such subscriptions."""
+        """Subscribe to a shard channel (SSUBSCRIBE), and return the number of shard subscriptions."""
         own = self._subscriptions.setdefault(subscriber, Subscriptions())
         if channel not in own.shard_channels:
             own.shard_channels[channel] = None
@@ -186,7 +185,7 @@ class PubSub:
         return len(own.shard_channels)
 
     def unsubscribe_shard(self, subscriber: Subscriber, channel: bytes) -> int:
-        """Unsubscribe with SUNSUBSCRIBE, and return the client's number of such subscriptions."""
+        """Unsubscribe from a shard channel (SUNSUBSCRIBE), and return the number of shard subscriptions."""
         own = self.of(subscriber)
         if channel in own.shard_channels:
             del own.shard_channels[channel]
@@ -194,7 +193,7 @@ class PubSub:
         return len(own.shard_channels)
 
     def subscribe_pattern(self, subscriber: Subscriber, pattern: bytes) -> int:
-        """Subscribe to every channel that matches, and return the number of plain subscriptions."""
+        """Subscribe to a pattern (PSUBSCRIBE), and return the number of non-shard subscriptions."""
         own = self._subscriptions.setdefault(subscriber, Subscriptions())
         if pattern not in own.patterns:
             own.patterns[pattern] = None
@@ -205,7 +204,7 @@ class PubSub:
         return own.plain
 
     def unsubscribe_pattern(self, subscriber: Subscriber, pattern: bytes) -> int:
-        """Unsubscribe from a pattern and return the client's number of plain subscriptions."""
+        """Unsubscribe from a pattern (PUNSUBSCRIBE), and return the number of non-shard subscriptions."""
         own = self.of(subscriber)
         if pattern in own.patterns:
             del own.patterns[pattern]
@@ -261,18 +260,18 @@ class PubSub:
     # --- publishing ------------------------------------------------------------------------------
 
     def publish(self, channel: bytes, message: bytes, is_tls: bool | None = None) -> int:
-        """Send a message to the subscribers of a channel, and return the number of copies.
+        """Send a server-generated message, and return the number of matching subscriptions.
 
-        is_tls: send it only to those that have connected with TLS, or only to the others.
+        is_tls: if True, send only to TLS clients; if False, only to plaintext clients.
         """
         outbox = Outbox()
         self.put(outbox, channel, message)
         return outbox.send(is_tls)
 
     def put(self, outbox: Outbox, channel: bytes, message: bytes, ending: bytes = b"") -> None:
-        """Put a message of this node into an outbox, for the subscribers of a channel.
+        """Add a server-generated message to an outbox, for a channel's subscribers.
 
-        ending: serve no other patterns than those that end with it.
+        ending: only patterns with this suffix can match.
         """
         self._put_on(self._channels, b"message", outbox, channel, message)
         self._put_on(self._shard_channels, b"smessage", outbox, channel, message)
@@ -293,7 +292,7 @@ class PubSub:
                 outbox.add(self._patterns.of(pattern), push)
 
     def put_message(self, outbox: Outbox, message: Published) -> None:
-        """Put what a client has published into an outbox. SPUBLISH reaches subscribers by SSUBSCRIBE only."""
+        """Add a client's message to an outbox. SPUBLISH reaches only SSUBSCRIBE subscribers."""
         channel, text = message.channel, message.message
         if message.is_sharded:
             self._put_on(self._shard_channels, b"smessage", outbox, channel, text)
@@ -302,7 +301,7 @@ class PubSub:
             self._put_on_patterns(outbox, channel, text)
 
     def receivers(self, channel: bytes, is_sharded: bool) -> int:
-        """Return how many copies of a published message are sent."""
+        """Return the number of subscriptions that receive a client's message on this channel."""
         if is_sharded:
             return len(self._shard_channels.of(channel))
         matching = [pattern for pattern, matches in self._matchers.items() if matches(channel)]
@@ -311,13 +310,14 @@ class PubSub:
         )
 
     def steps(self, size: int) -> int:
-        """Return the cost of a message whose channel has `size` bytes, in the steps of `resplock.glob`."""
+        """Return the cost of matching a `size`-byte channel against all patterns, in `resplock.glob`
+        steps."""
         return _STEPS_PER_PATTERN * len(self._matchers) + size * self._steps_per_byte
 
-    # --- what PUBSUB shows -----------------------------------------------------------------------
+    # --- PUBSUB introspection --------------------------------------------------------------------
 
     def all_subscribers(self) -> list[tuple[Subscriber, Subscriptions]]:
-        """Return all clients with subscriptions, and these."""
+        """Return every subscribed client with its subscriptions."""
         return list(self._subscriptions.items())
 
     @property
@@ -327,63 +327,63 @@ class PubSub:
 
     @property
     def channel_count(self) -> int:
-        """The number of different channels with subscribers by SUBSCRIBE."""
+        """The number of distinct channels with SUBSCRIBE subscribers."""
         return len(self._channels)
 
     @property
     def shard_channel_count(self) -> int:
-        """The number of different channels with subscribers by SSUBSCRIBE."""
+        """The number of distinct channels with SSUBSCRIBE subscribers."""
         return len(self._shard_channels)
 
     @property
     def pattern_count(self) -> int:
-        """The number of different patterns with subscribers."""
+        """The number of distinct patterns with subscribers."""
         return len(self._patterns)
 
     def patterns(self) -> list[bytes]:
-        """Return the patterns with subscribers. Stops when the list grows too long."""
+        """Return the subscribed patterns, truncated at a size limit."""
         return _matching(self._patterns, b"")
 
     def subscriber_count(self, channel: bytes) -> int:
-        """Return the number of subscribers by SUBSCRIBE."""
+        """Return a channel's number of SUBSCRIBE subscribers."""
         return len(self._channels.of(channel))
 
     def shard_subscriber_count(self, channel: bytes) -> int:
-        """Return the number of subscribers by SSUBSCRIBE."""
+        """Return a channel's number of SSUBSCRIBE subscribers."""
         return len(self._shard_channels.of(channel))
 
     def channels(self, pattern: bytes = b"") -> list[bytes]:
-        """Return the matching channels of SUBSCRIBE. Stops when the list or the search grows too long."""
+        """Return the SUBSCRIBE channels that match a pattern, truncated at a size or work limit."""
         return _matching(self._channels, pattern)
 
     def shard_channels(self, pattern: bytes = b"") -> list[bytes]:
-        """Return the matching channels of SSUBSCRIBE. Stops when the list or the search grows too long."""
+        """Return the SSUBSCRIBE channels that match a pattern, truncated at a size or work limit."""
         return _matching(self._shard_channels, pattern)
 
 
 class Outbox:
-    """Messages to subscribers, in order. `send` sends each subscriber its messages in one piece.
+    """An ordered batch of messages, which `send` delivers with one write per subscriber.
 
-    Consecutive messages to the same subscribers are encoded once for all of them: a hundred clients that
-    subscribe to everything cost a tenth of what they would one by one.
+    Consecutive messages to the same subscribers are encoded only once. With 100 clients that subscribe to
+    everything, this cuts the cost by 90%.
     """
 
     __slots__ = ("_parts", "_receivers", "_run", "bytes", "count", "secret")
 
     def __init__(self) -> None:
         self.secret: bytes | None = None
-        """The key that the next messages are about, if not all clients may know of all keys."""
+        """The key that receivers need permission to see for the next messages; None for no filtering."""
         self._parts: dict[Subscriber, list[bytes]] = {}
         self._receivers: Collection[Subscriber] = ()
         self._run: list[Push] = []
         """The messages to `_receivers` that are not encoded yet."""
         self.count = 0
-        """The number of messages, each copy counted."""
+        """The number of messages, counted once per receiver."""
         self.bytes = 0
-        """The approximate size of all copies."""
+        """The approximate size of the messages, counted once per receiver."""
 
     def add(self, receivers: Collection[Subscriber], push: Push) -> None:
-        """Add a message to `receivers`, which must not change until everything is sent."""
+        """Add a message for `receivers`. That collection must not change until `send` is called."""
         if self.secret is not None:
             receivers = [each for each in receivers if each.may_see(self.secret)]
         if receivers is not self._receivers:
@@ -395,7 +395,7 @@ class Outbox:
         self.bytes += (size + 10 * len(push.items)) * len(receivers)
 
     def send(self, is_tls: bool | None = None) -> int:
-        """Send everything, and return the number of messages, each copy counted.
+        """Send all messages, and return `count`.
 
         is_tls: see `PubSub.publish`.
         """

@@ -1,7 +1,8 @@
-"""A limit for what happens in one second.
+"""A fixed-window rate limiter with one-second windows.
 
-Pure. What renews or releases a lock has a share of its own, for each lock. So has each connection for what
-prepares that: a library may first have to connect, to test an old connection, or to load its script.
+Pure. Beyond the limit, each lock has an allowance for renewals and releases. Each connection also has one for
+preparatory commands, because a lock library may first have to connect, test an idle connection or load its
+script.
 """
 
 from __future__ import annotations
@@ -13,14 +14,15 @@ from typing import Final
 from resplock.types import LockName
 
 _SHARE: Final = 5
-"""How many commands for one lock may exceed the limit in a second. With a TTL of a second, it is renewed
-three times. A script that is not loaded yet is called twice."""
+"""The extra commands allowed per lock per second. A lock with a 1 s TTL is renewed three times per second,
+and a script that is not loaded yet is called twice.
+"""
 _PREPARATION_SHARE: Final = 10
-"""The same for the preparations of one connection. Some libraries send eight commands when they connect."""
+"""The extra preparatory commands allowed per connection per second. Some libraries send eight on connect."""
 
 
 class RateLimit:
-    """Counts what happens in each second, up to a limit."""
+    """Allows up to `most` events per second, plus the per-lock and per-connection allowances."""
 
     __slots__ = ("_count", "_prepared", "_second", "_spared", "most")
 
@@ -28,12 +30,12 @@ class RateLimit:
         self.most = most
         self._second = self._count = 0
         self._spared: Counter[LockName] = Counter()
-        """How much each lock has used of its own share of this second."""
+        """The allowance that each lock has used in the current second."""
         self._prepared: Counter[int] = Counter()
-        """The same for the preparations of each connection, by its id."""
+        """The allowance that each connection has used in the current second, by connection ID."""
 
     def take(self, stamp_ms: int) -> bool:
-        """Count one more at this moment. Return False if that is above the limit."""
+        """Count one event at `stamp_ms`. Return False if it exceeds the limit."""
         second = stamp_ms // 1000
         if second != self._second:
             self._second, self._count = second, 0
@@ -43,7 +45,7 @@ class RateLimit:
         return self._count <= self.most
 
     def spare(self, locks: Iterable[LockName]) -> bool:
-        """Return whether a command that exceeds the limit may pass for the sake of these locks."""
+        """Charge an over-limit command to each lock's allowance. Return whether the command may run."""
         wanted = set(locks)
         if not wanted or any(self._spared[lock] >= _SHARE for lock in wanted):
             return False
@@ -51,6 +53,6 @@ class RateLimit:
         return True
 
     def spare_preparation(self, connection_id: int) -> bool:
-        """Return whether a command that exceeds the limit may pass, because it prepares others."""
+        """Charge an over-limit preparatory command to its connection. Return whether the command may run."""
         self._prepared[connection_id] += 1
         return self._prepared[connection_id] <= _PREPARATION_SHARE

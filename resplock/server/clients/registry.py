@@ -1,11 +1,11 @@
-"""The registry of all connections: admission, deadlines, memory, and log lines about clients.
+"""The registry of all client connections: admission, timeouts, the memory limit, and client warnings.
 
-I/O layer. One sweep a second checks the deadlines of all connections, so that they cost nothing per command.
-It runs in small parts, so that ten thousand connections block nobody. The memory that is kept for all clients
-together (half commands, unread replies) is bounded as well: beyond limits.CLIENTS_BYTES_MAX the clients with
-the most are disconnected.
+I/O layer. A sweep checks the timeouts of all connections once per second, so timeouts cost nothing per
+command. The sweep runs in slices, so even 10,000 connections do not stall the event loop. If the total client
+memory (partial commands, unsent replies) exceeds limits.CLIENTS_BYTES_MAX, the largest consumers are
+disconnected.
 
-Whatever clients do, the log gets at most one line a minute about each kind of trouble, with a count.
+Clients cannot flood the log: each kind of warning is logged at most once per minute, with a count.
 """
 
 from __future__ import annotations
@@ -58,10 +58,10 @@ logger = structlog.get_logger()
 _SWEEP_EVERY_S = 1.0
 _SWEEP_PARTS = 10
 _PART_MIN = 100
-"""A part of the sweep has at least so many connections; up to this number there is only one part."""
+"""The minimum number of connections per sweep slice. With this many or fewer, a sweep is a single slice."""
 _CHARGED_BYTES_MAX = 32 << 20
 KEEPALIVE_S = 300
-"""Redis's default of tcp-keepalive."""
+"""The default of `tcp-keepalive` in Redis."""
 _CLOSED_ALREADY = ErrorValue("ERR", "the connection is closed")
 _DENIED = (
     "resplock is running in protected mode: no password is set, and you are not on this machine. "
@@ -71,7 +71,7 @@ _DENIED = (
 
 
 class _Activity:
-    """A connection as the sweep last saw it. A time of 0 means that the state does not hold now."""
+    """A connection's activity as of the last sweep. A timestamp of 0 means that its condition is not met."""
 
     __slots__ = (
         "commands_run",
@@ -92,7 +92,7 @@ class _Activity:
 
 
 class Clients:
-    """All connections of one server, by id."""
+    """All client connections of one server, by ID."""
 
     def __init__(self, settings: Settings, engine: Engine) -> None:
         self.settings = settings
@@ -100,7 +100,7 @@ class Clients:
         self.traffic = Traffic()
         self.errors = ErrorCounts(partial(explain, engine))
         self.tls_address: Callable[[str], str] = str
-        """Returns where a node is reached with TLS, given its address in the cluster. Set by the server."""
+        """Maps a node's client address to its TLS address. Set by the server."""
         self.tls_encoders = {
             protocol: {**encoders, Moved: self._moved_for_tls(encoders[Moved])}
             for protocol, encoders in self.errors.encoders.items()
@@ -108,21 +108,21 @@ class Clients:
         self.received = 0
         self.refused = 0
         self._commands_of_closed = 0
-        """Commands that closed connections have run, minus those before CONFIG RESETSTAT."""
+        """The number of commands run by closed connections, minus the total at the last CONFIG RESETSTAT."""
         self._engine = engine
         self.logins = Logins(lambda: engine.node.table.users, settings.requirepass)
         self.starting = Starting(engine.node, self.logins, self._users_became_known)
         self.dispatcher = Dispatcher(engine, self.pubsub, self.starting, self.note_denial)
         self.maxclients = settings.maxclients
-        """The limit in force: the setting, or less if the system allows fewer. See `start`."""
+        """The effective limit: the setting, capped by the file descriptor limit. See `start`."""
         self.timeout_s = settings.timeout
-        """Idle connections are closed after so many seconds; 0 is never."""
+        """The idle timeout in seconds; 0 disables it."""
         self.keepalive_s = KEEPALIVE_S
-        """TCP keepalive probes are sent after so many seconds of silence; 0 is never."""
+        """The idle time in seconds before TCP keepalive probes are sent; 0 disables them."""
         self._connections: dict[int, Connection] = {}
         self._activity: dict[int, _Activity] = {}
         self._count_by_user: Counter[bytes] = Counter()
-        """The number of connections in `_connections` of each user that has any."""
+        """The number of connections per user name. Has no zero entries."""
         self._loop = asyncio.get_running_loop()
         self._sweeping: asyncio.TimerHandle | None = None
         self._to_sweep: list[Connection] = []
@@ -151,7 +151,7 @@ class Clients:
         return iter(list(self._connections.values()))
 
     def _users_became_known(self) -> None:
-        """Let clients go on that had to wait. Who has not logged in may need a password now."""
+        """Resume delayed commands. Clients that have not authenticated may now need a password."""
         for connection in self:
             if not connection.was_authenticated:
                 connection.authenticated = self.logins.is_open
@@ -159,20 +159,20 @@ class Clients:
         self._node_mode_changed()
 
     def _keep_events(self, keep: bool) -> None:
-        """Make the node keep the events that it applies, or stop it."""
+        """Turn the node's collection of applied events on or off."""
         node = self._engine.node
         node.keeps_events = keep
         if not keep:
-            node.take_events()  # later subscribers must not get these
+            node.take_events()  # later subscribers must not get old events
 
     @property
     def blocked(self) -> int:
-        """The number of clients that may be blocked."""
+        """The number of clients with an outstanding blocking command."""
         return sum(connection.blocked for connection in self._connections.values())
 
     @property
     def commands_run(self) -> int:
-        """The number of commands of all connections since the start or CONFIG RESETSTAT."""
+        """The number of commands run by all connections since startup or CONFIG RESETSTAT."""
         return self._commands_of_closed + sum(
             connection.commands_run for connection in self._connections.values()
         )
@@ -183,7 +183,7 @@ class Clients:
         return max(self.maxclients - len(self._connections), 0)
 
     def _moved_for_tls(self, encoder: Encoder) -> Encoder:
-        """Return the encoder of -MOVED for clients that have connected with TLS."""
+        """Return a MOVED encoder that redirects TLS clients to TLS addresses."""
         return lambda moved: encoder(Moved(moved.slot, self.tls_address(moved.address)))
 
     def connect(self) -> Connection:
@@ -191,10 +191,10 @@ class Clients:
         return Connection(self, self._engine, self.dispatcher.dispatch)
 
     def admit(self, connection: Connection, transport: asyncio.Transport) -> ErrorValue | None:
-        """Admit a connection and return None, or return the error for a client that is refused.
+        """Admit a connection and return None, or return the error that rejects it.
 
-        A client that has already gone, such as a health check that ends with a reset, has no address any
-        more. Protected mode then refuses it, because it may be on another machine, but without a warning.
+        A client that has already disconnected, such as a health check that ends with a TCP reset, has no peer
+        address. Protected mode rejects it because it may be remote, but logs no warning.
         """
         self.received += 1
         found = transport.get_extra_info("peername")
@@ -231,19 +231,19 @@ class Clients:
         self._count(connection.user_name, 1)
         self.traffic.add(connection)
         connection.node_mode_changed()
-        if self._all_left is not None:  # it was accepted at the last moment
+        if self._all_left is not None:  # accepted just as shutdown started
             connection.leave()
         return None
 
     def new_serial(self) -> int:
-        """Return a number that no connection of this process has had, as its id or in the log."""
+        """Return a serial number for a connection ID or a `ClientId`, unique within this process."""
         self._serial += 1
         return self._serial
 
     async def leave(self, patience_s: float) -> None:
-        """Close every connection once the commands that have begun are answered: this node shuts down.
+        """Drain all connections for a shutdown: close each one once its outstanding commands have replies.
 
-        Do it while this node can still ask the leader. patience_s: how long to wait for the answers.
+        Call this while the node can still reach the leader. Waits at most `patience_s` seconds.
         """
         self._all_left = self._loop.create_future()
         for connection in self:
@@ -265,7 +265,7 @@ class Clients:
                 self._all_left.set_result(None)
 
     def user_changed(self, connection: Connection, former: bytes) -> None:
-        """Count a connection for its current user instead of the user named `former`."""
+        """Move a connection from the count of the user named `former` to the count of its current user."""
         if connection.id in self._connections:
             self._count(former, -1)
             self._count(connection.user_name, 1)
@@ -280,7 +280,7 @@ class Clients:
         return self._connections.get(client_id)
 
     def _node_mode_changed(self) -> None:
-        """Tell all connections that MONITOR or CLIENT PAUSE has begun or ended."""
+        """Notify all connections that MONITOR, CLIENT PAUSE or the startup restrictions have changed."""
         for connection in self:
             connection.node_mode_changed()
 
@@ -302,14 +302,14 @@ class Clients:
         connection.authenticate(access)
 
     def _log_in_by_certificate(self, connection: Connection, transport: asyncio.Transport) -> None:
-        """Log a client in as the user that its certificate names, if there is one and it is on."""
+        """Authenticate a client as the user in its certificate's CN, if that user exists and is enabled."""
         name = common_name(transport.get_extra_info("peercert") or {})
         user = self.logins.get(name.encode())
         if user is not None and user.is_on:
             connection.authenticate(self.logins.access(user))
 
     def note_denial(self, connection: Connection, reason: str, subject: bytes, user: bytes) -> None:
-        """Show in ACL LOG that a client was denied something."""
+        """Record a denial in ACL LOG."""
         context = "toplevel" if connection.transaction is None else "multi"
         line = client_line(self, connection).rstrip()
         self.logins.denials.add(reason, context, subject, user, line, unix_ms())
@@ -332,7 +332,7 @@ class Clients:
         self._sweeping = self._loop.call_later(_SWEEP_EVERY_S / _SWEEP_PARTS, self._sweep)
 
     def possible(self, wanted: int) -> int:
-        """Return how many clients the system allows, up to `wanted`."""
+        """Return `wanted`, capped at the number of clients that the file descriptor limit allows."""
         return min(wanted, _descriptors(wanted))
 
     def reset_statistics(self) -> None:
@@ -351,14 +351,14 @@ class Clients:
             connection.close()
 
     def idle_ms(self, connection: Connection) -> int:
-        """Return for how long the client has run no command, to about a second."""
+        """Return the time since the client's last command, accurate to about 1 s."""
         activity = self._activity[connection.id]
         if connection.commands_run != activity.commands_run:
             return 0
         return now_ms() - activity.idle_since_ms
 
     def _sweep(self) -> None:
-        """Check the next part of the connections, or begin a new sweep."""
+        """Check the next slice of connections, starting a new sweep if the last one is complete."""
         stamp_ms = now_ms()
         if stamp_ms - self._swept_ms >= limits.NODE_GONE_MS:
             self._close_after_stall()
@@ -384,7 +384,8 @@ class Clients:
         self._sweeping = self._loop.call_later(_SWEEP_EVERY_S / parts, self._sweep)
 
     def _close_after_stall(self) -> None:
-        """Close clients with ONCLOSE holds: the leader may have ended them while this process was stopped."""
+        """Close clients with ONCLOSE holds, which the leader may have ended while this process was
+        stalled."""
         if self._engine.node.core.is_sole_voter:
             return
         for connection in self:
@@ -392,7 +393,7 @@ class Clients:
                 self.close(connection, "its node was stopped, and its holds may have ended")
 
     def _begin_sweep(self, stamp_ms: int) -> None:
-        """Act on the results of the last sweep, and list the connections for the next one."""
+        """Enforce the memory limit with the last sweep's total, and list the connections to sweep next."""
         if self._held > limits.CLIENTS_BYTES_MAX:
             self._free_memory()
         self._held = 0
@@ -401,7 +402,7 @@ class Clients:
         self._part = max(len(self._to_sweep) // _SWEEP_PARTS + 1, _PART_MIN)
 
     def _overdue(self, connection: Connection, activity: _Activity, stamp_ms: int) -> str:
-        """Return the deadline that the connection has missed, as a log text; empty for none."""
+        """Return the reason to close a connection, for the log, or an empty string if there is none."""
         if self._authenticates_too_late(connection, activity, stamp_ms):
             return "it did not authenticate"
         if self._reads_too_slowly(connection, activity, stamp_ms):
@@ -438,7 +439,7 @@ class Clients:
     def _authenticates_too_late(
         self, connection: Connection, activity: _Activity, stamp_ms: int
     ) -> bool:
-        """Return whether a client sent something long ago but did not authenticate. Silent ones may wait."""
+        """Return whether a client failed to authenticate in time. The timer starts with its first input."""
         if connection.authenticated or connection.was_authenticated:
             return False
         if not activity.unauthenticated_since_ms:
@@ -448,7 +449,8 @@ class Clients:
         return stamp_ms - activity.unauthenticated_since_ms > limits.UNAUTHENTICATED_MS_MAX
 
     def _reads_too_slowly(self, connection: Connection, activity: _Activity, stamp_ms: int) -> bool:
-        """Return whether a client has too many unread replies and has read none of them for too long."""
+        """Return whether a client's unsent replies have been over the limit, without shrinking, for too
+        long."""
         unsent, before = connection.unsent, activity.unsent
         activity.unsent = unsent
         if unsent <= (0 if connection.is_ending else limits.OUTPUT_BUFFER_BYTES_MAX):
@@ -462,13 +464,14 @@ class Clients:
     # --- memory ----------------------------------------------------------------------------------
 
     def charge_memory(self, size: int) -> None:
-        """Count `size` bytes that are kept for a client, perhaps only for a moment."""
+        """Account for `size` newly buffered bytes, and check the memory limit once enough have
+        accumulated."""
         self._charged += size
         if self._charged >= _CHARGED_BYTES_MAX:
             self._free_memory()
 
     def _free_memory(self) -> None:
-        """Disconnect the clients that use most memory if all together use more than CLIENTS_BYTES_MAX."""
+        """If client memory exceeds CLIENTS_BYTES_MAX, disconnect the largest consumers down to half of it."""
         self._charged = 0
         held = [(connection.memory, connection.id) for connection in self._connections.values()]
         total = sum(size for size, _ in held)
@@ -482,22 +485,22 @@ class Clients:
             if total <= limits.CLIENTS_BYTES_MAX // 2:
                 return
 
-    # --- log lines about clients -----------------------------------------------------------------
+    # --- client warnings -------------------------------------------------------------------------
 
     def close(self, connection: Connection, reason: str) -> None:
-        """Disconnect a client at once, and log why."""
+        """Disconnect a client immediately, and log the reason."""
         self.warn("client closed: " + reason, connection)
         connection.abort()
 
     def warn(self, kind: str, connection: Connection) -> None:
-        """Log trouble with a client. Each kind gets at most one line a minute, with the count since the last.
+        """Log a warning about a client, at most once per minute for each kind, with a count.
 
-        `kind` is one of a few texts, and contains nothing that a client has sent.
+        `kind` must come from a small fixed set of messages, and must not contain client input.
         """
         self._warnings.warn(kind, **connection.describe())
 
     def note_loss(self, connection: Connection, error: Exception | None) -> None:
-        """Log that a connection was lost by an error of TLS. A broken socket is no news."""
+        """Log a connection loss that was caused by a TLS error. Ordinary socket errors are not logged."""
         if isinstance(error, ssl.SSLError):
             client = connection.describe() | {"error": explain_tls(error)}
             self._warnings.warn("client closed: its TLS connection failed", **client)
@@ -509,16 +512,16 @@ class Clients:
 
 
 def _first_id(node: Node) -> int:
-    """Return the number above which the ids of a process's connections begin.
+    """Return the base of this process's connection IDs.
 
-    It differs between the nodes of a cluster, so that CLIENT KILL ID closes one connection. Ids stay
-    below 2**53, which all clients can represent.
+    The base differs between nodes, so that CLIENT KILL ID matches only one connection in the cluster. IDs
+    stay below 2**53, which all clients can represent.
     """
     return 0 if node.core.is_sole_voter else node.incarnation % (1 << 20) << 32
 
 
 def _descriptors(wanted: int) -> int:
-    """Return how many of `wanted` connections this process can open. Raises its own limit if it may."""
+    """Return how many connections this process can open, after trying to raise RLIMIT_NOFILE for `wanted`."""
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     needed = wanted + limits.DESCRIPTORS_RESERVED
     if soft != resource.RLIM_INFINITY and soft < needed:
@@ -527,7 +530,7 @@ def _descriptors(wanted: int) -> int:
             resource.setrlimit(resource.RLIMIT_NOFILE, (raised, hard))
             soft = raised
         except (OSError, ValueError):
-            pass  # some systems have a lower bound of their own
+            pass  # some systems enforce a lower maximum
     if soft == resource.RLIM_INFINITY:
         return wanted
     return max(soft - limits.DESCRIPTORS_RESERVED, 1)

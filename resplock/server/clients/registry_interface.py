@@ -1,7 +1,7 @@
-"""The registry of all connections, as one connection sees it.
+"""The interface through which a connection uses the registry of all connections.
 
-`resplock.server.clients.registry.Clients` implements it. Thanks to this interface the registry imports
-`connection`, and not the other way round as well.
+`resplock.server.clients.registry.Clients` implements it. The interface avoids an import cycle between
+`registry` and `connection`.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ C = TypeVar("C", contravariant=True)
 
 
 class Registry(Protocol[C]):
-    """The members that a connection, of class `C`, uses. `Clients` describes them."""
+    """The registry members that a connection of class `C` uses. `Clients` documents them."""
 
     errors: ErrorCounts
     tls_encoders: dict[int, Encoders]

@@ -1,8 +1,8 @@
-"""Commands that a connection may propose as soon as it has read them.
+"""The fast path: commands that a connection may propose directly, without the dispatcher.
 
-I/O layer, but without any I/O. Reading such commands costs a third less than the general path. Nothing is
-decided here: `Access` has worked out the rules of the user ahead, and whatever they do not allow outright
-goes to the dispatcher. The node itself refuses what is too new for a part of the cluster.
+I/O layer, but does no I/O. It costs 33% less than the general path. It makes no policy decisions: `Access`
+precomputes the user's permissions, and any command that they do not clearly allow goes to the dispatcher. The
+node itself rejects operations above the cluster's feature level.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ from resplock.types import key_of
 
 @final
 class Shortcuts:
-    """The shortcuts of one connection."""
+    """One connection's fast path binders and cached `RepeatedCommand`s."""
 
     __slots__ = ("_learned", "_may_use_key", "_proposals", "_queries")
 
@@ -27,14 +27,14 @@ class Shortcuts:
         self.use(access)
 
     def use(self, access: Access) -> None:
-        """Follow the rules of a user from now on."""
+        """Switch to a user's permissions, and clear the cached commands."""
         self._learned: dict[bytes, RepeatedCommand] = {}
         self._proposals = access.proposals
         self._may_use_key = access.may_use_key
         self._queries = access.queries
 
     def binder(self, argv: list[bytes]) -> Callable[[list[bytes], int], Operation] | None:
-        """Return the binder of a command that the user may call, and that can share an entry with others."""
+        """Return the binder of a batchable write that the user may run, or None for any other command."""
         bind = self._proposals.get(argv[0])
         may_use_key = self._may_use_key
         if bind is None or may_use_key is None or (len(argv) > 1 and may_use_key(argv[1])):
@@ -46,17 +46,18 @@ class Shortcuts:
         return self._queries.get(argv[0])
 
     def learn(self, argv: list[bytes], operation: Operation) -> None:
-        """Recognise repetitions of this command from now on."""
+        """Cache this command, so that repetitions of it can bypass the parser."""
         learn(self._learned, argv, operation)
 
     def find(self, data: bytes) -> RepeatedCommand | None:
-        """Return the command that these bytes may consist of repetitions of, or None."""
+        """Return the cached command whose prefix matches `data`, or None."""
         return self._learned.get(data[:PREFIX_BYTES])
 
     def take(self, repeated: RepeatedCommand, data: bytes, db: int) -> Any:
-        """Return the operation that the bytes repeat, or the list of them.
+        """Return the operation, or list of operations, that `data` encodes as repetitions of a cached
+        command.
 
-        None if they have anything else, or a key that the user may not use.
+        Return None if `data` contains anything else, or a key that the user may not use.
         """
         taken: Any = repeated.take(data, db)
         may_use_key = self._may_use_key
@@ -67,7 +68,9 @@ class Shortcuts:
         return taken
 
     def bind_all(self, commands: Sequence[list[bytes]], db: int) -> list[Operation] | None:
-        """Return the operations of a whole pipeline; None if it has anything else, or what may block."""
+        """Bind a whole pipeline. Return None if any command is invalid, needs the dispatcher, may block or
+        has ONCLOSE.
+        """
         binders = self._proposals
         if self._may_use_key is not None and None in map(self.binder, commands):
             return None

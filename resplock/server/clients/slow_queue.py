@@ -1,9 +1,9 @@
-"""Runs the slow commands of all clients of this node one after the other.
+"""Throttles the expensive commands of all of this node's clients.
 
-I/O layer. A page of LOCK.LIST takes 10 ms. A LOCK.KEEPALIVE takes up to 0.1 s, on every node, and again
-whenever the log is replayed. A client has at most one of them outstanding, but there may be ten thousand
-clients, and their slow commands must become neither one turn of the event loop nor one log entry. So these
-commands queue here, first come, first served, while all others go on.
+I/O layer. A page of LOCK.LIST takes 10 ms. LOCK.KEEPALIVE takes up to 100 ms on every node, and again on
+every log replay. Each client has at most one such command outstanding, but there may be 10,000 clients, whose
+commands must not all land in one event loop iteration or one log entry. These commands therefore wait in a
+FIFO queue, while other commands proceed.
 """
 
 from __future__ import annotations
@@ -20,7 +20,10 @@ from resplock.state.redis.transactions import steps_of
 
 
 class SlowQueue:
-    """The queue. Invariant: while a command waits, limits.SLOW_STEPS_TOGETHER steps or more are running."""
+    """A FIFO queue that limits the estimated work (steps) of in-flight expensive commands.
+
+    Invariant: while any command waits, at least limits.SLOW_STEPS_TOGETHER steps are in flight.
+    """
 
     def __init__(self, engine: Engine) -> None:
         self._engine = engine
@@ -33,15 +36,15 @@ class SlowQueue:
         command: KeepAlive | Query,
         is_allowed: Callable[[], bool],
     ) -> None:
-        """Run a command when its turn comes, if `is_allowed` still returns True then.
+        """Queue a command. It runs only if `is_allowed` still returns True when it is dequeued.
 
-        The connection must already await its delivery.
+        The caller must already have called `Connection.await_delivery`.
         """
         self._waiting.append(_SlowCommand(self, connection, command, is_allowed))
         self.run_next()
 
     def run_next(self) -> None:
-        """Run as many commands as there is room for. Drop those whose clients have gone."""
+        """Start queued commands until the step limit is reached, dropping those of closed connections."""
         while self._waiting and self._steps < limits.SLOW_STEPS_TOGETHER:
             slow = self._waiting.popleft()
             if slow.connection.is_closed:
@@ -57,13 +60,13 @@ class SlowQueue:
                 self._engine.ask(slow, slow.command)
 
     def finish(self, slow: _SlowCommand) -> None:
-        """Take an answered command's steps off the sum."""
+        """Subtract a completed command's steps from the in-flight total."""
         self._steps -= slow.steps
         slow.steps = 0
 
 
 class _SlowCommand:
-    """One slow command. It takes its client's place towards the engine, and in SLOWLOG."""
+    """An expensive command. Acts as its connection's proxy for the engine and for SLOWLOG."""
 
     def __init__(
         self,

@@ -1,9 +1,9 @@
-"""What clients of a node may do that has just started, and does not know the present users yet.
+"""Restricts clients until a newly started node has the current ACL users.
 
-I/O layer, but without any I/O. Users may have changed while the node was down. So it lets commands wait until
-it has applied everything that was committed by then, which takes milliseconds. If there is no leader, that
-may take for ever, and operators need to ask why. Then the users last known to this node may log in and ask
-for its condition, but for nothing else: a password may have been revoked meanwhile.
+I/O layer, but does no I/O. Users may have changed while the node was down, so commands wait until the node
+has applied all entries that were committed when it started. That normally takes milliseconds. Without a
+leader it can take indefinitely, and operators need to diagnose the cause. The last known users may then
+authenticate and query the node's status, but nothing else, because their passwords may have been revoked.
 """
 
 from __future__ import annotations
@@ -19,29 +19,32 @@ from resplock.server.clients.logins import Logins
 _WITHOUT_USERS = frozenset(
     {"PING", "RAFT.HEALTH", "HELLO", "CLIENT SETINFO", "CLIENT SETNAME", "QUIT"}
 )
-"""The commands that need no answer to the question who the client is."""
+"""The commands that do not depend on the client's user."""
 _ABOUT_CONDITION = _WITHOUT_USERS | {"AUTH", "RAFT.STATUS", "INFO"}
-"""The commands for which the users last known are good enough."""
+"""The status commands that the last known users may run."""
 _FOR_OPERATORS = frozenset({"RAFT.SKIP", "RAFT.COMPARE", "RAFT.UPGRADE"})
-"""What may help a node that has its whole log, and so knows all users, but cannot apply it."""
+"""Recovery commands, allowed on a node that cannot apply its log but has all of it, and so knows all
+users."""
 
 
 class _Stage(enum.Enum):
     UNSURE = enum.auto()
-    """This node has never heard of users, but the cluster may have some by now. Clients log in with
-    `requirepass`, and have to do so again if `default` has changed."""
+    """This node knows of no users, but the cluster may have some by now. Clients authenticate with
+    `requirepass`, and must authenticate again if `default` has changed.
+    """
     WAITING = enum.auto()
-    """Commands wait for the present users."""
+    """Commands wait until the node has the current users."""
     WITHOUT_LEADER = enum.auto()
-    """Clients may ask for the condition of the node, and all else is refused."""
+    """Clients may query the node's status; other commands are rejected."""
     OVER = enum.auto()
 
 
 class Starting:
-    """The time in which a node does not know the present users. It is false once that is over."""
+    """Tracks the startup phase in which the current users are unknown. Truthy while commands are
+    restricted."""
 
     def __init__(self, node: Node, logins: Logins, changed: Callable[[], None]) -> None:
-        """changed: called when commands that had to wait may go on, or be refused."""
+        """changed: called when delayed commands can be resumed or rejected."""
         self._node = node
         self._logins = logins
         self._changed = changed
@@ -52,19 +55,20 @@ class Starting:
 
     @property
     def is_unsure(self) -> bool:
-        """Whether clients may have logged in as a `default` that the cluster has changed."""
+        """Whether clients may have authenticated with an outdated definition of `default`."""
         return self._stage is _Stage.UNSURE
 
     def begin(self, *, has_users: bool = True) -> None:
-        """Take note that users may have changed while this node was down.
+        """Enter the startup phase, because users may have changed while this node was down.
 
         has_users: whether this node knows that the cluster has users.
         """
         self._stage = _Stage.WAITING if has_users else _Stage.UNSURE
 
     def look(self) -> bool:
-        """Find out how far the node is. Must be called at every tick. Return whether the present users have
-        become known."""
+        """Poll the node's progress; call this on every tick. Return True when the restrictions have just
+        ended.
+        """
         if self._stage is _Stage.OVER:
             return False
         if self._stage is _Stage.UNSURE:
@@ -87,13 +91,13 @@ class Starting:
         self._changed()
 
     def delays(self, command: Command, argv: list[bytes]) -> bool:
-        """Return whether a command has to wait for the present users."""
+        """Return whether a command must wait for the current users."""
         return self._stage is _Stage.WAITING and (
             command.name not in _WITHOUT_USERS or _logs_in(argv)
         )
 
     def check(self, command: Command) -> None:
-        """Raise CLUSTERDOWN if the users last known are not good enough for a command."""
+        """Raise CLUSTERDOWN if a command may not run on the basis of the last known users."""
         if self._stage is not _Stage.WITHOUT_LEADER or command.name in _ABOUT_CONDITION:
             return
         if not (command.name in _FOR_OPERATORS and self._node.has_whole_log):

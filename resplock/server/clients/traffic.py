@@ -1,6 +1,6 @@
-"""Counts the bytes that clients send and receive.
+"""Counts the network bytes sent to and received from clients.
 
-I/O layer, though it only asks the kernel, which counts them for each socket. So no command pays for it.
+I/O layer. It reads the kernel's per-socket counters, so counting adds no cost to commands.
 """
 
 from __future__ import annotations
@@ -12,13 +12,12 @@ from itertools import islice
 from typing import Any, Protocol
 
 _TCP_INFO: int | None = getattr(socket, "TCP_INFO", None)
-"""The option that gives totals. Only Linux has it."""
+"""The socket option that reports the byte counters. Linux only."""
 _TOTALS = struct.Struct("QQ")
 _TOTALS_AT = 120
-"""Where `struct tcp_info` of linux/tcp.h has tcpi_bytes_acked and tcpi_bytes_received."""
+"""The offset of tcpi_bytes_acked and tcpi_bytes_received in `struct tcp_info` (linux/tcp.h)."""
 SOCKETS_MAX = 1_000
-"""The number of open sockets that are asked at once, which takes a few milliseconds. If there are more, the
-others are asked the next time."""
+"""The maximum number of sockets per poll, which takes a few milliseconds. Later polls cover the rest."""
 
 
 class HasSocket(Hashable, Protocol):
@@ -29,7 +28,7 @@ class HasSocket(Hashable, Protocol):
 
 
 def transferred(client: Any) -> tuple[int, int]:
-    """Return how many bytes a socket has sent and received; zeros if that is not known."""
+    """Return how many bytes a socket has sent and received; zeros if unknown."""
     if client is None or _TCP_INFO is None:
         return 0, 0
     info = client.getsockopt(socket.IPPROTO_TCP, _TCP_INFO, _TOTALS_AT + _TOTALS.size)
@@ -38,34 +37,34 @@ def transferred(client: Any) -> tuple[int, int]:
 
 
 class Traffic:
-    """The bytes of all clients since the start, or since `reset`."""
+    """The byte totals of all clients since startup or `reset`."""
 
     is_counted = _TCP_INFO is not None
-    """Whether this system counts them."""
+    """Whether this platform provides the counters."""
 
     def __init__(self) -> None:
         self.sent = 0
         self.received = 0
         self._seen: dict[HasSocket, tuple[int, int]] = {}
-        """The last known totals of each open connection. The one asked longest ago comes first."""
+        """The last known totals of each open connection, least recently polled first."""
 
     def add(self, connection: HasSocket) -> None:
-        """Count the bytes of a new connection."""
+        """Start tracking a new connection."""
         self._seen[connection] = (0, 0)
 
     def remove(self, connection: HasSocket) -> None:
-        """Count the last bytes of a connection whose socket is about to be closed."""
+        """Add the final byte counts of a connection whose socket is about to close, and stop tracking it."""
         if connection in self._seen:
             self._look_at(connection)
             del self._seen[connection]
 
     def look(self) -> None:
-        """Bring the totals up to date."""
+        """Poll up to SOCKETS_MAX sockets, and update the totals."""
         for connection in list(islice(self._seen, SOCKETS_MAX)):
             self._look_at(connection)
 
     def reset(self) -> None:
-        """Count anew."""
+        """Reset the totals to 0."""
         self.look()
         self.sent = self.received = 0
 

@@ -1,12 +1,12 @@
 """The commands that a client has queued since MULTI.
 
-Pure, but for `Transaction.replies`, which runs the local ones. `transaction_commands` has MULTI, EXEC and
-WATCH themselves.
+Pure, except for `Transaction.replies`, which runs the local commands. `transaction_commands` implements
+MULTI, EXEC and WATCH.
 
-Commands are bound when they are queued, in the database that SELECTs queued before them choose. As in
-Redis, what a binder refuses becomes an element of EXEC's reply. A command that must not be queued is
-refused at once, and EXEC then refuses the whole transaction. These are the commands that may wait in a
-lock's queue, which a log entry cannot do, and those that reply later or with more or less than one reply.
+Commands are bound when they are queued, against the database that earlier queued SELECTs chose. As in Redis,
+a binding error becomes an element of EXEC's reply. Some commands are rejected immediately, which makes EXEC
+abort: commands that may join a lock's queue, because a log entry cannot wait, and local commands that do not
+produce exactly one immediate reply.
 """
 
 from __future__ import annotations
@@ -42,7 +42,7 @@ _QUEUED_CALLS = frozenset(
         *("ASKING", "READONLY", "READWRITE"),
     }
 )
-"""The local commands that may be queued, because each replies at once and with one reply."""
+"""The local commands that may be queued, because each produces exactly one immediate reply."""
 
 _NOT_ALLOWED = "Command not allowed inside a transaction"
 _NO_WAITING = (
@@ -62,25 +62,25 @@ class Transaction:
     __slots__ = ("_db", "_items", "_node", "_slow", "access", "asked", "bytes", "is_broken")
 
     def __init__(self, db: int, access: Access, node: Node) -> None:
-        """`db` is the database of the first command."""
+        """db: the database that is selected at MULTI."""
         self._db = db
         self.access = access
-        """What the client's user may do."""
+        """The permissions of the client's user."""
         self._node = node
         self._items: list[Bound | CommandError] = []
         self.asked: list[list[bytes]] = []
-        """The words of the queued commands, to check them again when permissions change."""
+        """The arguments of the queued commands, for checking them again when permissions change."""
         self._slow = 0
         self.bytes = 0
-        """The approximate memory use."""
+        """The approximate memory used by the queued commands."""
         self.is_broken = False
-        """Whether a command was refused, so that EXEC runs none."""
+        """Whether a command was rejected, in which case EXEC aborts."""
 
     def __len__(self) -> int:
         return len(self._items)
 
     def queue(self, command: Command, argv: list[bytes]) -> None:
-        """Queue a command. Raises CommandError if it may not be queued, and drops the whole queue then."""
+        """Queue a command. If it may not be queued, fail the whole transaction and raise CommandError."""
         try:
             bound = self._admit(command, argv)
         except CommandError:
@@ -91,7 +91,7 @@ class Transaction:
             self.asked.append(argv)
 
     def fail(self) -> None:
-        """Drop the queued commands, because one was refused."""
+        """Mark the transaction as failed, and drop its queued commands."""
         self.is_broken = True
         self._items.clear()
         self.asked.clear()
@@ -117,7 +117,7 @@ class Transaction:
             return error
 
     def _charge(self, command: Command, argv: list[bytes]) -> None:
-        """Count a command towards the bounds of a transaction. Raises CommandError if one is exceeded."""
+        """Count a command against the transaction limits. Raises CommandError if one is exceeded."""
         if len(self._items) >= limits.TRANSACTION_COMMANDS_MAX:
             raise CommandError(
                 f"a transaction may have {limits.TRANSACTION_COMMANDS_MAX} commands at most"
@@ -136,7 +136,7 @@ class Transaction:
             )
 
     def steps(self) -> Iterator[Operation]:
-        """Return the operations for the log. Queries are among them, each as a Look."""
+        """Yield the operations for the log, including each query wrapped in a `Look`."""
         for item in self._items:
             if isinstance(item, Query):
                 yield Look(item)
@@ -146,9 +146,10 @@ class Transaction:
     def replies(
         self, results: Sequence[Answer], output: Output, answer_locally: Callable[[Call], Any]
     ) -> bytes:
-        """Return EXEC's reply. Runs the local commands, each in its place among the replies.
+        """Return EXEC's reply, running each local command at its position in the transaction.
 
-        results: of `steps`. answer_locally: returns the value of a local command's reply.
+        results: the results of `steps`, in order.
+        answer_locally: runs a local command and returns its reply value.
         """
         parts = [b"*%d\r\n" % len(self._items)]
         left = iter(results)
@@ -168,7 +169,7 @@ class Transaction:
 
 
 def _may_queue(bound: Bound | CommandError) -> bool:
-    """Return whether a command may take a place in a lock's queue."""
+    """Return whether a command may join a lock's queue."""
     if not isinstance(bound, Acquire | AcquireAll) or bound.options is None:
         return False
     return bound.options.wait_ms > 0 or not bound.options.blocking

@@ -1,14 +1,14 @@
 """MULTI, EXEC, DISCARD, WATCH and UNWATCH.
 
-I/O layer. `resplock.state.redis.transactions` has the part of the lock table.
+I/O layer. `resplock.state.redis.transactions` has the state machine's side.
 
-Between MULTI and EXEC a connection has a `Transaction`, which takes its commands instead of running them.
-EXEC makes one Execute of the operations and queries among them: one log entry. Calls for the node itself
-run when its outcome is there. So they take effect exactly if the rest does.
+Between MULTI and EXEC, a connection queues its commands in a `Transaction`. EXEC combines the operations and
+queries into one `Execute`, which is applied in one log entry. Local commands run when its result arrives, so
+they take effect if and only if the rest of the transaction does.
 
-The log hears of nothing before EXEC except the requests for the numbers of watched keys, so DISCARD, RESET
-and the end of a connection leave nothing behind. A WATCH whose outcome is unknown is therefore repeated,
-as a read is. If it fails all the same, the next EXEC is refused, because nothing would guard it.
+Before EXEC, only WATCH is logged, to get the modification numbers of the watched keys. DISCARD, RESET and a
+disconnect therefore need no cleanup in the log, and a WATCH with an unknown outcome can be retried like a
+read. If WATCH still fails, the next EXEC aborts instead of running unguarded.
 """
 
 from __future__ import annotations
@@ -27,23 +27,23 @@ from resplock.server.clients.transaction import Transaction
 from resplock.server.engine import Engine
 
 _NOT_QUEUED = frozenset({"MULTI", "EXEC", "DISCARD", "WATCH", "QUIT", "RESET"})
-"""The commands that run at once between MULTI and EXEC, as in Redis."""
+"""The commands that run immediately between MULTI and EXEC, as in Redis."""
 
 _QUEUED: Final = Simple("QUEUED")
 _UNGUARDED = "Transaction discarded because WATCH failed before it: watch the keys again."
 _WATCH_TRIES_MAX = 4
-"""How often WATCH asks for the numbers of its keys. Each try failed because a leader was lost."""
+"""The maximum number of attempts for a WATCH whose outcome is unknown because the leader was lost."""
 
 
 def begin(connection: Connection, node: Node) -> None:
-    """Begin a transaction, for MULTI."""
+    """Start a transaction, for MULTI."""
     if connection.transaction is not None:
         raise CommandError("MULTI calls can not be nested")
     connection.set_transaction(Transaction(connection.db, connection.access, node))
 
 
 def queue(connection: Connection, command: Command, argv: list[bytes]) -> bool:
-    """Queue a command between MULTI and EXEC. Return False if it runs at once instead."""
+    """Queue a command between MULTI and EXEC. Return False if it must run immediately instead."""
     assert connection.transaction is not None
     if command.name in _NOT_QUEUED and command.has_arity(argv):
         return False
@@ -59,9 +59,9 @@ def queue(connection: Connection, command: Command, argv: list[bytes]) -> bool:
 
 
 def refuse(connection: Connection, command: Command, error: CommandError) -> None:
-    """Note that a command between MULTI and EXEC was refused, so that none of the transaction runs.
+    """Fail the open transaction, because one of its commands was rejected.
 
-    Raises EXECABORT if it was EXEC itself, which ends the transaction.
+    If that command is EXEC itself, end the transaction and raise EXECABORT.
     """
     assert connection.transaction is not None
     connection.transaction.fail()
@@ -79,19 +79,19 @@ def discard(connection: Connection) -> None:
 
 
 def abandon(connection: Connection) -> None:
-    """Forget the queued commands and the watched keys."""
+    """Discard the queued commands and the watched keys."""
     connection.set_transaction(None)
     unwatch(connection)
 
 
 def unwatch(connection: Connection) -> None:
-    """Forget the watched keys, for UNWATCH."""
+    """Clear the watched keys, for UNWATCH."""
     connection.watched_keys = {}
     connection.watch_failed = False
 
 
 def watch(connection: Connection, engine: Engine, wanted: Watch) -> None:
-    """Watch keys, for WATCH. The reply comes once the log has given their numbers."""
+    """Watch keys, for WATCH. The reply is sent once their modification numbers are known."""
     if connection.transaction is not None:
         raise CommandError("WATCH inside MULTI is not allowed")
     watched = connection.watched_keys
@@ -103,7 +103,7 @@ def watch(connection: Connection, engine: Engine, wanted: Watch) -> None:
 
 
 def execute(connection: Connection, engine: Engine, answer_locally: Callable[[Call], Any]) -> None:
-    """Run a transaction, for EXEC. The reply comes with its outcome."""
+    """Submit a transaction, for EXEC. The reply is sent when the result arrives."""
     transaction, watched = connection.transaction, connection.watched_keys
     watch_failed = connection.watch_failed
     if transaction is None:
@@ -121,7 +121,7 @@ def execute(connection: Connection, engine: Engine, answer_locally: Callable[[Ca
 
 
 class _WatchRequest:
-    """The client of a Watch. It stores the numbers of the keys in the connection."""
+    """The engine client for a `Watch`. Stores the keys' modification numbers in the connection."""
 
     sender: Final = b""
 
@@ -132,7 +132,7 @@ class _WatchRequest:
         self._tries = 0
 
     def ask(self) -> None:
-        """Ask the log for the numbers. That changes nothing, so it can be repeated."""
+        """Submit the `Watch`. It is idempotent, so it can be retried."""
         self._tries += 1
         self._engine.submit(self, [self._wanted])
 
@@ -157,7 +157,7 @@ class _WatchRequest:
 
 
 class _Execution:
-    """The client of an Execute. It makes EXEC's reply of the outcome."""
+    """The engine client for an `Execute`. Builds EXEC's reply from the result."""
 
     def __init__(
         self,

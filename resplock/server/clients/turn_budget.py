@@ -1,9 +1,9 @@
-"""Limits how long all clients together may keep one turn of the event loop.
+"""Limits the total time that clients may use in one turn (event loop iteration).
 
-I/O layer. What one client may run in a turn is bounded (see `Connection`), but it takes milliseconds, and
-there may be ten thousand clients. So once they have used limits.CLIENTS_MS_PER_TURN, those with much to do
-wait for later turns, in the order in which they came. Clients with little to do never ask, and are answered
-in every turn.
+I/O layer. `Connection` limits each client's work per turn, but that work can still take milliseconds, and
+there may be 10,000 clients. Once they have used limits.CLIENTS_MS_PER_TURN in total, clients with expensive
+work are deferred to later turns, in FIFO order. Clients with little work never check the budget, and are
+served in every turn.
 """
 
 from __future__ import annotations
@@ -17,19 +17,19 @@ from resplock import limits
 
 
 class TurnBudget:
-    """The time that clients with much to do have in the current turn.
+    """The time that clients with expensive work share in the current turn.
 
-    Invariant: while any of them waits, another turn is scheduled.
+    Invariant: while any client is deferred, another turn is scheduled.
     """
 
     def __init__(self, call_soon: Callable[[Callable[[], None]], object]) -> None:
         self._call_soon = call_soon
         self._is_scheduled = False
-        self._ends_s = 0.0  # 0: nobody has asked in this turn
+        self._ends_s = 0.0  # 0: not checked yet in this turn
         self._waiting: deque[Callable[[], None]] = deque()
 
     def is_spent(self) -> bool:
-        """Return whether a client with much to do has to wait for another turn."""
+        """Return whether expensive work must wait for a later turn. A turn's first call starts the timer."""
         now_s = monotonic()
         if not self._ends_s:
             self._ends_s = now_s + limits.CLIENTS_MS_PER_TURN / 1000
@@ -37,7 +37,7 @@ class TurnBudget:
         return now_s >= self._ends_s
 
     def defer(self, resume: Callable[[], None]) -> None:
-        """Call `resume` in the next turn, or in the first one after that with time for it."""
+        """Call `resume` in the next turn that has budget left for it."""
         self._waiting.append(resume)
         self._schedule()
 
@@ -47,9 +47,9 @@ class TurnBudget:
             self._call_soon(self._begin_turn)
 
     def _begin_turn(self) -> None:
-        """Resume clients that wait, at least one of them, before the sockets are read again."""
+        """Resume deferred clients, at least one, before the sockets are read again."""
         self._is_scheduled = False
-        self._ends_s = inf  # the clients resumed here have time
+        self._ends_s = inf  # resumed clients must not see a spent budget
         ends_s = monotonic() + limits.CLIENTS_MS_PER_TURN / 1000
         waiting, self._waiting = self._waiting, deque()
         try:

@@ -1,8 +1,8 @@
-"""What a change of users, or of the feature level, means for the clients that are connected.
+"""Applies ACL and feature level changes to open connections.
 
-I/O layer. Called before anything that was applied after the change is answered. From then on, no command that
-was checked by the old rules leaves this node; the leader does not take those that are on their way (see
-`resplock.node.messages.Outdated`).
+I/O layer. `follow` runs before the node replies to any command that was applied after the change. From then
+on, no command that only the old rules allowed leaves this node, and the leader rejects forwarded commands
+that were checked against the old rules (see `resplock.node.messages.Outdated`).
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ from resplock.types import key_of
 
 
 def follow(clients: Clients, node: Node) -> None:
-    """Apply the present rules of all users to their connections."""
+    """Apply each user's current rules to the user's connections."""
     logins = clients.logins
     logins.level = node.table.feature_level
     removed = logins.take_removed()
@@ -34,7 +34,7 @@ def follow(clients: Clients, node: Node) -> None:
     clients.lock_events.hides_keys = not all(
         logins.access(user).has_full_access for user in logins.all()
     )
-    unchanged: set[Access] = set()  # so that each user is looked up once, not for each connection
+    unchanged: set[Access] = set()  # look up each user once, not once per connection
     for connection in clients:
         if connection.access in unchanged:
             continue
@@ -77,13 +77,13 @@ def _by_present_rules(client: Client, operation: Operation) -> Operation:
 
 
 def _connection_of(client: Client) -> Connection | None:
-    """Return the connection that a client of the node is, or works for; None for another node."""
+    """Return the connection behind an engine client, or None if there is none, as for a peer node."""
     connection = getattr(client, "connection", client)
     return connection if isinstance(connection, Connection) else None
 
 
 def _may_ask_again(connection: Connection, former: Access) -> bool:
-    """Return whether the user may still call all commands of a connection that are unanswered."""
+    """Return whether the user's new permissions allow all of a connection's outstanding commands."""
     asked = connection.asked
     if isinstance(asked, bytes):
         parser = Parser(authenticated=True)
@@ -97,14 +97,14 @@ def _allows_all(access: Access, former: Access, asked: Sequence[list[bytes]]) ->
         try:
             command = find(argv)
         except CommandError:
-            continue  # it was refused for that
+            continue  # already rejected as unknown
         if not access.allows_still(former, command, argv):
             return False
     return True
 
 
 def _may_wait(connection: Connection) -> bool:
-    """Return whether the user may still call the command that a connection is blocked on, with its keys."""
+    """Return whether the user still has permission for a blocked command and its keys."""
     last = connection.last
     assert last is not None, "blocked without a command"
     command = find([last]) if isinstance(last, bytes) else last
