@@ -1,16 +1,16 @@
-"""The handlers of local commands, which a node answers by itself, without the log (Route.LOCAL).
+"""Handlers of local commands (Route.LOCAL), which run on the node that receives them.
 
 I/O layer. Each command has one handler. A test compares the handlers with the command table.
 
-    connection.py    PING, HELLO, AUTH, SELECT, and CLIENT about the own connection
+    connection.py    PING, HELLO, AUTH, SELECT, and the CLIENT subcommands for the calling connection
     client_list.py   CLIENT INFO, LIST, KILL, UNBLOCK
     acl.py           ACL ...
     server.py        COMMAND, INFO, TIME, ROLE, SHUTDOWN
     config.py        CONFIG ..., with tls_settings.py
     memory.py        MEMORY ...
-    diagnostics.py    MONITOR, SLOWLOG, LATENCY, DEBUG
+    diagnostics.py   MONITOR, SLOWLOG, LATENCY, DEBUG
     info.py          the sections of INFO
-    raft.py          RAFT.STATUS, RAFT.ADD, RAFT.HEALTH
+    raft.py          RAFT.STATUS, RAFT.ADD, RAFT.HEALTH and other cluster administration
     snapshots.py     RAFT.SNAPSHOT, RAFT.READ, SAVE, LASTSAVE
     cluster.py       CLUSTER ..., READONLY, READWRITE, ASKING
     replication.py   WAIT, WAITAOF
@@ -18,7 +18,7 @@ I/O layer. Each command has one handler. A test compares the handlers with the c
     pubsub.py        (P|S)SUBSCRIBE, (P|S)UNSUBSCRIBE, PUBSUB ..., LOCK.WATCH, LOCK.UNWATCH
     transactions.py  MULTI, DISCARD, UNWATCH
 
-Some of them are about the clients of all nodes: `surveys.py` asks the others.
+Some commands cover the clients of all nodes; `surveys.py` fans them out to the other nodes.
 """
 
 from __future__ import annotations
@@ -47,7 +47,7 @@ from resplock.server.clients.connection import Connection
 __all__ = ["HANDLERS", "SURVEYS", "Answers", "ServerContext"]
 
 SURVEYS: dict[str, Survey] = {**client_list_handlers.SURVEYS, **pubsub_handlers.SURVEYS}
-"""The commands that all nodes answer together, by name."""
+"""The commands that fan out to all nodes, by name."""
 
 HANDLERS: dict[str, Handler] = {
     **connection_handlers.HANDLERS,
@@ -66,22 +66,22 @@ HANDLERS: dict[str, Handler] = {
     **transaction_handlers.HANDLERS,
     **{name: survey.conclude for name, survey in SURVEYS.items()},
 }
-"""The handler of each local command, by its name in capitals."""
+"""The handler of each local command, by upper-case name."""
 
 
 class Answers:
-    """Answers the local commands of one server."""
+    """Runs the local commands of one server."""
 
     def __init__(self, context: ServerContext) -> None:
         self._context = context
         self.surveys = Surveys(context, SURVEYS)
 
     def answer(self, connection: Connection, call: Call) -> Any:
-        """Run a command and return the value of its reply, NO_REPLY or REPLIES_LATER. Raises CommandError."""
+        """Run a command, and return the reply value, NO_REPLY or REPLIES_LATER. Raises CommandError."""
         if call.command.name in SURVEYS:
             return self.surveys.ask(connection, call)
         return self.answer_in_transaction(connection, call)
 
     def answer_in_transaction(self, connection: Connection, call: Call) -> Any:
-        """Run a command without asking other nodes, because EXEC replies at once."""
+        """Run a command on this node only, without fan-out, because EXEC needs the reply immediately."""
         return HANDLERS[call.command.name](self._context, connection, call)

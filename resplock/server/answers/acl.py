@@ -1,7 +1,7 @@
-"""ACL: users and their rules, and the categories of commands.
+"""Handlers of the ACL subcommands.
 
-A change is worked out here, from the user as this node knows it, and put into the log as a whole. If somebody
-else has changed the user meanwhile, it is worked out again.
+ACL SETUSER is a compare-and-swap: this node applies the rules to its copy of the user, and proposes the
+complete new user. If another client has modified the user meanwhile, the change is recomputed and retried.
 """
 
 from __future__ import annotations
@@ -35,7 +35,7 @@ _BITS_DEFAULT = 256
 _ENTRIES_DEFAULT = 10
 _LOOK_EVERY_S = 0.002
 _TRIES_MAX = 20
-"""How often a change is worked out anew, because somebody else has changed the user meanwhile."""
+"""The maximum number of attempts for a change that conflicts with concurrent changes to the same user."""
 
 
 def whoami(_: ServerContext, connection: Connection, __: Call) -> Any:
@@ -78,6 +78,7 @@ def _described(selector: Selector) -> dict[str, Any]:
 
 
 def categories(_: ServerContext, __: Connection, call: Call) -> Any:
+    """Handle ACL CAT."""
     category = call.values["category"]
     if category is None:
         return introspection.categories()
@@ -89,13 +90,14 @@ def categories(_: ServerContext, __: Connection, call: Call) -> Any:
 
 
 def generate_password(_: ServerContext, __: Connection, call: Call) -> Any:
+    """Handle ACL GENPASS."""
     bits = _BITS_DEFAULT if call.values["bits"] is None else call.values["bits"]
     digits = (bits + 3) // 4
     return secrets.token_hex((digits + 1) // 2)[:digits]
 
 
 def dry_run(context: ServerContext, _: Connection, call: Call) -> Any:
-    """Reply OK if a user may make a call, or else with the reason why not."""
+    """Handle ACL DRYRUN: reply OK if a user may run a command, or else with the reason for the denial."""
     name, argv = call.values["username"], list(call.values["command"])
     user = context.clients.logins.get(name)
     if user is None:
@@ -141,6 +143,7 @@ def log(context: ServerContext, _: Connection, call: Call) -> Any:
 
 
 def set_user(context: ServerContext, connection: Connection, call: Call) -> Any:
+    """Handle ACL SETUSER."""
     name, words = call.values["username"], call.values["rules"]
     if any(byte in b" \t\n\v\f\r\0" for byte in name):
         raise CommandError("Usernames can't contain spaces or null characters")
@@ -162,6 +165,7 @@ def set_user(context: ServerContext, connection: Connection, call: Call) -> Any:
 
 
 def delete_users(context: ServerContext, connection: Connection, call: Call) -> Any:
+    """Handle ACL DELUSER."""
     names = call.values["usernames"]
     if DEFAULT in names:
         raise CommandError("The 'default' user cannot be removed")
@@ -169,7 +173,7 @@ def delete_users(context: ServerContext, connection: Connection, call: Call) -> 
 
 
 def _check_is_allowed(connection: Connection, call: Call) -> None:
-    """Raise NOPERM if the client may not change users any more: it is asked again at each new try."""
+    """Raise NOPERM if the client has lost permission to modify users. Checked on every attempt."""
     if denial := connection.access.denial(call.command, call.argv):
         raise denial.error(connection.access.user)
 
@@ -180,14 +184,14 @@ def _submit(
     work_out: Callable[[], Operation],
     reply: Callable[[int], Any],
 ) -> Any:
-    operation = work_out()  # before the client waits, because it may raise CommandError
+    operation = work_out()  # may raise CommandError, so call it before `await_delivery`
     connection.await_delivery()
     _Change(context, connection, work_out, reply).submit(operation)
     return REPLIES_LATER
 
 
 class _Change:
-    """The client of a change of users. It replies once this node follows the new rules."""
+    """The engine client for ACL SETUSER and ACL DELUSER. Replies once this node has applied the change."""
 
     sender: Final = b""
 
@@ -198,7 +202,9 @@ class _Change:
         work_out: Callable[[], Operation],
         reply: Callable[[int], Any],
     ) -> None:
-        """reply: returns the value of the reply, given the number of users that were changed."""
+        """work_out: builds the operation from the current users.
+        reply: returns the reply value, given the number of changed users.
+        """
         self._context = context
         self.connection = connection
         self._work_out = work_out
@@ -206,7 +212,7 @@ class _Change:
         self._tries = 0
 
     def submit(self, operation: Operation) -> None:
-        """Put the change into the log."""
+        """Propose the change."""
         self._tries += 1
         self._context.engine.submit(self, [operation])
 
@@ -225,7 +231,7 @@ class _Change:
         self.connection.abort()
 
     async def _wait(self, index: int, count: int, results: Sequence[Result]) -> None:
-        """Go on when this node has applied the change, which another one leads."""
+        """Poll until this follower has applied the change at `index`, then continue."""
         pause_s = _LOOK_EVERY_S
         while self._context.engine.node.table.users.changed_at < index:
             await asyncio.sleep(pause_s)
@@ -233,7 +239,7 @@ class _Change:
         self._go_on(count, results)
 
     def _go_on(self, count: int, results: Sequence[Result]) -> None:
-        """Reply, or work the change out again if the user was changed meanwhile."""
+        """Reply, or recompute and retry the change after a conflict (a negative `count`)."""
         connection = self.connection
         if count >= 0:
             connection.finish(lambda: connection.output.reply(self._reply(count)))

@@ -1,4 +1,4 @@
-"""CLIENT INFO, LIST, KILL and UNBLOCK: commands about all connections, on whichever node they are."""
+"""Handlers of CLIENT INFO, and of CLIENT LIST, CLIENT KILL and CLIENT UNBLOCK, which cover all nodes."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ def info(context: ServerContext, connection: Connection, _: Call) -> Any:
 
 
 def lines(context: ServerContext, call: Call) -> str:
-    """Return the lines of the wanted connections of this node."""
+    """Return the CLIENT LIST lines of this node's matching connections."""
     ids = frozenset(call.values["ids"] or ())
     return "".join(
         client_line(context.clients, connection)
@@ -34,6 +34,7 @@ def lines(context: ServerContext, call: Call) -> str:
 
 
 def list_all(context: ServerContext, _: Connection, call: Call, others: Sequence[str] = ()) -> Any:
+    """Handle CLIENT LIST: join this node's lines with the lines from the other nodes."""
     return Verbatim("".join([lines(context, call), *others]))
 
 
@@ -41,7 +42,7 @@ def list_all(context: ServerContext, _: Connection, call: Call, others: Sequence
 
 
 def kill_for_another(context: ServerContext, call: Call) -> int:
-    """Close the matching connections of this node, and return their number."""
+    """Run CLIENT KILL for another node: close this node's matching connections, and return their number."""
     victims = list(_matching(context, None, call.values))
     for victim in victims:
         victim.abort()
@@ -49,14 +50,14 @@ def kill_for_another(context: ServerContext, call: Call) -> int:
 
 
 def kill(context: ServerContext, asker: Connection, call: Call, others: Sequence[int] = ()) -> Any:
-    """Close the matching connections. If the caller's own is among them, it gets its reply first."""
+    """Handle CLIENT KILL. If the caller's own connection matches, it gets the reply before it is closed."""
     user = call.values["user"]
     if user is not None and context.clients.logins.get(user) is None:
         raise CommandError(f"No such user '{verbatim(user)}'")
     victims = list(_matching(context, asker, call.values))
     count = len(victims) + sum(others)
     reply: object = count
-    if call.values["address"] is not None:  # the form without filters
+    if call.values["address"] is not None:  # the legacy form, without filters
         if not count:
             raise CommandError("No such client")
         reply = OK
@@ -73,7 +74,7 @@ def kill(context: ServerContext, asker: Connection, call: Call, others: Sequence
 def _matching(
     context: ServerContext, asker: Connection | None, wanted: dict[str, Any]
 ) -> Iterator[Connection]:
-    """Return the connections that match all filters. asker: None if another node asks."""
+    """Yield the connections that match all filters. `asker` is None for a request from another node."""
     address = wanted["address"] or wanted["addr"]
     for other in context.clients:
         if other is asker and wanted["address"] is None and wanted["skipme"] != "NO":
@@ -98,7 +99,7 @@ def _is_type(connection: Connection, wanted: str | None) -> bool:
 
 
 def find_blocked(context: ServerContext, call: Call) -> tuple[str, int, int] | None:
-    """Return the id in the log of the wanted connection, if it is one of this node and is blocked."""
+    """Return the `ClientId` fields of CLIENT UNBLOCK's target, if it is blocked on this node."""
     connection = context.clients.get(call.values["client_id"])
     if connection is None or not connection.blocked or connection.attachment.client_id is None:
         return None
@@ -112,7 +113,7 @@ def unblock(
     call: Call,
     others: Sequence[tuple[str, int, int]] = (),
 ) -> Any:
-    """Reply 1 if this command has unblocked the connection, otherwise 0."""
+    """Handle CLIENT UNBLOCK: reply 1 if the connection was unblocked, otherwise 0."""
     found = find_blocked(context, call) or (others[0] if others else None)
     if found is None:
         return 0
@@ -125,7 +126,7 @@ def unblock(
 
 
 class _Unblocker:
-    """The client of an Unblock. It turns the outcome into a number, and passes on failures."""
+    """The engine client for an `Unblock`. Converts the result to a count, and passes errors through."""
 
     sender: Final = b""
 

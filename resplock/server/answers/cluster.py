@@ -1,4 +1,4 @@
-"""CLUSTER, READONLY, READWRITE and ASKING, for clients of Redis Cluster."""
+"""Handlers of CLUSTER, READONLY, READWRITE and ASKING, for Redis Cluster clients."""
 
 from __future__ import annotations
 
@@ -54,7 +54,7 @@ def nodes(context: ServerContext, connection: Connection, _: Call) -> Any:
 
 
 def _line(view: View, node: NodeView, is_up: bool) -> str:
-    """Return the line of a node in CLUSTER NODES."""
+    """Return a node's line in CLUSTER NODES."""
     owns = node is view.owner
     flags = ["myself"] if node is view.me else []
     flags.append("master" if owns else "slave")
@@ -65,7 +65,7 @@ def _line(view: View, node: NodeView, is_up: bool) -> str:
         f"{node.host}:{node.port}@{node.peer_port}",
         ",".join(flags),
         "-" if owns or view.owner is None else view.owner.name,
-        "0",  # times of the last ping and pong: links between nodes have none
+        "0",  # ping-sent and pong-recv, which peer links do not track
         "0",
         str(view.term),
         "connected" if is_up else "disconnected",
@@ -131,6 +131,7 @@ def get_keys_in_slot(context: ServerContext, _: Connection, call: Call) -> Any:
 
 
 def read_only(_: ServerContext, connection: Connection, call: Call) -> Any:
+    """Handle READONLY and READWRITE."""
     connection.read_only = call.command.name == "READONLY"
     return OK
 

@@ -1,4 +1,4 @@
-"""CONFIG: shows this node's settings, and changes those that can change while it runs."""
+"""Handlers of CONFIG, which reads this node's settings and changes those that are mutable at runtime."""
 
 from __future__ import annotations
 
@@ -20,23 +20,24 @@ from resplock.server.clients.connection import Connection
 from resplock.server.reporting import logs
 
 Change: TypeAlias = Callable[[], object]
-"""Makes one change that was checked before."""
+"""Applies one validated change."""
 
 
 class Setting(msgspec.Struct, frozen=True):
-    """A setting that CONFIG knows."""
+    """A CONFIG parameter."""
 
     show: Callable[[ServerContext], object]
-    """Returns the value."""
+    """Returns the current value."""
     prepare: Callable[[ServerContext, str], Change] | None = None
-    """Returns the change to a new value, given as text; raises ValueError with Redis's reason. None: the
-    setting cannot change."""
+    """Validates a new value, given as text, and returns the `Change`; raises ValueError with Redis's message.
+    None if the setting is immutable.
+    """
 
 
 def _integer(
     least: int, most: int, change: Callable[[ServerContext, int], object]
 ) -> Callable[[ServerContext, str], Change]:
-    """Return the `prepare` of an integer setting from `least` to `most`."""
+    """Return a `Setting.prepare` for an integer from `least` to `most`, inclusive."""
 
     def prepare(context: ServerContext, text: str) -> Change:
         value = parse_integer(text.encode("latin-1"))
@@ -71,12 +72,12 @@ def _set_timeout(context: ServerContext, seconds: int) -> None:
 
 
 def _set_keepalive(context: ServerContext, seconds: int) -> None:
-    """Set the keepalive of later connections, as Redis does."""
+    """Set the TCP keepalive interval. As in Redis, only new connections are affected."""
     context.clients.keepalive_s = seconds
 
 
 def _prepare_events(_: ServerContext, text: str) -> Change:
-    """Check the classes of events, which changes nothing: events are always on."""
+    """Validate `notify-keyspace-events`. The value has no effect, because events are always enabled."""
     classes = "Ag$lshzxeKEtmdn"
     if set(text) - set(classes):
         raise ValueError(f"Invalid event class character. Use '{classes}'.")
@@ -103,11 +104,11 @@ _LOG_LEVELS: dict[str, LogLevel] = {
     "warning": "warning",
     "error": "error",
 }
-"""Redis's log levels and our own, by name."""
+"""Maps Redis's and resplock's log level names to resplock's levels."""
 
 
 def _show_log_level(context: ServerContext) -> str:
-    """Return the log level in Redis's terms, which know no `error`."""
+    """Return the log level by its Redis name. `error`, which Redis lacks, is returned as is."""
     level = context.settings.log_level
     return "notice" if level == "info" else level
 
@@ -177,7 +178,7 @@ SETTINGS: dict[str, Setting] = {
     ),
     **{name: Setting(tls_settings.show(name)) for name in tls_settings.SHOWN},
 }
-"""The settings by name: those of Redis that clients and tools ask for, and our own."""
+"""The CONFIG parameters by name: the Redis settings that clients and tools request, plus resplock's own."""
 
 
 def get(context: ServerContext, _: Connection, call: Call) -> Any:
@@ -196,7 +197,7 @@ def get(context: ServerContext, _: Connection, call: Call) -> Any:
 
 
 def set_(context: ServerContext, _: Connection, call: Call) -> Any:
-    """Change all settings or none: every value is checked before the first change."""
+    """Handle CONFIG SET atomically: validate every value before applying any change."""
     changes: dict[str, Change] = {}
     for_tls: dict[str, str] = {}
     _hide_secrets(call.argv)
@@ -231,7 +232,7 @@ def _failed(name: str, error: ValueError) -> CommandError:
 
 
 def _hide_secrets(argv: list[bytes]) -> None:
-    """Replace a passphrase among the words of CONFIG SET, which SLOWLOG may show."""
+    """Redact the TLS key passphrase in CONFIG SET's arguments, in place, so that SLOWLOG cannot show it."""
     for at, word in enumerate(argv[:-1]):
         if word.lower() == tls_settings.SECRET.encode():
             argv[at + 1] = b"(redacted)"

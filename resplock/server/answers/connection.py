@@ -1,4 +1,4 @@
-"""PING, ECHO, QUIT, RESET, HELLO, AUTH, SELECT and CLIENT: commands about the connection that sends them."""
+"""Handlers of the connection commands: PING, ECHO, QUIT, RESET, HELLO, AUTH, SELECT and most of CLIENT."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from resplock.server.clients.dispatch import NO_REPLY
 from resplock.server.clients.pause import PauseMode
 
 REDIS_VERSION = "7.2.5"
-"""The version of Redis that clients see. It is below 8, from which on some clients expect more commands."""
+"""The Redis version reported to clients. It stays below 8, where some clients expect additional commands."""
 
 _HELLO_NOAUTH = (
     "HELLO must be called with the client already authenticated, otherwise the HELLO <proto> "
@@ -67,7 +67,7 @@ def hello(context: ServerContext, connection: Connection, call: Call) -> Any:
 
 
 def redis_mode(context: ServerContext) -> str:
-    """Return the mode of Redis that clients see. Cluster clients find the leader in either mode."""
+    """Return the Redis mode reported to clients. Cluster clients find the leader in either mode."""
     return "cluster" if context.settings.announce_cluster else "standalone"
 
 
@@ -149,7 +149,7 @@ def client_getredir(_: ServerContext, __: Connection, ___: Call) -> Any:
 
 
 def client_flag(_: ServerContext, connection: Connection, call: Call) -> Any:
-    """Set NO-EVICT or NO-TOUCH, which only CLIENT LIST shows."""
+    """Handle CLIENT NO-EVICT and CLIENT NO-TOUCH, whose only effect is a flag in CLIENT LIST."""
     enabled = call.values["enabled"] == "ON"
     if call.command.name.endswith("NO-EVICT"):
         connection.no_evict = enabled

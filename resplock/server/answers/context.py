@@ -1,4 +1,4 @@
-"""The server as the handlers of local commands see it."""
+"""The server state that the handlers of local commands can access."""
 
 from __future__ import annotations
 
@@ -27,38 +27,39 @@ _RATE_OVER_MS = 1_000
 
 
 class Transport(Protocol):
-    """The links to the other nodes, as commands use them."""
+    """The part of the peer transport that command handlers use."""
 
     @property
     def identity(self) -> Identity:
-        """The identity of this node, as the others know it."""
+        """The identity that this node presents to its peers."""
 
     @property
     def tls_ports(self) -> Mapping[NodeId, int]:
-        """The ports with which clients reach the other nodes with TLS, as far as they are known."""
+        """The TLS client port of each peer, where known."""
 
     def status(self, peer_id: NodeId) -> LinkStatus:
         """Return the status of the link to a node."""
 
     async def probe(self, host: str, port: int, id: str) -> Hello:
-        """Return the greeting of the node that is to be at a peer port. Raises Unreachable, with a text for
-        operators.
+        """Connect to the peer port of the node `id`, and return its handshake.
+
+        Raises Unreachable, with a message for operators.
         """
 
 
 class NodeReport(msgspec.Struct, frozen=True):
-    """The state of a node, as far as this node knows it."""
+    """A node's status, as known to this node."""
 
     is_up: bool
-    """Whether the node is up. True also if nothing is known."""
+    """Whether the node is up; also True if unknown."""
     offset: int
-    """The last log index that the node is known to have; 0 if nothing is known."""
+    """The last log index that the node is known to have; 0 if unknown."""
 
 
 class Rate:
-    """The growth of a counter per second, for callers that ask now and then.
+    """A counter's rate per second, sampled at irregular intervals.
 
-    It is the mean since a call at least a second ago, so callers that take turns do not disturb each other.
+    The rate is averaged since a sample that is at least 1 s old, so interleaved callers do not interfere.
     """
 
     __slots__ = ("_earlier", "_last")
@@ -67,7 +68,7 @@ class Rate:
         self._earlier = self._last = (stamp_ms, 0)
 
     def per_second(self, stamp_ms: int, count: int) -> int:
-        """Note the count at this moment, and return its growth per second."""
+        """Record the counter's value at `stamp_ms`, and return its rate per second."""
         if stamp_ms - self._last[0] >= _RATE_OVER_MS:
             self._earlier, self._last = self._last, (stamp_ms, count)
         since_ms, before = self._earlier
@@ -76,33 +77,35 @@ class Rate:
 
 @dataclass
 class ServerContext:
-    """One server, as the handlers of its local commands see it."""
+    """The components and state of one server, passed to every local command handler."""
 
     settings: Settings
     clients: Clients
     engine: Engine
     shut_down: Callable[[], None]
-    """Begins an orderly shutdown."""
+    """Starts a graceful shutdown."""
     run_id: str
-    """40 hex digits, new with every start, as in Redis."""
+    """40 hex digits, regenerated at every start, as in Redis."""
     port: int = 0
-    """The port for clients, which differs from `settings.port` if that is 0. It is the one for TLS if there
-    is no other."""
+    """The bound client port, which differs from `settings.port` if that is 0. On a TLS-only node, the TLS
+    port.
+    """
     tls: TlsKeeper | None = None
     started_ms: int = field(default_factory=now_ms)
     started_unix_ms: int = field(default_factory=unix_ms)
-    """The wall-clock time of the start. It is read once, because monitoring systems take another value for
-    a restart."""
+    """The wall-clock start time. It is read only once, because monitoring systems treat a change as a
+    restart.
+    """
     start_bytes: int = 0
-    """The resident memory of the process when it was ready, its locks included."""
+    """The process's resident memory at the end of startup, including the loaded state."""
     peers: Transport | None = None
     paths: DataPaths = field(default_factory=lambda: DataPaths(Path()))
     rate: Rate = field(init=False)
-    """The rate of commands of this node's clients."""
+    """The command rate of this node's clients."""
     topology: Topology = field(init=False)
     condition: ConditionLog = field(init=False)
     info_totals: dict[object, tuple[int, dict[str, object]]] = field(default_factory=dict)
-    """The fields of INFO that are sums over all connections, each group with the time it was computed at."""
+    """Cached INFO fields that are sums over all connections, each group with the time of its computation."""
     _tasks: set[asyncio.Task[None]] = field(default_factory=set, init=False)
 
     def __post_init__(self) -> None:
@@ -117,41 +120,42 @@ class ServerContext:
         return judge(node, self.view(), self.link, self.paths, awaits_users)
 
     def run_in_background(self, work: Coroutine[Any, Any, None]) -> None:
-        """Run the rest of a handler that waits for other nodes. It replies through its connection."""
+        """Run a handler's asynchronous part as a task. The task must reply through its connection."""
         task = asyncio.get_running_loop().create_task(work)
         self._tasks.add(task)
         task.add_done_callback(self._tasks.discard)
 
     def change_settings(self, values: Mapping[str, Any]) -> None:
-        """Use other values for some settings, by name, for all that is done from now on."""
+        """Override settings by field name, for all later operations."""
         self.settings = msgspec.structs.replace(self.settings, **values)
         self.clients.settings = msgspec.structs.replace(self.clients.settings, **values)
 
     def view(self, connection: Connection | None = None) -> View:
-        """Return the cluster as this node knows it, with addresses that this connection can reach."""
+        """Return this node's view of the cluster, with addresses that `connection` can reach."""
         asked_at = connection.local_address if connection else ""
         if connection and connection.is_tls:
             return self.tls_view(asked_at)
         return self.topology.view(self.engine.node.core, self.port, asked_at)
 
     def tls_view(self, asked_at: str = "") -> View:
-        """Return the cluster as clients with TLS see it. asked_at: see `Topology.host_for`."""
+        """Return the cluster view with TLS ports. For `asked_at`, see `Topology.host_for`."""
         settings = self.settings
         ports = dict(self.peers.tls_ports) if self.peers else {}
         ports[NodeId(settings.node_id)] = settings.announce_tls_port or settings.tls_port
         return self._tls_topology.view(self.engine.node.core, self.port, asked_at, ports)
 
     def tls_address(self, address: str) -> str:
-        """Return where clients reach a node with TLS, given its address in the cluster."""
+        """Map a node's client address to its TLS address."""
         pairs = zip(self.view().nodes, self.tls_view().nodes, strict=True)
         return next((tls.address for plain, tls in pairs if plain.address == address), address)
 
     def link(self, id: NodeId) -> LinkStatus | None:
-        """Return the status of the link to a node; None if this node has no links."""
+        """Return the status of the link to a node; None if there is no peer transport."""
         return self.peers.status(id) if self.peers else None
 
     def reports(self, view: View) -> dict[NodeId, NodeReport]:
-        """Return the state of each node. The leader knows all, the others only their links."""
+        """Return each node's status. The leader tracks replication progress; followers only know their
+        links."""
         core = self.engine.node.core
         peers = {peer.id: peer for peer in core.status().peers}
         found = {}
@@ -167,16 +171,15 @@ class ServerContext:
 
     @property
     def uptime_ms(self) -> int:
-        """The number of milliseconds since the start."""
         return now_ms() - self.started_ms
 
     @property
     def last_save_s(self) -> int:
-        """The time of this process's last snapshot, or else of its start, in unix seconds."""
+        """The Unix time in seconds of this process's last snapshot, or of its start if it has taken none."""
         return (self.engine.snapshots.last_unix_ms or self.started_unix_ms) // 1000
 
 
 Handler: TypeAlias = Callable[[ServerContext, Connection, Call], Any]
-"""Returns the value of the reply, NO_REPLY or REPLIES_LATER; raises CommandError."""
+"""A command handler. Returns the reply value, NO_REPLY or REPLIES_LATER; raises CommandError."""
 
 OK = Simple("OK")

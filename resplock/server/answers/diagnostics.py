@@ -1,4 +1,4 @@
-"""MONITOR, SLOWLOG, LATENCY and DEBUG: commands to examine a running node."""
+"""Handlers of the diagnostic commands: MONITOR, SLOWLOG, LATENCY and DEBUG."""
 
 from __future__ import annotations
 
@@ -108,7 +108,7 @@ def latency_doctor(context: ServerContext, _: Connection, __: Call) -> Any:
 
 
 def sleep(context: ServerContext, _: Connection, call: Call) -> Any:
-    """Block the whole event loop, as a hanging disk would or a process that gets no CPU."""
+    """Handle DEBUG SLEEP: block the event loop, to simulate a hung disk or CPU starvation."""
     if not context.settings.enable_debug_command:
         raise CommandError("DEBUG command not allowed: start the node with --enable-debug-command")
     try:

@@ -1,11 +1,10 @@
-"""The sections of INFO: Redis's fields, where they have a meaning here, and sections of our own.
+"""Builds the sections of INFO: the Redis fields that apply to resplock, plus resplock's own sections.
 
-Clients and tools read some of them to decide what the server is: `redis_version`, `redis_mode`,
-`role`, `loading`, `cluster_enabled`, `connected_slaves`, `aof_enabled`.
+Clients and tools use some fields to detect the server's type: `redis_version`, `redis_mode`, `role`,
+`loading`, `cluster_enabled`, `connected_slaves`, `aof_enabled`.
 
-Values that are not counted are left out, because readers would believe a 0: `keyspace_hits`,
-`keyspace_misses`, and in Commandstats the commands of the log and the queries. Timing these would slow down
-each of them.
+Untracked values are omitted, because a 0 would be misleading: `keyspace_hits`, `keyspace_misses`, and the
+Commandstats of writes and queries. Timing those commands would slow each of them down.
 """
 
 from __future__ import annotations
@@ -39,9 +38,9 @@ from resplock.state.table import LockTable
 Fields: TypeAlias = dict[str, object]
 
 _TTL_SAMPLE = 200
-"""The keys whose TTLs make up an average."""
+"""The number of keys sampled for the average TTL."""
 _EXACT_CONNECTIONS_MAX = 200
-"""With more connections, sums over all of them are cached; see `_totals`."""
+"""Above this number of connections, sums over all connections are cached; see `_totals`."""
 _CONNECTIONS_PER_CACHED_MS = 10
 
 
@@ -67,10 +66,10 @@ def _lines(fields: Fields) -> str:
 
 
 def _totals(context: ServerContext, compute: Callable[[ServerContext], Fields]) -> Fields:
-    """Return fields that are sums over all connections. With many connections they may be cached.
+    """Return fields that are sums over all connections, cached if there are many connections.
 
     Clients such as ioredis send INFO whenever they connect, so computing the sums each time would make a mass
-    reconnect quadratic. The maximum age grows with the cost: it is 1 s with 10,000 connections.
+    reconnect quadratic. The cache's maximum age grows with the cost: it is 1 s with 10,000 connections.
     """
     count, stamp_ms = len(context.clients), now_ms()
     age_ms_max = count // _CONNECTIONS_PER_CACHED_MS if count > _EXACT_CONNECTIONS_MAX else 0
@@ -107,7 +106,7 @@ def _server(context: ServerContext) -> Fields:
 
 
 def _tls(context: ServerContext) -> Fields:
-    """Return the fields about TLS, if the node uses it."""
+    """Return the TLS fields, or no fields if the node does not use TLS."""
     if context.tls is None or context.tls.days_left is None:
         return {}
     return {
@@ -166,7 +165,7 @@ def _client_memory(context: ServerContext) -> Fields:
 
 
 def _human(size: int) -> str:
-    """Return a number of bytes in the short form of Redis, such as 1.50M."""
+    """Format a byte count as Redis does, such as 1.50M."""
     unit = next(unit for unit in (2**40, 2**30, 2**20, 2**10, 1) if size >= unit or unit == 1)
     letter = {2**40: "T", 2**30: "G", 2**20: "M", 2**10: "K"}.get(unit)
     return f"{size / unit:.2f}{letter}" if letter else f"{size}B"
@@ -227,7 +226,7 @@ def _throughput(context: ServerContext) -> Fields:
 
 
 def _traffic(traffic: Traffic) -> Fields:
-    """Return the bytes of the clients' connections, where the system counts them."""
+    """Return the network byte counters, if the platform provides them."""
     if not traffic.is_counted:
         return {}
     traffic.look()
@@ -238,7 +237,7 @@ def _traffic(traffic: Traffic) -> Fields:
 
 
 def _replication(context: ServerContext) -> Fields:
-    """Return the section Replication. A replica's offset is the last log index known to be durable there."""
+    """Return the Replication section. A replica's offset is the last log index known to be durable there."""
     view = context.view()
     offset = context.engine.node.core.applied_index
     if view.leads:
@@ -291,7 +290,7 @@ def _modules(_: ServerContext) -> Fields:
 
 
 def _commandstats(context: ServerContext) -> Fields:
-    """Return the section Commandstats, which has the local commands that are not flagged FAST."""
+    """Return the Commandstats section, which covers the local commands that are not flagged FAST."""
     observer = context.engine.observer
     return {
         f"cmdstat_{name.lower().replace(' ', '|')}": _call_statistics(observer, name)
@@ -350,9 +349,9 @@ def _keyspace(context: ServerContext) -> Fields:
 
 
 def _average_ttls(table: LockTable, now_ms: int) -> dict[int, int]:
-    """Return the average TTL in some databases, in ms.
+    """Return the average TTL in milliseconds for each database that has a sampled key with a TTL.
 
-    As in Redis, it is that of a sample. The hash of its name decides whether a key belongs to it.
+    As in Redis, the average is an estimate. The sample is the first keys in hash slot order.
     """
     found: dict[int, list[int]] = {}
     left, slot = _TTL_SAMPLE, -1

@@ -1,4 +1,4 @@
-"""MEMORY, and the memory use of this process."""
+"""Handlers of MEMORY, and measurements of this process's memory use."""
 
 from __future__ import annotations
 
@@ -13,13 +13,13 @@ from resplock.server.answers.context import OK, Handler, ServerContext
 from resplock.server.clients.connection import Connection
 
 _SMALL_BYTES = 256 << 20
-"""MEMORY DOCTOR has nothing to say about a process that uses less."""
+"""MEMORY DOCTOR reports no findings below this resident size."""
 _PEAK_TIMES_MANY = 1.5
 _CLIENTS_MANY = 0.5
 
 
 def resident_bytes() -> int:
-    """Return the resident memory of this process, or its peak where the system does not tell."""
+    """Return this process's resident memory, or its peak if /proc is unavailable."""
     try:
         pages = int(Path("/proc/self/statm").read_text().split()[1])
     except (OSError, ValueError, IndexError):
@@ -28,17 +28,17 @@ def resident_bytes() -> int:
 
 
 def peak_bytes() -> int:
-    """Return the peak of this process's resident memory."""
+    """Return this process's peak resident memory."""
     return resource.getrusage(resource.RUSAGE_SELF).ru_maxrss * 1024
 
 
 def system_bytes() -> int:
-    """Return the size of the machine's memory."""
+    """Return the machine's physical memory."""
     return os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE")
 
 
 def clients_bytes(context: ServerContext) -> int:
-    """Return the memory that is kept for clients: half commands, and replies that they have not read."""
+    """Return the memory used for all clients, such as partial commands and unsent replies."""
     return sum(connection.memory for connection in context.clients)
 
 
@@ -92,6 +92,7 @@ def purge(_: ServerContext, __: Connection, ___: Call) -> Any:
 
 
 def allocator_stats(_: ServerContext, __: Connection, ___: Call) -> Any:
+    """Handle MEMORY MALLOC-STATS."""
     return "Stats not supported for the current allocator"
 
 

@@ -1,6 +1,6 @@
-"""(P|S)SUBSCRIBE, (P|S)UNSUBSCRIBE, PUBSUB, LOCK.WATCH and LOCK.UNWATCH.
+"""Handlers of (P|S)SUBSCRIBE, (P|S)UNSUBSCRIBE, PUBSUB, LOCK.WATCH and LOCK.UNWATCH.
 
-Each subscription gets a confirmation of its own, which CLIENT REPLY does not mute.
+Each channel or pattern gets its own confirmation, which CLIENT REPLY does not mute.
 """
 
 from __future__ import annotations
@@ -76,7 +76,7 @@ def _patterns(context: ServerContext, _: Call) -> list[bytes]:
 
 
 def _counts(context: ServerContext, call: Call) -> list[int]:
-    """Return the number of subscribers of each named channel."""
+    """Return this node's subscriber count for each channel of PUBSUB NUMSUB."""
     return list(map(context.clients.pubsub.subscriber_count, call.values["channels"]))
 
 
@@ -85,7 +85,7 @@ def _shard_counts(context: ServerContext, call: Call) -> list[int]:
 
 
 def _listing(look: Callable[[ServerContext, Call], list[bytes]]) -> Survey:
-    """Return the survey for the names that any node has."""
+    """Return a survey that merges the channel names from all nodes."""
 
     def conclude(
         context: ServerContext, _: Connection, call: Call, others: Sequence[list[bytes]] = ()
@@ -98,13 +98,14 @@ def _listing(look: Callable[[ServerContext, Call], list[bytes]]) -> Survey:
 def _number_of_patterns(
     context: ServerContext, _: Connection, call: Call, others: Sequence[list[bytes]] = ()
 ) -> Any:
+    """Handle PUBSUB NUMPAT: count the distinct patterns on all nodes."""
     if not others:
         return context.clients.pubsub.pattern_count
     return len(set(chain(_patterns(context, call), *others)))
 
 
 def _sums(look: Callable[[ServerContext, Call], list[int]]) -> Survey:
-    """Return the survey for the subscribers of named channels on all nodes."""
+    """Return a survey that sums each channel's subscriber counts over all nodes."""
 
     def conclude(
         context: ServerContext, _: Connection, call: Call, others: Sequence[list[int]] = ()
@@ -119,6 +120,7 @@ def _sums(look: Callable[[ServerContext, Call], list[int]]) -> Survey:
 
 
 def watch_owners(context: ServerContext, connection: Connection, call: Call) -> Any:
+    """Handle LOCK.WATCH."""
     if connection.protocol_version == 2:
         raise CommandError(
             "LOCK.WATCH needs RESP3: say HELLO 3 first, or SUBSCRIBE to __lock__:<key>"
@@ -127,6 +129,7 @@ def watch_owners(context: ServerContext, connection: Connection, call: Call) -> 
 
 
 def unwatch_owners(context: ServerContext, connection: Connection, call: Call) -> Any:
+    """Handle LOCK.UNWATCH."""
     events = context.clients.lock_events
     return events.unfollow_owners(
         connection, call.values["owners"] or events.followed_owners(connection)
@@ -150,7 +153,7 @@ def _confirm_each(
 def _confirm_nothing(
     context: ServerContext, connection: Connection, kind: bytes, count: int
 ) -> Any:
-    """Confirm an unsubscription that ended nothing. count: the subscriptions of this kind that are left."""
+    """Confirm an unsubscribe that had nothing to remove. `count` is the subscription count to report."""
     total = len(context.clients.pubsub.of(connection))
     connection.confirm_subscription(Push((kind, None, count)), total)
     return NO_REPLY

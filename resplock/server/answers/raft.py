@@ -1,4 +1,4 @@
-"""RAFT.*: the commands with which operators look after a node and its cluster."""
+"""Handlers of the RAFT.* commands, which operators use to inspect and administer a node and its cluster."""
 
 from __future__ import annotations
 
@@ -78,12 +78,12 @@ def status(context: ServerContext, connection: Connection, _: Call) -> Any:
 
 
 def _own_peer_port(context: ServerContext) -> int:
-    """Return the port at which other nodes reach this one; 0 if it has none."""
+    """Return this node's advertised peer port; 0 if it has none."""
     return split_host(context.peers.identity.member.peer_address)[1] if context.peers else 0
 
 
 def _tables(context: ServerContext, connection: Connection) -> dict[str, Any] | None:
-    """Return what the last comparison of the tables has found, with the keys that the user may read."""
+    """Return the result of the last replica consistency check, listing only keys that the user may read."""
     comparison = context.engine.node.comparison
     found = comparison.last
     if found is None:
@@ -153,7 +153,7 @@ def add(context: ServerContext, connection: Connection, call: Call) -> Any:
 async def _add(
     context: ServerContext, connection: Connection, id: NodeId, address: Address
 ) -> None:
-    """Ask the new server for the uuid of its data directory, which identifies it, and add it."""
+    """Finish RAFT.ADD: fetch the UUID that identifies the new node's data directory, then add the node."""
     try:
         uuid = await _probe(context, id, address)
     except CommandError as error:
@@ -164,7 +164,7 @@ async def _add(
 
 
 async def _probe(context: ServerContext, id: NodeId, address: Address) -> str:
-    """Return the uuid of the server that is to be added as `id`. Raises CommandError if it cannot be."""
+    """Return the UUID of the node to add as `id`. Raises CommandError if the node cannot be added."""
     peers = context.peers
     assert peers is not None, "every server has a transport"
     me = peers.identity.member

@@ -1,6 +1,6 @@
-"""WAIT and WAITAOF: count the other nodes that have the committed log.
+"""Handlers of WAIT and WAITAOF, which count the other nodes that have the committed log.
 
-Both count the same, because nodes have entries on disk before they acknowledge them.
+Both return the same count, because nodes sync entries to disk before acknowledging them.
 """
 
 from __future__ import annotations
@@ -20,22 +20,23 @@ _LOOK_EVERY_MS_MIN, _LOOK_EVERY_MS_MAX = 1, 64
 
 
 def wait(context: ServerContext, connection: Connection, call: Call) -> Any:
-    """Reply once enough nodes have everything applied here, or after the timeout. As in Redis, 0 is none.
+    """Handle WAIT: reply once enough nodes have all entries that this node has applied, or on timeout.
 
-    A node that does not lead replies at once, because it would not learn of more nodes.
+    As in Redis, a timeout of 0 waits forever. A follower replies immediately, because it does not track
+    replication progress.
     """
     return _ask(context, connection, call, lambda count: count)
 
 
 def wait_for_disks(context: ServerContext, connection: Connection, call: Call) -> Any:
-    """Reply with 1 for this node, which has every answered command on disk, then with the count of `wait`."""
+    """Handle WAITAOF: reply with 1 for this node, whose log is on disk, followed by WAIT's count."""
     return _ask(context, connection, call, lambda count: [1, count])
 
 
 def _ask(
     context: ServerContext, connection: Connection, call: Call, reply: Callable[[int], object]
 ) -> Any:
-    """Count the nodes, and wait for more if needed. `reply` turns the count into the reply."""
+    """Count the replicas, and wait for more if needed. `reply` converts the count to the reply value."""
     core = context.engine.node.core
     index = core.applied_index
     wanted, timeout_ms = call.values["numreplicas"], call.values["timeout"]
@@ -60,7 +61,7 @@ async def _wait(
     wanted: int,
     until_ms: int | None,
 ) -> None:
-    """Count again at growing intervals while the client is connected and this node leads."""
+    """Poll the count with exponential backoff, while the client is connected and this node is the leader."""
     core, pause_ms = context.engine.node.core, _LOOK_EVERY_MS_MIN
     while (count := _count(context, index)) < wanted and connection.file_descriptor >= 0:
         if not core.is_leader:
@@ -76,7 +77,7 @@ async def _wait(
 def _count(context: ServerContext, index: Index) -> int:
     """Return how many other nodes have the log up to `index`.
 
-    The leader knows the number. Other nodes only know that a majority has every committed entry.
+    The leader knows the exact number. A follower only knows that a quorum has every committed entry.
     """
     core = context.engine.node.core
     if core.is_leader:

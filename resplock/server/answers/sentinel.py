@@ -1,4 +1,4 @@
-"""SENTINEL: every node answers like a Sentinel that monitors one master, the leader."""
+"""Handlers of SENTINEL. Every node acts as a Sentinel that monitors one master, the leader."""
 
 from __future__ import annotations
 
@@ -14,6 +14,7 @@ from resplock.server.topology import NodeView, View
 
 
 def get_master_address(context: ServerContext, connection: Connection, call: Call) -> Any:
+    """Handle SENTINEL GET-MASTER-ADDR-BY-NAME."""
     owner = context.view(connection).owner
     if call.values["master_name"] != MASTER_NAME or owner is None:
         return None
@@ -30,6 +31,7 @@ def masters(context: ServerContext, connection: Connection, _: Call) -> Any:
 
 
 def replicas(context: ServerContext, connection: Connection, call: Call) -> Any:
+    """Handle SENTINEL REPLICAS and SENTINEL SLAVES."""
     _check_name(call)
     view = context.view(connection)
     reports = context.reports(view)
@@ -52,6 +54,7 @@ def sentinels(context: ServerContext, connection: Connection, call: Call) -> Any
 
 
 def check_quorum(context: ServerContext, connection: Connection, call: Call) -> Any:
+    """Handle SENTINEL CKQUORUM."""
     _check_name(call)
     view = context.view(connection)
     reports = context.reports(view)
@@ -72,7 +75,7 @@ def _check_name(call: Call) -> None:
 
 
 def _master(context: ServerContext, view: View) -> dict[str, str]:
-    """Return the master's fields. Until a leader is known, this node takes its place, marked as down."""
+    """Return the master's fields. Until a leader is known, report this node as the master, flagged down."""
     node = view.owner or view.me
     down_after_ms = context.settings.election_timeout_ms
     flags = "master" if view.leader else "s_down,o_down,master"

@@ -1,4 +1,4 @@
-"""COMMAND, HELP, INFO, TIME, ROLE, MODULE and SHUTDOWN: commands about the server."""
+"""Handlers of the server commands: COMMAND, HELP, INFO, TIME, ROLE, MODULE and SHUTDOWN."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from resplock.server.clocks import now_ns
 
 
 def describe(_: ServerContext, __: Connection, call: Call) -> Any:
-    """Answer COMMAND, its subcommands and every HELP from the command table."""
+    """Handle COMMAND, its subcommands and every HELP, using the command table."""
     return introspection.answer(call)
 
 
@@ -26,7 +26,7 @@ def info(context: ServerContext, _: Connection, call: Call) -> Any:
 
 
 def time_(context: ServerContext, _: Connection, __: Call) -> Any:
-    """Return the time that scripts would read, so that programs can compare the two."""
+    """Handle TIME. Use the same clock as TIME in scripts, so that applications can compare the two."""
     offset_ms = context.engine.node.script_time_offset_ms
     now_us = time.time_ns() // 1000 if offset_ms is None else now_ns() // 1000 + 1000 * offset_ms
     seconds, us = divmod(now_us, 1_000_000)
@@ -58,7 +58,7 @@ def modules(_: ServerContext, __: Connection, ___: Call) -> Any:
 
 def shutdown(context: ServerContext, _: Connection, call: Call) -> Any:
     values = call.values
-    if values["abort"]:  # a server that shuts down reads no more commands
+    if values["abort"]:  # a shutdown in progress would have stopped reading commands
         if values["save"] or values["now"] or values["force"]:
             raise CommandError("syntax error")
         raise CommandError("No shutdown in progress.")

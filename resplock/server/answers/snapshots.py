@@ -1,4 +1,4 @@
-"""RAFT.SNAPSHOT, RAFT.READ, SAVE, BGSAVE and LASTSAVE: snapshots of the lock table."""
+"""Handlers of the snapshot commands: RAFT.SNAPSHOT, RAFT.READ, SAVE, BGSAVE, BGREWRITEAOF and LASTSAVE."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ from resplock.server.disk.snapshot_job import SnapshotTaken
 
 
 def snapshot(context: ServerContext, connection: Connection, _: Call) -> Any:
-    """Take a snapshot. If nothing was applied since the last one, reply with that one's data instead."""
+    """Handle RAFT.SNAPSHOT. If nothing was applied since the last snapshot, describe that one instead."""
     last = context.engine.snapshots.last
     if last is not None and last.index == context.engine.node.core.applied_index:
         meta = SnapshotMeta(index=last.index, term=last.term)
@@ -31,7 +31,7 @@ def snapshot(context: ServerContext, connection: Connection, _: Call) -> Any:
 def _take(
     context: ServerContext, connection: Connection, reply: Callable[[SnapshotTaken], Any]
 ) -> Any:
-    """Take a snapshot, and reply once it is durable. reply: returns the value of the reply."""
+    """Take a snapshot, and reply once it is durable. `reply` builds the reply value."""
     answer = connection.reply_later()
 
     def then(outcome: SnapshotTaken | StorageError) -> None:
@@ -45,7 +45,7 @@ def _take(
 
 
 def read_snapshot(context: ServerContext, _: Connection, call: Call) -> Any:
-    """Return the next part of a snapshot's file. The node keeps the last two snapshots."""
+    """Handle RAFT.READ: return a chunk of a snapshot file. The node keeps the last two snapshots."""
     index, term, offset = (call.values[name] for name in ("index", "term", "offset"))
     try:
         return read_part(context.engine.log.snapshot_directory, index, term, offset)
@@ -60,6 +60,7 @@ def save(context: ServerContext, connection: Connection, _: Call) -> Any:
 
 
 def save_in_background(context: ServerContext, _: Connection, call: Call) -> Any:
+    """Handle BGSAVE and BGREWRITEAOF, which both start a snapshot."""
     context.engine.snapshots.start()
     what = "saving" if call.command.name == "BGSAVE" else "append only file rewriting"
     return Simple(f"Background {what} started")

@@ -1,8 +1,8 @@
-"""Commands about clients, wherever in the cluster these are connected: PUBSUB, and some of CLIENT.
+"""Scatter-gather ("surveys") for commands that cover the clients of all nodes: PUBSUB and some of CLIENT.
 
-I/O layer. The node that is asked passes the command to all other nodes, adds their answers to its own, and
-replies. Nodes that are down or do not answer within limits.SURVEY_MS_MAX are left out: their clients cannot
-do anything either. In a transaction a command tells only of the clients of its own node.
+I/O layer. The receiving node sends the command to all other nodes, merges their responses with its own, and
+replies. Nodes that are down or do not respond within limits.SURVEY_MS_MAX are omitted, since their clients
+cannot do anything either. Inside a transaction, a command covers only the local node's clients.
 """
 
 from __future__ import annotations
@@ -29,20 +29,20 @@ from resplock.types import NodeId
 logger = structlog.get_logger()
 
 Look: TypeAlias = Callable[[ServerContext, Call], Any]
-"""Runs a command about this node's clients for another node. Returns what msgpack can encode."""
+"""Runs a command on this node's clients on behalf of another node. The result must be msgpack-encodable."""
 
 
 class Survey(NamedTuple):
-    """How nodes answer a command together."""
+    """The scatter (`look`) and gather (`conclude`) steps of a cluster-wide command."""
 
     look: Look
     conclude: Callable[..., Any]
-    """A handler of a local command. Its last argument, which may be missing, is a sequence of what `look` has
-    returned on the other nodes."""
+    """A local command handler whose optional last argument is a sequence of the other nodes' `look`
+    results."""
 
 
 class _Open:
-    """A command that waits for answers."""
+    """A survey that is waiting for responses."""
 
     __slots__ = ("answers", "conclude", "missing", "timer")
 
@@ -54,7 +54,7 @@ class _Open:
 
 
 class Surveys:
-    """The surveys of one server: those that it makes, and those that it answers."""
+    """Starts this node's surveys, and responds to the surveys of other nodes."""
 
     def __init__(self, context: ServerContext, known: dict[str, Survey]) -> None:
         self._context = context
@@ -63,7 +63,7 @@ class Surveys:
         self._serial = 0
 
     def ask(self, connection: Connection, call: Call) -> Any:
-        """Run the command on all nodes. Return the value of the reply, NO_REPLY or REPLIES_LATER."""
+        """Run a command on all nodes. Return the reply value, NO_REPLY or REPLIES_LATER."""
         context, conclude = self._context, self._known[call.command.name].conclude
         asked = self._send(call.argv)
         if not asked:
@@ -82,7 +82,7 @@ class Surveys:
         return REPLIES_LATER
 
     def receive(self, peer_id: NodeId, message: SurveyMessage) -> None:
-        """Take a question or an answer of another node."""
+        """Handle a survey request or response from a peer."""
         if isinstance(message, AskClients):
             answer = msgspec.Raw(msgspec.msgpack.encode(self._look(message.argv)))
             self._context.engine.peers.send_node(peer_id, ClientsAnswer(message.serial, answer))
@@ -96,7 +96,7 @@ class Surveys:
                 self._end(message.serial)
 
     def _send(self, argv: list[bytes]) -> set[NodeId]:
-        """Ask the other nodes, and return those that were asked."""
+        """Send the command to the other nodes, and return the IDs of the nodes that it was sent to."""
         self._serial += 1
         context, asked = self._context, set()
         configuration = context.engine.node.core.configuration
@@ -111,16 +111,16 @@ class Surveys:
         return asked
 
     def _look(self, argv: list[bytes]) -> Any:
-        """Return this node's answer to another one, or None if the command makes no sense here."""
+        """Return this node's response to a survey, or None if this node cannot parse the command."""
         try:
             call = find(argv).bind(argv, 0)
         except CommandError:
-            return None  # a later release may allow more
+            return None  # the sender may run a newer release
         assert isinstance(call, Call)
         return self._known[call.command.name].look(self._context, call)
 
     def _end(self, serial: int) -> None:
-        """Conclude a survey with the answers that have arrived."""
+        """Complete a survey with the responses that have arrived."""
         survey = self._open.pop(serial)
         assert survey.timer is not None
         survey.timer.cancel()
@@ -130,7 +130,7 @@ class Surveys:
 
 
 def _reply(connection: Connection, conclude: Callable[[], Any]) -> None:
-    """Send the reply of a survey, unless it was sent already or comes later."""
+    """Send a survey's reply, unless the handler has already sent it or will send it later."""
     try:
         value = conclude()
     except CommandError as error:

@@ -1,7 +1,7 @@
-"""The settings of TLS in CONFIG GET and CONFIG SET.
+"""The TLS parameters of CONFIG GET and CONFIG SET.
 
-Those that CONFIG SET changes together are tried together, as in Redis: a new certificate often comes with a
-new key. Each change reads all files again, also if no name changes.
+As in Redis, the parameters of one CONFIG SET are validated together, because a new certificate often comes
+with a new key. Every change reloads all TLS files, even if no path has changed.
 """
 
 from __future__ import annotations
@@ -32,14 +32,14 @@ CHANGEABLE = (
     "tls-prefer-server-ciphers",
     "tls-protocols",
 )
-"""The settings that can change while the node runs."""
+"""The settings that can change at runtime."""
 SHOWN = (*CHANGEABLE, "tls-cluster", "tls-port")
 
 _YES_OR_NO = {"yes": True, "no": False}
 
 
 def show(name: str) -> Callable[[ServerContext], object]:
-    """Return the function that returns the value of a setting as CONFIG GET shows it."""
+    """Return a function that formats a setting's value for CONFIG GET."""
     field = _field(name)
 
     def shown(context: ServerContext) -> object:
@@ -54,7 +54,10 @@ def show(name: str) -> Callable[[ServerContext], object]:
 
 
 def prepare(context: ServerContext, changes: Mapping[str, str]) -> Callable[[], object]:
-    """Return the change to new values, given as text by name. Raises ValueError with Redis's reason."""
+    """Validate new values, given as text by name, and return a function that applies them.
+
+    Raises ValueError with Redis's message.
+    """
     values = {_field(name): _parse(name, text) for name, text in changes.items()}
     settings = msgspec.structs.replace(context.settings, **values)
     tls = context.tls

@@ -1,4 +1,4 @@
-"""MULTI, DISCARD and UNWATCH, the commands of transactions that need no log entry."""
+"""Handlers of MULTI, DISCARD and UNWATCH, the transaction commands that need no log entry."""
 
 from __future__ import annotations
 
