@@ -1,7 +1,7 @@
-"""The audit trail: one log line for each command of operators, and for failed logins.
+"""The audit log: one line for each administrative command, and for failed logins.
 
-I/O layer, which only logs. These lines are written whatever the log level is. They name the user, its address
-and the command, without passwords.
+I/O layer; it only logs. Audit lines are written at every log level. They contain the user, the client address
+and the command, with passwords redacted.
 """
 
 from __future__ import annotations
@@ -33,7 +33,7 @@ AUDITED: Final = frozenset(
         *("RAFT.COMPARE", "RAFT.SKIP"),
     }
 )
-"""The commands that leave a line."""
+"""The commands that are recorded in the audit log."""
 
 
 class Caller(Protocol):
@@ -47,7 +47,7 @@ class Caller(Protocol):
 
 
 def record(caller: Caller, command: Command, argv: list[bytes]) -> None:
-    """Log a command that is about to be carried out."""
+    """Log a command that is about to run."""
     words = [escape(word) for word in shorten(redacted(command, argv))]
     logger.info(
         AUDIT,
@@ -58,5 +58,5 @@ def record(caller: Caller, command: Command, argv: list[bytes]) -> None:
 
 
 def record_failed_login(caller: Caller, user: bytes) -> None:
-    """Log that somebody has not given the right password."""
+    """Log a failed authentication attempt."""
     logger.info(AUDIT, command="AUTH", failed=True, user=escape(user), address=caller.address)

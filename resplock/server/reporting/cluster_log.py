@@ -1,6 +1,6 @@
-"""Logs changes in the cluster: who leads, whether this server is a member, and whether its log is stale.
+"""Logs leader changes, changes to this node's membership, and the detection of a stale disk.
 
-I/O layer: it only writes to the log.
+I/O layer; it only logs.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ logger = structlog.get_logger()
 
 
 class ClusterLog:
-    """Logs the events of the consensus core."""
+    """Logs the events of the Raft core."""
 
     def __init__(self, core: RaftCore) -> None:
         self._core = core
@@ -34,7 +34,7 @@ class ClusterLog:
         """The number of leaders that this process has seen elected."""
 
     def look(self) -> None:
-        """Log what has happened since the last call."""
+        """Log the events since the last call."""
         events = self._core.events
         while events:
             self._log_event(events.popleft())

@@ -1,6 +1,6 @@
-"""The data of ACL LOG: the latest calls and logins that were denied.
+"""The entries of ACL LOG: recently denied commands and logins.
 
-Pure. Denials that are alike count as one entry if they come within a minute, as in Redis.
+Pure. As in Redis, identical denials within a minute of each other are merged into one entry.
 """
 
 from __future__ import annotations
@@ -12,12 +12,12 @@ from resplock import limits
 
 _ALIKE_WITHIN_MS = 60_000
 _COMPARED = 10
-"""How many of the latest entries a denial is compared with."""
+"""The number of recent entries that are searched for one to merge a denial into."""
 
 
 @dataclass
 class DeniedCall:
-    """Denials of the same kind."""
+    """An ACL LOG entry: denials with the same reason, context, subject and user."""
 
     id: int
     reason: str
@@ -25,12 +25,12 @@ class DeniedCall:
     context: str
     """`toplevel`, or `multi` between MULTI and EXEC."""
     subject: bytes
-    """The command, the key or the channel."""
+    """The denied command, key or channel."""
     user: bytes
     client: str
-    """The line of the latest client in CLIENT LIST."""
+    """The CLIENT LIST line of the most recently denied client."""
     first_ms: int
-    """Unix time, as `last_ms`."""
+    """The Unix time of the first denial; `last_ms` is that of the latest."""
     last_ms: int
     count: int = 1
 
@@ -42,12 +42,12 @@ class Denials:
         self._entries: deque[DeniedCall] = deque(maxlen=limits.DENIALS_MAX)
         self._next_id = 0
         self.totals = dict.fromkeys(("auth", "cmd", "key", "channel"), 0)
-        """The number of all denials by their reason, in the terms of INFO."""
+        """The total number of denials by reason, keyed by the names that INFO uses."""
 
     def add(
         self, reason: str, context: str, subject: bytes, user: bytes, client: str, unix_ms: int
     ) -> None:
-        """Count a denial."""
+        """Record a denial."""
         self.totals["cmd" if reason == "command" else reason] += 1
         kind = reason, context, subject, user
         for entry in list(self._entries)[:_COMPARED]:
@@ -65,7 +65,7 @@ class Denials:
 
     @property
     def entries_max(self) -> int:
-        """The number of entries that are kept. A change keeps the newest."""
+        """The maximum number of entries. Lowering it drops the oldest."""
         assert self._entries.maxlen is not None
         return self._entries.maxlen
 
@@ -78,5 +78,5 @@ class Denials:
         return list(self._entries)[:count]
 
     def reset(self) -> None:
-        """Forget all entries."""
+        """Remove all entries, but keep the totals."""
         self._entries.clear()

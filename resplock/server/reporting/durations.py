@@ -1,6 +1,6 @@
-"""Counts how often something took how long, at little cost.
+"""A low-overhead duration histogram.
 
-Pure. The bounds are the powers of two, in microseconds.
+Pure. The bucket boundaries are powers of two, in microseconds.
 """
 
 from __future__ import annotations
@@ -12,7 +12,7 @@ _BITS_MAX: Final = 64
 
 @final
 class Durations:
-    """The durations of one kind of work."""
+    """A histogram of the durations of one kind of work."""
 
     __slots__ = ("_by_bits", "calls", "total_ns")
 
@@ -20,18 +20,16 @@ class Durations:
         self.calls = 0
         self.total_ns = 0
         self._by_bits = [0] * _BITS_MAX
-        """The number of calls by the bits of their duration in microseconds."""
+        """The number of calls, indexed by the bit length of their duration in microseconds."""
 
     def note(self, taken_ns: int) -> None:
-        """Count a call."""
+        """Record one call's duration."""
         self.calls += 1
         self.total_ns += taken_ns
         self._by_bits[(taken_ns // 1000).bit_length()] += 1
 
     def histogram(self) -> dict[int, int]:
-        """Return the number of calls that took less than each power of two, in microseconds, leaving out
-        those that add no calls.
-        """
+        """Return cumulative call counts by exclusive upper bound in microseconds, omitting empty buckets."""
         found, total = {}, 0
         for bits, calls in enumerate(self._by_bits):
             if calls:
@@ -40,5 +38,5 @@ class Durations:
         return found
 
     def under(self, bound_us: int) -> int:
-        """Return the number of calls that took less than a power of two, in microseconds."""
+        """Return the number of calls that took less than `bound_us`, which must be a power of two."""
         return sum(self._by_bits[: bound_us.bit_length()])

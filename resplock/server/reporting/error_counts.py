@@ -1,7 +1,7 @@
-"""Counts the error replies of a node by their codes, for INFO, and has those of scripts explained.
+"""Counts a node's error replies by code for INFO, and adds explanations to script errors.
 
-I/O layer, but without any I/O. Successful replies cost nothing: only the encoders of results that can be
-errors count, and each server has its own copies of them.
+I/O layer, but does no I/O. Successful replies cost nothing, because only the encoders of results that can be
+errors are wrapped. Each server has its own wrapped encoders.
 """
 
 from __future__ import annotations
@@ -15,29 +15,29 @@ from resplock.resp.failures import ERRORS
 from resplock.resp.replies import ENCODERS, MAY_BE_ERRORS, Encoder, Encoders, encode_error
 
 CODES_MAX: Final = 128
-"""The number of codes that are counted separately, besides the server's own. Scripts can invent some."""
+"""The maximum number of distinct codes, since scripts can invent codes. Built-in codes are always counted."""
 OTHERS: Final = "OTHERS"
-"""The name under which all further codes are counted."""
+"""The name under which codes beyond CODES_MAX are counted."""
 _CODE_WITHIN: Final = 33
-"""The maximum length of a code, as in Redis."""
+"""A code and the space after it must fit in this many leading bytes of the reply, as in Redis."""
 _SAFE: Final = bytes(
     [byte if 0x20 < byte < 0x7F and byte not in b"#:" else 0x5F for byte in range(256)]
 )
-"""The bytes allowed in a code, which becomes the name of a field in INFO and can come from a script."""
+"""A translation table that sanitizes a code, which may come from a script, for use as an INFO field name."""
 
 
 class ErrorCounts:
     """Counts the errors of one server, over all its connections."""
 
     def __init__(self, explain: Callable[[bytes], bytes] = bytes) -> None:
-        """explain: returns what a client is told instead of an error that a script got."""
+        """explain: maps a script's error reply to the reply that the client gets."""
         self.total = 0
         self.by_code: dict[str, int] = {}
         self._explain = explain
         self.encoders: dict[int, Encoders] = {
             protocol: self._counting(encoders) for protocol, encoders in ENCODERS.items()
         }
-        """The encoders of all results, by protocol, which also encode the errors of queries."""
+        """The error-counting result encoders, by RESP version. They also encode `CommandError`."""
 
     def reset(self) -> None:
         """Reset all counts."""

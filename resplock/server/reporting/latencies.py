@@ -1,7 +1,7 @@
-"""How long commands take, from being proposed or forwarded to being answered.
+"""Commit latency: the time from proposing or forwarding a command until its reply.
 
-Pure. Commands are answered in the order in which they were added, so their number, counted from the
-start, says which ones a turn has answered. One mark for each turn that added commands is enough.
+Pure. Commands complete in the order in which they were added, so running totals identify the commands that an
+event loop iteration has completed. One timestamp for each iteration that added commands is enough.
 """
 
 from __future__ import annotations
@@ -13,25 +13,25 @@ from resplock.server.reporting.durations import Durations
 
 @final
 class Latencies:
-    """The average and the maximum since the start."""
+    """The average, maximum and histogram of commit latency since startup."""
 
     def __init__(self) -> None:
-        self._marks: list[tuple[int, int]] = []  # the number of commands added so far, and the time
+        self._marks: list[tuple[int, int]] = []  # (total commands added, time in ns)
         self._added = 0
         self._resolved = 0
         self._total_ns = 0
         self._max_ns = 0
         self.longest = Durations()
-        """For each turn that has answered commands, the longest time that one of them took."""
+        """A histogram of the highest latency in each event loop iteration that completed commands."""
 
     def began(self, added: int, stamp_ns: int) -> None:
-        """Record the total number of commands added by `stamp_ns` of a monotonic clock."""
+        """Record the total number of commands added as of the monotonic time `stamp_ns`."""
         if added != self._added:
             self._added = added
             self._marks.append((added, stamp_ns))
 
     def ended(self, resolved: int, stamp_ns: int) -> int:
-        """Record the total number of commands answered. Return the longest time among the new ones, or 0."""
+        """Record the total number of completed commands. Return the highest new latency in ns, or 0."""
         longest_ns = passed = 0
         for added, since_ns in self._marks:
             if added > resolved:
@@ -50,10 +50,10 @@ class Latencies:
 
     @property
     def average_ms(self) -> float:
-        """The average over all commands, or 0 if there were none."""
+        """The average latency of all commands, or 0 if there were none."""
         return round(self._total_ns / max(self._resolved, 1) / 1e6, 3)
 
     @property
     def max_ms(self) -> float:
-        """The longest time that a command took."""
+        """The highest latency of any command."""
         return round(self._max_ns / 1e6, 3)

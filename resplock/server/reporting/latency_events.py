@@ -1,7 +1,6 @@
-"""The data of LATENCY: when an event took long enough to be recorded, and how long.
+"""The samples of LATENCY: when each event reached the latency threshold, and how long it took.
 
-Pure. Each event has its latest samples. There is at most one for each second, with the
-highest latency in it.
+Pure. Each event keeps its latest samples, at most one per second, with that second's highest latency.
 """
 
 from __future__ import annotations
@@ -44,7 +43,7 @@ class LatencyEvents:
         self._events: dict[str, LatencyEvent] = {}
 
     def note(self, event: str, unix_s: int, taken_ms: int) -> None:
-        """Record a latency. There are only a few different events."""
+        """Record a latency sample. `event` must come from a small fixed set of names."""
         self._events.setdefault(event, LatencyEvent()).note(unix_s, taken_ms)
 
     def latest(self) -> list[tuple[str, LatencyEvent]]:
@@ -57,7 +56,7 @@ class LatencyEvents:
         return list(found.samples) if found else []
 
     def reset(self, events: tuple[str, ...]) -> int:
-        """Forget these events, or all if none is named. Return the number of forgotten events."""
+        """Remove these events, or all events if none is named. Return the number removed."""
         names = [name for name in (events or tuple(self._events)) if name in self._events]
         for name in dict.fromkeys(names):
             del self._events[name]

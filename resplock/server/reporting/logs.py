@@ -1,7 +1,7 @@
-"""Structured logs on standard error, with one event per line, and other output of a server.
+"""Structured logging to stderr, one event per line, and the server's other console output.
 
-I/O. Logging never blocks and never raises an error (see `streams`), so the code after it always runs. The
-log reports how many lines could not be written, as soon as it can be written again.
+I/O layer. Logging never blocks or raises (see `streams`), so the code after a log call always runs. The
+number of dropped lines is logged as soon as the stream is writable again.
 """
 
 from __future__ import annotations
@@ -27,11 +27,11 @@ _LEVELS = {"debug": 10, "info": 20, "warning": 30, "error": 40, "critical": 50}
 _add_time = structlog.processors.TimeStamper(fmt="iso", utc=True)
 _level = 0
 AUDIT = "audit"
-"""The name of the events that are logged at every level: see `audit`."""
+"""The event name of audit lines, which are logged at every level; see the `audit` module."""
 
 
 def set_level(level: str) -> None:
-    """Log only events of this level (`debug` .. `error`) and above from now on."""
+    """Set the minimum log level (`debug` .. `error`)."""
     global _level
     _level = _LEVELS[level]
 
@@ -75,7 +75,7 @@ def configure(level: str, form: str) -> None:
 
 
 def say(line: str) -> None:
-    """Print a line on standard output without blocking. It is an event if the log has the format `json`."""
+    """Print a line to stdout without blocking, as a JSON event if the log format is `json`."""
     if _is_json:
         event = _add_time(None, "info", {"event": line, "level": "info"})
         line = str(structlog.processors.JSONRenderer()(None, "info", event))
@@ -83,10 +83,11 @@ def say(line: str) -> None:
 
 
 def last_words(reason: str, bug: BaseException | None = None) -> None:
-    """Report why the process ends: as `resplock: REASON` in a text log, and as an event in a JSON log.
+    """Report a fatal error: as `resplock: REASON` in a text log, or as an event in a JSON log.
 
-    bug: the error whose traceback the event includes. Waits a short time at most until the
-    output is written.
+    Waits briefly for the output to be flushed.
+
+    bug: an exception whose traceback the JSON event includes.
     """
     errors = _output(_STANDARD_ERROR)
     errors.drain()  # makes room in the queue
@@ -98,7 +99,7 @@ def last_words(reason: str, bug: BaseException | None = None) -> None:
 
 
 def end_process(error: Exception) -> None:
-    """Log the error and end the process immediately, even if logging fails."""
+    """Log the error and exit the process immediately, even if logging fails."""
     bug = None if isinstance(error, StorageError) else error
     try:
         if not _is_json:
@@ -109,23 +110,21 @@ def end_process(error: Exception) -> None:
 
 
 def describe_loss(lines: int) -> str | None:
-    """Return the log line that says how many lines could not be written, or None if warnings are
-    not logged.
-    """
+    """Return the log line that reports `lines` dropped lines, or None if warnings are disabled."""
     teller = structlog.wrap_logger(structlog.ReturnLogger())
     line: str | None = teller.warning("lines of this log could not be written", count=lines)
     return line
 
 
 def lines_lost() -> int:
-    """Return the number of log lines that could not be written since the process started."""
+    """Return the number of log lines dropped since the process started."""
     errors = _outputs.get(_STANDARD_ERROR)
     return errors.lost if errors else 0
 
 
 _is_json = False
 _outputs: dict[int, StandardStream] = {}
-"""The output streams of the process, shared by everything that logs."""
+"""The process's output streams by file descriptor, shared by all loggers."""
 
 
 def _output(fd: int) -> StandardStream:
@@ -139,7 +138,7 @@ def _output(fd: int) -> StandardStream:
 
 
 class _Forwarder(logging.Handler):
-    """Logs the events that libraries log, above all asyncio."""
+    """Forwards standard `logging` records, mainly from asyncio, to structlog."""
 
     def emit(self, record: logging.LogRecord) -> None:
         logger.log(record.levelno, record.getMessage(), exc_info=record.exc_info)

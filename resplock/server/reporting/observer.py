@@ -1,11 +1,11 @@
-"""Measures how long this node's work takes, for SLOWLOG, LATENCY and the command statistics in INFO.
+"""Times this node's work, for SLOWLOG, LATENCY and INFO commandstats.
 
-It measures only two things, so that a command that goes through the log costs nothing extra:
+To add no per-command cost to replicated commands, it measures only two things:
 
-- each command that this node answers itself and that is not flagged FAST;
-- each turn of the engine: its duration, and the longest time that a command answered in it took, from
-  being proposed or forwarded to being answered. It is not known which command that was, so a report names
-  one of them and the number of others.
+- each local command that is not flagged FAST;
+- each engine turn (event loop iteration): its duration, and the highest commit latency among the commands
+  that it completed. The slowest command is not identified, so SLOWLOG names one of the turn's commands and
+  counts the others.
 """
 
 from __future__ import annotations
@@ -21,12 +21,12 @@ from resplock.server.reporting.latency_events import LatencyEvents
 from resplock.server.reporting.slowlog import SlowLog
 
 COMMAND, COMMIT, TURN = "command", "commit", "event-loop"
-"""The kinds of events that LATENCY knows."""
+"""The LATENCY event names."""
 _NEVER_NS = 2**63
 
 
 class Asker(Protocol):
-    """The properties of a connection that reports show."""
+    """The connection attributes that SLOWLOG shows."""
 
     address: str
     name: bytes
@@ -36,7 +36,7 @@ class Asker(Protocol):
 
 
 class Observer:
-    """Keeps records of slow work."""
+    """Records command statistics, SLOWLOG entries and LATENCY samples."""
 
     __slots__ = (
         "_slower_than_us",
@@ -53,15 +53,15 @@ class Observer:
         self.slow_log = SlowLog()
         self.latency = LatencyEvents()
         self.times: dict[str, Durations] = {}
-        """The durations of the commands that are measured individually, by name in capitals."""
+        """The durations of individually timed commands, by upper-case name."""
         self.failures: Counter[str] = Counter()
-        """How many of these commands have failed, apart from those that learned it from other nodes."""
+        """The number of failures of each timed command, excluding errors in deferred replies."""
         self.rejections: Counter[str] = Counter()
-        """How many such commands were refused before they ran."""
+        """The number of times that each timed command was rejected before it ran."""
         self._slower_than_us = limits.SLOWLOG_SLOWER_THAN_US_DEFAULT
         self._threshold_ms = 0
         self.slow_ns = 0
-        """Work that takes no longer than this need not be reported to the observer."""
+        """The lower of the SLOWLOG and LATENCY thresholds. Turns that take no longer need not be reported."""
         self._follow()
 
     # --- settings --------------------------------------------------------------------------------
@@ -94,7 +94,7 @@ class Observer:
         )
 
     def reset_statistics(self) -> None:
-        """Forget the durations and errors of commands."""
+        """Clear the per-command durations and error counts."""
         self.times.clear()
         self.failures.clear()
         self.rejections.clear()
@@ -102,7 +102,7 @@ class Observer:
     # --- measurements ----------------------------------------------------------------------------
 
     def ran(self, name: str, words: Sequence[bytes], who: Asker, taken_ns: int) -> None:
-        """Record a command that this node has answered itself."""
+        """Record the execution of a local command."""
         times = self.times.get(name)
         if times is None:
             times = self.times[name] = Durations()
@@ -112,15 +112,15 @@ class Observer:
             self._keep(taken_ns, words, who)
 
     def turned(self, turn_ns: int, commit_ns: int, answers: Sequence[tuple[Any, Any]]) -> None:
-        """Record a turn that took longer than `slow_ns`, or that answered a command that did.
+        """Record a turn whose duration or commit latency exceeded `slow_ns`.
 
-        commit_ns: 0 if the turn answered no command that went through the log. answers: pairs
-        of client and results.
+        commit_ns: the turn's highest commit latency; 0 if it completed no replicated command.
+        answers: the turn's (client, results) pairs.
         """
         if commit_ns:
             self._note(COMMIT, commit_ns)
         self._note(TURN, turn_ns)
-        # isinstance() takes 20 us for a protocol, and with a slow disk this is called for each command.
+        # Use hasattr(): isinstance() takes 20 us for a Protocol, and a slow disk makes every turn slow.
         who = next((client for client, _ in answers if hasattr(client, "last_command")), None)
         if who is not None:
             others = sum(len(results) for _, results in answers) - 1

@@ -1,7 +1,7 @@
-"""Log lines about trouble that can come again and again: one a minute for each kind and subject.
+"""Rate-limited warnings: at most one log line per minute for each kind and subject.
 
-I/O layer. What comes more often is counted, and the next line has the count. Since that line can come long
-after the last event, it says how long ago that was.
+I/O layer. Suppressed occurrences are counted, and the next line includes the count. That line can come long
+after the last occurrence, so it also reports that occurrence's age.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ from resplock.server.clocks import now_ms
 logger = structlog.get_logger()
 
 _AT_ONCE_MS = 1_000
-"""An event that is logged so soon is not said to be past."""
+"""A line omits `last_seconds_ago` if the last occurrence is more recent than this."""
 
 
 class _Trouble:
@@ -28,17 +28,18 @@ class _Trouble:
 
 
 class RepeatedWarnings:
-    """Counts trouble by kind and subject, and logs it at a limited rate.
+    """Counts warnings by kind and subject, and logs them at a limited rate.
 
-    A kind is one of a few texts. Because there can be many subjects, trouble beyond PEER_COMPLAINTS_MAX is
-    counted together.
+    Kinds come from a small fixed set of messages, but subjects are unlimited. Once PEER_COMPLAINTS_MAX pairs
+    are tracked, new subjects share one counter per kind.
     """
 
     def __init__(self) -> None:
         self._troubles: dict[tuple[str, str], _Trouble] = {}
 
     def warn(self, kind: str, subject: str = "", **fields: object) -> None:
-        """Log trouble. The field `count` is the number of times since the last line."""
+        """Log or count a warning. The logged `count` field is the number of occurrences since the last
+        line."""
         key = (kind, subject)
         if key not in self._troubles and len(self._troubles) >= limits.PEER_COMPLAINTS_MAX:
             key = (kind, "")
@@ -49,7 +50,7 @@ class RepeatedWarnings:
             _log(kind, trouble)
 
     def sweep(self) -> None:
-        """Log the trouble that is due, and forget what has not come again."""
+        """Log the suppressed warnings that are due, and drop the entries that have not recurred."""
         stamp_ms = now_ms()
         for key, trouble in list(self._troubles.items()):
             if stamp_ms - trouble.logged_ms < limits.COMPLAINT_EVERY_MS:

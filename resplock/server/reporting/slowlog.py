@@ -1,7 +1,6 @@
-"""The data of SLOWLOG: the latest slow commands.
+"""The entries of SLOWLOG: the latest slow commands.
 
-Pure. Only a limited number of a command's words is kept, and a limited number of bytes of
-each, as in Redis.
+Pure. As in Redis, the number of arguments and the length of each argument are truncated.
 """
 
 from __future__ import annotations
@@ -15,7 +14,7 @@ from resplock import limits
 
 
 class SlowCommand(msgspec.Struct, frozen=True):
-    """A slow command. `words` is the command as it was called, shortened."""
+    """A SLOWLOG entry. `words` is the command and its arguments, truncated."""
 
     id: int
     unix_s: int
@@ -26,7 +25,7 @@ class SlowCommand(msgspec.Struct, frozen=True):
 
 
 class SlowLog:
-    """The latest slow commands, newest first. A reset does not reset their ids."""
+    """The latest slow commands, newest first. Entry IDs keep increasing across a reset."""
 
     def __init__(self) -> None:
         self._entries: deque[SlowCommand] = deque(maxlen=limits.SLOWLOG_ENTRIES_DEFAULT)
@@ -50,7 +49,7 @@ class SlowLog:
         self._next_id += 1
 
     def latest(self, count: int) -> list[SlowCommand]:
-        """Return the newest `count` commands, or all if it is negative."""
+        """Return the newest `count` commands, or all commands if `count` is negative."""
         entries = list(self._entries)
         return entries if count < 0 else entries[:count]
 
@@ -60,7 +59,7 @@ class SlowLog:
 
     @property
     def entries_max(self) -> int:
-        """The number of commands that are kept. A change keeps the newest."""
+        """The maximum number of entries. Lowering it drops the oldest."""
         assert self._entries.maxlen is not None
         return self._entries.maxlen
 
@@ -70,7 +69,7 @@ class SlowLog:
 
 
 def shorten(words: Sequence[bytes]) -> list[bytes]:
-    """Return the words shortened as in Redis, with notes of how much is missing."""
+    """Truncate a command's arguments as Redis does, noting how much was omitted."""
     most, bytes_max = limits.SLOWLOG_WORDS_MAX, limits.SLOWLOG_WORD_BYTES_MAX
     kept = words if len(words) <= most else words[: most - 1]
     shown = [

@@ -1,7 +1,6 @@
-"""Logs what the leader finds when it compares the lock tables of all nodes, and whether this node can use its
-own.
+"""Logs the results of replica consistency checks, and failures of this node's state machine.
 
-I/O layer: it only writes to the log.
+I/O layer; it only logs.
 """
 
 from __future__ import annotations
@@ -17,7 +16,7 @@ logger = structlog.get_logger()
 
 
 class TableLog:
-    """Logs the results of comparisons, and each time that the table becomes unusable."""
+    """Logs when replicas diverge or become consistent again, and when the local state becomes unusable."""
 
     def __init__(self, comparison: Comparison, fitness: Fitness) -> None:
         self._comparison = comparison
@@ -25,7 +24,7 @@ class TableLog:
         self._found: Finding | None = None
 
     def look(self) -> None:
-        """Log what has happened since the last call."""
+        """Log the events since the last call."""
         while self._comparison.unlogged:
             before, self._found = self._found, self._comparison.unlogged.popleft()
             self._say(self._found, before)
