@@ -1,10 +1,10 @@
-"""The HTTP port for monitoring systems, which --metrics-port opens.
+"""The HTTP server for metrics and health checks, enabled by --metrics-port.
 
-I/O layer. Only a server with that port imports this package.
+I/O layer. This package is imported only if that option is set.
 
-    http     answers one GET request for each connection
-    monitor  the pages: /metrics, /livez and /readyz
-    metrics  the state of the node as metrics of Prometheus
+    http     serves one GET or HEAD request per connection
+    monitor  the endpoints: /metrics, /livez and /readyz
+    metrics  the node's Prometheus metrics
 """
 
 from resplock.server.monitoring.monitor import Monitor

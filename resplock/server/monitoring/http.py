@@ -1,7 +1,7 @@
-"""A small HTTP server: each connection gets the answer to one GET or HEAD request, and is closed.
+"""A minimal HTTP server that serves one GET or HEAD request per connection.
 
-I/O layer. Everything is bounded, because the port has no password: the size of a request, its time, and the
-number of connections.
+I/O layer. The port is unauthenticated, so request size, request duration and connection count are all
+limited.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ PLAIN_TEXT = "text/plain; charset=utf-8"
 
 
 class Page(msgspec.Struct, frozen=True):
-    """What a request is answered."""
+    """An HTTP response."""
 
     body: bytes
     status: HTTPStatus = HTTPStatus.OK
@@ -28,11 +28,11 @@ class Page(msgspec.Struct, frozen=True):
 
 
 Answer: TypeAlias = Callable[[str], Page]
-"""Returns the page at a path."""
+"""Returns the response for a URL path."""
 
 
 class HttpConnections:
-    """The open connections of the port."""
+    """The open HTTP connections."""
 
     def __init__(self, answer: Answer) -> None:
         self.answer = answer
@@ -49,7 +49,7 @@ class HttpConnections:
 
 
 class HttpConnection(asyncio.Protocol):
-    """A connection, which is closed after its first answer."""
+    """An HTTP connection, which closes after its first response."""
 
     def __init__(self, connections: HttpConnections) -> None:
         self._connections = connections
@@ -74,7 +74,7 @@ class HttpConnection(asyncio.Protocol):
 
     def data_received(self, data: bytes) -> None:
         if self._http.our_state is not h11.IDLE:
-            return  # the answer is on its way
+            return  # already responded
         try:
             self._http.receive_data(data)
             request = self._http.next_event()
@@ -85,7 +85,7 @@ class HttpConnection(asyncio.Protocol):
             self._send(self._page(request))
 
     def close(self) -> None:
-        """Close the connection once its answer is sent."""
+        """Close the connection once its response is sent."""
         if self._transport is not None:
             self._transport.close()
 

@@ -1,11 +1,11 @@
-"""The state of a node as metrics of Prometheus.
+"""The node's Prometheus metrics.
 
-I/O layer, but for the memory without any I/O. Each scrape reads counters that exist anyway. It never looks at
-single locks, so that it takes as long with a million of them as with none.
+I/O layer; its only I/O is reading process statistics. A scrape reads existing counters and never iterates
+over locks, so its cost does not depend on the number of locks.
 
-The counters of locks are part of the replicated state: all nodes show the same, since the cluster began. A
-node that has just started shows them only once it has caught up, because Prometheus takes a counter that
-falls for one that begins anew. All others are this process's own.
+The lock counters are replicated state: they cover the cluster's lifetime and are the same on all nodes. A
+restarted node omits them until it has caught up, because Prometheus treats a decrease as a counter reset. All
+other counters are per process.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ from resplock.server.reporting import logs
 from resplock.server.reporting.durations import Durations
 
 _BOUNDS_US = [1 << power for power in range(6, 25)]
-"""The buckets of the histograms: from 64 microseconds to 17 seconds."""
+"""The histogram bucket boundaries, from 64 microseconds to 17 seconds."""
 _COUNTED = {
     "acquisitions": "Holds that were granted.",
     "refusals": "Requests for locks that were refused because somebody else held them.",
@@ -39,19 +39,19 @@ _COUNTED = {
     "expired": "Holds that ended because their TTL passed.",
     "broken": "Holds that an operator ended with LOCK.BREAK.",
 }
-"""What the counters of the lock table mean."""
+"""The help texts of the replicated lock counters."""
 _SERVING = "Whether the node can serve, as /readyz says."
 _HAS_LEADER = "Whether the node knows a leader."
 
 
 class StartMetrics:
-    """The metrics of a server that is still starting: it runs, but cannot serve."""
+    """The metrics of a server that is still starting and cannot serve clients yet."""
 
     def __init__(self, started_unix_ms: int) -> None:
         self._started_unix_ms = started_unix_ms
 
     def collect(self) -> Iterator[Metric]:
-        """Yield what is known already."""
+        """Yield the metrics that are available during startup."""
         yield _gauge("serving", _SERVING, 0)
         yield _gauge("has_leader", _HAS_LEADER, 0)
         yield from _process(self._started_unix_ms)
@@ -65,7 +65,7 @@ class NodeMetrics:
         self._started_unix_ms = started_unix_ms
 
     def collect(self) -> Iterator[Metric]:
-        """Yield all metrics at their present values."""
+        """Yield all metrics with their current values."""
         context = self._context
         yield from _server(context)
         yield from _raft(context)
@@ -98,7 +98,7 @@ def _by(
     *,
     counts: bool = False,
 ) -> Metric:
-    """Return a metric with a value for each value of a label. counts: whether it is a counter."""
+    """Return a metric with one sample per label value: a counter if `counts` is set, otherwise a gauge."""
     kind = CounterMetricFamily if counts else GaugeMetricFamily
     metric = kind(f"resplock_{name}", meaning, labels=[label])
     for labelled, value in values:
@@ -170,7 +170,7 @@ def _raft(context: ServerContext) -> Iterator[Metric]:
 
 
 def _peers(context: ServerContext) -> Iterator[Metric]:
-    """Yield what the leader knows of the other nodes."""
+    """Yield the leader's metrics about its peers."""
     peers = context.engine.node.core.status().peers
     links = ((peer.id, context.link(peer.id)) for peer in peers)
     yield _by(
@@ -188,7 +188,7 @@ def _peers(context: ServerContext) -> Iterator[Metric]:
 
 
 def _tables(context: ServerContext) -> Iterator[Metric]:
-    """Yield what the leader has found when it compared the lock tables of the nodes."""
+    """Yield the result of the last replica consistency check."""
     found = context.engine.node.comparison.last
     nodes = sorted([id for group in found.groups for id in group]) if found else []
     yield _by(
@@ -238,7 +238,7 @@ def _clients(context: ServerContext) -> Iterator[Metric]:
 
 
 def _process(started_unix_ms: int) -> Iterator[Metric]:
-    """Yield what Prometheus's own libraries call the same in all programs."""
+    """Yield the standard Prometheus `process_*` metrics, and the process's I/O and dropped log counters."""
     usage = resource.getrusage(resource.RUSAGE_SELF)
     used_s, started_s = usage.ru_utime + usage.ru_stime, started_unix_ms / 1000
     yield GaugeMetricFamily("process_resident_memory_bytes", "Resident memory.", resident_bytes())
@@ -251,7 +251,7 @@ def _process(started_unix_ms: int) -> Iterator[Metric]:
 
 
 def _transferred_bytes() -> Iterator[tuple[str, int]]:
-    """Yield how much this process has read and written, where the system counts it: see proc(5)."""
+    """Yield the bytes that this process has read and written, if /proc provides them; see proc(5)."""
     try:
         lines = Path("/proc/self/io").read_text().splitlines()
     except OSError:

@@ -1,7 +1,7 @@
-"""The pages for monitoring systems, and the port that serves them.
+"""The monitoring endpoints (/metrics, /livez, /readyz) and their listener.
 
-I/O layer. The port is open from the beginning of a start to the end of the process, so that a long start is
-not taken for a dead process.
+I/O layer. The port is open from the beginning of startup until the process exits, so that a liveness probe
+does not mistake a slow start for a dead process.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ _STOPPING = Condition("stopping", "this node is stopping")
 
 
 class Monitor:
-    """The pages of one server, and their port."""
+    """Serves the monitoring endpoints of one server."""
 
     def __init__(self, listener: Listener) -> None:
         self._listener = listener
@@ -31,7 +31,7 @@ class Monitor:
         self._started_unix_ms = unix_ms()
         self._context: ServerContext | None = None
         self._condition: Condition | None = _STARTING
-        """The condition while the node starts or stops; None in between, when the context tells it."""
+        """The fixed condition during startup and shutdown; None in between, when `_context` provides it."""
 
     @classmethod
     async def listen(cls, settings: Settings) -> Monitor:
@@ -47,15 +47,15 @@ class Monitor:
         self._connections.close()
 
     def serving(self, context: ServerContext) -> None:
-        """Show the state of the server from now on, because clients can connect."""
+        """Start reporting the server's live state. Call this once clients can connect."""
         self._context, self._condition = context, None
 
     def stopping(self) -> None:
-        """Tell load balancers to send no more clients."""
+        """Make /readyz fail, so that load balancers stop sending clients."""
         self._condition = _STOPPING
 
     def page(self, path: str) -> Page:
-        """Return the page at a path."""
+        """Return the response for a URL path."""
         match path:
             case "/metrics":
                 return self._metrics()
