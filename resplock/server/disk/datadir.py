@@ -1,20 +1,21 @@
-"""The data directory: it belongs to one node, is used by one process, and is created completely
-or not at all.
+"""The data directory, which belongs to one node, is locked by one process, and is created atomically.
 
-I/O.
+I/O layer.
 
     <data directory>/      mode 0700
-      lock                 locked by the running process; contains its pid
-      identity             format, node id, uuid, and from format 2 on the feature level; if it exists, the
-                           directory is complete
-      cluster              (resplock.server.bootstrap)
+      lock                 locked by the running process; contains its PID
+      identity             format, node ID, UUID and (since format 2) feature level; written last, so the
+                           directory is complete if this file exists
+      cluster  users       (resplock.server.bootstrap)
       marks  stale         (resplock.server.recollection)
       log/  snapshots/     (resplock.server.disk.log)
       differences/         (resplock.server.disk.differences)
       unapplied            (resplock.server.rebuilding)
+      promise              (resplock.server.lease_promise)
+      claimed              (resplock.server.claims)
 
-The uuid distinguishes a server from one that was started under the same id after its data was deleted. A
-directory without an identity becomes a new node only if nothing in it could be another node's data.
+The UUID distinguishes a server from one that was started under the same ID after its data was deleted. A
+directory without an identity is initialized only if nothing in it could be another node's data.
 """
 
 from __future__ import annotations
@@ -47,9 +48,9 @@ from resplock.server.disk.rocks import Rocks, log_options, new_batch
 from resplock.types import NodeId
 
 FORMAT = 2
-"""The format of the directory as a whole. Release 0.1 can read format 1. Format 2 names the
-feature level that a release must know to open the directory, which keeps format 1 for as long
-as it is at the first level."""
+"""The format version of the whole directory. Release 0.1 reads only format 1. Format 2 adds the feature level
+that a release must support to open the directory. A directory at the first level stays in format 1.
+"""
 
 _OURS = frozenset(
     [
@@ -77,14 +78,14 @@ NOT_DATA = frozenset({"lost+found"})
 
 
 class Identity(msgspec.Struct, frozen=True):
-    """The contents of the identity file: one line of JSON, which operators can read."""
+    """The contents of the `identity` file: one line of human-readable JSON."""
 
     format: int
     node: str
     uuid: str
     crc32: int = 0
     level: int | msgspec.UnsetType = msgspec.UNSET
-    """The highest feature level that any data in the directory can need; absent in format 1."""
+    """The highest feature level that data in the directory may require. Absent in format 1."""
 
     @property
     def newest_level(self) -> int:
@@ -92,23 +93,23 @@ class Identity(msgspec.Struct, frozen=True):
 
 
 class _Format(msgspec.Struct, frozen=True):
-    """The field that every release can read in every release's identity file."""
+    """The format version: the only field that every release can read in any release's identity file."""
 
     format: int
 
 
 class DataDirectory:
-    """A data directory that this process has locked. `DataDirectory.open` returns it."""
+    """A data directory that this process has locked. Create it with `DataDirectory.open`."""
 
     def __init__(self, path: Path, lock_fd: int, identity: Identity, created: bool) -> None:
         self.path = path
         self.node_id = NodeId(identity.node)
         self.uuid = identity.uuid
-        """32 hexadecimal digits, generated when the directory was created."""
+        """The server's UUID: 32 hex digits, generated when the directory was created."""
         self.level = identity.newest_level
-        """The highest feature level that any data in the directory can need."""
+        """The highest feature level that data in the directory may require."""
         self.created = created
-        """Whether `open` has created the directory."""
+        """Whether `open` created the directory."""
         self._lock_fd = lock_fd
 
     @classmethod
@@ -148,14 +149,14 @@ class DataDirectory:
         return cls(path, lock_fd, identity, created)
 
     def replace_uuid(self) -> None:
-        """Give the server a new uuid under the same id, durably. Raises StorageError."""
+        """Persist a new UUID for the server, keeping its node ID. Raises StorageError."""
         self._write_identity(uuid.uuid4().hex, self.level)
 
     def allow_level(self, level: int) -> None:
-        """Record durably that the directory can contain data of this feature level.
+        """Persist that the directory may contain data of this feature level. Call before writing such data.
 
-        Releases that do not know the level then refuse to open the directory. Call this before writing
-        any such data. Raises NewerFormat if this release does not know the level, and StorageError.
+        Releases that do not support the level then refuse to open the directory. Raises NewerFormat if this
+        release does not support it, or StorageError.
         """
         if why := levels.why_unknown(level):
             raise NewerFormat(f"{self.path}: the cluster has {why}.")
@@ -170,7 +171,7 @@ class DataDirectory:
         self.uuid, self.level = uuid_hex, level
 
     def close(self) -> None:
-        """Unlock the directory. Close the log first. It can be called twice."""
+        """Unlock the directory. Close the log first. Idempotent."""
         if self._lock_fd >= 0:
             os.close(self._lock_fd)
             self._lock_fd = -1
@@ -178,10 +179,10 @@ class DataDirectory:
 
 @contextlib.contextmanager
 def locked(path: Path) -> Iterator[None]:
-    """Lock a directory with stored data against other processes.
+    """Lock a directory that contains a log against other processes.
 
-    That can be a data directory, or damaged data that a node has set aside, which has no identity. Raises
-    the same errors as `DataDirectory.open`.
+    It can be a data directory, or corrupt data that a node has moved aside, which has no identity file.
+    Raises the same errors as `DataDirectory.open`.
     """
     if not (path / "log").exists():
         raise StorageError(
@@ -190,7 +191,7 @@ def locked(path: Path) -> Iterator[None]:
     lock_fd = _take_lock(path)
     try:
         if (path / "identity").exists():
-            _read_identity(path / "identity")  # raises an error if a later release has written it
+            _read_identity(path / "identity")  # raises NewerFormat for a later release's file
         yield
     finally:
         os.close(lock_fd)
@@ -210,7 +211,7 @@ def _crc(identity: Identity) -> int:
 
 
 def _make(path: Path, node_id: NodeId) -> None:
-    """Create the files of a new node, the identity last. If a crash left some of them, start over."""
+    """Create a new node's files, with the identity file last. Safe to repeat after a crash."""
     if (path / "cluster").exists():
         raise StorageError(
             f"{path}: belongs to a cluster but has no identity file. Restore the file `identity` from a "
@@ -233,7 +234,7 @@ def _make(path: Path, node_id: NodeId) -> None:
 
 
 def create_log(directory: Path) -> None:
-    """Create an empty log in a data directory, completely or not at all. A partial one is replaced."""
+    """Atomically create an empty log in a data directory, replacing any partially created one."""
     log, new = directory / "log", directory / "log.new"
     with storage_errors(new, "create the log"):
         if new.exists():
@@ -290,7 +291,7 @@ def _read_identity(path: Path) -> Identity:
 
 
 def _known(identity: Identity, path: Path) -> Identity:
-    """Return the identity. Raises NewerFormat if this release does not know its feature level."""
+    """Return the identity. Raises NewerFormat if this release does not support its feature level."""
     if why := levels.why_unknown(identity.newest_level):
         raise NewerFormat(f"{path}: the data directory has {why}.")
     return identity
@@ -318,7 +319,7 @@ def _take_lock(path: Path) -> int:
 
 
 def _some(names: set[str]) -> str:
-    """Return a few of the names for a message."""
+    """Format up to three of the names for an error message."""
     few = sorted(names)[:3]
     rest = len(names) - len(few)
     return ", ".join(map(repr, few)) + (f" and {rest} more" if rest else "")

@@ -1,7 +1,7 @@
-"""What a node held before its lock table was replaced by that of another node.
+"""Save the keys on which a diverged node differed from the snapshot that resynced it.
 
-I/O. Each time there is one file, with a line of JSON for each key that differed, and the former and the new
-content of each. The others are in the snapshots that were taken before; these are gone.
+I/O layer. Each such resync writes one file, with a line of JSON per differing key that holds its old and new
+value. The file is the only record of the old values, because the older snapshots are deleted.
 
     <data directory>/differences/<unix time in ms>.jsonl
 """
@@ -32,9 +32,9 @@ def _files(directory: Path) -> list[Path]:
 
 
 def save(data_directory: Path, before: LockTable, after: LockTable, unix_ms: int) -> Path:
-    """Write what differs between two tables, which must not change meanwhile, and return the file.
+    """Write the differences between two state machines to a new file, and return its path.
 
-    Old files are deleted. Raises StorageError.
+    Neither state machine may change during the call. Old files are deleted. Raises StorageError.
     """
     lines: list[bytes] = []
     room = limits.DIFFERENCES_BYTES_MAX
@@ -57,7 +57,7 @@ def save(data_directory: Path, before: LockTable, after: LockTable, unix_ms: int
 
 
 def last_unix_ms(data_directory: Path) -> int:
-    """Return when a table was last replaced, in unix milliseconds; 0 for never. Raises StorageError."""
+    """Return the Unix time in ms of the newest file, or 0 if there is none. Raises StorageError."""
     directory = _directory(data_directory)
     with storage_errors(directory, "list it"):
         return max([int(path.stem) for path in _files(directory)], default=0)

@@ -1,10 +1,10 @@
-"""Operations on files that must survive a power failure, and their errors.
+"""Crash-safe file operations, and the conversion of their errors.
 
-I/O. Everything in the data directory outside RocksDB is written through this module.
+I/O layer. The other modules use these functions for the files in the data directory outside RocksDB.
 
-Invariants: a replaced file has either its old or its new contents, whenever the power fails. A write or
-sync that failed is never retried, because the kernel may have dropped the pages and marked them clean
-(Rebello et al., "Can Applications Recover from fsync Failures?", ATC 2020).
+Invariants: after a power failure, a replaced file has either its old or its new contents. A failed write or
+sync is never retried, because the kernel may have dropped the pages and marked them clean (Rebello et al.,
+"Can Applications Recover from fsync Failures?", ATC 2020).
 """
 
 from __future__ import annotations
@@ -33,9 +33,9 @@ DISK_FAILED = (
 
 
 FULL = (errno.ENOSPC, errno.EDQUOT, errno.EFBIG)
-"""The error numbers for a lack of space: on the disk, for this user, or in this file."""
+"""The errno values for a full disk, an exceeded quota, and a file that is too large."""
 UNREADABLE = (errno.EIO, errno.EBADMSG, errno.EUCLEAN)
-"""The error numbers for a part of the disk that cannot be read any more: its data is lost, as if damaged."""
+"""The errno values for an unreadable part of the disk. Its data is lost, so this counts as corruption."""
 
 
 def advice(code: int | None) -> str:
@@ -64,7 +64,7 @@ def storage_errors(path: Path, doing: str) -> Iterator[None]:
 
 @contextlib.contextmanager
 def reading_errors(path: Path, doing: str) -> Iterator[None]:
-    """Do what `storage_errors` does, but convert an error of an unreadable disk to a DamagedLog."""
+    """Convert errors like `storage_errors`, but raise DamagedLog if the disk is unreadable."""
     try:
         yield
     except OSError as error:
@@ -75,7 +75,7 @@ def reading_errors(path: Path, doing: str) -> Iterator[None]:
 
 
 def is_gone(path: Path) -> bool:
-    """Return whether nothing is at this path any more. An error of another kind makes nothing disappear."""
+    """Return whether `path` definitely does not exist. Other errors, such as EIO, return False."""
     try:
         os.stat(path)
     except (FileNotFoundError, NotADirectoryError):
@@ -93,7 +93,7 @@ def write_all(fd: int, data: bytes) -> None:
 
 
 def sync_directory(path: Path) -> None:
-    """Make changes to the names in a directory durable: created, renamed and removed files."""
+    """Sync a directory, which makes the creation, renaming and removal of its files durable."""
     fd = os.open(path, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
     try:
         os.fsync(fd)

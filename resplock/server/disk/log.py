@@ -1,31 +1,32 @@
-"""The durable log of one node: its entries, its hard state, and the snapshot that it continues.
+"""A node's durable Raft log: its entries, its hard state, and the snapshot that the entries follow.
 
-I/O, blocking, for one thread: the event loop calls `save` directly. Another thread only syncs the mark.
+I/O layer, blocking and single-threaded: the event loop calls `save` directly. A background thread only syncs
+the mark (a separate record of the last entry's position) and checks that the files still exist.
 
-Invariants, each checked when the log is opened (resplock.server.disk.recovery):
+Invariants, verified when the log is opened (`resplock.server.disk.recovery`):
 
-- `save` with sync returns only after its batch, and all before it, are on disk. Term and vote are in the
-  vote file before that.
-- RocksDB never has more than one unsynced batch, the one being written. After a power failure, a later
-  batch could otherwise be there without an earlier one, which would look like damage to durable data.
-- The entries are contiguous: each begins after the previous one and names its term.
-- They continue the snapshot in use: first_index <= snapshot.index + 1.
-- The entry that the mark names is in the log or covered by the snapshot. Before an operation that would
-  violate this (replacing a conflicting suffix, installing a snapshot), the mark is moved back durably.
+- A synced `save` returns only after its batch and all earlier batches are on disk. The term and vote reach
+  the vote file first.
+- RocksDB has at most one unsynced batch, the one being written. Otherwise, a power failure could keep a later
+  batch but lose an earlier one, which would look like corruption of durable data.
+- Entries are contiguous: each starts right after its predecessor and records the predecessor's term.
+- There is no gap after the current snapshot: first_index <= snapshot.index + 1.
+- The marked entry is in the log or covered by the snapshot. Before an operation that would violate this
+  (replacing a conflicting suffix, installing a snapshot), the mark is durably moved back.
 
-When RocksDB merges its files, it also reads what the log no longer needs. If it finds damage there, it
-refuses all writes. No check at a start can see that, so it is noted, and the next start knows of it.
+A log that has lost acknowledged entries is therefore detected. A failed write or sync is never retried, and
+the process must exit.
 
-If somebody deletes or moves the directory, the log goes on in memory: see `missing`.
+RocksDB's compaction also reads data that the log no longer needs. If it finds corruption there, RocksDB
+rejects all writes. The startup checks cannot see such corruption, so it is recorded for the next start.
 
-So a log that is shorter than what was acknowledged is always noticed. After a failed write or sync
-nothing is retried, and the process must end.
+If the directory is deleted or moved, the log continues in memory only; see `missing`.
 
     <data directory>/
       log/rocksdb/   entries and hard state (resplock.server.disk.records)
-      log/vote       a second copy of term and vote, and
+      log/vote       a second copy of the term and vote (resplock.server.disk.marks)
       log/mark       the position of the last entry (resplock.server.disk.marks)
-      log/damage     why the log could not be written any more, if that was so
+      log/damage     the corruption error that made the log unwritable, if any
       snapshots/     (resplock.server.disk.snapshot_files)
 """
 
@@ -64,9 +65,9 @@ from resplock.server.reporting import logs
 from resplock.types import Index, Term
 
 TAIL_BYTES_MAX = 8 << 20
-"""The size of the newest entries, which are kept in memory: those that the leader sends and applies next."""
+"""The size limit of the in-memory cache of the newest entries, which the leader sends and applies next."""
 _UNWRITTEN_BYTES_MAX = TAIL_BYTES_MAX // 4
-"""The most bytes that wait for a sync. They are read from the tail, which must be able to hold them."""
+"""The limit on bytes waiting for a sync. Unwritten entries are read from the tail, so they must fit."""
 
 _DAMAGE = "damage"
 
@@ -74,24 +75,24 @@ _log = structlog.get_logger(__name__)
 
 
 def end_process(error: StorageError) -> None:
-    """End the process after a failed background sync, unless `Log.open` is given another handler."""
+    """Exit the process after a failed background sync. This is the default `fatal` of `Log.open`."""
     logs.end_process(error)
 
 
 def snapshots_directory(directory: Path) -> Path:
-    """Return the directory for snapshots in a data directory."""
+    """Return the snapshot directory of a data directory."""
     return directory / "snapshots"
 
 
 def read_damage(directory: Path) -> str:
-    """Return why the log in a data directory could not be written any more; empty if it could."""
+    """Return the corruption error that made the log unwritable in an earlier run, or an empty string."""
     path = directory / "log" / _DAMAGE
     with storage_errors(path, "read it"):
         return path.read_text("utf-8", "replace") if path.exists() else ""
 
 
 def forget_damage(directory: Path) -> None:
-    """Forget what `read_damage` returns, because the log can be written again."""
+    """Delete the error that `read_damage` returns, because the log is writable again."""
     path = directory / "log" / _DAMAGE
     with storage_errors(path, "remove it"):
         path.unlink(missing_ok=True)
@@ -99,14 +100,14 @@ def forget_damage(directory: Path) -> None:
 
 @final
 class Log:
-    """The durable log. It implements `resplock.raft.storage.LogReader`, and `Log.open` returns it."""
+    """The durable log. Implements `resplock.raft.storage.LogReader`. Create it with `Log.open`."""
 
     def __init__(
         self, directory: Path, rocks: Rocks, mark: MarkFile, vote: VoteFile, found: Recovered
     ) -> None:
         self._directory = directory
         self._elsewhere: Path | None = None
-        """The place of snapshots that are taken after the directory was deleted."""
+        """The temporary directory for snapshots that are taken after the data directory was deleted."""
         self.rocks = rocks
         self.mark = mark
         self._vote = vote
@@ -121,8 +122,9 @@ class Log:
         self.is_synced = True
         """Whether all saved data is written and synced."""
         self.missing: Path | None = None
-        """A file that somebody has deleted or moved, alone or with the directory. From then on nothing is
-        durable, so nothing may be acknowledged. But the process lives, as its memory may be the last copy."""
+        """A log file that was deleted or moved, or None. Once it is set, nothing is durable, so nothing may
+        be acknowledged. The process keeps running, because its memory may be the last copy of the data.
+        """
         self._failure: StorageError | None = None
         self._closed = False
         self._stop = threading.Event()
@@ -136,12 +138,13 @@ class Log:
         accept_loss: bool = False,
         fatal: Callable[[StorageError], None] = end_process,
     ) -> Log:
-        """Open the log in a data directory that `DataDirectory.open` has created, and check all of it.
+        """Open and fully verify the log in a data directory that `DataDirectory.open` has created.
 
-        accept_loss: open the log even if it ends before its mark, so without some
-        acknowledged entries. This is only for reading what is left, not for continuing the
-        log. fatal: called in a background thread if the mark cannot be synced. Raises
-        DamagedLog, DamagedSnapshot, LostEntries, NewerFormat, StorageError.
+        accept_loss: open the log even if it ends before its mark, and so lacks acknowledged entries. Use this
+        only to read the remaining data, not to continue the log.
+        fatal: called from the background thread if the mark cannot be synced.
+
+        Raises DamagedLog, DamagedSnapshot, LostEntries, NewerFormat or StorageError.
         """
         path = directory / "log"
         parts = [path / "rocksdb" / "CURRENT", path / "mark", path / "vote"]
@@ -168,19 +171,19 @@ class Log:
 
     @property
     def snapshot_directory(self) -> Path:
-        """The directory that `resplock.server.disk.snapshot_files` uses."""
+        """The directory to pass to `resplock.server.disk.snapshot_files`."""
         return self._elsewhere or snapshots_directory(self._directory)
 
-    # --- reading, for the consensus core ---------------------------------------------------------
+    # --- reading, for the Raft core --------------------------------------------------------------
 
     @property
     def hard_state(self) -> HardState:
-        """The last hard state that was made durable."""
+        """The latest durable hard state."""
         return self._hard_state
 
     @property
     def snapshot(self) -> SnapshotMeta:
-        """The snapshot that this log continues, or SnapshotMeta() if there is none."""
+        """The current snapshot, or `SnapshotMeta()` if there is none."""
         return self._snapshot
 
     @property
@@ -216,8 +219,7 @@ class Log:
         return None if entry is None else Term(entry.term)
 
     def entries(self, first: Index, limit_bytes: int) -> list[Entry]:
-        """Return the entries from the one that begins at `first`, up to about `limit_bytes` but
-        at least one.
+        """Return the entries starting at index `first`, up to about `limit_bytes` but at least one.
 
         The list is empty if `first` is past the last index.
         """
@@ -240,13 +242,14 @@ class Log:
     def save(
         self, hard_state: HardState | None, entries: Sequence[Entry], *, sync: bool = True
     ) -> None:
-        """Write a hard state and entries in one batch with one sync. If there is nothing to
-        write, do nothing.
+        """Write a hard state and entries in one batch, with at most one sync.
 
-        The entries must be contiguous, and either continue the log or replace everything from
-        entries[0].first on. Without `sync`, entries become durable only with the next synced save or
-        `sync`; a hard state is always synced. Raises StorageError: it is then unknown whether the data is
-        durable, and the process must end without acknowledging anything.
+        The entries must be contiguous, and either extend the log or replace its suffix from
+        `entries[0].first`. Without `sync`, appended entries are guaranteed to be durable only after the next
+        synced save or `sync`. A hard state is always synced.
+
+        Raises StorageError, after which it is unknown whether the data is durable. The process must then exit
+        without acknowledging anything.
         """
         self._assert_usable()
         if hard_state is not None and hard_state == self._hard_state:
@@ -297,7 +300,7 @@ class Log:
         self.mark.write(self._last_term, self._last_index)
 
     def _write(self) -> None:
-        """Write and sync all collected data as one batch."""
+        """Write and sync all pending data as one batch."""
         batch, self._unwritten = self._unwritten, new_batch()
         try:
             self.rocks.write(batch)
@@ -307,11 +310,12 @@ class Log:
         self.is_synced = True
 
     def compact(self, meta: SnapshotMeta, *, through: Index | None = None) -> None:
-        """Start using the durable snapshot `meta`, and drop the entries that end at or before `through`.
+        """Make the durable snapshot `meta` current, and drop the entries that end at or before `through`.
 
-        through: the snapshot's index by default. With the index of the previous snapshot, the node can
-        recover if the newest one is damaged, and followers that are slightly behind do not need a
-        snapshot. The entries are deleted with the next save, so after a crash they can still be there.
+        through: defaults to the snapshot's index. Passing the previous snapshot's index lets the node recover
+        if the newest snapshot is corrupt, and lets slightly lagging followers catch up from the log.
+
+        The entries are deleted with the next synced write, so they can survive a crash.
         """
         self._assert_usable()
         through = Index(meta.index if through is None else min(through, meta.index))
@@ -327,7 +331,7 @@ class Log:
         self._tail.forget_through(through)
 
     def install(self, meta: SnapshotMeta) -> None:
-        """Replace the whole log by the durable snapshot `meta`, which the leader has sent."""
+        """Replace the whole log with `meta`, a durable snapshot received from the leader."""
         self._assert_usable()
         assert meta.index >= self._snapshot.index, "an older snapshot"
         try:
@@ -336,9 +340,7 @@ class Log:
             self._fail(error)
 
     def prepare_files(self) -> None:
-        """Prepare files so that the first commands are written as fast as later ones. It takes
-        about 50 ms.
-        """
+        """Preallocate RocksDB's WAL files, so that the first writes are as fast as later ones (~50 ms)."""
         self._assert_usable()
         try:
             self.rocks.make_files_to_overwrite()
@@ -346,7 +348,7 @@ class Log:
             self._fail(error)
 
     def abandon_lost_files(self) -> bool:
-        """Go on in memory alone if the log's files are gone. Return whether that is so."""
+        """Switch to memory-only operation if the log's files are missing. Return whether they are."""
         self.missing = self.missing or self._find_missing()
         if self.missing is None:
             return False
@@ -356,11 +358,11 @@ class Log:
         return True
 
     def sync_mark(self) -> None:
-        """Make the mark durable. The background thread calls this, and is blocked for one sync."""
+        """Make the mark durable. Called by the background thread, which blocks for one sync."""
         self.mark.sync()
 
     def close(self) -> None:
-        """Stop the background thread, sync the mark and close the files. It can be called twice."""
+        """Stop the background thread, sync pending data and the mark, and close the files. Idempotent."""
         if self._closed:
             return
         self._closed = True
@@ -380,12 +382,12 @@ class Log:
                     self._sync()
                 self.mark.sync()
 
-    # --- inside ----------------------------------------------------------------------------------
+    # --- internals -------------------------------------------------------------------------------
 
     def _fail(self, error: StorageError) -> NoReturn:
-        """Raise the error of a failed write, after which nothing may be written.
+        """Raise the error of a failed write, and reject all further writes.
 
-        If it is damage, note it for the next start.
+        If the error indicates corruption, record it for the next start.
         """
         path = self.rocks.path.parent
         try:
@@ -399,7 +401,7 @@ class Log:
             raise
 
     def _find_missing(self) -> Path | None:
-        """Return a file of the log that was deleted or moved, or None. The next start would not find it."""
+        """Return a log file that was deleted or moved, and so would be missing at the next start, or None."""
         if self.mark.is_gone():
             return self.mark.path
         others = (self._vote.path, self.rocks.path / "CURRENT")
@@ -433,7 +435,7 @@ class Log:
     def _put_entries(self, entries: Sequence[Entry]) -> None:
         first = entries[0].first
         if first <= self._last_index:
-            self.sync()  # the mark must not name an entry that is not durable
+            self.sync()  # the mark must not point to an unsynced entry
             self._cut(Index(first - 1))
             self._unwritten.delete_range(entry_key(first), ENTRIES_END)
         previous_index, previous_term = self._last_index, self._last_term
@@ -449,9 +451,9 @@ class Log:
         return records.encode_entry(entry, previous_term, self._veil)
 
     def _cut(self, index: Index) -> None:
-        """Move the end of the log back to `index`, in memory and durably in the mark.
+        """Truncate the log after `index`, in memory and durably in the mark.
 
-        The batch that follows replaces the entries after it.
+        The next batch replaces the truncated entries in RocksDB.
         """
         assert index >= self._snapshot.index, "entries that the snapshot covers would be replaced"
         kept = self.entry_at(index)
@@ -473,7 +475,7 @@ class Log:
         self._tail = _Tail()
 
     def _settle(self, found: Recovered) -> None:
-        """Complete an operation that a crash interrupted, and restore data that must exist twice."""
+        """Complete any operation that a crash interrupted, and repair the two copies of the hard state."""
         if not found.hard_state_everywhere:
             _log.warning("term and vote repaired", path=str(self._vote.path))
             self._put_hard_state(found.hard_state)
@@ -511,7 +513,7 @@ class Log:
 
 
 def _make_place_elsewhere() -> Path | None:
-    """Return a new directory for snapshots outside of the data directory, or None if none can be made."""
+    """Create a temporary snapshot directory outside the data directory. Return None if that fails."""
     for parent in (None, "/dev/shm"):
         with contextlib.suppress(OSError):
             return Path(tempfile.mkdtemp(prefix="resplock-", dir=parent))
@@ -520,7 +522,7 @@ def _make_place_elsewhere() -> Path | None:
 
 @final
 class _Tail:
-    """The newest entries, in memory: contiguous, up to the log's last index, and limited in size."""
+    """A size-limited cache of the newest entries. They are contiguous and end at the log's last index."""
 
     def __init__(self) -> None:
         self._entries: list[Entry] = []
@@ -528,7 +530,7 @@ class _Tail:
         self._bytes = 0
 
     def has(self, index: int) -> bool:
-        """Return whether the tail covers `index`, if the log does."""
+        """Return whether the tail covers `index`, assuming that the log does."""
         return bool(self._entries) and self._entries[0].first <= index
 
     def covering(self, index: int) -> Entry | None:
@@ -539,12 +541,12 @@ class _Tail:
         return self._entries[position] if position < len(self._entries) else None
 
     def beginning_at(self, first: int) -> Iterator[Entry]:
-        """Yield the entries from the one that covers `first` on."""
+        """Yield the entry that covers `first` and all later entries."""
         for position in range(bisect.bisect_left(self._lasts, first), len(self._entries)):
             yield self._entries[position]
 
     def append(self, entries: Sequence[Entry]) -> None:
-        """Add the next entries. Above TAIL_BYTES_MAX, drop the older half."""
+        """Append entries. If the tail exceeds `TAIL_BYTES_MAX`, drop its older half."""
         for entry in entries:
             self._entries.append(entry)
             self._lasts.append(entry.last)

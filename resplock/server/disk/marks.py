@@ -1,25 +1,25 @@
-"""The vote file and the mark: two small files beside the log that reveal lost data.
+"""The vote file and the mark file: two small files next to the log that reveal lost data.
 
-I/O. RocksDB recovers from a torn end of its write-ahead log by dropping that end, and a damaged last
-record can look like one. These files make sure that such a loss is noticed:
+I/O layer. RocksDB recovers from a torn write at the end of its write-ahead log by dropping the tail, and a
+corrupt last record can look like a torn write. These files ensure that such a loss is detected:
 
-- `vote` contains the term and the vote. It is written and synced before the batch with the same data, so
-  before any vote is sent. If the log has an older term or vote, the newer one counts.
-- `mark` names the log's last entry, {term, last index}, and is written after each synced batch. A thread
-  syncs it about once a second, so it survives a crash of the process, and a power failure loses at most
-  its last second. Invariant: the entry that it names is in the log or covered by the newest snapshot.
+- `vote` contains the term and vote. It is synced before the RocksDB batch with the same data, and therefore
+  before any vote is sent. If the two copies differ, the newer one wins.
+- `mark` contains the term and last index of the log's last entry, and is written after each synced batch. It
+  survives a process crash. A thread syncs it about once a second, so a power failure loses at most one second
+  of updates. Invariant: the marked entry is in the log or covered by the newest snapshot.
 
-Both are durable formats of two cells that are overwritten in turn, so a power failure during a write
-never damages the only copy. A cell lies within one sector (at 0 and at 4096), has a fixed size, and ends
-with a CRC32 of all bytes before it. Numbers are big endian.
+Both are durable formats. Each file has two cells that are overwritten alternately, so a power failure during
+a write never corrupts the only copy. A cell lies within one sector (at offset 0 or 4096), has a fixed size,
+and ends with a CRC32 of all preceding bytes. Numbers are big endian.
 
     mark, 40 bytes   b"RLMK" | format, 1 byte | 3 zeros | serial, 8 bytes | term, 8 bytes | last index, 8
-                     bytes | 4 zeros | CRC32. The higher serial is the newer
+                     bytes | 4 zeros | CRC32. The cell with the higher serial is newer.
     vote, 512 bytes  b"RLVT" | format, 1 byte | 1 zero | length, 2 bytes | msgpack HardState | zeros |
-                     CRC32. The later hard state is the newer
+                     CRC32. The cell with the later hard state is newer.
 
-The mark is written through a memory mapping. A write() would mark the file's inode as changed each time,
-which the log's sync would then have to journal too (measured: 15 us of 130).
+The mark is written through a memory mapping. A write() would dirty the file's inode each time, and the log's
+sync would then have to journal the inode too (measured: 15 of 130 us).
 """
 
 from __future__ import annotations
@@ -42,7 +42,7 @@ FORMAT: Final = 1
 
 _MARK_MAGIC = b"RLMK"
 _MARK = struct.Struct(">4sB3xQQQ4xI")
-"""For reading. `encode_mark` joins the same parts itself, which is faster."""
+"""Used only for decoding. `encode_mark` concatenates the fields itself, which is faster."""
 _MARK_HEAD: Final = _MARK_MAGIC + bytes([FORMAT, 0, 0, 0])
 _MARK_REST: Final = bytes(4)
 _MARK_BYTES: Final = 40
@@ -54,23 +54,23 @@ _FILE_BYTES = 8192
 _CRC_BYTES: Final = 4
 
 VOTE_BYTES_MAX = _VOTE_CELL_BYTES - _VOTE_HEADER.size - _CRC_BYTES
-"""The longest encoded hard state."""
+"""The maximum size of an encoded hard state."""
 
 
 @dataclass(frozen=True)
 class Mark:
-    """The term and the last index of an entry that was durable. Both are 0 before the first entry."""
+    """The term and last index of a durable entry. Both are 0 before the first entry."""
 
     term: int = 0
     index: int = 0
 
 
 class DamagedCell(DamagedLog):
-    """A cell does not have the bytes that were written. This error never leaves the package."""
+    """A cell of the vote or mark file is corrupt. This error never leaves the package."""
 
 
 def encode_mark(serial: int, term: int, index: int) -> bytes:
-    """Encode the cell of a mark. The cell with the higher serial is the newer one."""
+    """Encode a cell of the mark file. The cell with the higher serial is newer."""
     numbers = serial.to_bytes(8, "big") + term.to_bytes(8, "big") + index.to_bytes(8, "big")
     body = _MARK_HEAD + numbers + _MARK_REST
     return body + crc32(body).to_bytes(_CRC_BYTES, "big")
@@ -84,7 +84,7 @@ def decode_mark(cell: bytes) -> tuple[int, Mark]:
 
 
 def encode_vote(hard_state: HardState) -> bytes:
-    """Encode the cell of a vote. Raises StorageError if the node's id is too long for it."""
+    """Encode a cell of the vote file. Raises StorageError if the node ID does not fit."""
     body = msgspec.msgpack.encode(hard_state)
     if len(body) > VOTE_BYTES_MAX:
         raise StorageError(f"the node id {hard_state.vote[:64]!r}... is too long for the vote file")
@@ -117,7 +117,7 @@ def _check_cell(cell: bytes, size: int, magic: bytes) -> None:
 
 
 def newer(one: HardState, other: HardState) -> HardState:
-    """Return the later of two hard states. Terms only rise, and there is at most one vote in a term."""
+    """Return the later of two hard states. Raises DamagedLog if they have different votes in one term."""
     if one.term == other.term and one.vote and other.vote and one.vote != other.vote:
         raise DamagedLog(
             f"there are two different votes in term {one.term}: for {one.vote!r} and for {other.vote!r}"
@@ -133,8 +133,9 @@ def _two_cells(one: bytes, other: bytes) -> bytes:
 
 
 def _newest(data: bytes) -> tuple[int, Mark]:
-    """Return the newest intact mark in a file, and its serial. Raises DamagedCell if there is none, or
-    NewerFormat.
+    """Return the serial and mark of the newest intact cell in a mark file's contents.
+
+    Raises DamagedCell if no cell is intact, or NewerFormat.
     """
     marks = []
     for offset in _OFFSETS:
@@ -149,7 +150,7 @@ def _newest(data: bytes) -> tuple[int, Mark]:
 
 @final
 class MarkFile:
-    """The open file of the mark. `write` is for the hot path, and `sync` can run in another thread."""
+    """The open mark file. `write` is on the hot path, and `sync` can run in another thread."""
 
     def __init__(self, path: Path) -> None:
         self.path = path
@@ -164,7 +165,7 @@ class MarkFile:
                 raise
         self._serial = 0
         self._synced_serial = 0
-        """A serial that the file has had since the last sync."""
+        """The latest serial that is known to be synced."""
         self._unsynced = False
 
     @staticmethod
@@ -176,7 +177,8 @@ class MarkFile:
     def read(self) -> Mark:
         """Return the newest intact mark. Raises DamagedCell if there is none, or NewerFormat.
 
-        If the disk cannot read the file, it raises DamagedLog, where the mapping would end the process.
+        This bypasses the memory mapping, so that a disk error raises DamagedLog instead of crashing the
+        process.
         """
         with reading_errors(self.path, "read the log's mark"):
             data = os.pread(self._fd, _FILE_BYTES, 0)
@@ -184,9 +186,7 @@ class MarkFile:
         return mark
 
     def write(self, term: int, index: int) -> None:
-        """Write the mark to the kernel's cache: it survives a crash of this process, but not a
-        power failure.
-        """
+        """Write the mark to the page cache, so it survives a process crash but not a power failure."""
         serial = self._serial + 1
         offset = _OFFSETS[serial & 1]
         self._bytes[offset : offset + _MARK_BYTES] = encode_mark(serial, term, index)
@@ -194,16 +194,16 @@ class MarkFile:
         self._unsynced = True
 
     def write_durably(self, term: int, index: int) -> None:
-        """Write the mark to both cells and sync them, even if another thread syncs at the same time."""
+        """Write the mark to both cells and sync them, even if another thread is syncing concurrently."""
         self.write(term, index)
         self.write(term, index)
         self._sync()
 
     def is_gone(self) -> bool:
-        """Return whether the file was deleted or moved. Then another one may be at its place.
+        """Return whether the file was deleted, moved, or replaced by another file.
 
-        Some file systems change the numbers of their files. So one with another number is the same file,
-        unless it has an older mark than was synced.
+        Inode numbers are unstable on some file systems. A file with a different inode number therefore counts
+        as the same file, unless its mark is corrupt or older than the last synced mark.
         """
         if is_gone(self.path):
             return True
@@ -225,9 +225,7 @@ class MarkFile:
 
     def _sync(self) -> None:
         serial = self._serial
-        self._unsynced = (
-            False  # set before the sync, because a mark written during it needs another one
-        )
+        self._unsynced = False  # cleared first: a concurrent write needs another sync
         with storage_errors(self.path, "sync the log's mark"):
             os.fdatasync(self._fd)
         self._synced_serial = serial
@@ -239,7 +237,7 @@ class MarkFile:
 
 
 class VoteFile:
-    """The open file of the vote."""
+    """The open vote file."""
 
     def __init__(self, path: Path) -> None:
         self.path = path
@@ -247,7 +245,7 @@ class VoteFile:
             self._fd = os.open(path, os.O_RDWR | os.O_CLOEXEC)
         self._next_cell = 0
         self.damaged_cells = 0
-        """The number of cells that `read` found damaged: at most 1 after a power failure during a write."""
+        """The number of corrupt cells that `read` found: at most one after a power failure."""
 
     @staticmethod
     def create(path: Path) -> None:
@@ -257,9 +255,9 @@ class VoteFile:
             create_file(path, _two_cells(cell, cell))
 
     def read(self) -> HardState:
-        """Return the newest hard state. `write` will then use the other cell.
+        """Return the newest hard state. The next `write` uses the other cell.
 
-        Raises DamagedCell if no cell is intact, DamagedLog if they contradict each other, and
+        Raises DamagedCell if no cell is intact, DamagedLog if the cells contradict each other, or
         NewerFormat.
         """
         states: dict[int, HardState] = {}
@@ -281,7 +279,7 @@ class VoteFile:
         return newest
 
     def write(self, hard_state: HardState) -> None:
-        """Make a hard state durable with a single sync, because the file's size never changes."""
+        """Persist a hard state. One sync is enough, because the file's size never changes."""
         cell = encode_vote(hard_state)
         with storage_errors(self.path, "write and sync the vote file"):
             written = os.pwrite(self._fd, cell, _OFFSETS[self._next_cell])
@@ -291,5 +289,4 @@ class VoteFile:
         self._next_cell = 1 - self._next_cell
 
     def close(self) -> None:
-        """Close the file."""
         os.close(self._fd)

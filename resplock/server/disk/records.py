@@ -1,25 +1,25 @@
 """The format of the log's keys and values in RocksDB.
 
-Pure. This is a durable format. Its number is in every value: a later release that changes the body must
-use a new number, and still read the old formats.
+Pure. This is a durable format, and every value contains its format version. A release that changes the body
+must use a new version, and must still read the old ones.
 
     key of an entry        b"e" + its LAST index, 8 bytes, big endian
     key of the hard state  b"h"
-    value                  format, 1 byte | CRC32, 4 bytes, big endian | body the CRC covers the key, the
-                           format byte and the body
-    body of an entry       format 2: salt, 8 bytes | msgpack [term of the previous entry, Entry], veiled
-                           format 1: the same without salt and veil
+    value                  format, 1 byte | CRC32, 4 bytes, big endian | body
+                           The CRC covers the key, the format byte and the body.
+    body of an entry       format 2: salt, 8 bytes | msgpack [term of the previous entry, Entry], scrambled
+                           format 1: the same, without salt and scrambling
     body of the hard state format 1: msgpack HardState
 
-The key of an entry is its last index, so a single seek finds the entry that covers an index: it is the
-first key at or after that index. The term of the previous entry links the records. By Raft's log matching
-property, (index, term) identifies an entry, so a record with the right previous index and term follows
-the right entry, and a batch missing from the middle is always noticed.
+An entry is keyed by its last index, so one seek finds the entry that covers an index: it has the first key at
+or after that index. The previous entry's term chains the records. By Raft's Log Matching Property, (index,
+term) identifies an entry, so a record with the right previous index and term follows the right entry, and a
+batch missing from the middle is always detected.
 
-Clients choose most of an entry's contents, and RocksDB's write-ahead log must never contain those bytes
-as they were sent. After the end of that log there can be bytes of older ones (see `rocks`), and a value
-that looks like one of its records would be taken for one after a crash. So every byte is replaced by
-another one, according to a secret random salt.
+Clients control most of an entry's bytes, which must never appear verbatim in RocksDB's write-ahead log (WAL).
+WAL files are recycled (see `rocks`), so old bytes can follow the end of the WAL, and after a crash a value
+that looks like a WAL record would be replayed as one. Entries are therefore scrambled with a byte
+substitution that is derived from a secret random salt (`Veil`).
 """
 
 from __future__ import annotations
@@ -41,7 +41,7 @@ SALT_BYTES = 8
 HARD_STATE_KEY = b"h"
 ENTRIES_BEGIN = b"e"
 ENTRIES_END = b"f"
-"""The end of a half-open range: the key k of every entry has ENTRIES_BEGIN <= k < ENTRIES_END."""
+"""The exclusive upper bound of entry keys: ENTRIES_BEGIN <= key < ENTRIES_END."""
 
 _HEADER_BYTES = 5
 _CRC_BYTES: Final = 4
@@ -49,7 +49,7 @@ _FORMAT_1: Final = b"\1"
 _FORMAT_2: Final = b"\2"
 _EVERY_BYTE = bytes(range(256))
 _SALTS_KNOWN_MAX = 64
-"""The number of cached salts. A log has one for each process that has written to it."""
+"""The number of cached salts. A log has one salt per process that has written to it."""
 
 
 class Record(NamedTuple):
@@ -70,7 +70,7 @@ def entry_key(last: int) -> bytes:
 
 
 class Veil:
-    """The substitution of bytes in the entries that one process writes."""
+    """The byte substitution that scrambles the entries written by one process."""
 
     __slots__ = ("head", "salt", "table")
 
@@ -79,7 +79,7 @@ class Veil:
         assert len(salt) == SALT_BYTES
         self.salt = salt
         self.head = _FORMAT_2 + salt
-        """What stands before a veiled body, without the checksum."""
+        """The format byte and salt, which the checksum covers along with the key and the scrambled body."""
         self.table = _order(salt)
 
 

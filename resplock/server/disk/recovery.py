@@ -1,14 +1,14 @@
-"""Recovery: reads and checks everything that a node's log contains at startup, without changing it.
+"""Read and verify a node's whole log at startup.
 
-I/O, reading only. `recover` either returns the state from which the node can continue, or raises an error
+I/O layer, read-only. `recover` either returns the state from which the node can continue, or raises an error
 for the operator. It applies these rules in order:
 
-1. Every record has the bytes that were written, follows the previous one and names its term.
-2. Term and vote are the newer ones of those in the log and in the vote file.
-3. The log continues the newest intact snapshot, or is superseded by it: the leader has sent that
-   snapshot, and the process ended before it had replaced the log. An older snapshot is used if the newer
-   one is damaged and the log contains everything after the older one.
-4. The entry that the mark names is in the log or covered by the snapshot.
+ 1. Every record matches its checksum, follows its predecessor, and records the predecessor's term.
+ 2. The hard state is the newer of the copies in the log and in the vote file.
+ 3. The log continues the newest intact snapshot, or is superseded by it. The latter happens if the process
+    exits after receiving a snapshot from the leader, but before replacing the log. If the newest snapshot is
+    corrupt, an older one is used, provided that the log contains all entries after it.
+ 4. The marked entry (see `marks`) is in the log or covered by the snapshot.
 """
 
 from __future__ import annotations
@@ -45,7 +45,7 @@ _START_NEWER = "Start the release that wrote it, or a later one."
 
 @contextlib.contextmanager
 def located(path: Path) -> Iterator[None]:
-    """Add the path and a remedy to errors that only describe a record."""
+    """Add the log's path and advice for the operator to DamagedLog and NewerFormat errors that lack them."""
     try:
         yield
     except DamagedLog as error:
@@ -53,45 +53,46 @@ def located(path: Path) -> Iterator[None]:
             raise
         raise DamagedLog(f"{path}: the log is damaged: {error}. {DAMAGED}") from error
     except NewerFormat as error:
-        if "Start " in str(error):  # it names a remedy
+        if "Start " in str(error):  # already includes advice
             raise
         raise NewerFormat(f"{path}: {error}. {_START_NEWER}") from error
 
 
 def read_records(rocks: Rocks, index: int) -> Iterator[Record]:
-    """Yield the stored records from the one that covers `index` on, checking each."""
+    """Yield the record that covers `index` and all later records, verifying each."""
     with located(rocks.path.parent):
         for key, value in rocks.items(entry_key(index), ENTRIES_END):
             yield records.decode_entry(key, value)
 
 
 class Recovered(msgspec.Struct, frozen=True):
-    """The state from which a node continues."""
+    """The state from which a node continues after a restart."""
 
     hard_state: HardState
     hard_state_everywhere: bool
-    """Whether both the log and the vote file contain the hard state. Otherwise it must be written again
-    before it is used, so that damage to one of them never loses a vote."""
+    """Whether the log and the vote file both contain the hard state. If not, it must be rewritten before use,
+    so that corruption of one copy never loses a vote.
+    """
     snapshot: SnapshotMeta
     superseded: bool
-    """Whether the snapshot replaces the log, which is still there."""
+    """Whether the snapshot supersedes the log, whose entries have not been deleted yet."""
     first_index: int
     last_index: int
     last_term: int
     damaged_snapshots: list[Path]
-    """Newer snapshots that are damaged, and must be set aside."""
+    """Corrupt snapshots that are newer than `snapshot`, and must be moved aside."""
 
 
 class _Entries(msgspec.Struct):
-    """A summary of the log's records, all checked. There are none if first_index > last_index."""
+    """A summary of the log's verified records. The log is empty if first_index > last_index."""
 
     first_index: int = 1
     last_index: int = 0
     last_term: int = 0
     previous_term: int = 0
-    """The term before the first entry, according to its record."""
+    """The term of the first entry's predecessor, as stored in the first record."""
     levels: dict[int, int] = {}
-    """The feature level of each configuration, by its index."""
+    """The feature level of each configuration entry, by log index."""
 
 
 class _Fit(enum.Enum):
@@ -106,7 +107,7 @@ class _Fit(enum.Enum):
 
 
 class _Snapshots(msgspec.Struct):
-    """The newest intact snapshot, and the damaged ones that are newer."""
+    """The newest intact snapshot, and any newer snapshots that are corrupt."""
 
     meta: SnapshotMeta
     damage: list[DamagedSnapshot]
@@ -116,9 +117,9 @@ class _Snapshots(msgspec.Struct):
 def recover(
     rocks: Rocks, mark_file: MarkFile, vote_file: VoteFile, directory: Path, accept_loss: bool
 ) -> Recovered:
-    """Read the log and the snapshots in `directory`. accept_loss: see `Log.open`.
+    """Verify the log and the snapshots in `directory`. accept_loss: see `Log.open`.
 
-    Raises DamagedLog, DamagedSnapshot, LostEntries, NewerFormat.
+    Raises DamagedLog, DamagedSnapshot, LostEntries or NewerFormat.
     """
     log_path = rocks.path.parent
     with located(log_path):
@@ -158,7 +159,7 @@ def recover(
 
 
 def _check_entries(rocks: Rocks) -> _Entries:
-    """Read and check every record once."""
+    """Verify every record in one pass, and return a summary."""
     found = _Entries()
     previous: Entry | None = None
     for record in read_records(rocks, 0):
@@ -186,7 +187,7 @@ def _check_entries(rocks: Rocks) -> _Entries:
 
 
 def _read_hard_states(rocks: Rocks, vote_file: VoteFile) -> tuple[HardState, HardState]:
-    """Return the term and vote in the log, and those in the vote file."""
+    """Return the hard state in the log and the hard state in the vote file."""
     value = rocks.get(HARD_STATE_KEY)
     if value is None:
         raise DamagedLog("it has no record of term and vote, which even a new log has")

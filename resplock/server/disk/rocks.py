@@ -1,23 +1,21 @@
-"""RocksDB for the log: its options, one synced batch at a time, and reads that detect damage.
+"""The log's RocksDB wrapper: options, one synced batch at a time, and reads that detect corruption.
 
-I/O. No other module imports rocksdict, whose values are untyped and whose errors are plain `Exception`s.
-Neither leaves this module.
+I/O layer. No other module imports rocksdict. Its untyped values and plain `Exception`s never leave this
+module.
 
-These measurements determine the design (rocksdict 0.3.29, RocksDB 9.8, ext4):
+The design follows from these measurements (rocksdict 0.3.29, RocksDB 9.8, ext4):
 
-- `WriteOptions.sync = True` holds the interpreter lock during the sync. An unsynced write
-  followed by `flush_wal(sync=True)` takes the same time but releases the lock, so that the
-  watchdog and the snapshot writer can run.
-- The options in the directory's own OPTIONS file override ours unless column families are named.
-- `items()` ends early without an error at a damaged block, which only the `status()` of an
-  iterator reveals.
-- One column family is as fast as two, and does not need a second file to keep the log's files
-  from ageing.
-- Write buffer size, WAL preallocation and pipelined writes make no measurable difference.
-- Syncing a write-ahead log file that is overwritten takes two thirds of the time of one that grows (103
-  against 161 us for 2,000 bytes), because its inode does not change. The server's throughput is 6 %
-  higher with one connection and 10 to 19 % with many. RocksDB then cannot tell a damaged record from an
-  old one, and has no recovery mode that rejects damage, so `wal` does that here.
+- `WriteOptions.sync = True` holds the GIL during the sync. An unsynced write followed by
+  `flush_wal(sync=True)` takes the same time but releases the GIL, so the watchdog and the snapshot writer can
+  run.
+- The directory's own OPTIONS file overrides our options unless column families are specified.
+- `items()` silently stops at a corrupt block. Only an iterator's `status()` reports the error.
+- One column family is as fast as two, and needs no second file to keep the log's files from aging.
+- Write buffer size, write-ahead log (WAL) preallocation and pipelined writes make no measurable difference.
+- Syncing a recycled WAL file is faster than syncing a growing one (103 vs. 161 us for 2,000 bytes), because
+  its inode does not change. Throughput rises by 6% with one connection, and by 10% to 19% with many. But
+  RocksDB then cannot distinguish a corrupt record from an old one, and has no recovery mode that rejects
+  corruption, so the `wal` module checks for it.
 """
 
 from __future__ import annotations
@@ -47,29 +45,33 @@ from resplock.server.disk.files import FULL, UNREADABLE, advice
 __all__ = ["AbandonedRocks", "Rocks", "WriteBatch", "log_options", "new_batch"]
 
 WRITE_BUFFER_BYTES = 8 << 20
-"""The data that RocksDB keeps in memory and in its write-ahead log before it writes a table file. It limits
-how much is replayed at startup."""
+"""The memtable size: how much data RocksDB keeps in memory and in its WAL before it writes an SST file. This
+limits the amount that is replayed at startup.
+"""
 WRITE_BUFFERS_MAX = 4
-"""The number of buffers that can wait for the disk before a write blocks."""
+"""The number of memtables that can wait to be flushed before a write blocks."""
 RECYCLED_FILES_MAX = WRITE_BUFFERS_MAX
-"""The number of write-ahead log files that are kept to be overwritten."""
+"""The number of WAL files that are kept for recycling."""
 BLOCK_CACHE_BYTES = 2 << 20
 INFO_LOG_BYTES_MAX = 1 << 20
 TABLE_FORMAT = 6
-"""The format_version of RocksDB's table files. It is fixed, because the default rises with RocksDB's
-releases, and the previous release of resplock could then not read the files after an update is undone."""
+"""The format_version of RocksDB's SST files. It is pinned because the default rises with RocksDB releases,
+and the previous resplock release could not read the newer files after a rollback.
+"""
 _OF_A_NEWER_ROCKSDB = (
     "unsupported format_version",
     "unsupported checksum type",
     "Unknown tag",
     "Forward incompatible",
 )
-"""Errors of RocksDB for files that a later version has written, which it also reports as corruption. If they
-really are corrupt, it is still better to refuse them than to give up intact data."""
+"""RocksDB's errors for files written by a later version, which it reports as corruption. Even if the files
+really are corrupt, refusing to open them is safer than discarding intact data.
+"""
 _OPEN, _READ = "open the log", "read from the log"
 _READING = (_OPEN, _READ)
-"""The operations after which an error of the disk means that it cannot be read. After a failed write or sync,
-the next start finds out what the disk has."""
+"""The operations in which a disk error means that data is unreadable. After a failed write or sync, the next
+start determines what is on disk.
+"""
 _FILLING_KEY = b"~"
 _FILLING_BYTES = 1 << 20
 
@@ -82,7 +84,7 @@ def log_options(*, create: bool) -> Options:
     options = Options(raw_mode=True)
     options.create_if_missing(create)
     options.set_error_if_exists(create)
-    # A crash can leave a torn end. `Rocks` detects any other damage before it opens the database.
+    # A crash can leave a torn tail. `Rocks` detects any other corruption before it opens the database.
     options.set_wal_recovery_mode(DBRecoveryMode.point_in_time())
     options.set_recycle_log_file_num(RECYCLED_FILES_MAX)
     options.set_paranoid_checks(True)
@@ -110,11 +112,9 @@ def _rocks_errors(path: Path, doing: str) -> Iterator[None]:
 
 
 def _translate(path: Path, doing: str, text: str) -> StorageError:
-    """Convert an error of RocksDB to a typed one. For errors of the system, only the text is known."""
+    """Convert a RocksDB error to a typed error. OS errors can be recognized only by their text."""
     if any(words in text for words in _OF_A_NEWER_ROCKSDB):
-        text = text.partition("  The file")[
-            0
-        ]  # cut off the sentence that the manifest "may be corrupted"
+        text = text.partition("  The file")[0]  # drop the "may be corrupted" sentence
         return NewerFormat(
             f"it was written by a newer version with another RocksDB. The error is: {text}"
         )
@@ -135,10 +135,10 @@ class Rocks:
     """A RocksDB database with bytes as keys and values."""
 
     def __init__(self, path: Path, *, options: Options, accept_loss: bool = False) -> None:
-        """Open the database.
+        """Open the database. Raises DamagedLog or StorageError.
 
-        accept_loss: open it even if the write-ahead log is damaged in the middle, without the data after
-        the damage. Raises DamagedLog, StorageError.
+        accept_loss: if the WAL is corrupt in the middle, drop the data after the corruption instead of
+        failing.
         """
         self.path = path
         with _rocks_errors(path, _OPEN):
@@ -149,7 +149,7 @@ class Rocks:
             self.database = Rdict(str(path), options, column_families={})
 
     def _check_write_ahead_log(self, options: Options) -> None:
-        """Check that RocksDB would recover the whole write-ahead log, before anything is changed."""
+        """Raise DamagedLog unless RocksDB would recover the whole WAL. The check modifies nothing."""
         written = wal.newest_sequence(self.path)
         reader = Rdict(
             str(self.path), options, column_families={}, access_type=AccessType.read_only()
@@ -163,7 +163,7 @@ class Rocks:
             )
 
     def _drop_write_ahead_log(self, options: Options) -> None:
-        """Save the readable part of the write-ahead log in a table file, and delete the rest."""
+        """Flush the readable part of the WAL to an SST file, and delete the WAL."""
         database = Rdict(str(self.path), options, column_families={})
         database.flush(True)
         database.close()
@@ -171,14 +171,14 @@ class Rocks:
             file.unlink()
 
     def make_files_to_overwrite(self) -> None:
-        """Fill two files of the write-ahead log, so that later ones overwrite them instead of growing.
+        """Fill two WAL files, so that RocksDB can recycle them instead of growing new files.
 
-        Otherwise only commands after the first 16 MiB or so are synced that fast. It takes about 50 ms
-        and leaves no data in the database.
+        Otherwise, syncs are slower for about the first 16 MiB. This takes about 50 ms and leaves no data in
+        the database.
 
-        Each file gets a single batch, because it is not synced: of two batches, a power
-        failure could leave only the second, which would look like damage. `flush` makes the
-        effect of the batch durable.
+        Each file gets a single batch, because the write is not synced: with two batches, a power failure
+        could keep only the second, which would look like corruption. `flush` makes the batch's effect
+        durable.
         """
         filling = bytes(_FILLING_BYTES)
         with _rocks_errors(self.path, "write to the log"):
@@ -191,7 +191,7 @@ class Rocks:
                 self.database.flush(True)
 
     def put(self, key: bytes, value: bytes) -> None:
-        """Write one pair. It takes 5 us less than `write`."""
+        """Write and sync one key-value pair. This takes 5 us less than `write`."""
         try:
             self.database.put(key, value)
             self.database.flush_wal(True)
@@ -199,7 +199,7 @@ class Rocks:
             raise _translate(self.path, "write to the log", str(error)) from error
 
     def write(self, batch: WriteBatch) -> None:
-        """Write a batch atomically and sync it. The interpreter lock is released during the sync."""
+        """Write a batch atomically and sync it. The GIL is released during the sync."""
         try:
             self.database.write(batch)
             self.database.flush_wal(True)
@@ -214,7 +214,7 @@ class Rocks:
         return value
 
     def items(self, begin: bytes, end: bytes) -> Iterator[tuple[bytes, bytes]]:
-        """Yield the pairs with begin <= key < end, in order. Raises DamagedLog at a damaged block."""
+        """Yield the pairs with begin <= key < end, in order. Raises DamagedLog at a corrupt block."""
         cursor: RdictIter
         with _rocks_errors(self.path, _READ):
             cursor = self.database.iter()
@@ -230,16 +230,16 @@ class Rocks:
                     cursor.next()
                 cursor.status()
             finally:
-                del cursor  # else the traceback of an error would keep the database open
+                del cursor  # otherwise a traceback would keep the database open
 
     def close(self) -> None:
-        """Write the data in memory to a table file, and close the database."""
+        """Flush the memtable to an SST file, and close the database."""
         with _rocks_errors(self.path, "close the log"):
             self.database.close()
 
 
 class AbandonedRocks(Rocks):
-    """A database whose files were deleted. What is left of it can be read, and writes to it do nothing."""
+    """A database whose files were deleted. The remaining data is readable, and writes are discarded."""
 
     def __init__(self, rocks: Rocks) -> None:
         self.path = rocks.path
@@ -260,5 +260,5 @@ class AbandonedRocks(Rocks):
 
 
 def new_batch() -> WriteBatch:
-    """Return an empty batch for bytes."""
+    """Return an empty batch for raw bytes."""
     return WriteBatch(raw_mode=True)

@@ -1,16 +1,16 @@
-"""Snapshot files, which a worker thread writes, and which are used only if they are intact.
+"""Write, verify, read and delete snapshot files.
 
-I/O. Snapshots never go through RocksDB. Invariants: a file with the name of a snapshot is
-complete and synced. `verify` checks all of its bytes before any is used, and `read` checks
-them again as it returns them.
+I/O layer. A worker thread writes the files; snapshots never go through RocksDB. Invariant: a file with a
+snapshot's name is complete and synced. `verify` checks the whole file before it is used, and `read` checks
+each chunk again as it returns it.
 
 The durable format (numbers are big endian):
 
     <index, 20 digits>-<term, 20 digits>.snapshot
-    header   b"RLSN" | format, 1 byte | length of the meta, 4 bytes | msgpack SnapshotMeta | CRC32
-    chunk    length, 4 bytes, not 0 | CRC32 of the length and the bytes | the bytes
-    trailer  4 zeros | chunks, 8 bytes | bytes in all chunks, 8 bytes | CRC32 of the chunks' CRCs, 4 bytes
-             each | CRC32 of the trailer
+    header   b"RLSN" | format, 1 byte | metadata length, 4 bytes | msgpack SnapshotMeta | CRC32
+    chunk    length, 4 bytes, not 0 | CRC32 of the length and the data | data
+    trailer  4 zeros | chunk count, 8 bytes | total data length, 8 bytes | CRC32 of the chunks' 4-byte CRCs
+             | CRC32 of the trailer
 """
 
 from __future__ import annotations
@@ -41,12 +41,13 @@ from resplock.server.disk.files import (
 
 FORMAT = 1
 KEPT = 2
-"""The number of snapshots that are kept: the newest, and one to fall back on."""
+"""The number of snapshots to keep: the newest, and one fallback."""
 CHUNK_BYTES_MAX = 64 << 20
-"""The longest chunk. It has room for the longest record, a lock with limits.HOLDERS_PER_LOCK holds of the
-longest owners and metadata, and limits what a damaged length can cost."""
+"""The maximum chunk size. It fits the largest record (a lock with `limits.HOLDERS_PER_LOCK` holders with
+maximum-length owners and metadata), and limits the memory that a corrupt length field can allocate.
+"""
 SYNC_EVERY_BYTES = 4 << 20
-"""The writer syncs after this many bytes, so that the last sync does not delay those of the log for long."""
+"""The writer syncs after this many bytes, so that a large final sync does not stall the log's syncs."""
 
 _SUFFIX = ".snapshot"
 _DAMAGED_SUFFIX = ".damaged"
@@ -72,12 +73,12 @@ class SnapshotFile:
 
 
 def snapshot_path(directory: Path, meta: SnapshotMeta) -> Path:
-    """Return the file of a snapshot. In this module, `directory` is always the one for snapshots."""
+    """Return a snapshot's path. In this module, `directory` is always the snapshot directory."""
     return directory / f"{meta.index:020d}-{meta.term:020d}{_SUFFIX}"
 
 
 def listing(directory: Path) -> list[SnapshotFile]:
-    """Return the complete snapshots, oldest first. Only the names of the files are read."""
+    """Return the complete snapshots, oldest first. Only the file names are read."""
     found = []
     with storage_errors(directory, "list the snapshots"):
         for path in directory.glob(f"*{_SUFFIX}"):
@@ -88,16 +89,15 @@ def listing(directory: Path) -> list[SnapshotFile]:
 
 
 def encode_header(meta: SnapshotMeta) -> bytes:
-    """Encode the beginning of a snapshot file."""
     body = msgspec.msgpack.encode(meta)
     header = _HEADER.pack(_MAGIC, FORMAT, len(body)) + body
     return header + _U32.pack(zlib.crc32(header))
 
 
 class SnapshotWriter:
-    """Writes one snapshot, in a worker thread, without keeping data in memory between calls.
+    """Writes one snapshot from a worker thread, without buffering data between calls.
 
-    The snapshot exists only when `commit` has returned. A crash before that leaves a file that
+    The snapshot exists only after `commit` has returned. An earlier crash leaves a temporary file, which
     `remove_unfinished` deletes.
     """
 
@@ -123,9 +123,7 @@ class SnapshotWriter:
             raise
 
     def write(self, chunk: bytes) -> None:
-        """Append a chunk of 1 to CHUNK_BYTES_MAX bytes. Raises StorageError, after which `abort`
-        must be called.
-        """
+        """Append a chunk of 1 to `CHUNK_BYTES_MAX` bytes. After a StorageError, call `abort`."""
         assert 0 < len(chunk) <= CHUNK_BYTES_MAX, "an empty or oversized chunk"
         length = _U32.pack(len(chunk))
         crc = _U32.pack(zlib.crc32(chunk, zlib.crc32(length)))
@@ -136,9 +134,7 @@ class SnapshotWriter:
         self._crc_of_crcs = zlib.crc32(crc, self._crc_of_crcs)
 
     def commit(self) -> int:
-        """Make the snapshot durable under its name, delete those that it replaces, and return
-        its size in bytes.
-        """
+        """Make the snapshot durable under its final name, delete obsolete ones, and return its size."""
         trailer = _TRAILER.pack(0, self._chunks, self._chunk_bytes, self._crc_of_crcs)
         self._append(trailer + _U32.pack(zlib.crc32(trailer)))
         with self._errors():
@@ -152,7 +148,7 @@ class SnapshotWriter:
         return self._bytes
 
     def abort(self) -> None:
-        """Discard the snapshot and delete its file. It can be called at any time, and more than once."""
+        """Discard an uncommitted snapshot and delete its file. Idempotent, and safe to call at any time."""
         if self._fd >= 0:
             os.close(self._fd)
             self._fd = -1
@@ -181,12 +177,11 @@ def read(directory: Path, meta: SnapshotMeta) -> Iterator[bytes]:
 def read_file(
     path: Path, wanted: SnapshotMeta | None = None
 ) -> tuple[SnapshotMeta, Iterator[bytes]]:
-    """Return the meta of a snapshot file, whatever its name, and an iterator over its chunks,
-    which checks each.
+    """Return the metadata of a snapshot file with any name, and an iterator that verifies each chunk.
 
-    The file is opened immediately, so a later snapshot can replace it meanwhile. Raises DamagedSnapshot,
-    also if the meta is not the `wanted` one. Because the iterator can raise it too, the chunks must not
-    be used before it has ended.
+    The file is opened immediately, so it can be replaced or deleted while it is read. Raises DamagedSnapshot
+    if the file is corrupt or its metadata differs from `wanted`. The iterator can raise it too, so do not
+    rely on the chunks until the iterator is exhausted.
     """
     return read_stream(_open(path), path, wanted)
 
@@ -194,7 +189,7 @@ def read_file(
 def read_stream(
     file: BinaryIO, path: Path, wanted: SnapshotMeta | None = None
 ) -> tuple[SnapshotMeta, Iterator[bytes]]:
-    """Do what `read_file` does with an open file, which is closed at the end. path: names it in errors."""
+    """Read an open file like `read_file`, and close it at the end. `path` is used only in errors."""
     try:
         found = _read_header(file, path)
         if wanted not in (None, found):
@@ -206,7 +201,7 @@ def read_stream(
 
 
 def read_part(directory: Path, index: int, term: int, offset: int) -> bytes:
-    """Return some bytes of a snapshot's file, which are empty at its end. Raises FileNotFoundError."""
+    """Return up to `SNAPSHOT_PART_BYTES` of a snapshot file from `offset`. Raises FileNotFoundError."""
     path = snapshot_path(directory, SnapshotMeta(index=index, term=term))
     with path.open("rb") as file:
         file.seek(offset)
@@ -214,7 +209,7 @@ def read_part(directory: Path, index: int, term: int, offset: int) -> bytes:
 
 
 def verify(path: Path) -> SnapshotMeta:
-    """Read a whole snapshot file, one chunk at a time. Raises DamagedSnapshot or NewerFormat."""
+    """Verify a whole snapshot file and return its metadata. Raises DamagedSnapshot or NewerFormat."""
     with _open(path) as file:
         meta = _read_header(file, path)
         if path.name != snapshot_path(path.parent, meta).name:
@@ -227,8 +222,8 @@ def verify(path: Path) -> SnapshotMeta:
 def latest(directory: Path) -> SnapshotMeta | None:
     """Return the newest intact snapshot, or None if there are no files.
 
-    Raises DamagedSnapshot if there are files and none of them is intact. Which snapshot a node can start
-    from also depends on its log: `Log.snapshot` is that one.
+    Raises DamagedSnapshot if all files are corrupt. The snapshot that a node can start from also depends on
+    its log; see `Log.snapshot`.
     """
     damage: DamagedSnapshot | None = None
     for file in reversed(listing(directory)):
@@ -243,23 +238,23 @@ def latest(directory: Path) -> SnapshotMeta | None:
 
 
 def remove_old(directory: Path) -> None:
-    """Delete all but the newest snapshots."""
+    """Delete all but the newest `KEPT` snapshots."""
     _remove([file.path for file in listing(directory)[:-KEPT]])
 
 
 def remove_before(directory: Path, meta: SnapshotMeta) -> None:
-    """Delete the snapshots that are older than this one."""
+    """Delete the snapshots that are older than `meta`."""
     older = [file.path for file in listing(directory) if file.index < meta.index]
     _remove(older)
 
 
 def remove_unfinished(directory: Path) -> None:
-    """Delete files that a crash has left. No writer may be active, so this is for startup only."""
+    """Delete the temporary files left by a crash. Call only at startup, when no writer is active."""
     _remove(sorted(directory.glob(f"*{_UNFINISHED_SUFFIX}")))
 
 
 def note_copy(directory: Path) -> None:
-    """Note durably that a snapshot came from another node, before it is used."""
+    """Create the `copied` marker file durably, before a snapshot from another node is used."""
     path = directory / _COPIED
     with storage_errors(path, "write it"):
         make_directory(directory)
@@ -268,17 +263,17 @@ def note_copy(directory: Path) -> None:
 
 
 def has_copy(directory: Path) -> bool:
-    """Return whether the table came from another node and was not compared since."""
+    """Return whether the state was copied from another node, and has not passed a consistency check."""
     return (directory / _COPIED).exists()
 
 
 def forget_copy(directory: Path) -> None:
-    """Forget what `note_copy` has noted, because the table was compared with others."""
+    """Delete the `copied` marker file, because the state has passed a consistency check."""
     _remove([directory / _COPIED])
 
 
 def set_aside(path: Path) -> None:
-    """Rename a damaged snapshot, so that it is not used. It is deleted when the next snapshot is complete."""
+    """Rename a corrupt snapshot so that it is not used. The next completed snapshot deletes it."""
     with storage_errors(path, "rename the damaged snapshot"):
         os.rename(path, path.with_name(path.name + _DAMAGED_SUFFIX))
         sync_directory(path.parent)

@@ -1,11 +1,10 @@
-"""Takes a snapshot while commands continue.
+"""Take a snapshot in the background, while the node continues to serve commands.
 
-I/O layer. The event loop encodes the table in slices of limits.SNAPSHOT_SLICE_MS, and a thread writes and
-syncs the chunks. When the file is durable, the log up to the snapshot is dropped.
+I/O layer. The event loop encodes the state machine in slices of `limits.SNAPSHOT_SLICE_MS`, and a thread
+writes and syncs the chunks. Once the file is durable, the log is compacted.
 
-Invariant: a snapshot that was started is completed, or the process ends. An incomplete one would go
-unnoticed, and the log would grow forever. Only if the data directory was deleted, the process lives: see
-`Log.missing`.
+Invariant: a started snapshot either completes or exits the process. A silently incomplete snapshot would let
+the log grow forever. The only exception is a deleted data directory; see `Log.missing`.
 """
 
 from __future__ import annotations
@@ -33,10 +32,12 @@ logger = structlog.get_logger()
 
 _QUEUED_CHUNKS = 64
 _REPLAY_TO_SNAPSHOT = 5
-"""Commands may take so many times as long as the last snapshot, which then costs a sixth of the time."""
+"""The minimum ratio of apply time to the last snapshot's duration before `is_due` triggers another snapshot.
+Such snapshots then take at most a sixth of the total time.
+"""
 _WRITER_BEHIND_S = 0.002
 _ENTRY_ENDS_S = 0.01
-"""How often to check whether an entry that is applied in pieces is complete."""
+"""How often to check whether an entry that is applied over several turns has finished."""
 
 
 class SnapshotTaken(msgspec.Struct, frozen=True):
@@ -54,12 +55,14 @@ class SnapshotJob:
     def __init__(self, node: Node, log: Log, fatal: Callable[[Exception], None]) -> None:
         self.running = False
         self.is_writing = False
-        """Whether the snapshot in progress has been begun; it may have to wait for the end of an entry."""
+        """Whether the running snapshot has frozen the state. It may first have to wait for an entry to
+        finish.
+        """
         self.last: SnapshotTaken | None = None
         self.last_unix_ms = 0
         """The time at which `last` was taken."""
         self.applied_ns = 0
-        """How long applying what came after the last snapshot has taken."""
+        """The time spent applying entries since the last snapshot."""
         self._node = node
         self._log = log
         self._fatal = fatal
@@ -68,16 +71,16 @@ class SnapshotJob:
 
     @property
     def is_due(self) -> bool:
-        """Whether a start from the last snapshot would take too long."""
+        """Whether replaying the log since the last snapshot would make a restart too slow."""
         last_ms = self.last.duration_ms if self.last is not None else 0
         long_ms = max(limits.REPLAY_MS_MAX, _REPLAY_TO_SNAPSHOT * last_ms)
         return self.applied_ns > long_ms * 1_000_000 and not self._node.is_loading
 
     def start(self, then: Callable[[SnapshotTaken | StorageError], None] | None = None) -> None:
-        """Take a snapshot of the current table, or join the snapshot that is in progress.
+        """Take a snapshot of the current state, or join the running snapshot.
 
-        `then` is called once it is durable. A failure ends the process, or, if the data directory was
-        deleted, `then` is called with the error.
+        `then` is called once the snapshot is durable. A failure exits the process, unless the data directory
+        was deleted, in which case `then` is called with the error.
         """
         if then is not None:
             self._waiting.append(then)
@@ -101,7 +104,7 @@ class SnapshotJob:
         self._slice(self._snapshot)
 
     def _slice(self, snapshot: TableSnapshot) -> None:
-        """Encode for a short time, then return to the event loop."""
+        """Encode chunks for one time slice, then yield to the event loop."""
         until = time.monotonic() + limits.SNAPSHOT_SLICE_MS / 1000
         while time.monotonic() < until:
             if self._chunks.full():
@@ -115,7 +118,7 @@ class SnapshotJob:
         self._loop.call_soon(self._slice, snapshot)
 
     def _write(self, meta: SnapshotMeta, chunks: queue.Queue[bytes | None]) -> None:
-        """Write the chunks, in the writer's thread."""
+        """Write the chunks. Runs in the writer thread."""
         try:
             writer = SnapshotWriter(self._log.snapshot_directory, meta)
             while (chunk := chunks.get()) is not None:
@@ -128,7 +131,7 @@ class SnapshotJob:
 
     @contextlib.contextmanager
     def _ends_process(self) -> Iterator[None]:
-        """End the process if the code on the event loop fails."""
+        """Treat any exception in the block as fatal."""
         try:
             yield
         except Exception as error:
@@ -136,7 +139,7 @@ class SnapshotJob:
             raise
 
     def _tell(self, callback: Callable[..., None], *arguments: object) -> None:
-        """Call back on the event loop, unless the server has stopped meanwhile."""
+        """Schedule a callback on the event loop, unless the loop has been closed."""
         try:
             self._loop.call_soon_threadsafe(callback, *arguments)
         except RuntimeError:

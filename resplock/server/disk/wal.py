@@ -1,20 +1,20 @@
-"""A reader of RocksDB's write-ahead log, which detects whether RocksDB would lose a part of it.
+"""Read RocksDB's write-ahead log (WAL), to detect whether RocksDB's recovery would drop part of it.
 
-I/O, reading only. RocksDB overwrites old files of its write-ahead log in place (see `rocks`), so the new
-records are followed by old ones. It therefore takes the first invalid record for the end, even if a later
-one is valid: damage in the middle would look like a torn end, and everything after it would be lost
-without an error. This module reads the file from the other end.
+I/O layer, read-only. RocksDB recycles WAL files by overwriting them in place (see `rocks`), so old records
+follow the new ones. It therefore treats the first invalid record as the end, even if a later record is valid.
+Corruption in the middle would look like a torn tail, and all later records would be lost silently. This
+module instead scans each file backward for its last complete batch.
 
-The format is RocksDB's ("Write Ahead Log File Format" in its documentation): blocks of 32 KiB with
-records that never cross a block. Numbers are little endian.
+The format is RocksDB's ("Write Ahead Log File Format" in its documentation): 32 KiB blocks, with records that
+never cross a block boundary. Numbers are little endian.
 
-    record   masked CRC32C, 4 bytes | length, 2 bytes | type, 1 byte | number of the file, 4 bytes | data.
-             The CRC covers everything from the type on
-    type     5: a whole batch. 6, 7, 8: the first, a middle, the last part of one
-    batch    sequence number of its first key, 8 bytes | number of keys, 4 bytes, 0 in the one that RocksDB
-             adds after it has dropped a torn end | ...
+    record   masked CRC32C, 4 bytes | length, 2 bytes | type, 1 byte | file number, 4 bytes | data
+             The CRC covers the type and everything after it.
+    type     5: a whole batch. 6, 7, 8: the first, a middle and the last fragment of a batch
+    batch    sequence number of its first key, 8 bytes | number of keys, 4 bytes | ...
+             The batch that RocksDB adds after dropping a torn tail has 0 keys.
 
-The number of the file distinguishes its records from those of an earlier use of the file.
+The file number distinguishes current records from those left by an earlier use of the file.
 """
 
 from __future__ import annotations
@@ -32,24 +32,22 @@ _HEADER = struct.Struct("<IHBI")
 _BATCH_HEADER = struct.Struct("<QI")
 _TYPE_OFFSET = 6
 _MASK_DELTA = 0xA282EAD8
-"""RocksDB rotates a CRC and adds this number before it stores it, so that a CRC over CRCs is not weaker."""
+"""RocksDB masks a stored CRC by rotating it and adding this constant, so that CRCs over CRCs stay strong."""
 
 
 def files(directory: Path) -> list[Path]:
-    """Return the files of a database's write-ahead log by age, including those that wait to be
-    overwritten.
-    """
+    """Return a database's WAL files, oldest first, including files that are waiting to be recycled."""
     return sorted(path for path in directory.glob("*.log") if path.stem.isdigit())
 
 
 def newest_sequence(directory: Path) -> int:
-    """Return the highest sequence number of any complete batch in a database's write-ahead log, or 0."""
+    """Return the highest sequence number of any complete batch in a database's WAL, or 0."""
     found = (newest_sequence_in(path.read_bytes(), int(path.stem)) for path in files(directory))
     return max(found, default=0)
 
 
 def newest_sequence_in(data: bytes, number: int) -> int:
-    """Return the last sequence number of the last complete batch in the file with this number, or 0."""
+    """Return the last sequence number of the last complete batch in WAL file `number`, or 0."""
     of_this_file = re.escape(struct.pack("<I", number & 0xFFFFFFFF))
     begins = [
         match.start() - _TYPE_OFFSET
@@ -78,9 +76,7 @@ def _batch_at(data: bytes, begin: int, number: int) -> bytes | None:
         kinds = (MIDDLE, LAST)
         begin += _HEADER.size + len(part)
         if BLOCK_BYTES - begin % BLOCK_BYTES < _HEADER.size:
-            begin += (
-                BLOCK_BYTES - begin % BLOCK_BYTES
-            )  # too short for a header, so filled with zeros
+            begin += BLOCK_BYTES - begin % BLOCK_BYTES  # skip the block's zero padding
 
 
 def _record_at(data: bytes, begin: int, number: int) -> tuple[int, bytes] | None:
