@@ -1,23 +1,23 @@
-"""Connections to the other nodes, over TCP.
+"""The transport between nodes, over TCP.
 
 I/O layer.
 
-    peers        all links of a node, and the interface of this package
+    peers        all of a node's links, and the interface of this package
     links        the link to one peer: its sessions, and whether it is up
-    dialer       connects to a member, again and again
+    dialer       connects to a member, and reconnects with backoff
     listener     the peer port
     stream       one TCP connection
     security     TLS between nodes
-    known_nodes  decides whose certificate is a node's
-    framing      splits bytes into frames
-    greeting     identifies the other side, and decides whether to talk to it
-    complaints   logs problems with peers, at a limited rate
+    known_nodes  decides whether a certificate belongs to a node
+    framing      splits the byte stream into frames
+    greeting     the handshake, which identifies a peer and accepts or rejects it
+    complaints   rate-limited warnings about peers
     snapshots    sends and receives snapshot files
     tasks        helpers for asyncio tasks and threads
 
-This package does not decide who is a member, or which of two servers with the same id is the right one.
-It only reports which server has connected. Without TLS, whoever reaches the peer port is taken for a node,
-so the port must then be on a network that only the nodes can reach.
+This package does not decide membership, or which of two servers with the same ID is the member. It only
+reports which server has connected. Without TLS, any process that can reach the peer port is trusted as a
+node, so the port must be on a network that only the nodes can reach.
 """
 
 from resplock.server.peers.greeting import GreetingRefused, Hello, Identity, Unreachable

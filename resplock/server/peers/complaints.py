@@ -1,4 +1,4 @@
-"""Logs problems with peers, with at most one line per minute for each kind of problem and peer."""
+"""Rate-limited warnings about peers: at most one line per minute for each kind of problem and peer."""
 
 from __future__ import annotations
 
@@ -6,8 +6,8 @@ from resplock.server.reporting.repeated_warnings import RepeatedWarnings
 
 
 class Complaints(RepeatedWarnings):
-    """Complains about peers. `peer` is a node's id or a host."""
+    """Logs rate-limited warnings about peers."""
 
     def complain(self, kind: str, peer: str, **fields: object) -> None:
-        """Log a problem with a peer."""
+        """Log a problem with `peer`, which is a node ID or a host."""
         self.warn(kind, peer, peer=peer, **fields)

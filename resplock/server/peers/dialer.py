@@ -1,6 +1,6 @@
-"""Connects to a member, and reconnects whenever the session ends.
+"""Connect to a member, and reconnect whenever the session ends.
 
-I/O layer. Each member has a task, which sleeps for as long as its session lasts.
+I/O layer. Each member has one task, which sleeps while its session is open.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ if TYPE_CHECKING:
 
 
 class Dialer:
-    """Keeps a session with one member."""
+    """Maintains an outbound session to one member."""
 
     def __init__(self, peers: Peers, member: Member) -> None:
         self.member = member
@@ -59,7 +59,7 @@ class Dialer:
             await self._pause(backoff_ms(failures, self._peers.rng.uniform))
 
     async def _pause(self, wait_ms: float) -> None:
-        """Wait, unless the member has connected since the last attempt began."""
+        """Wait before the next attempt, unless `wake` is called or was called since the last pause."""
         try:
             async with asyncio.timeout(wait_ms / 1000):
                 await self._wake.wait()
@@ -99,14 +99,14 @@ class Dialer:
         return session
 
     def _note(self, error: Unreachable) -> None:
-        """Record the error. Log a refusal immediately, and a lack of an answer only if it lasts."""
+        """Record the error. Log a rejection immediately, but a connection failure only if it persists."""
         self._peers.link(self.member.id).last_error = str(error)
         lasted_ms = now_ms() - self._unreached_since_ms
         if isinstance(error, GreetingRefused):
             if error.refusal.is_removal:
                 self._peers.events.removed(error.refusal.text)
             if error.refusal.code == greeting.RefusalCode.NOT_READY:
-                return  # it will be ready soon
+                return  # the peer will be ready soon
         elif lasted_ms < limits.PEER_SETTLED_MS:
             return
         self._peers.complaints.complain(
@@ -122,7 +122,7 @@ class Dialer:
 async def dial_member(
     peers: Peers, member: Member, kind: ConnectionKind, session: int = 0
 ) -> tuple[Stream, Hello]:
-    """Connect to a member, exchange greetings and check its answer. See `stream.dial`. Raises Unreachable."""
+    """Connect to a member and verify its handshake; see `stream.dial`. Raises Unreachable."""
     try:
         host, port = split_host(member.peer_address)
     except ValueError as error:
@@ -147,6 +147,6 @@ async def dial_member(
 
 
 def backoff_ms(failures: int, uniform: Callable[[float, float], float]) -> float:
-    """Return the delay before the next attempt. It doubles with each failure in a row, and has jitter."""
+    """Return the delay before the next attempt: capped exponential backoff with jitter."""
     whole = limits.PEER_BACKOFF_MS_MIN * 2.0 ** min(failures, 16)
     return min(whole, limits.PEER_BACKOFF_MS_MAX) * uniform(0.5, 1.0)

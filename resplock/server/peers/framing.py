@@ -1,7 +1,7 @@
-"""Frames, which divide the stream of bytes between nodes into messages.
+"""Length-prefixed framing of the byte stream between nodes.
 
-Pure. A frame is the length of its payload, 4 bytes, big endian, followed by the payload, which has at
-least one byte. The payloads do not depend on how the bytes are divided when they arrive.
+Pure. A frame is a 4-byte big-endian length followed by a payload of at least one byte. The extracted payloads
+do not depend on how the bytes are split when they arrive.
 """
 
 from __future__ import annotations
@@ -24,8 +24,8 @@ def frame(payload: bytes) -> bytes:
 class Frames:
     """Extracts payloads from received bytes.
 
-    It never holds more than one frame of `bytes_max` and the bytes that arrived with its end, because a
-    length is checked as soon as it is known. `bytes_max` can be changed between two frames.
+    A frame's length is checked as soon as it arrives, so the buffer never holds more than one frame of
+    `bytes_max` plus the bytes that arrived with its end. `bytes_max` can be changed between frames.
     """
 
     __slots__ = ("_buffer", "_needed", "bytes_max")
@@ -44,9 +44,7 @@ class Frames:
         self._buffer += data
 
     def next(self) -> bytearray | None:
-        """Return the next complete payload, or None. Raises PeerError, after which nothing more
-        can be read.
-        """
+        """Return the next complete payload, or None. Raises PeerError, after which the stream is unusable."""
         buffer = self._buffer
         if len(buffer) < self._needed:
             return None
@@ -58,6 +56,6 @@ class Frames:
             if len(buffer) < self._needed:
                 return None
         payload = buffer[PREFIX_BYTES : self._needed]
-        del buffer[: self._needed]  # moves the start of the buffer without copying
+        del buffer[: self._needed]  # O(1): a bytearray only advances its start
         self._needed = PREFIX_BYTES
         return payload

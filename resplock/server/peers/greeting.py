@@ -1,11 +1,10 @@
-"""The greeting, by which two nodes identify themselves and decide whether to talk to each other.
+"""The peer handshake ("greeting"), in which two nodes identify themselves and accept or reject each other.
 
-Pure, but for the time in a Hello. The dialer sends a Hello, and the acceptor answers with its own or with a
-Refusal. The header and the format of a refusal are the same in all releases:
+Pure, except that it reads the wall clock. The dialer sends a `Hello`, and the acceptor replies with its own
+`Hello` or with a `Refusal`. The header and the format of a `Refusal` are the same in all releases, so that a
+server with another protocol version can be told why it is rejected:
 
     b"RLPL" | protocol version, 1 byte | msgpack
-
-so that a server with another version can be told the reason.
 """
 
 from __future__ import annotations
@@ -27,7 +26,7 @@ from resplock.server.clocks import unix_ms
 from resplock.types import Natural, NodeId
 
 PROTOCOL = 1
-"""The version of all messages between nodes."""
+"""The version of the peer protocol, which covers all messages between nodes."""
 
 _MAGIC = b"RLPL"
 _HEADER_BYTES = len(_MAGIC) + 1
@@ -42,14 +41,14 @@ class ConnectionKind(enum.IntEnum):
     """The purpose of a connection."""
 
     PROBE = 0
-    """Only asks the other side to identify itself. The connection is closed after the greeting."""
+    """Asks the peer to identify itself. The connection is closed after the handshake."""
     RAFT = 1
     COMMANDS = 2
     SNAPSHOT = 3
 
 
 class RefusalCode(enum.IntEnum):
-    """The reason for which a connection was refused."""
+    """Why a connection was rejected."""
 
     VERSION = 1
     CLUSTER = 2
@@ -62,7 +61,7 @@ class RefusalCode(enum.IntEnum):
 
 
 class Server(msgspec.Struct, frozen=True, array_like=True):
-    """A `Member` whose fields are limited in length."""
+    """A `Member` with length-limited fields, for the wire."""
 
     id: Id
     uuid: Label
@@ -71,37 +70,36 @@ class Server(msgspec.Struct, frozen=True, array_like=True):
 
 
 class Hello(msgspec.Struct, frozen=True, array_like=True, tag=1):
-    """Identifies the sender, and states the purpose of the connection."""
+    """The handshake message. It identifies the sender and the purpose of the connection."""
 
     cluster_id: Label
-    """Empty if the sender belongs to no cluster yet."""
+    """The sender's cluster ID, or empty if it has no cluster yet."""
     server: Server
     incarnation: Natural
     """Identifies the current run of the sender's process."""
     kind: ConnectionKind
     meant_for: Annotated[str, Meta(max_length=64)] = ""
-    """The id of the node that the dialer wants to reach, or empty if it cannot know it."""
+    """The ID of the node that the dialer wants to reach, or empty if unknown."""
     session: Natural = 0
-    """The number of the dialer's session that this connection belongs to. Later sessions have
-    higher numbers."""
+    """The dialer's number for the session that this connection belongs to. Numbers increase over time."""
     empty: bool = False
     """Whether the sender's data directory has no term and no entry."""
     initial: Annotated[tuple[Server, ...], Meta(max_length=32)] = ()
-    """Only in the answer to a probe: the initial members of the sender's cluster, or, if it belongs to none
-    yet, those that it is configured to begin with."""
+    """The initial members of the sender's cluster, or its --cluster list if it has no cluster yet. Set only
+    in probes.
+    """
     level: Natural = levels.FIRST
-    """The highest feature level that the sender knows. Release 0.1 does not send it."""
+    """The highest feature level that the sender supports. Not sent by release 0.1."""
     members: Annotated[tuple[Server, ...], Meta(max_length=64)] = ()
-    """Only in the answer to a probe: the current members of the sender's cluster. Release 0.1
-    does not send them."""
+    """The current members of the sender's cluster. Set only in probes, and not by release 0.1."""
     tls_port: Annotated[int, Meta(ge=0, lt=2**16)] = 0
-    """The port at which clients reach the sender with TLS; 0 if there is none."""
+    """The sender's TLS client port, or 0 if it has none."""
     release: Annotated[str, Meta(pattern=r"\A[0-9A-Za-z.+!-]{0,64}\Z")] = ""
-    """The version of the sender's release. 0.3.0 and earlier ones do not send it."""
+    """The sender's release version. Not sent by 0.3.0 and earlier."""
     unix_ms: Natural = 0
-    """The sender's wall clock; 0 from 0.3.0 and earlier releases."""
+    """The sender's wall-clock time. Not sent by 0.3.0 and earlier."""
     log: LogReport | None = None
-    """What the sender knows of the logs; None before it has begun, and from 0.3.0 and earlier ones."""
+    """The sender's data for stale-disk detection. None during its startup, and from 0.3.0 and earlier."""
 
     @property
     def member(self) -> Member:
@@ -113,7 +111,7 @@ class Hello(msgspec.Struct, frozen=True, array_like=True, tag=1):
 
 
 class Refusal(msgspec.Struct, frozen=True, array_like=True, tag=2):
-    """Refuses a connection, which is closed after it. The format is the same in all releases."""
+    """Rejects a connection, which is then closed. The format is the same in all releases."""
 
     code: Natural
     text: Text
@@ -128,22 +126,22 @@ class Identity(msgspec.Struct, frozen=True):
 
     member: Member
     incarnation: int
-    """A random number of 63 bits that each process generates."""
+    """A random 63-bit number that identifies this run of the process."""
     cluster_id: str = ""
     empty: bool = False
     initial: tuple[Member, ...] = ()
     members: tuple[Member, ...] = ()
     """The current members of the cluster."""
     tls_port: int = 0
-    """The port at which clients reach this node with TLS, or 0."""
+    """This node's TLS client port, or 0 if it has none."""
 
 
 class Unreachable(ResplockError):
-    """There was no answer, or not one of a node, or this node refuses the one that answered."""
+    """The handshake failed: there was no reply, the reply was invalid, or one side rejected the other."""
 
 
 class GreetingRefused(Unreachable):
-    """A node answered and refused this one."""
+    """The peer replied with a `Refusal`."""
 
     def __init__(self, refusal: Refusal) -> None:
         super().__init__(f"it says: {refusal.text}")
@@ -151,12 +149,12 @@ class GreetingRefused(Unreachable):
 
 
 def member_of(server: Server) -> Member:
-    """Return the server as the type that the consensus core uses."""
+    """Convert a wire `Server` to the Raft core's `Member`."""
     return Member(server.id, server.uuid, server.client_address, server.peer_address)
 
 
 def server_of(member: Member) -> Server:
-    """Return the member as the type that greetings use."""
+    """Convert the Raft core's `Member` to a wire `Server`."""
     return Server(member.id, member.uuid, member.client_address, member.peer_address)
 
 
@@ -167,7 +165,7 @@ def hello(
     session: int = 0,
     log: LogReport | None = None,
 ) -> Hello:
-    """Return this node's greeting. The answer to a probe also contains the members of its cluster."""
+    """Return this node's handshake message. For a probe, it also lists the cluster's members."""
     return Hello(
         cluster_id=identity.cluster_id,
         server=server_of(identity.member),
@@ -187,9 +185,9 @@ def hello(
 
 
 def clock_difference_ms(mine: Hello, theirs: Hello) -> int:
-    """Return how far the other node's clock is ahead, or behind if negative; 0 if that is not certain.
+    """Return how far the peer's clock is ahead (negative if behind), or 0 if no skew can be proven.
 
-    theirs: the answer to `mine`, which has just arrived.
+    theirs: the reply to `mine`, which must have just arrived.
     """
     if not theirs.unix_ms:
         return 0
@@ -197,16 +195,16 @@ def clock_difference_ms(mine: Hello, theirs: Hello) -> int:
 
 
 def encode(greeting: Hello | Refusal) -> bytes:
-    """Encode a greeting, without framing."""
+    """Encode a handshake message, without framing."""
     return _MAGIC + bytes([PROTOCOL]) + msgspec.msgpack.encode(greeting)
 
 
 class OtherVersion(PeerError):
-    """The other side is a node that uses another version of the protocol."""
+    """The peer uses a different version of the peer protocol."""
 
 
 def decode(payload: bytes | bytearray) -> Hello | Refusal:
-    """Decode a received greeting. Raises PeerError, or OtherVersion."""
+    """Decode a handshake message. Raises PeerError or OtherVersion."""
     if payload[: len(_MAGIC)] != _MAGIC or len(payload) <= _HEADER_BYTES:
         raise PeerError("it does not begin like a node's greeting")
     if len(payload) > PEER_GREETING_BYTES_MAX:
@@ -227,9 +225,10 @@ def decode(payload: bytes | bytearray) -> Hello | Refusal:
 def judge(
     mine: Identity, theirs: Hello, removed: frozenset[str], level: int = levels.FIRST
 ) -> Refusal | None:
-    """Return the reason to refuse another node, or None.
+    """Return the reason to reject a peer's handshake, or None to accept it.
 
-    removed: the tombstones of removed servers. level: the current feature level.
+    removed: the tombstones of removed servers.
+    level: the cluster's current feature level.
     """
     me, other = mine.member, theirs.server
     if theirs.kind is ConnectionKind.PROBE:

@@ -1,18 +1,18 @@
-"""Decides whose certificate is a node's, if the nodes use TLS.
+"""Decide whether a peer's TLS certificate belongs to a node.
 
-I/O layer. A certificate of the right authority is not enough, because clients may have one, too. And the
-names to look for must not come from the server that shows it (RFC 9525, section 6.1.1). So the settings
---tls-cluster-ca-cert-file and --tls-cluster-names say whose certificates are those of nodes. Without them, a
-server that calls is a node if its certificate names one that this node knows, by id or by host:
+I/O layer. Being issued by a trusted CA is not enough, because clients may have certificates from the same CA.
+And the expected names must not come from the server that presents the certificate (RFC 9525, section 6.1.1).
+--tls-cluster-ca-cert-file and --tls-cluster-names define which certificates belong to nodes. Without them, a
+connecting server is accepted if its certificate names the ID or host of a known node:
 
-- those that the settings name, in --cluster and --join
-- the members of the cluster, this node among them
-- those that a known node calls members. The known nodes are asked when an unknown server calls, because
-  others may have joined while this node was away.
+- a node in --cluster or --join;
+- a member of the cluster, including this node;
+- a member reported by a known node. The known nodes are queried when an unknown server connects, because
+  members may have joined while this node was down.
 
-Which of these names it is does not matter: who has the certificate of a node can also use its id.
+Any known name is accepted, because the holder of one node's certificate could also use that node's ID.
 
-Invariant: nothing that an unknown server says becomes a name to look for.
+Invariant: no expected name ever comes from an unknown server.
 """
 
 from __future__ import annotations
@@ -51,30 +51,30 @@ _NAMES_SHOWN = 5
 
 
 class KnownNodes:
-    """The nodes that this one knows."""
+    """Tracks the names of known nodes, and checks peer certificates against them."""
 
     def __init__(self, peers: Peers, keeper: TlsKeeper | None) -> None:
-        """keeper: has the settings; None only without TLS."""
+        """keeper: provides the settings; None only without TLS."""
         self._peers = peers
         self._keeper = keeper
         self._members: tuple[Member, ...] = ()
         """The other members of the cluster."""
         self._named: dict[str, tuple[Member, ...]] = {}
-        """Whom the known nodes call members, by the address of the node that has said so."""
+        """The members that each known node has reported, by that node's address."""
         self._awaited: set[str] = set()
-        """The certificates about which the known nodes are being asked, by their names."""
+        """The names of the certificates that are being looked up on the known nodes."""
         self._unknown: set[str] = set()
-        """Those that none of them knew."""
+        """The names of the certificates that have been looked up. Any that is still unknown is rejected."""
         self._asking: asyncio.Task[None] | None = None
         self._asked_ms = -limits.PEERS_ASKED_EVERY_MS
 
     def close(self) -> None:
-        """Ask nobody any more."""
+        """Cancel the running lookup, if any."""
         if self._asking is not None:
             self._asking.cancel()
 
     def follow(self, members: tuple[Member, ...], removed: frozenset[str]) -> None:
-        """Take note of the members of the cluster, and of the tombstones of removed servers."""
+        """Update the cluster's members, and forget reported members that have been removed."""
         if not self._members:
             self._named.clear()  # see `_ask_one`
         me = self._peers.identity.member.id
@@ -82,10 +82,10 @@ class KnownNodes:
         for address, named in self._named.items():
             self._named[address] = tuple(each for each in named if tombstone(each) not in removed)
 
-    # --- who is a node ---------------------------------------------------------------------------
+    # --- certificate checks ----------------------------------------------------------------------
 
     def judge_caller(self, stream: Stream, theirs: Hello) -> Refusal | None:
-        """Return the reason to refuse a server that has called, or None. Without TLS, everybody is a node."""
+        """Return the reason to reject an inbound peer, or None. Without TLS, every peer is accepted."""
         certificate = stream.certificate
         if certificate is None:
             return None
@@ -102,10 +102,10 @@ class KnownNodes:
     def judge_called(
         self, stream: Stream, answer: Hello, host: str, id: str | None, shown: Certificate | None
     ) -> Refusal | None:
-        """Return the reason to refuse a server that this node has called, or None. See `Peers.probe`.
+        """Return the reason to reject a server that this node has dialed, or None. See `Peers.probe`.
 
-        If only its address is known, which an operator has given, the server may say its id. Certificates
-        that name no host could not be used otherwise.
+        If only an operator-supplied address is known, the ID that the server reports is trusted. Otherwise,
+        certificates without a host name would be unusable.
         """
         certificate = stream.certificate
         if certificate is None:
@@ -124,7 +124,7 @@ class KnownNodes:
         return _refusal(other, names, f"but neither {wanted} nor {host}. {_ADVICE}")
 
     def _decide_by_settings(self, certificate: Certificate) -> bool | None:
-        """Return whether the settings take a certificate for a node's; None if they do not say."""
+        """Return whether the settings accept the certificate as a node's, or None if they do not decide."""
         settings = self._settings
         if patterns := settings.tls_cluster_patterns:
             return fits_one_of(certificate, patterns)
@@ -136,7 +136,7 @@ class KnownNodes:
         return self._keeper.settings
 
     def _names(self) -> tuple[str, ...]:
-        """Return the ids and hosts of all nodes that this one knows, its own included."""
+        """Return the IDs and hosts of all known nodes, including this one."""
         me = self._peers.identity.member
         found = [me.id, split_host(me.peer_address)[0]]
         for address, id in self._places():
@@ -144,7 +144,7 @@ class KnownNodes:
         return tuple(found)
 
     def _places(self) -> Iterator[tuple[str, str]]:
-        """Yield the address and the id of each node that this one knows. The id is empty if it is unknown."""
+        """Yield the peer address and ID of each known node. The ID is empty if it is unknown."""
         settings = self._settings
         for node in settings.cluster:
             yield node.address.for_peers, node.id
@@ -154,12 +154,12 @@ class KnownNodes:
             for member in members:
                 yield member.peer_address, member.id
 
-    # --- asking the others -----------------------------------------------------------------------
+    # --- lookups on known nodes ------------------------------------------------------------------
 
     def _ask_about(self, names: str) -> bool:
-        """Ask the known nodes about a certificate. Return False if none of them knew it when asked before.
+        """Look up a certificate's names on the known nodes. Return False if an earlier lookup failed.
 
-        Then they are asked again, but not often, because anybody with a certificate can cause it.
+        A failed lookup is repeated at a limited rate, because any certificate holder can trigger it.
         """
         is_new = names not in self._unknown
         if is_new:
@@ -171,7 +171,7 @@ class KnownNodes:
         return is_new
 
     async def _ask(self) -> None:
-        """Ask all known nodes for the members of their cluster, and then those that they name."""
+        """Query all known nodes for their members, and then query those members too."""
         me, asked = self._peers.identity.member.id, set[str]()
         while len(asked) < limits.PEERS_ASKED_MAX:
             places = {address: id for address, id in self._places() if id != me}
@@ -187,10 +187,10 @@ class KnownNodes:
         self._asked_ms = now_ms()
 
     async def _ask_one(self, address: str, id: str) -> None:
-        """Ask one node.
+        """Query one node for its members.
 
-        A node that waits to be added knows nobody but the address of --join, so whoever answers there may say
-        its id. What it says counts until the log names the members.
+        A node that is waiting to be added knows only the --join address, so it trusts the ID that the server
+        at that address reports. The reply counts only until the log provides the members.
         """
         host, port = split_host(address)
         is_joining = not (id or self._members)
@@ -199,7 +199,7 @@ class KnownNodes:
         except (Unreachable, ValueError):
             return
         if is_joining and self._members:
-            return  # the log has named them meanwhile
+            return  # the log has provided the members in the meantime
         self._named[address] = tuple(map(member_of, (answer.server, *answer.members)))
 
 
@@ -213,7 +213,7 @@ def _refusal(id: str, names: str, reason: str) -> Refusal:
 
 
 def _text(certificate: Certificate) -> str:
-    """Return the names of a certificate for a log line and a refusal, which has a limited length."""
+    """Format a certificate's names for a log line or a `Refusal`, whose length is limited."""
     names = names_of(certificate)
     shown = [name.encode("ascii", "replace").decode()[:80] for name in names[:_NAMES_SHOWN]]
     more = len(names) - len(shown)

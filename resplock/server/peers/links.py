@@ -1,15 +1,15 @@
 """The link between this node and one peer.
 
-I/O layer. A session is a pair of streams, `raft` and `commands`, that one side has opened. They are
-separate so that votes and appends never wait behind forwarded commands, and they always end together. Two
+I/O layer. A session is a pair of TCP streams, `RAFT` and `COMMANDS`, opened by the same side. They are
+separate so that votes and appends never wait behind forwarded commands, and they always close together. Two
 nodes that know each other both dial, so a link has up to two sessions.
 
-A node sends through one session until it breaks, and prefers one that it has dialed itself. So everything
-that is sent between `link_up` and `link_down` arrives in order, or the loss is noticed: if a peer starts
-to send through its other session, it has lost the first one, which is then closed on this side too.
+A node sends through one session until it breaks, and prefers the session that it dialed. Messages sent
+between `link_up` and `link_down` therefore arrive in order, or their loss is detected: if a peer switches to
+the other session, it has lost the first one, which this side then closes too.
 
-Invariants: the order of events is `link_up`, then received messages, then `link_down`. When a session
-breaks, its link goes down, and a remaining session brings it up again.
+Invariants: events occur in the order `link_up`, received messages, `link_down`. When a session breaks, its
+link goes down, and a remaining session brings it back up.
 """
 
 from __future__ import annotations
@@ -39,7 +39,7 @@ class Session:
     """A session with a peer, which consists of two streams."""
 
     def __init__(self, link: Link, theirs: Hello, number: int, dialed: bool) -> None:
-        """number: the dialer's number of this session."""
+        """number: the session number that the dialer assigned."""
         self.link = link
         self.theirs = theirs
         self.number = number
@@ -55,7 +55,7 @@ class Session:
         return self.theirs.incarnation
 
     def attach(self, kind: ConnectionKind, stream: Stream) -> None:
-        """Add one of the streams. With the second one, the session is up."""
+        """Attach a stream. The session is up once both streams are attached."""
         assert kind not in self.streams
         self.streams[kind] = stream
         stream.hold()
@@ -73,9 +73,7 @@ class Session:
                 attached.release()
 
     def end(self, reason: str) -> None:
-        """Close the session. This raises events, so the node must not be in the middle of a call
-        to this package.
-        """
+        """Abort the session. This delivers events, so it must not run inside a call from the node."""
         if self.ended.is_set():
             return
         self.ended.set()
@@ -84,7 +82,7 @@ class Session:
         self.link.session_ended(self, reason)
 
     def close(self, reason: str) -> None:
-        """Close the session once all written data has been sent, without raising events."""
+        """Close the session after all written data has been sent, without delivering events."""
         self.ended.set()
         for stream in self.streams.values():
             stream.close(reason)
@@ -131,7 +129,7 @@ class Link:
 
     @property
     def is_idle(self) -> bool:
-        """Whether the link has no sessions, so that it can be forgotten."""
+        """Whether the link has no sessions, so that it can be discarded."""
         return self.dialed is None and self.accepted is None
 
     @property
@@ -161,9 +159,7 @@ class Link:
             self.peers.wake_dialer(self.id)
 
     def session_ended(self, session: Session, reason: str) -> None:
-        """Handle the end of a session. If it was up, the link goes down, and up again if another
-        session is left.
-        """
+        """Handle a closed session. If it was up, take the link down and fall back to any other session."""
         if self.dialed is session:
             self.dialed = None
         if self.accepted is session:
@@ -184,9 +180,7 @@ class Link:
         self.peers.tidy(self)
 
     def receives_on(self, session: Session) -> None:
-        """Note that the peer sends through this session. If it used another one before, that one
-        has ended.
-        """
+        """Record that the peer sends through this session, and end the session that it used before."""
         before, self.receiving = self.receiving, session
         if before is not None and before is not session:
             before.end("the peer has switched to another connection")
@@ -219,7 +213,7 @@ class Link:
             )
 
     def _begin(self) -> None:
-        """Bring the link up if a session is. A session that is in use stays in use."""
+        """Bring the link up if a session is up. Keep the current sending session, if there is one."""
         if self.sending is None:
             self.sending = next(
                 (

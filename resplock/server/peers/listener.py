@@ -1,7 +1,7 @@
-"""The peer port, which handles connections until the other side has identified itself.
+"""The peer port, which owns inbound connections until the peer has identified itself.
 
-I/O layer. Unknown connections are cheap: each can send one greeting of limited length in a limited time,
-and their number is limited. When there are too many, the oldest is closed.
+I/O layer. Unidentified connections are cheap: each can send one handshake, with limits on its size and time.
+Their number is limited too, and the oldest is closed when there are too many.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ from resplock.server.peers.stream import Payload, Stream
 
 
 class PeerListener:
-    """Accepts connections, and hands over those that have sent a greeting."""
+    """Accepts connections, and hands each one over after its handshake arrives."""
 
     def __init__(
         self,
@@ -34,13 +34,11 @@ class PeerListener:
         complaints: Complaints,
         security: Security,
     ) -> None:
-        """greeted: answers the greeting and takes over the stream, or returns the reason to refuse it."""
+        """greeted: replies to the handshake and takes over the stream, or returns a `Refusal`."""
         self._greeted = greeted
         self._complaints = complaints
         self._security = security
-        self.unidentified: dict[
-            Stream, int
-        ] = {}  # by age, with the number of sweeps since they connected
+        self.unidentified: dict[Stream, int] = {}  # sweep counts, oldest first
         self._server: asyncio.Server | None = None
 
     def __len__(self) -> int:
@@ -48,7 +46,7 @@ class PeerListener:
         return len(self.unidentified)
 
     async def open(self, host: str, port: int) -> int:
-        """Listen on a port and return it, which matters if it was given as 0. Raises ConfigError."""
+        """Listen on a port and return it (useful if `port` is 0). Raises ConfigError."""
         try:
             self._server = await asyncio.get_running_loop().create_server(
                 lambda: self._security.accept(Stream(self._made, self._lost)),
@@ -78,7 +76,7 @@ class PeerListener:
         self.unidentified.clear()
 
     def sweep(self, looks_max: int) -> None:
-        """Close connections that send no greeting. See `Stream.look` for why sweeps are counted."""
+        """Close connections whose handshake is overdue. `Stream.look` explains why sweeps are counted."""
         for stream, looks in list(self.unidentified.items()):
             self.unidentified[stream] = looks + 1
             if looks >= looks_max:

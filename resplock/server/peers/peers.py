@@ -1,11 +1,11 @@
-"""All links of a node to the others.
+"""A node's links to all of its peers.
 
-I/O layer. `links` describes what a link is, and the order of its events. `send` and
-`send_node` only queue messages, and `flush` writes the queue of each stream with a single
-write, which reaches the kernel before it returns.
+I/O layer. The `links` module defines a link and the order of its events. `send` and `send_node` only queue
+messages. `flush` sends each stream's queue in a single write, which reaches the kernel before `flush`
+returns.
 
-Events are never raised inside a call from the node. They all come from the event loop: from received
-bytes, closed connections and timers.
+Events are never delivered reentrantly, during a call from the node. They all come from the event loop:
+received data, closed connections and timers.
 """
 
 from __future__ import annotations
@@ -47,46 +47,44 @@ _PARTIAL_LOOKS = round(limits.PEER_PARTIAL_MS_MAX / 1000 / _SWEEP_EVERY_S)
 
 
 class PeerEvents(Protocol):
-    """The events that the node receives. It can send messages and change the members while it
-    handles them.
-    """
+    """The node's callbacks for peer events. A callback may send messages and change the members."""
 
     def link_up(self, peer_id: NodeId, incarnation: int, level: int, release: str) -> None:
-        """A link is up. A changed incarnation means that the peer's process has restarted.
+        """Handle a link that has come up. A new `incarnation` means that the peer has restarted.
 
-        `level` is the highest feature level that the peer knows, and `release` the version that it runs;
-        empty for 0.3.0 and earlier ones.
+        level: the highest feature level that the peer supports.
+        release: the peer's version; empty for 0.3.0 and earlier.
         """
 
     def link_down(self, peer_id: NodeId) -> None:
-        """A link is down. It is unknown which messages sent since `link_up` have arrived.
+        """Handle a link that has gone down. Any message sent since `link_up` may have been lost.
 
-        If another connection is left, `link_up` follows immediately.
+        If the link has another session, `link_up` follows immediately.
         """
 
     def raft_message(self, message: Message) -> None:
-        """A message has arrived from the peer that it names as its sender."""
+        """Handle a Raft message. Its `from_id` is verified to be the peer that sent it."""
 
     def node_message(self, peer_id: NodeId, message: Any) -> None:
-        """A forwarded command has arrived, or the answer to one."""
+        """Handle a non-Raft message, such as forwarded commands or their results."""
 
     def member_seen(self, member: Member) -> None:
-        """A server has connected, and the next `link_up` with this id belongs to it.
+        """Handle a server that has connected. The next `link_up` with its ID refers to this server.
 
-        It can have another uuid than in the configuration, or not be a member at all.
+        It may have a different UUID than in the configuration, or may not be a member at all.
         """
 
     def adopt_cluster(self, cluster_id: str) -> None:
-        """This node belonged to no cluster, and a member of this one has connected. Make the id durable."""
+        """Persist the cluster ID of a member that has connected while this node had no cluster."""
 
     def report_log(self) -> LogReport:
-        """Return what to tell another server about the logs."""
+        """Return the `LogReport` to send in this node's handshakes, for stale-disk detection."""
 
     def log_reported(self, uuid: str, report: LogReport) -> None:
-        """A server has told this about the logs, and the next `link_up` belongs to it."""
+        """Handle the `LogReport` in a server's handshake. The next `link_up` refers to that server."""
 
     def removed(self, text: str) -> None:
-        """A member reports that this server was removed from the cluster. It can be called repeatedly."""
+        """Handle a member's report that this server was removed from the cluster. May be repeated."""
 
 
 class LinkStatus(NamedTuple):
@@ -101,12 +99,12 @@ class LinkStatus(NamedTuple):
     unsent_bytes: int = 0
     is_tls: bool = False
     level: int = 0
-    """The newest feature level that the peer knows; 0 if the link is down."""
+    """The highest feature level that the peer supports, or 0 if the link is down."""
 
 
 @final
 class Peers:
-    """The links of one node."""
+    """Manages a node's links to its peers."""
 
     events: PeerEvents
     """The receiver of events; see `open`."""
@@ -119,11 +117,10 @@ class Peers:
         rng: random.Random,
         tls: tuple[TlsCluster, TlsKeeper | None] = ("no", None),
     ) -> None:
-        """encode, decode: the codec for node messages. `decode` raises PeerError for an invalid one.
+        """Until `open` is called, only probes are answered.
 
-        tls: whether the nodes use TLS among themselves, and the certificates.
-
-        Until `open` is called, only probes are answered.
+        encode, decode: the codec for node messages. `decode` raises PeerError for an invalid message.
+        tls: the --tls-cluster mode, and the certificates.
         """
         self.identity = identity
         self.decode = decode
@@ -131,13 +128,15 @@ class Peers:
         self.complaints = Complaints()
         self.is_open = False
         self.is_local_only = False
-        """Whether this node is alone and links only with processes on its own machine, until it has members
-        to dial. Other machines get a greeting and are refused."""
+        """Whether this node is standalone, and accepts links only from its own machine until it has members
+        to dial. Other machines can probe it, but their links are rejected.
+        """
         self.on_claim: Callable[[Hello, Certificate | None], None] = _nobody_claims
-        """Called with a greeting that is addressed to this node but comes from another cluster, and with the
-        certificate that its sender has shown."""
+        """Called with a handshake that is addressed to this node but comes from another cluster, and with the
+        sender's certificate.
+        """
         self._retired = ""
-        """Why this node talks to no other node any more, or an empty text."""
+        """The reason passed to `retire`, or an empty string if the node still accepts peers."""
         self.on_snapshot_stream: Callable[[Stream, Hello], Refusal | None] = _no_snapshots
         self._encode = encode
         self.security = Security(*tls, self.complaints)
@@ -146,7 +145,7 @@ class Peers:
         self._loop = asyncio.get_running_loop()
         self.links: dict[NodeId, Link] = {}
         self.tls_ports: dict[NodeId, int] = {}
-        """The ports at which clients reach the other nodes with TLS, as far as they have connected."""
+        """The TLS client port of each peer that has connected."""
         self._members: dict[NodeId, Member] = {}
         self._dialers: dict[NodeId, Dialer] = {}
         self._farewells: dict[NodeId, asyncio.TimerHandle] = {}
@@ -161,11 +160,11 @@ class Peers:
     # --- for the node ----------------------------------------------------------------------------
 
     async def listen(self, host: str, port: int) -> int:
-        """Listen on the peer port and return it, which matters if it was given as 0. Raises ConfigError."""
+        """Listen on the peer port and return it (useful if `port` is 0). Raises ConfigError."""
         return await self.listener.open(host, port)
 
     def open(self, identity: Identity, events: PeerEvents) -> None:
-        """Start to communicate with this identity, and to report events."""
+        """Start accepting links with this identity, and deliver their events to `events`."""
         self.identity = identity
         self.events = events
         self.is_open = True
@@ -176,13 +175,13 @@ class Peers:
         removed: Iterable[str] = (),
         level: int = levels.FIRST,
     ) -> None:
-        """Set the members to dial, the tombstones of servers to refuse, and the feature level
-        that others must know.
+        """Set the members to dial, the removed servers to reject, and the feature level to require.
 
-        `members` can include this node. Pass the members of the configuration in effect, but the removed
-        servers and the level of the committed one: a server whose removal could still be undone must be
-        heard, and so must one without a level that could still be undone. Links to former members are
-        closed after PEER_FAREWELL_MS.
+        members: from the latest configuration; may include this node.
+        removed, level: the tombstones and level from the committed configuration. A server must not be
+        rejected because of a removal or a level that could still be rolled back.
+
+        Links to former members are closed after `PEER_FAREWELL_MS`.
         """
         self._removed, self._level = frozenset(removed), level
         members = tuple(members)
@@ -197,7 +196,7 @@ class Peers:
         self._members = found
 
     def retire(self, reason: str) -> None:
-        """Close all links, and open none any more. The other nodes are told the reason when they dial."""
+        """Close all links permanently. Peers that connect later are rejected with `reason`."""
         self._retired = reason
         for dialer in self._dialers.values():
             dialer.stop()
@@ -206,9 +205,7 @@ class Peers:
             link.end(reason)
 
     def send(self, message: Message) -> bool:
-        """Queue a Raft message for `message.to_id`. Return False if there is no link, in which
-        case it is dropped.
-        """
+        """Queue a Raft message for `message.to_id`. If there is no link, drop it and return False."""
         stream = self._raft.get(message.to_id)
         if stream is None:
             return False
@@ -216,10 +213,10 @@ class Peers:
         return True
 
     def send_node(self, peer_id: NodeId, message: Any) -> bool:
-        """Queue a node message. Return False if it will certainly never be sent.
+        """Queue a node message. Return False if it will definitely not be sent.
 
-        That is so if there is no link, or if the message cannot be encoded or exceeds
-        PEER_COMMANDS_BYTES_MAX, which closes the link.
+        That happens if there is no link, or if the message cannot be encoded or exceeds
+        `PEER_COMMANDS_BYTES_MAX`. The last two cases also close the link.
         """
         stream = self._commands.get(peer_id)
         if stream is None:
@@ -240,7 +237,7 @@ class Peers:
         return True
 
     def flush(self) -> None:
-        """Send all queued messages. An error on one stream closes it, and concerns no other."""
+        """Send all queued messages. An error on a stream closes only that stream."""
         if self._queued:
             for stream in self._queued:
                 try:
@@ -251,7 +248,7 @@ class Peers:
             self._queued.clear()
 
     def close(self) -> None:
-        """Send all queued messages and close everything. No events are raised after that."""
+        """Send all queued messages and close all connections. No further events are delivered."""
         self.flush()
         self._sweeping.cancel()
         self.listener.close()
@@ -291,8 +288,8 @@ class Peers:
     ) -> Hello:
         """Ask the node at a peer port to identify itself. Raises Unreachable.
 
-        id: of the node that is to be there, if it is known. certificate: the one that it has to show, if it
-        has called this node before.
+        id: the expected node ID, if known.
+        certificate: the certificate that the node must present, if it has connected to this node before.
         """
         hello = self.hello(ConnectionKind.PROBE)
         stream, answer = await self.dial(host, port, hello, id, certificate)
@@ -309,7 +306,7 @@ class Peers:
         id: str | None,
         certificate: Certificate | None = None,
     ) -> tuple[Stream, Hello]:
-        """Connect to a node and exchange greetings. See `probe` and `stream.dial`. Raises Unreachable."""
+        """Connect to a node and perform the handshake; see `probe` and `stream.dial`. Raises Unreachable."""
 
         def judge(stream: Stream, answer: Hello) -> Refusal | None:
             return self.known_nodes.judge_called(stream, answer, host, id, certificate)
@@ -317,18 +314,18 @@ class Peers:
         return await self.security.dial(host, port, mine, judge)
 
     def hello(self, kind: ConnectionKind, meant_for: str = "", session: int = 0) -> Hello:
-        """Return this node's greeting as of now."""
+        """Return this node's current handshake message."""
         log = self.events.report_log() if self.is_open else None
         return greeting.hello(self.identity, kind, meant_for, session, log)
 
     def link(self, id: NodeId) -> Link:
-        """Return the link to a peer, whether it is up or not."""
+        """Return the link to a peer, creating it if necessary. The link may be down."""
         if id not in self.links:
             self.links[id] = Link(self, id)
         return self.links[id]
 
     def tidy(self, link: Link) -> None:
-        """Forget a link without sessions, unless it is a member's."""
+        """Discard a link that has no sessions, unless its peer is a member."""
         if link.is_idle and link.id not in self._members:
             self.links.pop(link.id, None)
             self.tls_ports.pop(link.id, None)
@@ -354,16 +351,16 @@ class Peers:
         return self._sessions
 
     def judge(self, theirs: Hello) -> Refusal | None:
-        """Return the reason to refuse a node, or None."""
+        """Return the reason to reject a peer's handshake, or None to accept it."""
         return greeting.judge(self.identity, theirs, self._removed, self._level)
 
     # --- accepting -------------------------------------------------------------------------------
 
     def _greeted(self, stream: Stream, theirs: Hello) -> Refusal | None:
-        """Handle a connection that has sent its greeting. Return the reason to refuse it, or None.
+        """Handle the handshake of an inbound connection. Return the reason to reject it, or None.
 
-        A server that is no node, as far as this one knows, gets the answer to a probe and the reason for
-        which it is refused, such as its removal.
+        A server that is not recognized as a node can still probe, and is told why it is rejected, for example
+        because it was removed.
         """
         if theirs.kind is ConnectionKind.PROBE:
             stream.send(greeting.encode(self.hello(ConnectionKind.PROBE)))
@@ -384,7 +381,7 @@ class Peers:
             )
         refusal = self.known_nodes.judge_caller(stream, theirs) or self._rival(theirs)
         if refusal is not None and refusal.code == RefusalCode.NOT_READY:
-            stream.refuse(refusal)  # nothing to be logged yet: the others are asked who it is
+            stream.refuse(refusal)  # not logged: its certificate is still being looked up
             return None
         if refusal is not None:
             return refusal
@@ -400,9 +397,7 @@ class Peers:
         self.identity = msgspec.structs.replace(self.identity, cluster_id=cluster_id)
 
     def _rival(self, theirs: Hello) -> Refusal | None:
-        """Refuse a second server with the id of a connected member, and too many servers that
-        are not members.
-        """
+        """Reject a second server with a connected member's ID, or a non-member over `PEER_GUESTS_MAX`."""
         id = theirs.server.id
         link, member = self.links.get(id), self._members.get(id)
         if member is None and link is None:
@@ -421,7 +416,7 @@ class Peers:
         return None
 
     def _accept(self, stream: Stream, theirs: Hello) -> Refusal | None:
-        """Add a stream to its session, or begin a new session with it."""
+        """Add an inbound stream to its session, or start a new session with it."""
         link = self.link(theirs.server.id)
         session = link.accepted
         if session is not None and session.incarnation == theirs.incarnation:
@@ -442,7 +437,7 @@ class Peers:
         session.attach(theirs.kind, stream)
         return None
 
-    # --- inside ----------------------------------------------------------------------------------
+    # --- internals -------------------------------------------------------------------------------
 
     def _queue(self, stream: Stream, payload: bytes) -> None:
         queue = stream.queue
@@ -481,9 +476,7 @@ class Peers:
             self.tidy(link)
 
     def _sweep(self) -> None:
-        """Close connections that send no greeting, leave a frame incomplete, or belong to an
-        incomplete session.
-        """
+        """Close connections that have timed out: no handshake, a partial frame, or a half-open session."""
         self._sweeping = self._loop.call_later(_SWEEP_EVERY_S, self._sweep)
         self.complaints.sweep()
         self.listener.sweep(_GREETING_LOOKS)

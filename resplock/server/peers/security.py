@@ -1,9 +1,13 @@
-"""How this node uses TLS with the others: --tls-cluster.
+"""TLS between nodes, according to --tls-cluster.
 
-I/O layer. `no` leaves the streams as they are. `optional` accepts both kinds of connections on one port, and
-dials without TLS when the other side cannot do it, so that a cluster can be changed node by node. With `yes`,
-who has no certificate of the cluster's authority gets no further than the handshake. `known_nodes` decides
-who of the others is a node.
+I/O layer. The modes are:
+
+- `no`: connections are plaintext.
+- `optional`: the port accepts both TLS and plaintext, and the dialer falls back to plaintext if TLS fails.
+  This allows migrating a cluster one node at a time.
+- `yes`: a peer without a certificate from the cluster's CA fails the TLS handshake.
+
+`known_nodes` decides which of the valid certificates belong to nodes.
 """
 
 from __future__ import annotations
@@ -29,10 +33,10 @@ Judge: TypeAlias = "Callable[[Stream, Hello], Refusal | None]"
 
 
 class Security:
-    """Wraps the connections of one node with others."""
+    """Adds TLS to a node's peer connections, if it is enabled."""
 
     def __init__(self, mode: TlsCluster, keeper: TlsKeeper | None, complaints: Complaints) -> None:
-        """keeper: has the certificates; None only without TLS."""
+        """keeper: provides the certificates; None only without TLS."""
         assert keeper is not None or mode == "no"
         self._keeper = keeper
         self._complaints = complaints
@@ -41,16 +45,16 @@ class Security:
         self._handshakes = Handshakes(lambda: limits.PEER_STRANGERS_MAX, self._failed)
 
     def accept(self, stream: Stream) -> asyncio.Protocol:
-        """Return the protocol for a connection that was accepted for the stream."""
+        """Return the protocol for an inbound connection: the stream itself, or a TLS layer around it."""
         if self._keeper is None or not self.is_on:
             return stream
         context = self._keeper.current.accepting
         return TlsLayer(context, stream, self._handshakes, allows_plain=not self.is_required)
 
     async def dial(self, host: str, port: int, mine: Hello, judge: Judge) -> tuple[Stream, Hello]:
-        """Connect and exchange greetings, see `stream.dial`. Raises GreetingRefused, Unreachable.
+        """Connect and perform the peer handshake; see `stream.dial`. Raises GreetingRefused or Unreachable.
 
-        judge: returns the reason to refuse a server that has answered with its certificate, or None.
+        judge: checks the server's certificate, and returns the reason to reject the server, or None.
         """
         if not self.is_on:
             return await dial(host, port, mine)
@@ -75,13 +79,13 @@ class Security:
         return await dial(host, port, mine)
 
     def _encrypt(self, stream: Stream, failed: Callable[[str], None]) -> asyncio.Protocol:
-        """Return the protocol for the socket of a stream that this node opens."""
+        """Return a TLS layer for an outbound stream."""
         assert self._keeper is not None
         context = self._keeper.current.dialing
         return TlsLayer(context, stream, _Dialing(failed), is_server=False)
 
     def close(self) -> None:
-        """Close the connections whose handshake is not complete."""
+        """Close the connections whose TLS handshake is incomplete."""
         self._handshakes.close()
 
     def _failed(self, layer: TlsLayer, reason: str) -> None:
@@ -90,13 +94,13 @@ class Security:
 
 
 class _Dialing:
-    """Runs the handshake of one connection that this node has opened."""
+    """The `Handshaker` of one outbound connection. It runs the TLS handshake without throttling."""
 
     def __init__(self, failed: Callable[[str], None]) -> None:
         self._failed = failed
 
     def begun(self, layer: TlsLayer) -> None:
-        """Do nothing: this node limits its own connections."""
+        """Do nothing: outbound connections need no limit."""
 
     def step(self, layer: TlsLayer, size: int) -> None:
         """Continue the handshake."""

@@ -1,12 +1,12 @@
-"""Transfers of snapshots between nodes: the disk and network side of `resplock.raft.snapshot_transfer`.
+"""Snapshot transfers between nodes: the disk and network side of `resplock.raft.snapshot_transfer`.
 
-I/O layer. Worker threads read, write, check and load the files. A file that is being received is
+I/O layer. Worker threads read, write, verify and load the files. A received file stays at
 
-    snapshots/incoming/<the name that it will have>
+    snapshots/incoming/<its final name>
 
-until it is complete, verified and synced. Then it is renamed, and becomes a snapshot like one that this
-node has taken itself. At most one snapshot is being sent to each peer, and one received. A transfer
-survives broken connections, but not the end of the process: `incoming` is deleted at startup.
+until it is complete, verified and synced. It is then renamed, and is treated like a local snapshot. A node
+sends at most one snapshot to each peer at a time, and receives at most one. A transfer resumes after a broken
+connection, but not after a restart: `incoming` is deleted at startup.
 """
 
 from __future__ import annotations
@@ -54,33 +54,31 @@ from resplock.types import NodeId
 logger = structlog.get_logger()
 
 _END_BYTES = 28
-"""The length of a snapshot file's end, which contains a checksum over the checksums of all chunks."""
+"""The size of a snapshot file's trailer, which contains a checksum over all chunk checksums."""
 _INBOX_MESSAGES_MAX = 2 * limits.SNAPSHOT_WINDOW_BYTES // limits.SNAPSHOT_CHUNK_BYTES_MAX + 4
 
 
 class SnapshotEvents(Protocol):
-    """The events that the node receives, on the event loop."""
+    """The node's callbacks for snapshot transfers. They run on the event loop."""
 
     def snapshot_wanted(self, meta: SnapshotMeta) -> bool:
-        """Return whether an offered snapshot is newer than what this node has committed."""
+        """Return whether to accept an offered snapshot."""
 
     def snapshot_complete(self, meta: SnapshotMeta) -> None:
-        """All bytes of a snapshot have arrived, and its file is about to be renamed. May raise
-        StorageError.
-        """
+        """Prepare for a fully received snapshot, before its file is renamed. May raise StorageError."""
 
     def snapshot_arrived(self, meta: SnapshotMeta, table: LockTable) -> None:
-        """A snapshot was received, and its file is verified and durable."""
+        """Handle a received snapshot whose file is verified and durable."""
 
     def snapshot_sent(self, peer_id: NodeId, index: int, ok: bool) -> None:
-        """A snapshot that `send` was called for has arrived, or could not be sent."""
+        """Handle the result of `SnapshotTransfers.send`."""
 
     def snapshot_damaged(self, meta: SnapshotMeta) -> None:
-        """The file of this node's own snapshot cannot be read, so a new one must be taken."""
+        """Take a new snapshot, because this node's snapshot file is unreadable."""
 
 
 class _Inbox:
-    """The queue of messages from a stream, which a task processes. A correct peer never fills it."""
+    """Queues a stream's messages for a task. A peer that respects the send window never fills it."""
 
     def __init__(self, stream: Stream, decode: Callable[[Payload], FromSender | FromReceiver]):
         self.queue: asyncio.Queue[FromSender | FromReceiver | None] = asyncio.Queue()
@@ -99,7 +97,7 @@ class _Inbox:
 
 
 class SnapshotTransfers:
-    """Sends snapshots to peers that need them, and receives them."""
+    """Sends snapshots to peers, and receives snapshots from them."""
 
     def __init__(
         self,
@@ -108,8 +106,8 @@ class SnapshotTransfers:
         events: SnapshotEvents,
         fatal: Callable[[Exception], None],
     ) -> None:
-        """directory: the node's snapshots. fatal: ends the process if a received snapshot cannot
-        be written.
+        """directory: the node's snapshot directory.
+        fatal: exits the process if a received snapshot cannot be written.
         """
         self._peers = peers
         self._directory = directory
@@ -125,8 +123,7 @@ class SnapshotTransfers:
     def send(self, member: Member, meta: SnapshotMeta) -> None:
         """Send this node's snapshot `meta` to a member. `snapshot_sent` reports the result.
 
-        If a snapshot is already being sent to the member, this does nothing, and the result
-        of that one will be reported.
+        If a transfer to the member is already running, do nothing; only that transfer's result is reported.
         """
         if member.id in self._sending:
             return
@@ -155,7 +152,9 @@ class SnapshotTransfers:
         self._events.snapshot_sent(member.id, meta.index, ok)
 
     async def _send_file(self, member: Member, meta: SnapshotMeta) -> bool:
-        """Send the file in as many attempts as necessary and allowed. Raises DamagedSnapshot,
+        """Send the file, and return whether the member has loaded it.
+
+        Gives up after `SNAPSHOT_ATTEMPTS_MAX` attempts without progress. Raises DamagedSnapshot or
         StorageError.
         """
         path = snapshot_files.snapshot_path(self._directory, meta)
@@ -219,9 +218,7 @@ class SnapshotTransfers:
     # --- receiving -------------------------------------------------------------------------------
 
     def _accept(self, stream: Stream, theirs: Hello) -> Refusal | None:
-        """Accept a connection from a peer that wants to send a snapshot. It replaces an earlier
-        connection.
-        """
+        """Accept a connection from a peer that wants to send a snapshot, replacing any earlier one."""
         if self._adopting:
             return Refusal(RefusalCode.BUSY, "a snapshot is being loaded")
         stream.hold()
@@ -291,7 +288,7 @@ class SnapshotTransfers:
                 return
 
     async def _adopt(self, peer: NodeId) -> None:
-        """Check a complete file, rename it, load it, and pass the table to the node."""
+        """Verify, load and rename a complete file, and pass the loaded state machine to the node."""
         offer = self.incoming.state.offer
         assert offer is not None
         self._adopting = True
@@ -306,7 +303,7 @@ class SnapshotTransfers:
 
 
 class _Incoming:
-    """The file that is being received. The methods block, and are called in worker threads, one at a time."""
+    """The file that is being received. Its methods block, and run in worker threads, one at a time."""
 
     def __init__(self, directory: Path) -> None:
         self.state = Receiving()
@@ -315,7 +312,7 @@ class _Incoming:
         self._path = self._directory
 
     def open(self, offer: Offer, offset: int) -> None:
-        """Continue the file at `offset`. With 0, start over."""
+        """Prepare to resume the file at `offset`, or to start over if `offset` is 0."""
         if offset == 0:
             self.remove()
         self._path = snapshot_files.snapshot_path(self._directory, offer.meta)
@@ -328,7 +325,7 @@ class _Incoming:
                 os.close(fd)
 
     def write(self, chunk: Chunk) -> None:
-        """Write a chunk. Sync regularly, so that the last sync does not delay those of the log."""
+        """Write a chunk. Sync periodically, so that a large final sync does not stall the log's syncs."""
         end, every = chunk.offset + len(chunk.data), snapshot_files.SYNC_EVERY_BYTES
         with storage_errors(self._path, "write a snapshot that is received"):
             fd = os.open(self._path, os.O_WRONLY | os.O_CLOEXEC)
@@ -341,9 +338,9 @@ class _Incoming:
                 os.close(fd)
 
     def commit(self, meta: SnapshotMeta) -> LockTable:
-        """Load the table, which checks every byte, and rename the file durably.
+        """Load the state machine, which verifies the whole file, and then rename the file durably.
 
-        Raises DamagedSnapshot, NewerFormat, StorageError. A file that cannot be used is deleted.
+        Raises DamagedSnapshot, NewerFormat or StorageError. An unusable file is deleted.
         """
         try:
             table = restore(snapshot_files.read(self._directory, meta))
@@ -369,7 +366,7 @@ class _Incoming:
 
 
 def _open_to_send(path: Path, meta: SnapshotMeta) -> tuple[int, Offer]:
-    """Check the file, open it, and return it with the offer to send. Raises DamagedSnapshot."""
+    """Verify and open the file. Return its descriptor and the `Offer` to send. Raises DamagedSnapshot."""
     found = snapshot_files.verify(path)
     if found != meta:
         raise DamagedSnapshot(f"{path}: its header says {found}, not {meta}.")
@@ -385,7 +382,7 @@ def _open_to_send(path: Path, meta: SnapshotMeta) -> tuple[int, Offer]:
 
 
 def _read_chunk(file: int, sending: Sending, offset: int, length: int) -> bytes:
-    """Return the message with a range of the file. Raises TransferError."""
+    """Return the encoded `Chunk` message for a range of the file. Raises TransferError."""
     try:
         data = os.pread(file, length, offset)
     except OSError as error:

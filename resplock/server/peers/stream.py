@@ -1,8 +1,8 @@
-"""One TCP connection between two nodes: it delivers received frames, and sends queued ones in one write.
+"""One TCP connection between two nodes. It delivers received frames, and sends queued frames in one write.
 
-I/O layer. The greeting determines the owner of a new stream. Buffers are limited in both directions: a
-frame that is too long breaks the stream, and so does a peer that leaves PEER_UNSENT_BYTES_MAX unread.
-Whatever the reason, `on_lost` is called once, and never inside a call from the owner.
+I/O layer. The handshake determines which object owns a new stream. Buffers are bounded in both directions:
+the stream fails if a frame is too long, or if the peer leaves more than `PEER_UNSENT_BYTES_MAX` unread.
+Whatever the failure, `on_lost` is called once, and never from inside `send` or `flush`.
 """
 
 from __future__ import annotations
@@ -33,9 +33,7 @@ _KEEPALIVE_IDLE_S, _KEEPALIVE_EVERY_S, _KEEPALIVE_PROBES = 5, 1, 3
 
 
 class Stream(asyncio.Protocol):
-    """A connection. Its owner sets `on_frame` and `on_lost`, and calls `hold` while it is not
-    ready for frames.
-    """
+    """A framed connection. Its owner sets `on_frame` and `on_lost`, and can pause delivery with `hold`."""
 
     def __init__(
         self, on_made: Callable[[Stream], None], on_lost: Callable[[Stream, str, bool], None]
@@ -48,9 +46,9 @@ class Stream(asyncio.Protocol):
         self.address = ""
         self.host = ""
         self.certificate: Certificate | None = None
-        """The other side's certificate, also after the connection has ended; None without TLS."""
+        """The peer's certificate, which remains available after the connection closes. None without TLS."""
         self.broken = ""
-        """The reason for which the stream has ended; empty while it is open."""
+        """Why the stream was closed, or an empty string while it is open."""
         self._on_made = on_made
         self._frames = Frames(limits.PEER_GREETING_BYTES_MAX)
         self.transport: asyncio.Transport | None = None
@@ -61,7 +59,7 @@ class Stream(asyncio.Protocol):
     # --- asyncio.Protocol ------------------------------------------------------------------------
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        self.transport = cast(asyncio.Transport, transport)  # uvloop's transports are no subclass
+        self.transport = cast(asyncio.Transport, transport)  # not a subclass in uvloop
         name = transport.get_extra_info("peername") or ("", 0)
         self.host = name[0]
         self.address = join_host(*name[:2])
@@ -74,7 +72,7 @@ class Stream(asyncio.Protocol):
             return
         frames = self._frames
         try:
-            # Usually the data is exactly one frame, which is then not copied.
+            # Fast path: the data is usually exactly one frame, which is delivered without copying.
             size = len(data) - PREFIX_BYTES
             if (
                 not frames
@@ -115,13 +113,11 @@ class Stream(asyncio.Protocol):
 
     @property
     def held(self) -> int:
-        """The number of received bytes that are not delivered yet, because the frame is
-        incomplete or held.
-        """
+        """The number of received bytes that are undelivered, because a frame is incomplete or on hold."""
         return len(self._frames)
 
     def allow(self, bytes_max: int) -> None:
-        """Set the longest allowed frame."""
+        """Set the maximum frame size."""
         self._frames.bytes_max = bytes_max
 
     def hold(self) -> None:
@@ -131,7 +127,7 @@ class Stream(asyncio.Protocol):
             self.transport.pause_reading()
 
     def release(self) -> None:
-        """Deliver the held frames in the next turn of the event loop, and continue reading."""
+        """Resume reading, and deliver the buffered frames in the next iteration of the event loop."""
         if self._holding:
             self._holding = False
             self._loop.call_soon(self._catch_up)
@@ -153,7 +149,7 @@ class Stream(asyncio.Protocol):
             self._loop.call_soon(self._lose, "it does not read the data sent to it", True)
 
     def refuse(self, refusal: Refusal) -> None:
-        """Send a refusal and close the connection."""
+        """Send a `Refusal` and close the connection."""
         self.send(greeting.encode(refusal))
         self.close(refusal.text)
 
@@ -174,10 +170,9 @@ class Stream(asyncio.Protocol):
         self._lose(reason, strange=False)
 
     def look(self, looks_max: int) -> None:
-        """Break the stream if a frame has been incomplete for `looks_max` calls.
+        """Fail the stream if a frame has stayed incomplete for more than `looks_max` calls.
 
-        Calls are counted instead of time, because a pause of this process, in which it could
-        not read, is not the peer's fault.
+        Calls are counted instead of elapsed time, so that a pause of this process is not blamed on the peer.
         """
         if not self._frames or self._holding:
             self._partial_looks = 0
@@ -186,7 +181,7 @@ class Stream(asyncio.Protocol):
         if self._partial_looks > looks_max:
             self._lose("it did not complete a frame", strange=True)
 
-    # --- inside ----------------------------------------------------------------------------------
+    # --- internals -------------------------------------------------------------------------------
 
     def _deliver(self) -> None:
         frames = self._frames
@@ -214,11 +209,11 @@ class Stream(asyncio.Protocol):
 
 
 class NoGreeting(Unreachable):
-    """Something has accepted the connection, and ended it without an answer."""
+    """The connection was accepted, but ended without a valid handshake reply."""
 
 
 class _Dialed:
-    """The owner of a dialed stream until the other side has answered the greeting."""
+    """Owns an outbound stream until the peer has replied to the handshake."""
 
     def __init__(self, mine: Hello) -> None:
         self._mine = mine
@@ -242,11 +237,11 @@ class _Dialed:
         self.fail(reason)
 
     def fail(self, reason: str) -> None:
-        """Give up, because the connection has ended."""
+        """Fail the handshake, because the connection has ended."""
         self._fail(NoGreeting(reason))
 
     def give_up(self, connection: asyncio.BaseTransport | None, reason: str) -> None:
-        """Close the connection, of which the stream may not know yet."""
+        """Abort the connection, which may not be attached to the stream yet."""
         self.stream.abort(reason)
         if connection is not None:
             cast(asyncio.Transport, connection).abort()
@@ -254,12 +249,13 @@ class _Dialed:
     def _fail(self, error: Unreachable) -> None:
         if not self.answer.done():
             self.answer.set_exception(error)
-            self.answer.exception()  # whoever dialed may have given up, and then nobody asks
+            self.answer.exception()  # mark as retrieved, in case the dialer has given up
 
 
 Wrap: TypeAlias = "Callable[[Stream, Callable[[str], None]], asyncio.Protocol]"
-"""Returns the protocol for the socket of a stream, which may encrypt. The function that it gets is to be
-called with the reason when the socket never becomes the stream's."""
+"""A factory for the protocol on a stream's socket, which may add TLS. Its second argument is a callback for
+the error if the connection fails before it is handed to the stream.
+"""
 
 
 def _bare(stream: Stream, _: Callable[[str], None]) -> asyncio.Protocol:
@@ -267,15 +263,14 @@ def _bare(stream: Stream, _: Callable[[str], None]) -> asyncio.Protocol:
 
 
 async def dial(host: str, port: int, mine: Hello, wrap: Wrap = _bare) -> tuple[Stream, Hello]:
-    """Connect and exchange greetings. The returned stream is held: set its `on_frame` and
-    `on_lost`, then release it.
+    """Connect and perform the handshake. Return the stream and the peer's `Hello`.
 
-    Raises GreetingRefused if the other side refuses this node, and Unreachable if there is no
-    answer or not one of a node.
+    The stream is on hold: set its `on_frame` and `on_lost`, then call `release`. Raises GreetingRefused if
+    the peer rejects this node, and Unreachable if there is no valid reply.
     """
     loop = asyncio.get_running_loop()
     dialed = _Dialed(mine)
-    # Until a TLS handshake is complete, the stream knows nothing of its socket.
+    # The stream has no transport until the TLS handshake is complete.
     connection: asyncio.BaseTransport | None = None
     try:
         async with asyncio.timeout(limits.PEER_CONNECT_MS_MAX / 1000):
@@ -310,7 +305,7 @@ def _reason(error: Exception) -> str:
 
 
 def _configure(sock: Any) -> None:
-    """Enable keepalive probes, so that the loss of the other machine is noticed soon even without traffic.
+    """Enable TCP keepalive, so that a dead peer is detected quickly even on an idle connection.
 
     uvloop has already set TCP_NODELAY.
     """

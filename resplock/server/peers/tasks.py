@@ -1,4 +1,4 @@
-"""Helpers for asyncio: they report failed tasks, and wait for threads whose task was cancelled."""
+"""Helpers for asyncio that report failed tasks, and make calls in threads safe to cancel."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ _Result = TypeVar("_Result")
 
 
 def report(task: asyncio.Task[None]) -> None:
-    """Raise the error of a finished task, so that the event loop logs it. For use as a done callback."""
+    """Re-raise a finished task's exception, so that the event loop logs it. Use as a done callback."""
     if not task.cancelled():
         task.result()
 
@@ -22,9 +22,7 @@ async def in_thread(
     *arguments: _Arguments.args,
     **named: _Arguments.kwargs,
 ) -> _Result:
-    """Call a function in a worker thread, and return only after the call has ended, even if this
-    task is cancelled.
-    """
+    """Call a function in a worker thread. If this task is canceled, still wait for the call to finish."""
     call = asyncio.ensure_future(asyncio.to_thread(function, *arguments, **named))
     try:
         return await asyncio.shield(call)
