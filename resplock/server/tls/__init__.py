@@ -1,18 +1,18 @@
-"""TLS for the connections of clients and of other nodes.
+"""TLS for client and peer connections.
 
 I/O layer.
 
-    layer         TLS between a socket and a protocol
-    handshakes    limits the handshakes of one port: how many, for how long, and how much of a turn
-    contexts      makes ssl's contexts of the settings
-    pem_files     reads files, and says what is wrong with one
-    certificates  reads from a certificate when it expires, who has issued it, and whom it names
-    objections    finds out why others will refuse this node's certificate
-    keeper        the contexts in use; replaces them, and warns before the certificate expires
+    layer         the TLS layer between a socket and a protocol
+    handshakes    limits a port's handshakes: their number, duration, and time per event loop iteration
+    contexts      builds the SSL contexts from the settings
+    pem_files     loads PEM files, and explains their errors
+    certificates  parses a certificate's expiry, issuer and names
+    objections    predicts why peers or clients would reject this node's certificate
+    keeper        holds and reloads the current contexts, and warns before the certificate expires
 
-The standard library encrypts: `ssl.SSLObject` works on bytes in memory. uvloop's own TLS does the same, but
-runs each handshake as its bytes arrive, so that two thousand clients at once would stop the event loop for
-seconds. It also needs twice the memory for a connection, and cannot close one direction of it.
+Encryption uses the standard library's `ssl.SSLObject`, which works on memory buffers. uvloop's own TLS does
+the same, but runs each handshake as its bytes arrive, so 2,000 clients connecting at once would block the
+event loop for seconds. It also needs twice the memory per connection, and does not support half-close.
 """
 
 from resplock.server.tls.contexts import Contexts, make

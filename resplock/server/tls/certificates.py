@@ -1,7 +1,7 @@
-"""What a certificate says: when it expires, who has issued it, and whom it names.
+"""Read a certificate's expiry, issuer and names.
 
-Pure. The ssl module tells these only of a certificate that another side has sent. Of the others, `read_all`
-looks for them in the certificates themselves: RFC 5280, section 4.1.
+Pure. The ssl module exposes these fields only for a peer's certificate. For local certificates, `read_all`
+parses the DER encoding itself (RFC 5280, section 4.1).
 """
 
 from __future__ import annotations
@@ -24,16 +24,16 @@ _CERTIFICATE = re.compile(f"{ssl.PEM_HEADER}.*?{ssl.PEM_FOOTER}", re.DOTALL)
 
 
 class Link(NamedTuple):
-    """A certificate, as a link of a chain."""
+    """One certificate in a chain."""
 
     der: bytes
-    """The whole certificate."""
+    """The DER-encoded certificate."""
     subject: bytes
-    """The name of the one that it is for, as in the certificate."""
+    """The subject's distinguished name, in DER."""
     issuer: bytes
-    """The name of the authority that has issued it."""
+    """The issuer's distinguished name, in DER."""
     expires_s: int
-    """When it expires, in unix seconds."""
+    """The expiry time, in Unix seconds."""
 
     @property
     def name(self) -> str:
@@ -56,9 +56,10 @@ def _common_name(name: bytes) -> str:
 
 
 def read_all(pem: str) -> list[Link]:
-    """Return the certificates of a PEM file, in their order.
+    """Return the certificates in a PEM text, in order.
 
-    Raises ValueError or IndexError if the first one is damaged. The others are then left out.
+    Raises ValueError or IndexError if the first certificate is missing or corrupt. Later corrupt certificates
+    are skipped.
     """
     found: list[Link] = []
     for text in _CERTIFICATE.findall(pem):
@@ -73,10 +74,10 @@ def read_all(pem: str) -> list[Link]:
 
 
 def chain(own: Sequence[Link], authorities: Iterable[Link]) -> list[Link]:
-    """Return the first of a node's own certificates, and those above it, as far as they are known."""
+    """Return the chain from the leaf `own[0]` toward the root, as far as the issuers are available."""
     found, above = [own[0]], [*own[1:], *authorities]
     while candidates := [each for each in above if each.subject == found[-1].issuer]:
-        # An authority that was renewed may be there twice.
+        # A renewed CA certificate can appear twice.
         found.append(max(candidates, key=lambda each: each.expires_s))
         above = [each for each in above if each.subject != found[-1].subject]
     return found
@@ -91,7 +92,7 @@ def _read(der: bytes) -> Link:
     _, _, (_, issuer), (_, validity), (_, subject), *_ = fields  # after serial number and algorithm
     _, (tag, text) = _elements(validity)
     digits = text.decode("ascii")
-    if tag == _UTC_TIME_TAG:  # with two digits for the year, 1950 to 2049
+    if tag == _UTC_TIME_TAG:  # a two-digit year, 1950 to 2049
         digits = ("19" if digits >= "50" else "20") + digits
     month = _MONTHS[int(digits[4:6]) - 1]
     expires_s = ssl.cert_time_to_seconds(
@@ -115,10 +116,10 @@ def _elements(der: bytes) -> Iterator[tuple[int, bytes]]:
 
 
 def names_one_of(certificate: Certificate, wanted: tuple[str, ...]) -> bool:
-    """Return whether a certificate, names one of these hosts or nodes.
+    """Return whether a certificate names one of these hosts or node IDs.
 
-    A name may begin with `*.`, which stands for one label. The common name counts, too, because it can be
-    any text, such as a node's id.
+    A leading `*.` in a certificate's name matches one label. The common name counts too, because it can be
+    any text, such as a node ID.
     """
     named = set(names_of(certificate))
     for host in map(_normal, wanted):
@@ -128,7 +129,7 @@ def names_one_of(certificate: Certificate, wanted: tuple[str, ...]) -> bool:
 
 
 def fits_one_of(certificate: Certificate, patterns: Iterable[str]) -> bool:
-    """Return whether a name of a certificate, fits one of these globs."""
+    """Return whether any name in a certificate matches one of these glob patterns."""
     matchers = [glob.compile(pattern.lower().encode()) for pattern in patterns]
     return any(matches(name.encode()) for name in names_of(certificate) for matches in matchers)
 
@@ -140,7 +141,7 @@ def common_name(certificate: Certificate) -> str:
 
 
 def names_of(certificate: Certificate) -> tuple[str, ...]:
-    """Return the hosts, addresses and common names of a certificate."""
+    """Return a certificate's normalized DNS names, IP addresses and common names."""
     alternative = certificate.get("subjectAltName", ())
     names = [name for kind, name in alternative if kind in ("DNS", "IP Address")]
     subject = [pair for part in certificate.get("subject", ()) for pair in part]
@@ -149,7 +150,7 @@ def names_of(certificate: Certificate) -> tuple[str, ...]:
 
 
 def _normal(host: str) -> str:
-    """Return the host in the form in which equal ones are equal."""
+    """Normalize a host name or IP address for comparison."""
     try:
         return str(ipaddress.ip_address(host.strip()))
     except ValueError:

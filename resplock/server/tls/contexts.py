@@ -1,6 +1,6 @@
-"""Makes contexts of the ssl module from the settings.
+"""Build the SSL contexts from the settings.
 
-I/O layer. Errors begin with the flag at fault. See `pem_files` for those about files.
+I/O layer. Error messages start with the offending flag. `pem_files` produces the errors about file contents.
 """
 
 from __future__ import annotations
@@ -31,21 +31,21 @@ class Contexts:
     """The contexts for each kind of connection, all with the same certificate."""
 
     clients: ssl.SSLContext
-    """For clients that connect to this node."""
+    """The context for inbound client connections."""
     accepting: ssl.SSLContext
-    """For nodes that connect to this node."""
+    """The context for inbound peer connections."""
     dialing: ssl.SSLContext
-    """For connections to other nodes."""
+    """The context for outbound peer connections."""
     chain: tuple[Link, ...]
-    """The certificate, and those above it as far as the files have them."""
+    """The node's certificate and its issuers, as far as the files contain them."""
     authorities: tuple[Link, ...]
-    """Those in the files that the settings name, for clients and nodes."""
+    """The configured CA certificates, for both clients and peers."""
     names: tuple[str, ...]
-    """The hosts and nodes that it names, if others accept it."""
+    """The names in the node's certificate. Empty if the certificate fails verification."""
     objection: str
-    """Why other nodes or clients will refuse it; empty if they will not."""
+    """Why peers or clients would reject the certificate, or an empty string."""
     stamps: Stamps
-    """The files as they were before they were read."""
+    """The stamps of the files, taken before they were read."""
 
 
 def make(settings: Settings) -> Contexts:
@@ -71,16 +71,16 @@ def make(settings: Settings) -> Contexts:
         is_server: bool, authentication: ssl.VerifyMode, *, is_for_nodes: bool = True
     ) -> ssl.SSLContext:
         made = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER if is_server else ssl.PROTOCOL_TLS_CLIENT)
-        made.check_hostname = False  # `names_one_of` does it: a node's id will do, too
+        made.check_hostname = False  # `names_one_of` checks names, and allows node IDs too
         made.verify_mode = authentication
-        # Else a client of TLS 1.2 could ask for one handshake after the other.
+        # Otherwise, a TLS 1.2 client could force one handshake after another.
         made.options |= ssl.OP_NO_RENEGOTIATION
         _choose_protocols(made, settings.tls_protocols)
         _choose_ciphers(made, settings)
         own.load_into(made)
         if is_for_nodes and settings.tls_cluster_ca_cert_file is not None:
             load_authority(made, settings.tls_cluster_ca_cert_file, "--tls-cluster-ca-cert-file")
-            # It may be one of several below a common root, whose other certificates are no nodes'.
+            # The cluster's CA can be an intermediate under a root that also signs other certificates.
             made.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN
         else:
             _load_authorities(made, settings)
@@ -139,11 +139,11 @@ def _choose_ciphers(context: ssl.SSLContext, settings: Settings) -> None:
         context.options &= ~ssl.OP_CIPHER_SERVER_PREFERENCE
 
 
-# --- authorities ---------------------------------------------------------------------------------
+# --- certificate authorities ---------------------------------------------------------------------
 
 
 def _authorities(settings: Settings) -> Iterator[Link]:
-    """Yield the authorities that the settings name, as far as they can be read."""
+    """Yield the configured CA certificates, skipping any that cannot be read."""
     files = [settings.tls_ca_cert_file, settings.tls_cluster_ca_cert_file]
     if settings.tls_ca_cert_dir is not None:
         files += settings.tls_ca_cert_dir.iterdir()
@@ -154,7 +154,7 @@ def _authorities(settings: Settings) -> Iterator[Link]:
 
 
 def _load_authorities(context: ssl.SSLContext, settings: Settings) -> None:
-    """Load the authorities whose certificates clients and nodes may have."""
+    """Load the CAs that are trusted for client and peer certificates."""
     file, directory = settings.tls_ca_cert_file, settings.tls_ca_cert_dir
     if file is not None:
         load_authority(context, file, "--tls-ca-cert-file")

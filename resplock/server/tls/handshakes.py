@@ -1,10 +1,10 @@
-"""Limits the TLS handshakes of one port.
+"""Throttle the TLS handshakes of one port.
 
-I/O layer. A handshake takes this process about a millisecond, most of it for a signature. When thousands of
-clients connect at once, as after a failover, their handshakes would hold up everything else for seconds, and
-other nodes would elect a new leader. So they get limits.TLS_MS_PER_TURN in each turn of the event loop.
+I/O layer. A handshake takes about 1 ms of CPU time, mostly for a signature. When thousands of clients connect
+at once, as after a failover, their handshakes would block the event loop for seconds, and the other nodes
+would elect a new leader. Handshakes therefore get only `limits.TLS_MS_PER_TURN` per event loop iteration.
 
-A connection has limits.TLS_HANDSHAKE_S_MAX for its handshake. When there are too many, the oldest is closed.
+A handshake times out after `limits.TLS_HANDSHAKE_S_MAX`. If too many are pending, the oldest is closed.
 """
 
 from __future__ import annotations
@@ -28,11 +28,13 @@ class Handshakes:
     """The connections of one port that have not completed their handshake."""
 
     def __init__(self, room: Callable[[], int], failed: Callable[[TlsLayer, str], None]) -> None:
-        """room: returns how many of them there may be. failed: called with one that fails, and the reason."""
+        """room: returns the maximum number of pending handshakes.
+        failed: called with the connection and the reason when a handshake fails.
+        """
         self._room = room
         self._failed = failed
         self._loop = asyncio.get_running_loop()
-        self._open: dict[TlsLayer, int] = {}  # by age, with the number of sweeps that it has seen
+        self._open: dict[TlsLayer, int] = {}  # sweep counts, oldest connection first
         self._waiting: deque[tuple[TlsLayer, int]] = deque()
         self._waiting_bytes = 0
         self._sweeping: asyncio.TimerHandle | None = None
@@ -42,7 +44,7 @@ class Handshakes:
         return len(self._open)
 
     def begun(self, layer: TlsLayer) -> None:
-        """Take note of a new connection, and close the oldest if there are too many."""
+        """Register a new connection, and close the oldest if there are too many."""
         self._open[layer] = 0
         if len(self._open) > self._room():
             self._dismiss(next(iter(self._open)), "too many connections")
@@ -50,7 +52,7 @@ class Handshakes:
             self._sweeping = self._loop.call_later(_SWEEP_EVERY_S, self._sweep)
 
     def step(self, layer: TlsLayer, size: int) -> None:
-        """Continue the handshake in this turn or a later one."""
+        """Queue the next handshake step. Close the connection if too many bytes are already queued."""
         if self._waiting_bytes + size > limits.TLS_WAITING_BYTES_MAX:
             self._dismiss(layer, "too many bytes wait for TLS handshakes")
             return
@@ -73,14 +75,14 @@ class Handshakes:
             layer.abort()
 
     def _run(self) -> None:
-        """Continue handshakes, in the order in which their bytes came, as long as this turn allows."""
+        """Run queued handshake steps in arrival order, until this iteration's time budget is used up."""
         ends_s = monotonic() + limits.TLS_MS_PER_TURN / 1000
         while self._waiting:
             layer, size = self._waiting.popleft()
             self._waiting_bytes -= size
             try:
                 layer.shake_hands()
-            except Exception:  # of the protocol within, which is told of the connection
+            except Exception:  # from the inner protocol's callbacks
                 logger.exception("a connection was closed behind its TLS handshake")
                 layer.abort()
             if monotonic() >= ends_s:
@@ -89,10 +91,10 @@ class Handshakes:
             self._loop.call_soon(self._run)
 
     def _sweep(self) -> None:
-        """Close connections that take too long.
+        """Close connections whose handshake has timed out.
 
-        Sweeps are counted instead of time, because a pause of this process is not the client's fault.
-        Neither is the time for which it waits for its turn.
+        Sweeps are counted instead of elapsed time, so that a pause of this process is not blamed on the
+        client. Time spent waiting in the queue does not count either.
         """
         self._sweeping = None
         waiting = {layer for layer, _ in self._waiting}

@@ -1,10 +1,10 @@
-"""The certificates in use.
+"""Hold the current TLS contexts, reload them, and warn before the certificate expires.
 
-I/O layer. New connections take the contexts that are current when they begin, so a change drops none of
-those that are open. Files that were replaced are noticed, because most programs that renew certificates tell
-nobody: see --tls-auto-reload-interval.
+I/O layer. A connection keeps the context that was current when it opened, so a reload drops no connections.
+The files are polled for changes, because most certificate renewal tools send no notification; see
+--tls-auto-reload-interval.
 
-Invariant: a certificate that others accept is not replaced by one that they will refuse.
+Invariant: a certificate that peers and clients accept is never replaced by one that they would reject.
 """
 
 from __future__ import annotations
@@ -22,15 +22,15 @@ from resplock.server.tls.pem_files import Stamps, stamps
 logger = structlog.get_logger()
 
 WARNED_BEFORE_DAYS = 30
-"""So long before the certificate expires, warnings begin."""
+"""How many days before the certificate expires the warnings start."""
 _DAY_S = 86_400
 _WARNED_EVERY_S = _DAY_S
 _SETTLED_S = 5
-"""Replaced files are read once they have not changed for so long: a key may follow its certificate."""
+"""Changed files are read once they have been stable for this long, as a key may lag its certificate."""
 
 
 class TlsKeeper:
-    """The contexts of a server. With settings that use no TLS, it has none."""
+    """Holds a server's TLS contexts, or none if TLS is disabled."""
 
     def __init__(self, settings: Settings) -> None:
         """Read the certificates. Raises ConfigError."""
@@ -40,13 +40,13 @@ class TlsKeeper:
         self._next_look: asyncio.TimerHandle | None = None
         self._looking: asyncio.Task[None] | None = None
         self._changed: Stamps = ()
-        """The files as they were at the last look, if they have changed."""
+        """The file stamps from the last poll, if they differed from the files in use."""
         self._unusable: Stamps = ()
-        """The changed files that could not be used."""
+        """The file stamps of the last failed reload, which is not retried until the files change again."""
 
     @property
     def settings(self) -> Settings:
-        """The settings that the contexts were made of."""
+        """The settings from which the contexts were built."""
         return self._settings
 
     @property
@@ -55,16 +55,17 @@ class TlsKeeper:
         assert self._contexts is not None, "nothing asks for them without TLS"
         return self._contexts
 
-    # --- changing them ---------------------------------------------------------------------------
+    # --- reloading -------------------------------------------------------------------------------
 
     def reload(self, settings: Settings) -> None:
-        """Read the certificates again and use them. If that raises ConfigError, the old ones stay in use."""
+        """Reload the certificates. If this raises ConfigError, the old certificates stay in use."""
         self.take(settings, self.prepare(settings))
 
     def prepare(self, settings: Settings) -> Contexts | None:
         """Return the contexts for new settings, or None without TLS.
 
-        Raises ConfigError, also if others will refuse the certificate, and not the present one.
+        Raises ConfigError, including when a valid certificate would be replaced by one that peers or clients
+        reject.
         """
         if not settings.uses_tls:
             return None
@@ -75,7 +76,7 @@ class TlsKeeper:
         return made
 
     def take(self, settings: Settings, contexts: Contexts | None) -> None:
-        """Use these from now on. contexts: what `prepare` has returned for the settings."""
+        """Switch to `settings` and to `contexts`, which `prepare` has returned for those settings."""
         before, self._settings, self._contexts = self._contexts, settings, contexts
         if before is not None and contexts is not None:
             self._log_changes(before, contexts)
@@ -96,10 +97,10 @@ class TlsKeeper:
                 days_left=self.days_left,
             )
 
-    # --- watching them ---------------------------------------------------------------------------
+    # --- polling ---------------------------------------------------------------------------------
 
     def watch(self) -> None:
-        """Log a warning if the certificate expires soon, and look again every day. Follow the files."""
+        """Warn now and daily if the certificate is invalid or expires soon, and start polling the files."""
         self.close()
         if self._contexts is None:
             return
@@ -122,14 +123,14 @@ class TlsKeeper:
         self._looking = asyncio.get_running_loop().create_task(self._follow_files())
 
     async def _follow_files(self) -> None:
-        """Read the certificates again if their files were replaced.
+        """Reload the certificates if their files have changed.
 
-        A thread looks at the files, which may be on a disk that hangs.
+        The files are checked in a thread, because their disk may hang.
         """
         settings = self._settings
         found = await asyncio.to_thread(stamps, settings)
         if settings is not self._settings:
-            return  # they were read meanwhile, and `watch` goes on
+            return  # reloaded in the meantime, which restarted the polling
         wait_s = settings.tls_auto_reload_interval
         if found in (self.current.stamps, self._unusable):
             self._changed = ()
@@ -148,24 +149,22 @@ class TlsKeeper:
                 )
         self._look_in(wait_s)
 
-    # --- what is to be said of them --------------------------------------------------------------
+    # --- expiry and warnings ---------------------------------------------------------------------
 
     @property
     def seconds_left(self) -> int | None:
-        """The number of seconds until the certificate or an authority above it expires; 0 or less
-        afterwards. None without TLS.
-        """
+        """The seconds until the first certificate in the chain expires (<= 0 afterward); None without TLS."""
         return None if self._contexts is None else _seconds_left(self._contexts)
 
     @property
     def days_left(self) -> int | None:
-        """The same in days, rounded up."""
+        """`seconds_left` in days, rounded up."""
         seconds = self.seconds_left
         return None if seconds is None else -(-seconds // _DAY_S)
 
     @property
     def warning(self) -> str:
-        """What is to be said about the certificate; empty if all is well."""
+        """A warning about the certificate, or an empty string if there is no problem."""
         days = self.days_left
         if days is None or self._contexts is None:
             return ""
@@ -181,14 +180,14 @@ def _seconds_left(contexts: Contexts) -> int:
 
 
 def _fault_of(contexts: Contexts) -> str:
-    """Return why others refuse the certificate; empty if they do not."""
+    """Return why peers or clients would reject the certificate, or an empty string."""
     if _seconds_left(contexts) <= 0:
         return f"{_first_end(contexts)} has expired: clients refuse it"
     return contexts.objection and f"the TLS certificate has a fault: {contexts.objection}"
 
 
 def _first_end(contexts: Contexts) -> str:
-    """Return what ends first, the certificate or an authority above it."""
+    """Describe the certificate in the chain that expires first: the node's own, or a CA's."""
     own = contexts.chain[0]
     first = min(contexts.chain, key=lambda each: each.expires_s)
     return (

@@ -1,13 +1,13 @@
-"""TLS between a socket and a protocol, which notices nothing of it.
+"""A transparent TLS layer between a socket and an asyncio protocol.
 
-I/O layer. `TlsLayer` is the protocol of the socket's transport, and the transport of the protocol within.
-Buffers, their limits and half-closed connections are those of the socket's transport. Received bytes are
-decrypted and passed on as they arrive, so that this layer keeps at most one incomplete record.
+I/O layer. `TlsLayer` is the protocol of the socket's transport, and the transport of the inner protocol.
+Write buffering, flow control and half-close are delegated to the socket's transport. Received bytes are
+decrypted and passed on as they arrive, so this layer buffers at most one incomplete record.
 
-Invariant: a TLS error ends its own connection, as an error of the socket does, and is never raised. Whoever
-writes here has other connections to serve, in the same turn of the event loop.
+Invariant: like a socket error, a TLS error closes only its own connection and is never raised. The caller has
+other connections to serve in the same iteration of the event loop.
 
-RFC 8446 (TLS 1.3), RFC 5246 (TLS 1.2).
+See RFC 8446 (TLS 1.3) and RFC 5246 (TLS 1.2).
 """
 
 from __future__ import annotations
@@ -19,22 +19,22 @@ from typing import Any, Protocol, cast
 from resplock.addresses import join_host
 
 _HANDSHAKE_RECORD = 22
-"""The first byte of every TLS connection."""
+"""The content type of a handshake record, which is the first byte of every TLS connection."""
 _RECORD_BYTES_MAX = 16 * 1024
-"""The most that one record contains, and one call reads or writes."""
+"""The maximum plaintext size of a TLS record, and so of one read or write call."""
 
 
 class Handshaker(Protocol):
-    """Runs the handshakes of some connections."""
+    """Schedules the TLS handshakes of a set of connections."""
 
     def begun(self, layer: TlsLayer) -> None:
-        """Take note of a new connection."""
+        """Register a new connection."""
 
     def step(self, layer: TlsLayer, size: int) -> None:
-        """Call `layer.shake_hands`, now or soon. size: the number of bytes that wait for it."""
+        """Call `layer.shake_hands`, now or soon. size: the number of received bytes waiting for it."""
 
     def ended(self, layer: TlsLayer, error: str) -> None:
-        """Take note that the handshake has ended. error: why it failed; empty if it did not."""
+        """Handle the end of a handshake. error: why it failed, or empty on success."""
 
 
 class TlsLayer(asyncio.Protocol):
@@ -49,9 +49,8 @@ class TlsLayer(asyncio.Protocol):
         is_server: bool = True,
         allows_plain: bool = False,
     ) -> None:
-        """is_server: whether the other side has called.
-
-        allows_plain: connect the socket directly with `inner` if the other side does not begin TLS.
+        """is_server: whether this is an inbound connection.
+        allows_plain: connect `inner` directly to the socket if the peer does not start a TLS handshake.
         """
         self._incoming, self._outgoing = ssl.MemoryBIO(), ssl.MemoryBIO()
         self._tls = context.wrap_bio(self._incoming, self._outgoing, server_side=is_server)
@@ -59,20 +58,20 @@ class TlsLayer(asyncio.Protocol):
         self._handshaker = handshaker
         self._allows_plain = allows_plain
         self.address = ""
-        """The other side's `host:port`, or an empty string if it had gone before it was known."""
+        """The peer's `host:port`, or an empty string if the peer disconnected before that was known."""
         self._transport: asyncio.Transport | None = None
-        self._has_heard = not is_server  # the caller begins
-        self._is_waiting = False  # for its turn, and nothing is read meanwhile
+        self._has_heard = not is_server  # the client speaks first
+        self._is_waiting = False  # reading is paused until the next handshake step
         self._is_open = False  # the handshake is complete
-        self._is_told_end = False  # `inner` knows that the other side sends no more
-        self._keeps_open = False  # `inner` goes on sending nevertheless
+        self._is_told_end = False  # `inner.eof_received` was called
+        self._keeps_open = False  # `inner` keeps writing after EOF
         self._has_said_goodbye = False
         self._error: Exception | None = None
 
-    # --- the protocol of the socket --------------------------------------------------------------
+    # --- the socket's protocol -------------------------------------------------------------------
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        self._transport = cast(asyncio.Transport, transport)  # uvloop does not derive from it
+        self._transport = cast(asyncio.Transport, transport)  # not a subclass in uvloop
         if peer := transport.get_extra_info("peername"):
             self.address = join_host(*peer[:2])
         self._handshaker.begun(self)
@@ -107,7 +106,7 @@ class TlsLayer(asyncio.Protocol):
             if self._is_open:
                 self._inner.connection_lost(self._error or error)
         finally:
-            self._transport = None  # `inner` has still counted the socket's bytes
+            self._transport = None  # last, so that `inner` can still query the socket
         if not self._is_open:
             reason = "it closed the connection during the TLS handshake"
             self._handshaker.ended(self, reason if self._has_heard else "")
@@ -115,7 +114,7 @@ class TlsLayer(asyncio.Protocol):
     # --- the handshake ---------------------------------------------------------------------------
 
     def shake_hands(self) -> None:
-        """Continue the handshake with what has arrived. This may take a millisecond."""
+        """Advance the handshake with the received bytes. This can take a millisecond."""
         if self._transport is None or self._transport.is_closing():
             return
         try:
@@ -125,7 +124,7 @@ class TlsLayer(asyncio.Protocol):
             self._read_on()
             return
         except ssl.SSLError as error:
-            self._send()  # the alert, which tells the other side the reason
+            self._send()  # the alert that tells the peer why
             self._transport.close()
             self._handshaker.ended(self, explain(error))
             return
@@ -142,7 +141,7 @@ class TlsLayer(asyncio.Protocol):
             self._transport.resume_reading()
 
     def _step_aside(self, data: bytes) -> None:
-        """Connect the socket with `inner`, without TLS."""
+        """Connect `inner` directly to the socket, for a plaintext connection."""
         transport = self._transport
         assert transport is not None
         self._handshaker.ended(self, "")
@@ -153,7 +152,7 @@ class TlsLayer(asyncio.Protocol):
     # --- the transport of `inner` ----------------------------------------------------------------
 
     def write(self, data: bytes) -> None:
-        """Encrypt and send bytes. They are dropped if the connection is broken, as a socket's are."""
+        """Encrypt and send bytes. As with a socket's transport, they are dropped on a broken connection."""
         if self._transport is None or self._has_said_goodbye or self._error is not None:
             return
         try:
@@ -168,7 +167,7 @@ class TlsLayer(asyncio.Protocol):
         self._transport.write(self._outgoing.read())
 
     def write_eof(self) -> None:
-        """Tell the other side that no more bytes follow. What it still sends is dropped."""
+        """Send close_notify and half-close the connection. Later input is discarded."""
         self._say_goodbye()
         if self._transport is not None:
             self._transport.write_eof()
@@ -184,7 +183,7 @@ class TlsLayer(asyncio.Protocol):
             self._transport.close()
 
     def abort(self) -> None:
-        """Close the connection at once."""
+        """Close the connection immediately."""
         if self._transport is not None:
             self._transport.abort()
 
@@ -193,17 +192,17 @@ class TlsLayer(asyncio.Protocol):
         return self._transport is None or self._transport.is_closing()
 
     def pause_reading(self) -> None:
-        """Read nothing more from the socket until `resume_reading`."""
+        """Stop reading from the socket until `resume_reading`."""
         if self._transport is not None:
             self._transport.pause_reading()
 
     def resume_reading(self) -> None:
-        """Read from the socket again."""
+        """Resume reading from the socket."""
         if self._transport is not None:
             self._transport.resume_reading()
 
     def set_write_buffer_limits(self, high: int | None = None, low: int | None = None) -> None:
-        """Set the numbers of unsent bytes at which `inner` is paused and resumed."""
+        """Set the high and low watermarks at which `inner` pauses and resumes writing."""
         if self._transport is not None:
             self._transport.set_write_buffer_limits(high, low)
 
@@ -212,7 +211,7 @@ class TlsLayer(asyncio.Protocol):
         return self._transport.get_write_buffer_size() if self._transport is not None else 0
 
     def get_extra_info(self, name: str, default: Any = None) -> Any:
-        """Return what the socket's transport knows, and `ssl_object` and `peercert`."""
+        """Return `ssl_object`, `peercert`, or any information of the socket's transport."""
         if name == "ssl_object":
             return self._tls
         if name == "peercert":
@@ -227,10 +226,10 @@ class TlsLayer(asyncio.Protocol):
         if self._is_open:
             self._inner.resume_writing()
 
-    # --- inside ----------------------------------------------------------------------------------
+    # --- internals -------------------------------------------------------------------------------
 
     def _read(self) -> None:
-        """Decrypt what has arrived, and pass it on in one piece."""
+        """Decrypt the received bytes, and pass them to `inner` in one call."""
         incoming, tls = self._incoming, self._tls
         parts: list[bytes] = []
         has_ended = False
@@ -256,13 +255,13 @@ class TlsLayer(asyncio.Protocol):
             self._end_input()
 
     def _fail(self, error: ssl.SSLError) -> None:
-        """Close the connection, because no more records can be read or written. `inner` is told later."""
+        """Abort the connection after a fatal TLS error. `inner` gets the error in `connection_lost`."""
         self._error = error
-        self._send()  # the alert, which tells the other side the reason
+        self._send()  # the alert that tells the peer why
         self.abort()
 
     def _end_input(self) -> None:
-        """Tell `inner` that the other side sends no more, and close unless it wants to go on."""
+        """Report EOF to `inner` once, and close the connection unless `inner` keeps it open."""
         if self._is_told_end:
             return
         self._is_told_end = True
@@ -271,18 +270,18 @@ class TlsLayer(asyncio.Protocol):
             self.close()
 
     def _say_goodbye(self) -> None:
-        """Send the alert close_notify, after which no more bytes can follow."""
+        """Send the close_notify alert, after which nothing more can be sent."""
         if self._has_said_goodbye or not self._is_open:
             return
         self._has_said_goodbye = True
         try:
             self._tls.unwrap()
         except ssl.SSLError:
-            pass  # the other side has not said the same yet, and nobody waits for it
+            pass  # do not wait for the peer's close_notify
         self._send()
 
     def _send(self) -> None:
-        """Send what the handshake, an alert or an answer to the other side's TLS consists of."""
+        """Send pending TLS protocol data, such as handshake messages and alerts."""
         if self._transport is not None and self._outgoing.pending:
             self._transport.write(self._outgoing.read())
 
@@ -302,7 +301,7 @@ _REASONS = {
 
 
 def explain(error: Exception) -> str:
-    """Return the reason of a failed TLS connection in plain words."""
+    """Return a human-readable reason for a TLS error."""
     if isinstance(error, ssl.SSLCertVerificationError):
         return f"its certificate is not accepted: {error.verify_message}"
     reason = getattr(error, "reason", None)

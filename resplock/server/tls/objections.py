@@ -1,7 +1,8 @@
-"""Finds out what others will object to in this node's certificate, before they see it.
+"""Predict whether peers or clients would reject this node's certificate, before it is used.
 
-I/O layer, but nothing leaves the process: the node shakes hands with itself, and both sides look at the
-certificate as other nodes and clients do. So OpenSSL decides about purposes, chains and times.
+I/O layer, but nothing leaves the process: the node performs an in-memory TLS handshake with itself, and
+verifies the certificate as peers and clients would. OpenSSL thus checks the key usage, the chain and the
+validity period.
 """
 
 from __future__ import annotations
@@ -18,16 +19,16 @@ from resplock.server.tls.certificates import (
 )
 
 _ROUNDS = 4
-"""A handshake takes two."""
+"""The number of round trips to run. A handshake needs two."""
 _INVALID_PURPOSE = 26
-"""X509_V_ERR_INVALID_PURPOSE of OpenSSL."""
+"""OpenSSL's X509_V_ERR_INVALID_PURPOSE."""
 _WRONG_PURPOSE = "it is not valid for that purpose (extended key usage)"
 
 
 def of_nodes(
     settings: Settings, accepting: ssl.SSLContext, dialing: ssl.SSLContext
 ) -> tuple[str, Certificate]:
-    """Return why other nodes will refuse the certificate, or an empty text, and what it says."""
+    """Return why peers would reject the certificate (empty if they would not), and its parsed fields."""
     called, caller = _Side(accepting, is_server=True), _Side(dialing, is_server=False)
     for _ in range(_ROUNDS):
         for one, other, role in ((caller, called, "server"), (called, caller, "client")):
@@ -38,10 +39,10 @@ def of_nodes(
 
 
 def of_clients(accepting: ssl.SSLContext, own: Link) -> tuple[str, Certificate]:
-    """Return why clients will refuse the certificate, or an empty text, and what it says.
+    """Return why clients would reject the certificate (empty if they would not), and its parsed fields.
 
-    They may have other authorities than this node. So the certificate is trusted here as it is, and only its
-    purpose can be wrong.
+    Clients may trust other CAs than this node does. The certificate is therefore trusted directly here, and
+    only a wrong extended key usage is reported.
     """
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.check_hostname = False
@@ -56,7 +57,7 @@ def of_clients(accepting: ssl.SSLContext, own: Link) -> tuple[str, Certificate]:
 
 
 def _objection_to_names(settings: Settings, certificate: Certificate) -> str:
-    """Return why other nodes will not take the certificate for this node's, or an empty text."""
+    """Return why peers would not accept the certificate's names for this node, or an empty string."""
     names = ", ".join(names_of(certificate)) or "nobody"
     if patterns := settings.tls_cluster_patterns:
         fits = fits_one_of(certificate, patterns)
@@ -71,7 +72,7 @@ def _objection_to_names(settings: Settings, certificate: Certificate) -> str:
 
 
 class _Side:
-    """One side of a connection in memory."""
+    """One side of an in-memory TLS connection."""
 
     def __init__(self, context: ssl.SSLContext, is_server: bool) -> None:
         self._incoming, self._outgoing = ssl.MemoryBIO(), ssl.MemoryBIO()
@@ -80,13 +81,13 @@ class _Side:
         """The other side's certificate, once the handshake is complete."""
 
     def shake_hands(self, other: _Side) -> str:
-        """Continue the handshake. Return why this side refuses the other's certificate, or an empty text."""
+        """Advance the handshake. Return why this side rejects the other's certificate, or an empty string."""
         try:
             self._tls.do_handshake()
             self.seen = self._tls.getpeercert() or {}
         except ssl.SSLCertVerificationError as error:
             return _WRONG_PURPOSE if error.verify_code == _INVALID_PURPOSE else error.verify_message
         except ssl.SSLError:
-            pass  # it waits for the other side, or fails for another reason than the certificate
+            pass  # needs more data, or failed for a reason other than the certificate
         other._incoming.write(self._outgoing.read())
         return ""

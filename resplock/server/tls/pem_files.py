@@ -1,7 +1,7 @@
-"""Loads PEM files, and says what is wrong with one that OpenSSL does not accept.
+"""Load PEM files, and explain why OpenSSL rejects a file.
 
-I/O layer. OpenSSL's errors name neither the file nor the cause. Those here begin with the flag and the path,
-and contain neither a line of a file nor a passphrase.
+I/O layer. OpenSSL's errors name neither the file nor the cause. The errors raised here start with the flag
+and the path, and never contain file contents or a passphrase.
 """
 
 from __future__ import annotations
@@ -15,14 +15,14 @@ from resplock.errors import ConfigError
 from resplock.server.tls.certificates import read_all
 
 Stamps: TypeAlias = "tuple[tuple[str, int, int, int], ...]"
-"""Files, each with its time, size and inode."""
+"""The path, mtime (ns), size and inode of each file, for detecting changes."""
 
 _UTF8_MARK, _UTF16_MARKS = b"\xef\xbb\xbf", (b"\xff\xfe", b"\xfe\xff")
-"""The byte-order marks that editors put at the beginning of a text."""
+"""The byte-order marks that editors put at the start of a file."""
 
 
 def read(path: Path, flag: str, content: str) -> str:
-    """Return the text of a PEM file. content: what has to be in it. Raises ConfigError."""
+    """Return the text of a PEM file. content: the PEM label that it must contain. Raises ConfigError."""
     try:
         data = path.read_bytes()
     except OSError as error:
@@ -38,7 +38,7 @@ def read(path: Path, flag: str, content: str) -> str:
 
 
 def fault_of(text: str) -> str:
-    """Return why OpenSSL may have refused a PEM text, with the line; empty if that is not clear."""
+    """Return the likely formatting error in a PEM text that OpenSSL rejected, or an empty string."""
     marked = _UTF8_MARK.decode("latin-1")
     for number, line in enumerate(text.replace(marked, "").splitlines(), 1):
         before, mark, _ = line.partition("-----BEGIN ")
@@ -61,13 +61,13 @@ class KeyPair:
         passphrase: str = "",
         flags: tuple[str, str, str] = ("--tls-cert-file", "--tls-key-file", "--tls-key-file-pass"),
     ) -> None:
-        """Read both files. flags: those that have given the three values. Raises ConfigError."""
+        """Read both files. flags: the option names of the three values, for errors. Raises ConfigError."""
         self._certificate, self._key = certificate, key
         self._passphrase, self._flags = passphrase, flags
         pem = read(certificate, flags[0], "CERTIFICATE")
         try:
             self.links = read_all(pem)
-            """The certificates in the file, this one first."""
+            """The certificates in the file, leaf first."""
         except (ValueError, IndexError) as error:
             raise ConfigError(
                 f"{flags[0]} {certificate}: its first certificate is damaged"
@@ -79,15 +79,15 @@ class KeyPair:
             )
 
     def load_into(self, context: ssl.SSLContext) -> None:
-        """Let a context use them. Raises ConfigError."""
+        """Load the certificate and key into a context. Raises ConfigError."""
         try:
-            # Without a password, even an empty one, OpenSSL would ask for one on the terminal.
+            # Always pass a password, even an empty one, or OpenSSL would prompt for it on the terminal.
             context.load_cert_chain(self._certificate, self._key, self._passphrase)
         except (ssl.SSLError, OSError, ValueError) as error:
             raise ConfigError(self._explain(getattr(error, "reason", None) or "")) from error
 
     def _explain(self, reason: str) -> str:
-        """Return what is wrong. reason: OpenSSL's word for it, if there is one."""
+        """Return the error message for a failed load. reason: OpenSSL's reason code, or empty."""
         links, (flag, key_flag, pass_flag) = self.links, self._flags
         certificate, key = f"{flag} {self._certificate}", f"{key_flag} {self._key}"
         for file, path in ((certificate, self._certificate), (key, self._key)):
@@ -118,7 +118,7 @@ _WEAK = {
 
 
 def load_authority(context: ssl.SSLContext, file: Path, flag: str) -> None:
-    """Let a context trust the authorities of a file. Raises ConfigError."""
+    """Make a context trust the CA certificates in a file. Raises ConfigError."""
     text = read(file, flag, "CERTIFICATE")
     try:
         context.load_verify_locations(file)
@@ -128,7 +128,7 @@ def load_authority(context: ssl.SSLContext, file: Path, flag: str) -> None:
 
 
 def stamps(settings: Settings) -> Stamps:
-    """Return what tells whether any file of TLS was replaced."""
+    """Return the stamps of all configured TLS files, for detecting changes."""
     named = (
         settings.tls_cert_file,
         settings.tls_key_file,
