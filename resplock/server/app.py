@@ -1,6 +1,6 @@
-"""The server process: it recovers the data, finds its cluster, serves clients and shuts down.
+"""The server's lifecycle: recover from disk, find the cluster, serve clients and shut down.
 
-I/O layer. `resplock serve` calls `run`, which returns when the server was told to stop.
+I/O layer. `resplock serve` calls `run`, which returns after a graceful shutdown.
 """
 
 from __future__ import annotations
@@ -62,18 +62,19 @@ logger = structlog.get_logger()
 T = TypeVar("T")
 
 _LOOPBACK_HOSTS = ("127.0.0.1", "localhost", "::1")
-"""Values of --host with which no other machine can reach the server."""
+"""Values of --host that make the server unreachable from other machines."""
 _DEFAULT_HOSTS = ("127.0.0.1", "0.0.0.0")
-"""Values of --host with which redis-cli finds the server without an option."""
+"""Values of --host with which redis-cli can connect without -h."""
 
 
 def run(settings: Settings, read_again: Callable[[], Settings] | None = None) -> None:
-    """Run a server until SIGTERM, SIGINT or SHUTDOWN. read_again: reads the settings again at SIGHUP.
+    """Run a server until SIGTERM, SIGINT or SHUTDOWN.
 
-    Raises StorageError if the data directory cannot be used, and ConfigError for an invalid address.
+    read_again: rereads the settings on SIGHUP. Raises StorageError if the data directory is unusable, and
+    ConfigError for an invalid address.
     """
     logs.configure(settings.log_level, settings.log_format)
-    signal.signal(signal.SIGHUP, signal.SIG_IGN)  # until the event loop handles it
+    signal.signal(signal.SIGHUP, signal.SIG_IGN)  # until the event loop installs a handler
     directory = DataDirectory.open(settings.data_dir, NodeId(settings.node_id))
     logger.info("starting", version=__version__, build=build.description())
     try:
@@ -89,7 +90,7 @@ def run(settings: Settings, read_again: Callable[[], Settings] | None = None) ->
 
 
 class Server:
-    """One node in one process."""
+    """The process that runs one node."""
 
     def __init__(
         self,
@@ -112,12 +113,12 @@ class Server:
         self._promise: LeasePromise | None = None
 
     async def serve(self) -> None:
-        """Serve until told to stop.
+        """Serve until shutdown is requested.
 
-        Both ports are opened before anything else, because no cluster may be formed without them. A
-        cluster of one accepts clients once it has a leader and has applied its log. A member of a larger
-        cluster accepts them immediately, even while it waits for the other nodes to form the cluster.
-        Until there is a leader, it holds their commands, and then replies that there is none.
+        The client and peer ports are bound first, because a node must not form a cluster without them. A
+        single-node cluster accepts clients once it has elected itself and applied its log. A member of a
+        larger cluster accepts clients immediately, even before the cluster has formed. Without a leader, it
+        queues their commands, and eventually replies that there is no leader.
         """
         loop = asyncio.get_running_loop()
         self._stopping = asyncio.Event()
@@ -145,19 +146,18 @@ class Server:
         logger.info("stopped", applied=self._log.last_index)
 
     async def _open_monitor(self) -> None:
-        """Open the port for monitoring systems, if there is to be one. Raises ConfigError."""
+        """Open the metrics port, if one is configured. Raises ConfigError."""
         if self._settings.metrics_port:
-            from resplock.server.monitoring import (
-                Monitor,
-            )  # takes memory that others can do without
+            # Imported lazily, to save memory on nodes without a metrics port.
+            from resplock.server.monitoring import Monitor
 
             self._monitor = await Monitor.listen(self._settings)
 
     async def _serve(self, ports: ClientPorts, peers: Peers, cluster: ClusterFile | None) -> None:
-        """Run the node. cluster: None if it still has to form."""
+        """Run the node. cluster: None if the cluster has not formed yet."""
         assert self._stopping is not None
         watchdog = Watchdog()
-        gc.disable()  # until `_freeze_long_lived_objects`, because restoring creates no garbage
+        gc.disable()  # until `_freeze_long_lived_objects`: recovery creates no garbage
         engine = Engine(
             self._recover(cluster or ClusterFile("")),
             self._log,
@@ -173,8 +173,8 @@ class Server:
         recollection = Recollection(self._directory.path, node.core, peers, self._fail)
         recollection.recall()
         if node.core.is_sole_voter and node.core.has_forgotten:
-            # Such a copy elects itself before it hears from a peer. Its entries can then have the same terms
-            # and indexes as different entries in the cluster, which log matching cannot tell apart.
+            # A stale sole voter elects itself before it hears from a peer. Its entries can then have the same
+            # terms and indexes as different entries in the cluster, which log matching cannot detect.
             raise StorageError(
                 f"{self._directory.path}: this is a stale copy from a time when {node.core.id} was the only "
                 "voter, so it cannot rejoin the cluster. Start the node with an empty directory and --join, "
@@ -269,7 +269,7 @@ class Server:
             await recollection.close()
 
     async def _unless_stopped(self, work: Coroutine[Any, Any, T]) -> T | None:
-        """Return the result of the work, or None if the server is told to stop first."""
+        """Return the result of `work`, or cancel it and return None if shutdown is requested first."""
         assert self._stopping is not None
         task, stopping = asyncio.ensure_future(work), asyncio.ensure_future(self._stopping.wait())
         await asyncio.wait((task, stopping), return_when=asyncio.FIRST_COMPLETED)
@@ -280,16 +280,16 @@ class Server:
         return None
 
     def _check_settings(self, cluster: ClusterFile, configuration: Configuration) -> None:
-        """Reject settings that contradict the existing cluster, or log a warning. Raises ConfigError."""
+        """Raise ConfigError or log a warning if the settings contradict the existing cluster."""
         bootstrap.check_alone(self._directory.path, cluster, self._settings, configuration)
         members = configuration.voters + configuration.learners
         bootstrap.check_list(cluster, self._settings.cluster, members)
         bootstrap.check_way_back(self._settings, self._identity.member, members)
 
     async def _form(self, engine: Engine, peers: Peers) -> None:
-        """Form a cluster with the other nodes in the list, once all of them respond.
+        """Form a cluster with the other nodes in --cluster, once all of them respond.
 
-        Until then, clients are told which nodes are missing.
+        Until then, clients get an error that names the missing nodes.
         """
 
         def tell(missing: str) -> None:
@@ -308,10 +308,10 @@ class Server:
         engine.schedule()
 
     async def _check_claims(self, node: Node, peers: Peers) -> None:
-        """Find out whether another cluster considers this node its member: see `claims`.
+        """Check whether another cluster lists this node as a member; see `claims`.
 
-        A directory that was just created may replace one that was lost. If other machines can reach this
-        node, they get some time to call before any lock is granted.
+        A new data directory may be the replacement for a lost one. In that case, if other machines can reach
+        this node, give them time to connect before any lock is granted.
         """
         claims = Claims(self._directory.path, node, peers, self._fail)
         if self._settings.alone:
@@ -341,20 +341,18 @@ class Server:
         return cluster
 
     def _adopt(self, cluster_id: str) -> None:
-        """Record that a member of a cluster has added this node."""
+        """Persist the ID of the cluster that has added this node."""
         self._remember(ClusterFile(cluster_id, (), self._identity.member))
         self._identity = replace(self._identity, cluster_id=cluster_id)
 
     def _note_voters(self, voters: int) -> None:
-        """Record the number of voters, because the next start must know whether another node has
-        this node's data.
-        """
+        """Persist the number of voters, so that the next start knows whether the data is replicated."""
         cluster = self._cluster
         if cluster.cluster_id and voters and voters != cluster.size:
             self._remember(replace(cluster, voters=voters))
 
     def _forget_promise(self) -> None:
-        """Forget what this node has promised before its start. A failed write ends the process."""
+        """Discard the expired lease promise of the previous run. A write error is fatal."""
         assert self._promise is not None
         try:
             self._promise.over()
@@ -362,14 +360,14 @@ class Server:
             self._fail(error)
 
     def _follow_start(self, clients: Clients, node: Node) -> None:
-        """Apply the present users once they are known, and what a new feature level allows."""
+        """Update client permissions once the ACL users are known, and when the feature level changes."""
         if clients.starting.look():
             self._follow_users(clients, node)
         if clients.logins.level != node.table.feature_level:
             user_changes.follow(clients, node)
 
     def _follow_users(self, clients: Clients, node: Node) -> None:
-        """Apply the present rules of all users, and record that there are any: see `Node.is_abreast`."""
+        """Enforce the current ACL rules, and persist that the cluster has users; see `Node.is_abreast`."""
         user_changes.follow(clients, node)
         try:
             bootstrap.note_users(self._directory.path)
@@ -377,7 +375,7 @@ class Server:
             self._fail(error)
 
     def _remember(self, cluster: ClusterFile) -> None:
-        """Store the cluster file durably. As with any write, a failure ends the process."""
+        """Persist the cluster file. A write error is fatal."""
         try:
             bootstrap.write_cluster(self._directory.path, cluster)
         except StorageError as error:
@@ -385,7 +383,7 @@ class Server:
         self._cluster = cluster
 
     def _allow_level(self, level: int) -> None:
-        """Record durably that the directory can contain data of this feature level. Raises NewerFormat."""
+        """Persist that the directory may contain data of this feature level. Raises NewerFormat."""
         try:
             self._directory.allow_level(level)
         except NewerFormat:
@@ -394,7 +392,7 @@ class Server:
             self._fail(error)
 
     def _fail(self, error: Exception) -> None:
-        """End the process, unless its data directory is gone: see `Withdrawal`."""
+        """Exit the process, unless the error is due to a deleted data directory; see `Withdrawal`."""
         if isinstance(error, StorageError) and self._log.abandon_lost_files():
             logger.error("a file was not written", reason=str(error))
         else:
@@ -403,9 +401,8 @@ class Server:
     async def _listen_to_peers(self, peers: Peers) -> None:
         """Open the peer port.
 
-        It requires no password, so a node that is to be alone does not accept links from other machines:
-        the port is open to the network only if peers were asked for. But such a node does take note of
-        other nodes that call: see `claims`.
+        The port requires no password, so it accepts peers on other machines only if the settings or the
+        cluster file call for peers. A standalone node still inspects incoming handshakes; see `claims`.
         """
         settings = self._settings
         has_peers = self._cluster.cluster_id and not self._cluster.is_alone
@@ -418,9 +415,8 @@ class Server:
         except ConfigError as error:
             if wants_peers or not port:
                 raise
-            port = await peers.listen(
-                "127.0.0.1", 0
-            )  # only nodes that are told the port need to find it
+            # Any port works: only nodes that are told the port need to find a standalone node.
+            port = await peers.listen("127.0.0.1", 0)
             logger.info(
                 "the peer port is not available, using another one", port=port, reason=str(error)
             )
@@ -445,7 +441,7 @@ class Server:
         peers.identity = self._identity
 
     def _port_known_to_others(self) -> int:
-        """Return the port for clients by which the other nodes know this one, even if it is closed by now."""
+        """Return this node's client port in the cluster's configuration, even if that port is now closed."""
         settings, known = self._settings, self._cluster.me
         if not settings.is_plain_port_closed:
             return settings.port
@@ -454,7 +450,7 @@ class Server:
         return split_host(known.client_address)[1]
 
     def _recover(self, cluster: ClusterFile) -> Node:
-        """Restore the node from its data directory: first the snapshot in use, then the log."""
+        """Recover the node from its data directory: the current snapshot, followed by the log."""
         log, settings = self._log, self._settings
         meta = log.snapshot
         table = (
@@ -488,12 +484,12 @@ class Server:
         return Node(core, table, node_settings, meta, self._identity.incarnation)
 
     def _is_new(self, cluster: ClusterFile) -> bool:
-        """Return whether the cluster was just formed with this node, so that there is no update to undo."""
+        """Return whether this node has just formed the cluster, so that there is no upgrade to roll back."""
         has_begun = self._log.last_index > 0 or self._log.hard_state != HardState()
         return bool(cluster.initial) and not has_begun
 
     def _print_start_line(self, context: ServerContext) -> None:
-        """Print the start line: the address of the server, and a command to try."""
+        """Print the ready message, with the server's address and an example command."""
         host = self._settings.host
         where = "" if host in _DEFAULT_HOSTS else f"-h {host} "
         password = " --askpass" if self._settings.requirepass else ""
@@ -514,15 +510,15 @@ def _ignore(_: str) -> None:
 
 
 def end_process(error: Exception) -> None:
-    """Log the error and end the process immediately. A failed write or sync is never retried."""
+    """Log the error and exit immediately. A failed write or sync is never retried."""
     logs.end_process(error)
 
 
 def _freeze_long_lived_objects() -> None:
-    """Keep the garbage collector away from the lock table.
+    """Exclude the state machine from garbage collection, and re-enable the collector.
 
-    The table's records cannot form cycles and are not tracked. Other long-lived objects (code, the
-    restored table's dicts) are frozen here, so that a collection only examines newer objects.
+    The state machine's records cannot form cycles and are untracked. Other long-lived objects (code, the
+    dicts of the restored state) are frozen here, so that a collection examines only newer objects.
     """
     gc.collect()
     gc.freeze()

@@ -1,20 +1,21 @@
-"""Determines at startup which cluster a node belongs to, if any.
+"""Determine at startup which cluster a node belongs to, if any.
 
-I/O, except for `decide`. The file `cluster` in the data directory, beside `identity`, records the answer
-permanently. It is one line of JSON, which operators can read, and is written once. A node without it has
-no data either. Depending on its options, it
+I/O layer, except for the pure `decide`. The result is stored permanently in the data directory's `cluster`
+file, as one line of human-readable JSON. A node without this file has no data either. Depending on its
+options, such a node:
 
-- forms a cluster of one, without --cluster and --join;
-- forms a new cluster, with --cluster: `form` waits until every listed member responds that it
-  is empty too and has the same list. Then all of them compute the same cluster id and the
-  same initial configuration. A member that already belongs to a cluster knows whether this
-  node is one of its initial members;
-- waits until a member of a cluster adds it, with --join.
+- forms a single-node cluster, without --cluster and --join;
+- forms a new cluster, with --cluster. `form` waits until every listed member reports that it is empty and has
+  the same list. All members then compute the same cluster ID and initial configuration. If a member already
+  belongs to a cluster, its reply shows whether this node is one of the initial members;
+- waits to be added to an existing cluster, with --join.
 
-Invariants: a node forms a cluster only together with all of its members, each of them empty. A node that
-formed a cluster of one, and is still alone, never starts as one of several. No node votes in a cluster
-before its file is durable. A server that has lost data returns as a new one: its new uuid is durable
-before anything replaces the lost data.
+Invariants:
+
+- A cluster forms only if all of its members take part and all are empty.
+- A node that formed a single-node cluster, and is still its only member, never starts as one of several.
+- A node does not vote before its cluster file is durable.
+- A server that has lost data rejoins as a new server. Its new UUID is durable before the data is replaced.
 """
 
 from __future__ import annotations
@@ -65,32 +66,32 @@ _PROBE_EVERY_S = 0.1
 
 
 class ClusterFile(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """The cluster that a node belongs to."""
+    """The contents of the `cluster` file."""
 
     cluster_id: str
-    """Empty if the node belongs to no cluster yet; such a file is never written."""
+    """The cluster's ID. Empty if the node has no cluster yet, in which case the file is not written."""
     initial: tuple[Member, ...] = ()
-    """The initial members of the cluster, sorted by id; empty for a server that was added later."""
+    """The cluster's initial members, sorted by ID. Empty on a server that was added later."""
     me: Member | None = None
-    """This server, as the others know it."""
+    """This server, as its peers know it."""
     voters: int = 0
-    """The number of voters after the last change of membership; 0 if there was none."""
+    """The number of voters after the last membership change, or 0 if there was none."""
     format: int = FORMAT
     crc32: int = 0
 
     @property
     def size(self) -> int:
-        """The number of voters as last recorded, or 0 if it is not known."""
+        """The last recorded number of voters, or 0 if unknown."""
         return self.voters or len(self.initial)
 
     @property
     def is_alone(self) -> bool:
-        """Whether it is a cluster of one, so that no other node has its data."""
+        """Whether this is a single-node cluster, so that no other node has the data."""
         return self.size == 1
 
 
 class _Format(msgspec.Struct, frozen=True):
-    """The field that every release can read in every release's file."""
+    """The format version: the only field that every release can read in any release's file."""
 
     format: int
 
@@ -99,12 +100,13 @@ def _ignore(_: str) -> None:
     pass
 
 
-# --- the file ------------------------------------------------------------------------------------
+# --- the cluster file ----------------------------------------------------------------------------
 
 
 def read_cluster(directory: Path) -> ClusterFile | None:
-    """Return the cluster file of a data directory, or None if it does not exist. Raises
-    StorageError, NewerFormat.
+    """Return the cluster file of a data directory, or None if it does not exist.
+
+    Raises StorageError or NewerFormat.
     """
     path = directory / _FILE
     with storage_errors(path, "read the cluster file"):
@@ -142,12 +144,12 @@ def write_cluster(directory: Path, cluster: ClusterFile) -> None:
 
 
 def has_users(directory: Path) -> bool:
-    """Return whether this node has ever applied a change of users."""
+    """Return whether this node has ever applied a change to the ACL users."""
     return (directory / _USERS_FILE).exists()
 
 
 def note_users(directory: Path) -> None:
-    """Record durably that the cluster has users. Raises StorageError."""
+    """Persist that the cluster has ACL users. Raises StorageError."""
     path = directory / _USERS_FILE
     if not path.exists():
         with storage_errors(path, "create it"):
@@ -159,17 +161,17 @@ def _crc(cluster: ClusterFile) -> int:
 
 
 def cluster_of(members: tuple[Member, ...], me: Member) -> ClusterFile:
-    """Return the new cluster of these members, which each of them computes identically."""
+    """Return the cluster file for a new cluster. Every member computes the same ID and member list."""
     initial = tuple(sorted(members, key=lambda member: member.id))
     names = "\n".join(f"{member.id}/{member.uuid}" for member in initial)
     return ClusterFile(hashlib.sha256(names.encode()).hexdigest()[:32], initial, me)
 
 
-# --- starting ------------------------------------------------------------------------------------
+# --- startup -------------------------------------------------------------------------------------
 
 
 def has_to_form(directory: Path, settings: Settings) -> bool:
-    """Return whether `find_cluster` waits for other nodes. Raises StorageError, NewerFormat."""
+    """Return whether `find_cluster` must wait for other nodes. Raises StorageError or NewerFormat."""
     return len(settings.cluster) > 1 and read_cluster(directory) is None
 
 
@@ -181,12 +183,14 @@ async def find_cluster(
     is_empty: bool,
     tell: Callable[[str], None] = _ignore,
 ) -> ClusterFile:
-    """Return the cluster that this node belongs to, which may have to wait for other nodes to start.
+    """Return the cluster that this node belongs to, waiting for other nodes to start if necessary.
 
-    tell: called with what is still missing, whenever that changes. peers: must be listening, but not open
-    yet. is_empty: whether the log has no entry, term or snapshot. The result is durable, unless its id is
-    empty: then the node waits to be added, and learns the id from the member that does so. Raises
-    ConfigError if the settings contradict the directory, and StorageError.
+    peers: must be listening, but not yet open.
+    is_empty: whether the log has no entry, term or snapshot.
+    tell: called with the reason for waiting, whenever the reason changes.
+
+    The result is durable unless its ID is empty. In that case, the node learns the ID from the member that
+    adds it. Raises StorageError, or ConfigError if the settings contradict the directory.
     """
     found = read_cluster(directory)
     if found is not None:
@@ -212,9 +216,9 @@ async def find_cluster(
 
 
 def check_list(found: ClusterFile, told: tuple[ClusterNode, ...], now: tuple[Member, ...]) -> None:
-    """Log a warning if --cluster names neither the initial members nor the members `now` in the log.
+    """Log a warning if --cluster (`told`) matches neither the initial nor the current members (`now`).
 
-    A server that has just lost its data, or was not added yet, knows neither.
+    A server that has just lost its data, or has not been added yet, knows no members and does not warn.
     """
     listed = set(map(_place, told))
     if told and now and listed not in [set(map(_place_of, one)) for one in (found.initial, now)]:
@@ -226,9 +230,9 @@ def check_list(found: ClusterFile, told: tuple[ClusterNode, ...], now: tuple[Mem
 
 
 def check_way_back(settings: Settings, me: Member, members: tuple[Member, ...]) -> None:
-    """Log a warning if this node could not find the others after a start with an empty disk.
+    """Log a warning if, with these settings, the node could not find its peers after losing its disk.
 
-    It would then form a cluster of its own, and grant locks that the others have already granted.
+    It would then form its own cluster, and grant locks that the real cluster has already granted.
     """
     others = [member for member in members if member.id != me.id]
     is_told = settings.join is not None or any(node.id != me.id for node in settings.cluster)
@@ -242,13 +246,13 @@ def check_way_back(settings: Settings, me: Member, members: tuple[Member, ...]) 
 def check_alone(
     directory: Path, found: ClusterFile, settings: Settings, configuration: Configuration
 ) -> None:
-    """Reject --cluster and --join for a node that formed a cluster of one and is still alone.
-    Raises ConfigError.
+    """Raise ConfigError if --cluster or --join is given to a node that has only ever been alone.
 
-    The operator then believes that it is one of several nodes, but each of them may have
-    formed its own cluster, and would grant the same locks. configuration: the one in the log.
-    If the cluster has grown since, the options are fine even if it has shrunk to this node
-    again, because its list was for the first start.
+    The operator believes that the node is one of several, but each node may have formed its own cluster and
+    would grant the same locks. The options are allowed if the cluster has ever grown, even if it has shrunk
+    to this node again, because they apply only to the first start.
+
+    configuration: the latest configuration in the log.
     """
     others = [node.id for node in settings.cluster if node.id != settings.node_id]
     servers = len(configuration.voters + configuration.learners + configuration.removed)
@@ -264,7 +268,7 @@ def check_alone(
 
 
 def check_restart(found: ClusterFile, me: Member) -> None:
-    """Reject a changed address of this node, at which the others would not find it. Raises ConfigError."""
+    """Raise ConfigError if this node's address has changed, because its peers could not reach it."""
     known = found.me
     if known is None or found.is_alone:
         return
@@ -278,7 +282,7 @@ def check_restart(found: ClusterFile, me: Member) -> None:
 
 
 async def join(seed: Address, me: Member, peers: Peers) -> ClusterFile:
-    """Ask a node for the id of its cluster. The node need not be running yet."""
+    """Ask the seed node for its cluster ID. The ID stays empty if the seed is down or has no cluster."""
     cluster_id, trouble = "", ""
     try:
         cluster_id = (await peers.probe(seed.host, seed.peer_port)).cluster_id
@@ -305,7 +309,7 @@ async def form(
     peers: Peers,
     tell: Callable[[str], None] = _ignore,
 ) -> ClusterFile:
-    """Form a cluster with all listed members, or find the one that already exists."""
+    """Form a cluster with all members in `told` (the --cluster list), or discover their existing cluster."""
     listed = tuple(map(listed_member, told))
     peers.identity = msgspec.structs.replace(peers.identity, initial=listed)
     others = [node for node in told if node.id != me.id]
@@ -332,7 +336,7 @@ async def form(
 
 
 async def _probe(peers: Peers, node: ClusterNode) -> Hello | str:
-    """Return a node's greeting, or the reason for which there is none."""
+    """Return a node's `Hello`, or the error text if the node is unreachable."""
     try:
         return await peers.probe(node.address.host, node.address.peer_port, node.id)
     except Unreachable as error:
@@ -362,20 +366,20 @@ def _command_to_add(me: Member) -> str:
 
 
 def _address_of(member: Member) -> str:
-    """Return the member's address as operators write it."""
+    """Format the member's address as `host:port@peer_port`."""
     return f"{member.client_address}@{member.peer_address.rpartition(':')[2]}"
 
 
-# --- the decision, pure --------------------------------------------------------------------------
+# --- cluster formation (pure) --------------------------------------------------------------------
 
 
 def decide(
     told: tuple[ClusterNode, ...], me: Member, answers: Mapping[str, Hello | str]
 ) -> ClusterFile | str:
-    """Return the cluster that follows from one round of answers, or a text that says what is missing.
+    """Return the cluster that one round of probes establishes, or the reason to keep waiting.
 
-    answers: by id, of all listed members except this one. A text is the reason for which
-    there is no answer.
+    told: the --cluster list.
+    answers: the `Hello` or error text of every other listed member, by ID.
     """
     problems: list[str] = []
     clusters: dict[str, tuple[Member, ...]] = {}
@@ -406,9 +410,8 @@ def decide(
     for cluster_id, initial in clusters.items():
         if any((member.id, member.uuid) == (me.id, me.uuid) for member in initial):
             return ClusterFile(cluster_id, initial, me)
-        if (
-            initial or not problems
-        ):  # without problems all have answered, so the initial members are gone
+        # If every node replied and none knows the initial members, those members are gone.
+        if initial or not problems:
             return ClusterFile(cluster_id, (), me)
         problems.append(f"cluster {cluster_id} exists, but none of its initial members responds")
     if problems or len(members) < len(told):
@@ -417,9 +420,7 @@ def decide(
 
 
 def _mismatch(node: ClusterNode, told: tuple[ClusterNode, ...], answer: Hello) -> str:
-    """Return the reason for which a server without a cluster cannot be the expected member, or
-    an empty text.
-    """
+    """Return why a server without a cluster cannot be the listed member, or an empty string if it can."""
     if not answer.empty:
         return f"{node.id} has data, but belongs to no cluster"
     theirs = {_place_of(member) for member in answer.initial_members}
@@ -436,7 +437,7 @@ def _mismatch(node: ClusterNode, told: tuple[ClusterNode, ...], answer: Hello) -
 
 
 def listed_member(node: ClusterNode) -> Member:
-    """Return the member as the list describes it, without a uuid."""
+    """Convert an item of the --cluster list to a `Member` without a UUID."""
     return Member(NodeId(node.id), "", node.address.for_clients, node.address.for_peers)
 
 
@@ -454,18 +455,17 @@ def _places(places: set[tuple[str, str, str]]) -> str:
     )
 
 
-# --- damage --------------------------------------------------------------------------------------
+# --- corrupt logs --------------------------------------------------------------------------------
 
 
 def open_log(
     directory: DataDirectory, cluster: ClusterFile | None
 ) -> tuple[Log, ClusterFile | None]:
-    """Open the log, and prepare it for writing.
+    """Open the log and prepare it for writing.
 
-    If the log of a member of a larger cluster is damaged or has lost entries, the member
-    starts over as a new server, and the leader sends it everything. Raises StorageError. For
-    a cluster of one, or an unknown one, it also raises DamagedLog, DamagedSnapshot and
-    LostEntries, because no other node may have the data.
+    If the log is corrupt or has lost entries, a member of a multi-node cluster starts over as a new server
+    and resyncs from the leader. In a single-node or unknown cluster, there may be no other copy of the data,
+    so DamagedLog, DamagedSnapshot or LostEntries is raised instead. Other failures raise StorageError.
     """
     has_copies = cluster is not None and not cluster.is_alone
     try:
@@ -491,10 +491,10 @@ def _open_log(directory: DataDirectory) -> Log:
 
 
 def _begin_anew(directory: DataDirectory, cluster: ClusterFile, error: StorageError) -> ClusterFile:
-    """Set damaged data aside, and start over as a new server.
+    """Move corrupt data aside, and start over as a new server.
 
-    The new uuid is stored first: under the old one, this server has voted and has
-    acknowledged entries that it no longer has.
+    The new UUID is persisted first, because under the old UUID this server has voted and has acknowledged
+    entries that it no longer has.
     """
     aside = _next_damaged(directory.path)
     old = directory.uuid

@@ -1,14 +1,15 @@
-"""Claims: other nodes consider this node a member of their cluster, while it is a cluster of its own.
+"""Detect that another cluster lists this standalone node as a member (a "claim").
 
-I/O layer. A node that has lost its disk, and the settings that name the others, begins a new cluster and
-would grant locks that the real one has already granted. But the members of that one still call it. So a
-node that is alone listens to their greetings, and calls back: if they name it as a member, it makes no
-more decisions until an operator has said which side is right. It remembers that over restarts.
+I/O layer. A node that has lost both its disk and the settings that name its peers bootstraps a new cluster,
+and would grant locks that the real cluster has already granted. But the real members still connect to it. A
+standalone node therefore inspects their handshakes and probes the sender. If the reply lists this node as a
+member, the node rejects commands until an operator decides which side is right. The claim persists across
+restarts.
 
-With TLS, the server that is called back has to show the certificate of the caller. So a client, whose
-certificate is not valid for servers, cannot stop a node, not even by pointing to another cluster.
+With TLS, the probed server must present the same certificate as the sender. A client, whose certificate is
+not valid for servers, therefore cannot halt a node, even by pointing it to another cluster.
 
-Exceptions are a restored node, whose old cluster may still exist, and a node that was started
+Two kinds of node are exempt: a restored node, whose old cluster may still exist, and a node that was started
 with --alone.
 """
 
@@ -32,15 +33,16 @@ logger = structlog.get_logger()
 
 _FILE = _STATE = "claimed"
 _RESTORED_FROM = 1_500_000_000_000_000
-"""A restored cluster issues versions from the microseconds since 1970 on, which no other cluster
-can reach."""
+"""Fencing tokens at or above this value identify a restored cluster, whose tokens start at the Unix time in
+microseconds. No other cluster can reach it.
+"""
 
 _CHECKS_MAX = 8
 _CHECKED_EVERY_S = 1.0
 
 
 class Claim(msgspec.Struct, frozen=True):
-    """The cluster and node that claim this one, as stored in the data directory."""
+    """The cluster and peer that list this node as a member, as stored in the data directory."""
 
     cluster_id: str
     node: str
@@ -49,7 +51,7 @@ class Claim(msgspec.Struct, frozen=True):
 
 
 class Claims:
-    """Handles the claims to one node."""
+    """Verifies and persists claims by other clusters."""
 
     def __init__(
         self, directory: Path, node: Node, peers: Peers, fatal: Callable[[Exception], None]
@@ -73,7 +75,7 @@ class Claims:
         return self._node.hindrance is not None and self._node.hindrance.state == _STATE
 
     def recall(self) -> None:
-        """Restore a claim from before the last stop. It remains valid until its cluster removes this node."""
+        """Load the claim from the previous run. It stays valid until its cluster removes this node."""
         if self._is_exempt:
             return
         with storage_errors(self._path, "read the claim to this node"):
@@ -91,13 +93,13 @@ class Claims:
         self._check_soon(claim)
 
     def forget(self) -> None:
-        """Forget any claim, because an operator has said that this node is right."""
+        """Delete the persisted claim, because an operator has overridden it or it no longer applies."""
         self._path.unlink(missing_ok=True)
 
     def heard(self, theirs: Hello, certificate: Certificate | None = None) -> None:
-        """Check a greeting from another cluster that was addressed to this node.
+        """Check a handshake that another cluster has addressed to this node.
 
-        certificate: the one that its sender has shown; None without TLS.
+        certificate: the sender's certificate, or None without TLS.
         """
         server = theirs.server
         if not self._is_exempt and theirs.cluster_id:
@@ -107,7 +109,7 @@ class Claims:
             )
 
     def _check_soon(self, claim: Claim, certificate: Certificate | None = None) -> None:
-        """Check a claim, unless it was checked within the last second, or too many others were."""
+        """Start verifying a claim, unless it was checked in the last second or too many others were."""
         if claim in self._checking or len(self._checking) >= _CHECKS_MAX:
             return
         loop = asyncio.get_running_loop()
@@ -119,7 +121,7 @@ class Claims:
         task.add_done_callback(rest)
 
     async def _check(self, claim: Claim, certificate: Certificate | None) -> None:
-        """Call back, and trust the answer."""
+        """Probe the claimant, and accept or clear the claim according to the member list in its reply."""
         try:
             host, port = split_host(claim.peer_address)
             answer = await self._peers.probe(host, port, claim.node, certificate)

@@ -1,6 +1,6 @@
-"""The ports for clients: a plain one, one for TLS, or both.
+"""The client ports: plaintext, TLS, or both.
 
-I/O layer. With --tls-port, --port 0 closes the plain port, as in Redis.
+I/O layer. As in Redis, --port 0 disables the plaintext port if --tls-port is set.
 """
 
 from __future__ import annotations
@@ -12,10 +12,10 @@ from resplock.server.tls import Handshakes, TlsKeeper, TlsLayer
 
 
 class ClientPorts:
-    """The bound ports. Clients can connect once they are opened."""
+    """The bound client ports. They accept connections after `open`."""
 
     def __init__(self, plain: Listener | None, for_tls: Listener | None, tls: TlsKeeper) -> None:
-        """plain, for_tls: at least one of them. tls: has the certificates."""
+        """At least one of `plain` and `for_tls` is required. `tls` provides the certificates."""
         self._plain = plain
         self._for_tls = for_tls
         self._tls = tls
@@ -23,10 +23,10 @@ class ClientPorts:
         first = plain or for_tls
         assert first is not None
         self.port = first.port
-        """The plain port, or the one for TLS if it is the only one."""
+        """The plaintext port, or the TLS port if there is no plaintext port."""
 
     async def open(self, clients: Clients) -> None:
-        """Let clients connect. Raises ConfigError."""
+        """Start accepting connections. Raises ConfigError."""
         if self._plain is not None:
             await self._plain.open(clients.connect)
         if self._for_tls is not None:
@@ -37,7 +37,7 @@ class ClientPorts:
             )
 
     def close(self) -> None:
-        """Accept no more connections. May be called twice."""
+        """Stop accepting connections. Idempotent."""
         for listener in (self._plain, self._for_tls):
             if listener is not None:
                 listener.close()
@@ -46,7 +46,7 @@ class ClientPorts:
 
 
 async def bind_ports(settings: Settings, tls: TlsKeeper) -> ClientPorts:
-    """Bind the ports that the settings ask for. Raises ConfigError."""
+    """Bind the configured client ports. Raises ConfigError."""
     host, plain, for_tls = settings.host, None, None
     if not settings.is_plain_port_closed:
         plain = await bind(host, settings.port)

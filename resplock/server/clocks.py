@@ -1,4 +1,4 @@
-"""The two clocks of a process, in milliseconds."""
+"""The process's monotonic clock and wall clock."""
 
 from __future__ import annotations
 
@@ -10,9 +10,9 @@ _MONOTONIC: Final[int] = getattr(time, "CLOCK_BOOTTIME", time.CLOCK_MONOTONIC)
 
 
 def now_ms() -> int:
-    """Return the time of a monotonic clock, which continues while the machine is suspended.
+    """Return the time of a monotonic clock that keeps running while the machine is suspended.
 
-    So a lease that ends during a suspension has ended when the machine resumes.
+    A lease that runs out during a suspend is therefore expired when the machine resumes.
     """
     return now_ns() // 1_000_000
 
@@ -23,5 +23,5 @@ def now_ns() -> int:
 
 
 def unix_ms() -> int:
-    """Return the wall-clock time, for display. No server makes decisions by it."""
+    """Return the wall-clock time, in milliseconds since the epoch. It can jump, so TTLs never run on it."""
     return time.time_ns() // 1_000_000

@@ -1,6 +1,6 @@
-"""Digests this node's table between other work, when the leader compares the nodes.
+"""Hash the state machine incrementally for the leader's consistency check.
 
-I/O layer: it only knows the event loop.
+I/O layer, but it uses only the event loop.
 """
 
 from __future__ import annotations
@@ -18,17 +18,17 @@ logger = structlog.get_logger()
 
 
 class Digesting:
-    """Lets a Digester work in slices of limits.DIGEST_SLICE_MS."""
+    """Runs a `Digester` on the event loop, in slices of `limits.DIGEST_SLICE_MS`."""
 
     def __init__(self, digester: Digester, then: Callable[[], None]) -> None:
-        """then: called when a digest is complete, to have it sent."""
+        """then: called when hashing has finished, so that the digest is sent."""
         self._digester = digester
         self._then = then
         self._loop = asyncio.get_running_loop()
         self._is_planned = False
 
     def look(self) -> None:
-        """Begin to work if there is anything to do."""
+        """Schedule the next slice if the digester has work."""
         if self._digester.is_working and not self._is_planned:
             self._is_planned = True
             self._loop.call_later(limits.DIGEST_PAUSE_MS / 1000, self._work)

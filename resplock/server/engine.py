@@ -1,21 +1,23 @@
-"""The engine: each turn of the event loop becomes one log entry, one synced write and one pass of replies.
+"""The engine: it makes one log entry, one synced write and one pass of replies per turn.
 
-    sockets of clients and peers -> commands and messages
-    a turn: collect -> send to the followers, which write while this node does -> write and sync
-            -> acknowledge -> apply committed entries -> reply
+A turn is one iteration of the event loop:
 
-I/O layer. Everything here runs on the event loop. Connections submit commands as their bytes arrive, and
-the first one schedules a turn, which runs after all readable sockets have been read. A client that has
-been alone for a while has its turn at once.
+    client and peer sockets -> commands and messages
+    turn: collect -> send to the followers, which write in parallel -> write and sync
+          -> acknowledge -> apply committed entries -> reply
 
-The synced write blocks the event loop, because handing it to a thread and back costs more than the overlap
-gains, even though the thread releases the interpreter during the sync (measured on two cores, thousands of
-cycles/s, on the loop against in a thread: 68 and 64 at 16 x pipeline 16, 33 and 32 at 256 connections).
-Meanwhile the next commands collect in the sockets, which gives group commit. A leader whose followers are a
-majority without it syncs once a tick, off the path of the commands: see `resplock.raft.ready`.
+I/O layer. Everything here runs on the event loop. Connections submit commands as they arrive. The first
+command schedules a turn, which runs after all readable sockets have been read. If only one client has been
+active for a while, the turn runs immediately.
 
-Errors: one that leaves the node's state half changed ends the process. One in what is sent to a single client
-or peer closes that connection, is logged, and keeps nothing from the others.
+The sync blocks the event loop, because a handoff to a thread costs more than the overlap saves, even though
+the thread releases the GIL. (Lock cycles/s on two cores, event loop vs. thread: 68k vs. 64k with 16
+connections at pipeline depth 16, and 33k vs. 32k with 256 connections.) Meanwhile, new commands collect in
+the sockets, which provides group commit. If the followers form a quorum without the leader, the leader can
+defer its sync to the next tick, off the critical path; see `resplock.raft.ready`.
+
+An error that leaves the node's state partially updated exits the process. An error while sending to one
+client or peer is logged and closes only that connection.
 """
 
 from __future__ import annotations
@@ -68,24 +70,24 @@ from resplock.types import Index, NodeId
 logger = structlog.get_logger()
 
 _TICK_S = 0.01
-"""The interval at which the engine checks for expired holds and due Raft ticks while there is work."""
+"""The tick interval while the node is busy. A tick checks for expired locks and due Raft timers."""
 _SOON_MS = 10
-"""The engine does not sleep until an event that is nearer than this."""
+"""The engine keeps its normal tick interval if the next deadline is within this time."""
 _LOOK_EVERY_MS = 50
-"""The interval at which the engine looks for changes that nobody waits for."""
+"""The interval of `_look`, which polls for background work."""
 _GATHERING_S = 0.001
-"""How long commands gather while commits are slow; see `Node.gathers_briefly`."""
+"""How long commands are batched while commits are slow; see `Node.gathers_briefly`."""
 _LOOKS_MAX = 4
-"""The most times that one turn is postponed to read more from the sockets."""
+"""How many times one turn may be postponed to read more from the sockets."""
 _ALONE_AFTER: Final = 16
-"""After so many single commands of one client, with none of others between them, it counts as alone."""
+"""After this many consecutive unpipelined commands from one client, its turns run immediately."""
 _UNKNOWN = -1
 _LOOK_CLIENTS_MAX = 32
-"""With more clients than this, the sync is a small part of a turn's cost, and postponing it does not pay."""
+"""With more clients than this, the sync is a small part of a turn's cost, so postponing does not help."""
 
 
 class _Promise:
-    """A client whose result goes into a future."""
+    """An internal `Client` that delivers its result to a future."""
 
     sender: Final = b""
 
@@ -102,7 +104,7 @@ class _Promise:
 
 @final
 class Engine:
-    """Runs a node: its turns, its ticks and its snapshots. It handles PeerEvents and SnapshotEvents."""
+    """Drives a node's turns, ticks and snapshots. Implements `PeerEvents` and `SnapshotEvents`."""
 
     def __init__(
         self,
@@ -114,9 +116,9 @@ class Engine:
         watchdog: Watchdog,
         fatal: Callable[[Exception], None],
     ) -> None:
-        """adopt: stores durably which cluster has added this node. allow_level: records durably
-        that the log can contain data of a feature level. fatal: ends the process, because no
-        write or sync is retried after a failure.
+        """adopt: persists the ID of the cluster that has added this node.
+        allow_level: persists that the log may contain data of a feature level.
+        fatal: exits the process, because a failed write or sync is never retried.
         """
         self.node = node
         self.log = log
@@ -136,7 +138,7 @@ class Engine:
         self.transfers = SnapshotTransfers(peers, log.snapshot_directory, self, fatal)
         self.latencies = Latencies()
         self.syncs = Durations()
-        """How long writing to the log takes until the data is durable."""
+        """The durations of synced log writes."""
         self.observer = Observer()
         self._watchdog = watchdog
         self._fatal = fatal
@@ -145,40 +147,41 @@ class Engine:
         self._losses = 0
         self._users_changed_at = node.table.users.changed_at
         self._unapplied_from = 0
-        """What `rebuild` has noted, or will find unchanged."""
+        """The value of `Fitness.unapplied_from` at the last call of `rebuild.note`."""
         self._gathered = 0
         self._looks = 0
         self._next_turn: Callable[[], None] = self._turn
         self._checks_late: Callable[[], bool] = self._is_late
         self._last_client: Client | None = None
         self._singles = 0
-        """How many commands `submit_one` has taken from this client, with none of others between them."""
+        """The number of consecutive commands that `submit_one` has received from `_last_client`."""
         self._late_ns = 0
         self._applied_ns = 0
-        """How long applying entries has taken since the last `_look`."""
+        """The time spent applying entries since the last `_look`."""
         self._will_propose = False
         self._ticking: asyncio.TimerHandle | None = None
         self._rests = False
-        """Whether the next tick is later than _TICK_S from now."""
+        """Whether the engine is idle, so that the next tick is more than `_TICK_S` away."""
         self._wakes_ms = 0
         self._looks_ms = 0
         self._view: tuple[NodeId | None, int] = (None, 0)
         self._departures_done: asyncio.Future[None] | None = None
         self.on_tick: Callable[[], None] = _nothing
-        """Called every _LOOK_EVERY_MS while there is work, to check what the turns have changed."""
+        """Called by `_look`, every `_LOOK_EVERY_MS` while the node is busy, to poll for changes."""
         self.on_events: Callable[[list[Event | Published]], None] = _drop
-        """Called with the events of locks after the replies, while `node.keeps_events` is set.
+        """Called with a turn's events after the replies are sent, while `node.keeps_events` is set.
 
-        If clients have published something, it is called before them. So, as in Redis, subscribers have the
-        message of a script before anybody reads what it has written."""
+        If the events include a PUBLISH, the call precedes the replies. As in Redis, subscribers then receive
+        a script's message before any client reads the script's writes.
+        """
         self.on_survey: Callable[[NodeId, SurveyMessage], None] = _ignore
-        """Called with a question about clients, or an answer to one, from another node."""
+        """Called with another node's request for information about clients, or with its reply."""
         self.on_users_changed: Callable[[], None] = _nothing
-        """Called when a user or its rules have changed, before anything else is answered."""
+        """Called when the ACL users or their rules have changed, before any further reply is sent."""
         self.on_log_report: Callable[[], None] = _nothing
-        """Called after a peer has reported what it knows of the logs, before any message from it."""
+        """Called after a peer's `LogReport` is received, before any message from that peer is processed."""
         self.on_skipped: Callable[[], None] = _nothing
-        """Called when a snapshot has replaced entries, so that their events are missing."""
+        """Called when events were lost: a snapshot has replaced entries, or publishing has failed."""
 
     # --- for connections -------------------------------------------------------------------------
 
@@ -189,9 +192,9 @@ class Engine:
         self.schedule()
 
     def submit_one(self, alone: tuple[Client | None, int], operation: Operation) -> None:
-        """Propose one operation, as `submit` does, but on the hottest path. `alone` is (client, 1).
+        """Propose one operation. This is the fast path of `submit`; `alone` is (client, 1).
 
-        While no other client sends commands, there is nothing to wait for: it is answered at once.
+        If no other client is active, there is nothing to batch, so the turn runs immediately.
         """
         self.node.submit_one(alone, operation)
         client = alone[0]
@@ -214,24 +217,22 @@ class Engine:
         self.schedule()
 
     def disconnect(self, id: ClientId) -> None:
-        """Handle the end of a connection that was named in an operation's options."""
+        """Report the disconnect of a client whose ID was used in an operation's options."""
         self.node.disconnect(id)
         self.schedule()
 
     def give_back(self, wanted: Acquire | AcquireAll, granted: Granted) -> None:
-        """Release locks that were granted after a wait to a client that has disconnected and
-        cannot be told.
-        """
+        """Release locks that were granted to a waiter whose client disconnected before the reply."""
         self.node.give_back(wanted, granted)
         self.schedule()
 
     def return_item(self, ticket: int) -> None:
-        """Return an item to its list, because its client has disconnected and cannot be sent it."""
+        """Return a popped item to its list, because the blocked client disconnected before the reply."""
         self.node.return_item(ticket)
         self.schedule()
 
     def ask(self, client: Client, query: Query) -> None:
-        """Answer a query in this turn."""
+        """Submit a query in this turn. Its result is delivered to the client."""
         self.node.ask(client, query)
         self.schedule()
 
@@ -328,7 +329,7 @@ class Engine:
         self._ticking = self._loop.call_later(_TICK_S, self._tick)
 
     async def lead(self) -> None:
-        """Make the only voter the leader, and apply its whole log."""
+        """Elect this node, which must be the only voter, and apply its whole log."""
         self.node.core.campaign()
         self._turn()
         assert self.node.core.is_leader
@@ -339,7 +340,7 @@ class Engine:
         self._turn()  # a new cluster can raise its feature level only now
 
     async def transfer_leadership(self) -> None:
-        """Transfer leadership to another node before this one stops, if it leads and there is another."""
+        """Transfer leadership before stopping, if this node is the leader and there is another voter."""
         if not self.node.core.is_leader or len(self._configuration.voters) < 2:
             return
         done = self._loop.create_future()
@@ -347,9 +348,9 @@ class Engine:
         await asyncio.wait([done], timeout=2 * self.node.settings.election_timeout_ms / 1000)
 
     async def await_departures(self) -> None:
-        """Wait until the log records which clients have disconnected, if that is possible soon.
+        """Wait up to two election timeouts until the disconnects of this node's clients are logged.
 
-        Otherwise the leader does it later: see limits.NODE_GONE_MS.
+        Otherwise, the leader logs them later; see `limits.NODE_GONE_MS`.
         """
         self._departures_done = self._loop.create_future()
         self._tick_soon()
@@ -358,7 +359,7 @@ class Engine:
         )
 
     def stop(self) -> None:
-        """Stop ticking, after everything submitted is answered."""
+        """Stop ticking, finish the pending turns, and sync the log."""
         if self._ticking is not None:
             self._ticking.cancel()
         self._last_turn()
@@ -374,7 +375,7 @@ class Engine:
         self._turn()
 
     def _tick(self) -> None:
-        """Advance the node's clock, and schedule the next tick: soon, or later if there is nothing to do."""
+        """Advance the node's clock and schedule the next tick, which comes later if the node is idle."""
         stamp_ms = now_ms()
         self._watchdog.beat()
         self._sync()
@@ -386,7 +387,7 @@ class Engine:
         rest_ms = self.node.rest_ms(stamp_ms)
         self._rests = rest_ms > _SOON_MS
         if self._rests:
-            self._last_client = None  # it may have disconnected
+            self._last_client = None  # the client may have disconnected
         self._wakes_ms = stamp_ms + rest_ms
         pause_s = rest_ms / 1000 if self._rests else _TICK_S
         self._ticking = self._loop.call_later(pause_s, self._tick)
@@ -402,7 +403,7 @@ class Engine:
         self.schedule()
 
     def _look(self) -> None:
-        """Look for changes that nobody waits for."""
+        """Poll for background work: log state changes, maintain recovery state, and start due snapshots."""
         self.cluster_log.look()
         self._table_log.look()
         self.replacement.look()
@@ -414,7 +415,7 @@ class Engine:
             self.snapshots.start()
 
     def _sync(self) -> None:
-        """Make the entries durable that a leader has written while its followers formed the majority."""
+        """Sync the entries that the leader left unsynced because its followers formed a quorum."""
         if self.node.core.has_unsynced:
             start_ns = monotonic_ns()
             try:
@@ -480,7 +481,7 @@ class Engine:
         self._plan_next_turn(stamp_ms)
 
     def _tell_of_changes(self) -> None:
-        """Call what has to know at once that the users, or what this node could not apply, have changed."""
+        """Persist a changed `Fitness.unapplied_from`, and report ACL changes. Both must precede replies."""
         node = self.node
         if node.fitness.unapplied_from != self._unapplied_from:
             self._unapplied_from = node.fitness.unapplied_from
@@ -490,9 +491,7 @@ class Engine:
             self.on_users_changed()
 
     def _publish(self, events: list[Event | Published]) -> None:
-        """Pass events on. If that fails, the subscribers are disconnected, so that they know that they missed
-        some.
-        """
+        """Publish events. On failure, disconnect the subscribers, so that they know they missed events."""
         try:
             self.on_events(events)
         except Exception:
@@ -509,9 +508,9 @@ class Engine:
                     client.abort()
 
     def _plan_next_turn(self, stamp_ms: int) -> None:
-        """Schedule the next turn if there is work for it, whether or not anything arrives.
+        """Schedule another turn if work remains, regardless of new input.
 
-        stamp_ms: when this one began.
+        stamp_ms: the start time of the current turn.
         """
         if self.node.busy:
             self.schedule()
@@ -526,7 +525,7 @@ class Engine:
         self.schedule()
 
     def _shorten_rest(self, stamp_ms: int) -> None:
-        """Move the next tick forward if this turn has started something, or if the leader has changed."""
+        """Bring the next tick forward if this turn created an earlier deadline, or the leader changed."""
         view = self.node.core.leader_id, self.node.core.term
         if view == self._view and self.node.rest_ms(stamp_ms) >= self._wakes_ms - stamp_ms:
             return
@@ -534,17 +533,17 @@ class Engine:
         self._tick_soon()
 
     def _tick_soon(self) -> None:
-        """Move the next tick forward to the usual interval."""
+        """Leave idle mode: schedule the next tick at the normal interval."""
         if self._rests and self._ticking is not None:
             self._rests = False
             self._ticking.cancel()
             self._ticking = self._loop.call_later(_TICK_S, self._tick)
 
     def _announce_losses(self) -> None:
-        """Tell the followers immediately when a hold has expired or was broken.
+        """Send the commit index to the followers immediately after a lock has expired or was broken.
 
-        Otherwise they would learn only with the next heartbeat or entry that this is committed, and
-        clients that watch the owner must be notified without delay.
+        Otherwise, they would learn of the commit only with the next heartbeat or entry, which would delay the
+        notification of clients that watch the owner.
         """
         node = self.node
         losses = node.table.totals.expired + node.table.totals.broken
@@ -555,7 +554,7 @@ class Engine:
         self._do_what_is_ready()
 
     def _do_what_is_ready(self) -> None:
-        """Process all ready work, or as much as one turn may apply. The next turn continues."""
+        """Process each `Ready` until the turn's apply budget is used up. The next turn continues."""
         node = self.node
         while node.has_ready() and not node.has_applied_enough:
             self._work(node.ready())
@@ -590,7 +589,7 @@ class Engine:
             self._send_snapshot(id)
 
     def _apply(self, ready: Ready) -> None:
-        """Apply what was committed, for as long as one turn may take."""
+        """Apply committed entries, within the time limit of one turn."""
         in_pieces = self.node.has_long_entry
         most_ms = limits.APPLYING_PIECES_MS_MAX if in_pieces else limits.APPLYING_MS_MAX
         start_ns = monotonic_ns()
@@ -620,9 +619,7 @@ class Engine:
         self.schedule()
 
     def _meet_members(self) -> None:
-        """Connect to the members of the configuration in effect, and disconnect from servers
-        whose removal is committed.
-        """
+        """Connect to the current members, and disconnect from servers whose removal has been applied."""
         self._configuration = configuration = self.node.core.configuration
         self._applied_configuration = self.node.applied_configuration
         self.peers.set_members(
@@ -632,13 +629,12 @@ class Engine:
         )
 
     def _should_postpone(self) -> bool:
-        """Return whether to postpone the write and read the sockets again, because more clients
-        are sending commands.
+        """Return whether to postpone the turn and read the sockets again, because commands keep arriving.
 
-        While a write is synced and answered, the clients send their next commands, one after the other.
-        Without postponing, the first of them would get an entry of its own, and the others would wait for
-        its sync. With it, most of them share an entry (6 % more cycles at 16 connections, 9 % at 16 x
-        pipeline 16). A single client never waits.
+        During a sync and its replies, clients send their next commands one by one. Without postponing, the
+        first command would get its own entry, and the others would wait for its sync. With postponing, most
+        share an entry: throughput rises by 6% with 16 connections, and by 9% with 16 connections at pipeline
+        depth 16. A single client is never delayed.
         """
         gathered = self.node.submitted
         if max(self._gathered, 1) < gathered <= _LOOK_CLIENTS_MAX and self._looks < _LOOKS_MAX:

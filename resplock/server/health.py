@@ -1,7 +1,7 @@
-"""The condition of a node: whether it can serve commands, since when, and what an operator can do.
+"""A node's health: whether it can serve commands, since when, and what an operator can do.
 
-I/O layer, but without any I/O. RAFT.HEALTH, RAFT.STATUS and `resplock status` show it. A node can answer
-them as soon as its ports are open, whatever else it is waiting for.
+I/O layer, but it performs no I/O. RAFT.HEALTH, RAFT.STATUS and `resplock status` report the result. They work
+as soon as the node's ports are open, whatever the node is waiting for.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ from resplock.types import NodeId
 
 
 class Condition(msgspec.Struct, frozen=True):
-    """A condition of the node."""
+    """A node's health state, with an explanation."""
 
     state: str
     """`leading` or `following`; or, if the node cannot serve, `loading`, `forming`, `joining`, `claimed`,
@@ -30,7 +30,7 @@ class Condition(msgspec.Struct, frozen=True):
     message: str
     """What the node is doing, or what prevents it from serving."""
     advice: str = ""
-    """What an operator can do, or an empty string if nothing needs to be done."""
+    """What an operator can do, or an empty string if no action is needed."""
 
     @property
     def is_serving(self) -> bool:
@@ -50,7 +50,7 @@ _MEANS_DOWN = (
     *("not connected yet", "connect call failed", "connection refused", "no answer in time"),
     *("it closed the connection", "connection reset", "unreachable", "no route to host"),
 )
-"""Reasons for a missing connection that do not say more than that nobody is there."""
+"""Connection errors that mean only that the peer is down or unreachable, not that it rejects this node."""
 
 
 class Links(Protocol):
@@ -60,7 +60,7 @@ class Links(Protocol):
 
 
 class ConditionLog:
-    """Keeps track of how long the node has been in its current state."""
+    """Tracks how long the node has been in its current state."""
 
     def __init__(self, judge: Callable[[], Condition]) -> None:
         self._judge = judge
@@ -68,7 +68,7 @@ class ConditionLog:
         self._since_ms = now_ms()
 
     def look(self) -> tuple[Condition, int]:
-        """Determine the condition. Return it, and how long its state has lasted, in milliseconds."""
+        """Return the current condition, and how long the node has been in that state, in milliseconds."""
         condition, stamp_ms = self._judge(), now_ms()
         if condition.state != self._state:
             self._state, self._since_ms = condition.state, stamp_ms
@@ -78,7 +78,7 @@ class ConditionLog:
 def judge(
     node: Node, view: View, link: Links, paths: DataPaths, awaits_users: bool = False
 ) -> Condition:
-    """Return the condition of a node. awaits_users: whether it refuses clients until it knows the users."""
+    """Return a node's condition. awaits_users: whether it rejects clients until it knows the ACL users."""
     if node.hindrance is not None:
         return Condition(*node.hindrance)
     if node.core.is_unfit and not node.fitness.wrong:
@@ -191,7 +191,7 @@ def _leaderless(core: RaftCore, view: View, link: Links, paths: DataPaths) -> Co
         else f"{' and '.join(lost)} do not vote, because they have"
     ) + " lost acknowledged log entries (an old copy of a data directory, or a failed disk)"
     restore = _restore_advice(view.me.id, paths.directory)
-    # An unreachable node may be a leader that has already caught the others up.
+    # An unreachable node may be a leader that has already brought the stale nodes up to date.
     if unreachable is None and len(core.configuration.voters) - len(lost) < view.quorum:
         return Condition("leaderless", f"no leader can be elected: {cause}", restore)
     return Condition(

@@ -1,10 +1,10 @@
-"""What this node has promised to leaders with a lease, kept across restarts.
+"""Persist how long this node promises to ignore candidates after a heartbeat, for leader leases.
 
-I/O layer. A leader relies on the promise of a voter for a while, whatever becomes of the voter, see
-`raft.lease`. So a node that is started again with a shorter --election-timeout-ms, or without --leader-lease,
-first keeps its old promise.
+I/O layer. A leader relies on a voter's promise for its full duration, even if the voter restarts; see
+`raft.lease`. A node that restarts with a shorter --election-timeout-ms, or without --leader-lease, must
+therefore honor its old promise first.
 
-Invariant: the file names at least what the node promises, before it promises that.
+Invariant: before the node makes a promise, the file holds a duration that is at least as long.
 """
 
 from __future__ import annotations
@@ -18,19 +18,19 @@ _FILE = "promise"
 
 
 class LeasePromise:
-    """The promise of one node."""
+    """The `promise` file in the data directory."""
 
     def __init__(self, directory: Path, promise_ms: int) -> None:
-        """promise_ms: what the node promises from now on; 0 without a lease. Raises StorageError."""
+        """promise_ms: the promise duration from now on, or 0 without leases. Raises StorageError."""
         self._path = directory / _FILE
         self._promise_ms = promise_ms
         self.kept_ms = self._read()
-        """What it has promised before."""
+        """The promise duration of the previous run, which the node must still honor."""
         if promise_ms > self.kept_ms:
             self._write()
 
     def over(self) -> None:
-        """Forget the earlier promise, because its time has passed. Raises StorageError."""
+        """Discard the previous run's promise, which has expired. Raises StorageError."""
         if self._promise_ms < self.kept_ms:
             self.kept_ms = self._promise_ms
             self._write()

@@ -1,9 +1,9 @@
-"""Makes the lock table of this node anew after an unexpected error, which has left it half changed.
+"""Rebuild the state machine from local data after an apply error has left it partially updated.
 
-I/O layer: the files around `resplock.node.replaying`. The snapshot is read in a thread, and the log behind it
-is applied between other work. The node needs no restart for that, and goes on voting.
+I/O layer for `resplock.node.replaying`. A thread loads the snapshot, and the event loop replays the later
+entries in slices. The node does not restart, and continues to vote.
 
-    <data directory>/unapplied     the first index of an entry that this node has never applied
+    <data directory>/unapplied     the first index of a failed entry that this node has never applied
 """
 
 from __future__ import annotations
@@ -35,7 +35,7 @@ _AGAIN_S = 10
 
 
 class Rebuild:
-    """Rebuilds the table of one node whenever it must be."""
+    """Rebuilds the node's state machine when needed, and maintains the `unapplied` file."""
 
     def __init__(
         self,
@@ -44,8 +44,9 @@ class Rebuild:
         schedule: Callable[[], None],
         fatal: Callable[[Exception], None],
     ) -> None:
-        """schedule: has the node take a turn. fatal: ends the process after a failed write, unless the data
-        directory was deleted."""
+        """schedule: schedules a turn of the engine.
+        fatal: exits the process after a failed write, unless the data directory was deleted.
+        """
         self._fatal = fatal
         self._node = node
         self._log = log
@@ -55,7 +56,7 @@ class Rebuild:
         self._noted = 0
 
     def recall(self, data_directory: Path) -> None:
-        """Find out which entry this node has never applied. Raises StorageError."""
+        """Load `Fitness.unapplied_from` from the previous run. Raises StorageError."""
         self._path = data_directory / _FILE
         with storage_errors(self._path, "read it"), contextlib.suppress(FileNotFoundError):
             text = self._path.read_text()
@@ -63,7 +64,7 @@ class Rebuild:
         self._node.fitness.recall(self._noted)
 
     def note(self) -> None:
-        """Keep `Fitness.unapplied_from` durably. Call this after each turn, before it is answered."""
+        """Persist `Fitness.unapplied_from`. Call this in each turn, before any reply is sent."""
         unapplied_from = self._node.fitness.unapplied_from
         if unapplied_from != self._noted and self._path is not None:
             self._noted = unapplied_from
@@ -74,13 +75,13 @@ class Rebuild:
                 self._fatal(error)
 
     def look(self) -> None:
-        """Begin to rebuild the table if it must be."""
+        """Start a rebuild if the node needs one and none is running."""
         if self._node.needs_rebuilding and (self._task is None or self._task.done()):
             self._task = asyncio.get_running_loop().create_task(self._rebuild())
             self._task.add_done_callback(report)
 
     async def _rebuild(self) -> None:
-        """Make the table anew. If that fails, try again later: the leader may send one meanwhile."""
+        """Rebuild the state machine. After a failure, retry later; the leader may resync the node first."""
         meta = self._log.snapshot
         began_s = time.monotonic()
         try:
@@ -109,6 +110,6 @@ def _load(directory: Path, meta: SnapshotMeta) -> LockTable:
 
 
 def _until(duration_ms: int) -> Callable[[], bool]:
-    """Return a function that says whether so much time has passed."""
+    """Return a function that reports whether `duration_ms` has elapsed."""
     end_ns = time.monotonic_ns() + duration_ms * 1_000_000
     return lambda: time.monotonic_ns() >= end_ns

@@ -1,16 +1,16 @@
-"""Keeps what this node remembers of the others, so that they notice an old copy of their disk.
+"""Persist each peer's last acknowledged entry (its "mark"), to detect a peer with a stale disk.
 
-I/O layer. `resplock.raft.recollection` says what that is good for. Only the leader sees what others
-acknowledge, and nothing is written for each acknowledgement. Instead, each node asks the leader for the marks
-once a minute, and stores them in the file `marks` of its data directory, in a thread. So what a node knows
-without the leader can be a minute old, and an old copy that is newer than that can go unnoticed if the leader
-is gone.
+I/O layer for `resplock.raft.recollection`. Only the leader sees acknowledgments, and they are not persisted
+individually. Instead, each node fetches the marks from the leader once a minute, and a thread writes them to
+the `marks` file in the data directory. A follower's marks can therefore be a minute old, so a more recent
+disk copy can go undetected if the leader is down.
 
-The file is one line of JSON. Releases up to 0.3.0 ignore it. If it is lost, only less is remembered.
+The file is one line of JSON. Releases up to 0.3.0 ignore it. Losing it only weakens detection.
 
-The file `stale` exists while this node's own log is known to be stale. Without it, a node that restarts
-halfway through catching up, or while the peer that told it is down, would vote. The file contains the node's
-uuid, because it does not apply to a new server in the same directory. Releases up to 0.4.0 ignore it.
+The `stale` file exists while this node's own log is known to be stale. Without it, the node would vote after
+a restart in the middle of catching up, or while the peer that reported the stale log is down. The file
+contains the node's UUID, because it does not apply to a new server in the same directory. Releases up to
+0.4.0 ignore it.
 """
 
 from __future__ import annotations
@@ -47,7 +47,7 @@ class _Stored(msgspec.Struct, frozen=True):
 
 
 class Recollection:
-    """What one node remembers of the others."""
+    """Maintains the `marks` and `stale` files."""
 
     def __init__(
         self, directory: Path, core: RaftCore, peers: Peers, fatal: Callable[[Exception], None]
@@ -62,7 +62,7 @@ class Recollection:
         self._task: asyncio.Task[None] | None = None
 
     def recall(self) -> None:
-        """Read what was stored before the last stop. Call this before there are links."""
+        """Load both files from the previous run. Call this before connecting to peers."""
         with storage_errors(self._stale_path, "read it"):
             uuid = self._stale_path.read_bytes() if self._stale_path.exists() else None
         if uuid == self._core.config.uuid.encode():
@@ -97,12 +97,12 @@ class Recollection:
             self._fatal(error)
 
     def start(self) -> None:
-        """Begin to ask and to store."""
+        """Start fetching and storing the marks periodically."""
         self._task = asyncio.get_running_loop().create_task(self._run())
         self._task.add_done_callback(report)
 
     async def close(self) -> None:
-        """Store everything for the last time."""
+        """Stop the periodic task, and update both files one last time."""
         if self._task is not None:
             self._task.cancel()
             await asyncio.gather(self._task, return_exceptions=True)
@@ -116,7 +116,7 @@ class Recollection:
             await self.store()
 
     async def ask_leader(self) -> None:
-        """Ask the leader what the others have acknowledged. If it does not answer, the next one will."""
+        """Fetch the marks from the leader. If it is unreachable, do nothing until the next round."""
         core = self._core
         for member in core.configuration.voters:
             if member.id == core.leader_id and not core.is_leader:
@@ -127,7 +127,7 @@ class Recollection:
                         core.remember(answer.log.marks)
 
     async def store(self) -> None:
-        """Store the marks, if there are new ones."""
+        """Persist the marks if they have changed."""
         marks = self._core.report_log().marks
         if len(marks) > 1 and marks != self._stored:
             try:
@@ -142,7 +142,7 @@ class Recollection:
 
 
 def encode(marks: tuple[Mark, ...]) -> bytes:
-    """Encode the file."""
+    """Return the contents of the `marks` file."""
     stored = _Stored(marks=marks)
     return msgspec.json.encode(msgspec.structs.replace(stored, crc32=_crc(stored))) + b"\n"
 

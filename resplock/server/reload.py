@@ -1,6 +1,6 @@
-"""Reloads the settings at SIGHUP, as far as they can change while the node runs.
+"""Reload the settings that can change at run time, on SIGHUP.
 
-I/O layer. Supervisors and log rotation send this signal, so it must not end a node that holds locks.
+I/O layer. Supervisors and log rotation send SIGHUP, so it must not kill a node that holds locks.
 """
 
 from __future__ import annotations
@@ -19,27 +19,27 @@ from resplock.server.reporting import logs
 logger = structlog.get_logger()
 
 _ADJUSTABLE = ("log_level", "maxclients", "timeout")
-"""Settings that CONFIG SET changes as well. What it has set stays until the setting itself changes."""
+"""Settings that CONFIG SET can also change. A reload overrides them only if the configured value changed."""
 RELOADED = (
     *_ADJUSTABLE,
     "requirepass",
     *(name.replace("-", "_") for name in tls_settings.CHANGEABLE),
 )
-"""The settings that take effect. All others need a restart."""
+"""The settings that a reload applies. All others require a restart."""
 
 
 class Reloader:
-    """Applies changed settings. Call it when SIGHUP arrives."""
+    """The SIGHUP handler, which applies changed settings."""
 
     def __init__(self, settings: Settings, read_again: Callable[[], Settings]) -> None:
-        """settings: the current ones. read_again: reads the settings, and raises ConfigError."""
+        """settings: the current settings. read_again: rereads them, and can raise ConfigError."""
         self._settings = settings
         self._read_again = read_again
         self.context: ServerContext | None = None
         """The running server. Until it is set, SIGHUP is ignored."""
 
     def __call__(self) -> None:
-        """Read the settings again. If they are invalid, keep the current ones."""
+        """Reload the settings. If the new settings are invalid, keep the current ones."""
         if self.context is None:
             logger.warning("SIGHUP ignored, because the server is starting")
             return

@@ -1,8 +1,8 @@
-"""Replaces the lock table of this node by that of the leader, because its own cannot be used.
+"""Resync this node by replacing its unusable state machine with the leader's snapshot.
 
-I/O layer: the files around `resplock.node.fitness`. Before a wrong table is replaced, both versions of the
-keys that differ are saved. Then the snapshots that have the former table are deleted, so that no restart
-brings it back.
+I/O layer for `resplock.node.fitness`. Before a diverged state is replaced, the old and new values of the
+differing keys are saved. Afterward, the snapshots of the old state are deleted, so that a restart cannot
+bring it back.
 """
 
 from __future__ import annotations
@@ -30,22 +30,22 @@ logger = structlog.get_logger()
 
 
 class Replacement:
-    """The replacements of one node's table, one at a time."""
+    """Performs the node's resyncs, one at a time."""
 
     def __init__(
         self, node: Node, log: Log, snapshots: SnapshotJob, schedule: Callable[[], None]
     ) -> None:
-        """schedule: has the node take a turn."""
+        """schedule: schedules a turn of the engine."""
         self._node = node
         self._log = log
         self._snapshots = snapshots
         self._schedule = schedule
         self._tasks: set[asyncio.Task[None]] = set()
         self._is_noted = False
-        """Whether the data directory says that the table is a copy."""
+        """Whether the `copied` marker file exists, which flags the state as an unverified copy."""
 
     def recall(self, data_directory: Path) -> None:
-        """Find out when the table was last replaced, and whether it is a copy. Raises StorageError."""
+        """Load the time of the last resync, and whether the state is a copy. Raises StorageError."""
         self._is_noted = snapshot_files.has_copy(self._log.snapshot_directory)
         self._node.fitness.is_copy = self._is_noted
         last_unix_ms = differences.last_unix_ms(data_directory)
@@ -59,14 +59,14 @@ class Replacement:
         task.add_done_callback(report)
 
     def begin(self, meta: SnapshotMeta, table: LockTable) -> None:
-        """Use the table of a snapshot that has arrived and is durable."""
+        """Start replacing the state machine with `table`, from a received snapshot that is durable."""
         self._node.fitness.arrived()
         self._run(self._replace(meta, table))
 
     async def _replace(self, meta: SnapshotMeta, table: LockTable) -> None:
         if self._snapshots.is_writing:
             written = asyncio.get_running_loop().create_future()
-            # Join the one in progress: it has the former table, and must not replace the new one.
+            # Wait for the running snapshot: it has the old state, and must not overwrite the new one.
             self._snapshots.start(written.set_result)
             await written
         node = self._node
@@ -82,30 +82,29 @@ class Replacement:
             logger.warning("the keys that differ were saved", path=str(path))
         except StorageError as error:
             logger.error("the keys that differ were not saved", reason=str(error))
-        except Exception:  # the table is wrong, in whatever way
+        except Exception:  # a diverged state can fail in any way
             logger.exception("the keys that differ could not be found")
 
     def done(self, meta: SnapshotMeta) -> None:
-        """Start from this snapshot from now on: the node uses its table."""
+        """Finish a resync: make `meta` the log's snapshot, and delete the older snapshots."""
         self._log.compact(meta, through=Index(0))
         logger.warning("the lock table was replaced by that of the leader", index=meta.index)
         directory = self._log.snapshot_directory
         self._run(in_thread(snapshot_files.remove_before, directory, meta))
 
-    # --- copies ----------------------------------------------------------------------------------
+    # --- the `copied` marker file ----------------------------------------------------------------
 
     def note_copy(self) -> None:
-        """Note that a snapshot of another node is about to be used. Raises StorageError."""
+        """Persist that the state is about to be copied from a peer's snapshot. Raises StorageError."""
         self._node.fitness.is_copy = True
         if not self._is_noted:
             snapshot_files.note_copy(self._log.snapshot_directory)
             self._is_noted = True
 
     def look(self) -> None:
-        """Keep the note as long as `Fitness.is_copy` says so."""
+        """Delete the `copied` marker file once `Fitness.is_copy` is false."""
         if self._is_noted and not self._node.fitness.is_copy:
             self._is_noted = False
-            with contextlib.suppress(
-                StorageError
-            ):  # then the next comparison after a restart finds out
+            # A leftover marker is harmless: the first consistency check after a restart clears it.
+            with contextlib.suppress(StorageError):
                 snapshot_files.forget_copy(self._log.snapshot_directory)

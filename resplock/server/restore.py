@@ -1,15 +1,18 @@
-"""Creates a new data directory with the locks of another one, or of a snapshot.
+"""Create a data directory from another data directory or from a snapshot (`resplock restore`).
 
-I/O. It is for a cluster that has permanently lost its majority: the data of one node becomes a cluster of
-one, which other nodes then join. It also restores backups.
+I/O layer. This restores a backup, or recovers a cluster that has permanently lost its quorum: one node's data
+becomes a single-node cluster, which other nodes then join.
 
-Changes that the source did not contain are lost, so holds that were granted since are free again. But
-their versions are not issued again, so a resource that checks versions keeps rejecting the earlier
-holders. Neither are versions of another cluster that was restored earlier, perhaps from the same backup:
-see `_last_version_before`.
+Changes that are missing from the source are lost, so locks that were granted later become free again. Their
+fencing tokens are not reused, so a resource that checks tokens still rejects the earlier holders. Nor are the
+tokens of a cluster that was restored earlier, perhaps from the same backup; see `_last_version_before`.
 
-Invariants: the source is not changed. The new directory is complete, or no server starts with it. It has
-its own uuid and cluster id, so nodes of the old cluster neither accept messages from it nor vote in it.
+Invariants:
+
+- The source is not modified.
+- No server starts from the new directory unless it is complete.
+- The new directory has its own UUID and cluster ID, so nodes of the old cluster neither accept messages from
+  the new cluster nor vote in it.
 """
 
 from __future__ import annotations
@@ -55,10 +58,11 @@ from resplock.types import Index, NodeId
 logger = structlog.get_logger()
 
 _READ_BYTES = 1 << 20
-"""The number of bytes of the log that are in memory at a time."""
+"""How many bytes of the log are read into memory at a time."""
 _PARTS = ("snapshots", "log", "cluster", "identity")
-"""The contents of a data directory, in the order in which they are moved into it. The directory is not
-created under another name and renamed, because it can be the root of a file system."""
+"""The parts of a data directory, in the order in which they are moved into the target. The target cannot be
+built under another name and renamed, because it may be a mount point.
+"""
 
 
 class Restored(msgspec.Struct, frozen=True):
@@ -68,7 +72,7 @@ class Restored(msgspec.Struct, frozen=True):
     index: int
     """The index of the last entry that was restored."""
     last_version: int
-    """New versions are higher than this one."""
+    """A lower bound on fencing tokens: the new cluster issues only higher ones."""
 
 
 def restore_into(
@@ -80,13 +84,15 @@ def restore_into(
     accept_clock: bool = False,
     reset_users: bool = False,
 ) -> Restored:
-    """Create the data directory `target` for a node that is a cluster of its own.
+    """Create the data directory `target` for a new single-node cluster.
 
-    source: a data directory that no process is using, or a snapshot file; None for a cluster without locks,
-    whose versions are above those of earlier ones all the same. accept_loss: see `Log.open` and
-    `_replay`.
+    source: a data directory that is not in use, or a snapshot file. None creates an empty cluster, whose
+    fencing tokens still exceed those of earlier clusters.
+    accept_loss: see `Log.open` and `_replay`.
     accept_clock: continue even if this machine's clock is behind the latest time in the source.
-    reset_users: leave out all users. Raises StorageError, also if `target` is not empty.
+    reset_users: drop all ACL users.
+
+    Raises StorageError, including when `target` is not empty.
     """
     source, target = source and source.absolute(), target.absolute()
     _check_free(target)
@@ -118,17 +124,17 @@ def restore_into(
 
 
 def _new() -> tuple[LockTable, SnapshotMeta]:
-    """Return an empty table, and a position at which a log can go on."""
+    """Return an empty state machine, and a log position to continue from."""
     table = LockTable()
     table.raise_level(levels.NEWEST)
     return table, SnapshotMeta(1, 1)
 
 
 def _owner(target: Path, source: Path | None) -> tuple[int, int] | None:
-    """Return the user and group to which the new directory is to belong, or None if it is this process's.
+    """Return the UID and GID for the new directory, or None to keep this process's own.
 
-    If root restores it, a server that runs as another user must be able to use it. So it is the owner of
-    `target`, if that exists, or else of the data directory that it is made from.
+    A directory that root restores must be usable by a server that runs as another user. It therefore gets the
+    owner of `target` if that exists, and otherwise the owner of the source directory.
     """
     place = target if target.exists() else source
     if os.geteuid() != 0 or place is None or not place.is_dir():
@@ -145,10 +151,9 @@ def _give_to(owner: tuple[int, int] | None, *paths: Path) -> None:
 
 @contextlib.contextmanager
 def _workplace(target: Path) -> Iterator[Path]:
-    """Create a temporary directory in `target`, with which no server starts.
+    """Provide a temporary directory inside `target`. No server starts from `target` while it exists.
 
-    It is deleted at the end, and so is a `target` that was created for it, unless the restore
-    has succeeded.
+    The directory is deleted on exit. If the restore fails, a newly created `target` is deleted too.
     """
     with storage_errors(target, "create it"):
         is_new = not target.exists()
@@ -159,24 +164,24 @@ def _workplace(target: Path) -> Iterator[Path]:
     finally:
         shutil.rmtree(place, ignore_errors=True)
         if is_new:
-            with contextlib.suppress(OSError):  # it is not empty, because the restore has succeeded
+            with contextlib.suppress(OSError):  # not empty if the restore succeeded
                 target.rmdir()
 
 
 def _last_version_before(known: int, unix_us: int) -> int:
-    """Return the version above which the new cluster issues its own.
+    """Return the lower bound for the new cluster's fencing tokens.
 
-    That is the number of microseconds since 1970, so a cluster that is restored later begins above all
-    versions of an earlier one, which does not issue one in every microsecond. In case the clock is wrong,
-    it is at least VERSIONS_SKIPPED more than the highest version in the source.
+    The bound is the Unix time in microseconds. A cluster issues less than one token per microsecond, so a
+    later restore starts above all of its tokens. In case the clock is wrong, the bound is at least
+    `VERSIONS_SKIPPED` above `known`, the highest token in the source.
     """
     return min(max(known + VERSIONS_SKIPPED, unix_us), VERSION_MAX)
 
 
 def _check_clock(source: Path, now_ms: int, newest_ms: int) -> None:
-    """Reject a clock that is certainly wrong. Raises StorageError.
+    """Raise StorageError if the local clock is far behind the latest time in the source.
 
-    An earlier cluster that was restored with a correct clock could have issued higher versions.
+    A cluster that was restored earlier, with a correct clock, could have issued higher fencing tokens.
     """
     if newest_ms - now_ms > RESTORE_CLOCK_BEHIND_MS_MAX:
         newest, now = (
@@ -201,10 +206,10 @@ def _check_free(target: Path) -> None:
 
 
 def _read(source: Path, copy: Path, accept_loss: bool) -> tuple[LockTable, SnapshotMeta]:
-    """Return the table after all entries in the source, and its position in the log.
+    """Return the state machine after applying all entries in the source, and its log position.
 
-    Opening a log can change it, and cuts off a damaged part. So this works on a copy: the source can be
-    used again, and a server still rejects it if it did before.
+    Opening a log can modify it and truncates a corrupt part, so this function works on a copy. The source
+    remains reusable, and a server that rejected it before still rejects it.
     """
     if source.is_file():
         meta, chunks = snapshot_files.read_file(source)
@@ -218,22 +223,23 @@ def _read(source: Path, copy: Path, accept_loss: bool) -> tuple[LockTable, Snaps
         try:
             return _replay(log, accept_loss)
         finally:
-            with contextlib.suppress(StorageError):  # all of it was read, and the copy is deleted
+            with contextlib.suppress(StorageError):  # harmless: the copy is discarded
                 log.close()
     except StorageError as error:
         raise StorageError(str(error).replace(str(copy), str(source))) from error
 
 
 def _copy_file(source: str, copy: str) -> None:
-    """Copy a file for `shutil.copytree`, which would otherwise collect errors into one without a remedy."""
+    """Copy a file for `shutil.copytree`, whose own combined error would lack advice for the operator."""
     with storage_errors(Path(copy), "copy the data"):
         shutil.copy2(source, copy)
 
 
 def _replay(log: Log, accept_loss: bool) -> tuple[LockTable, SnapshotMeta]:
-    """Apply all entries. It is unknown which of them were committed, and none that was may be missing.
+    """Apply all entries, because it is unknown which were committed, and none of those may be lost.
 
-    A command in which an unexpected error comes up is left out, as its cluster would have done, and logged.
+    A command that raises an internal error is logged and skipped, as the cluster would have done.
+
     accept_loss: continue even if every usable snapshot contains a command that the cluster has skipped.
     """
     skips, failed = Skips(), Skips()
@@ -254,7 +260,7 @@ def _replay(log: Log, accept_loss: bool) -> tuple[LockTable, SnapshotMeta]:
 
 
 class _Failed(Exception):
-    """An unexpected error has come up in these commands."""
+    """Applying the commands in `skipped` raised an internal error."""
 
     def __init__(self, skipped: Skipped) -> None:
         super().__init__(skipped)
@@ -262,9 +268,9 @@ class _Failed(Exception):
 
 
 def _untainted_table(log: Log, skips: Skips, accept_loss: bool) -> tuple[LockTable, int]:
-    """Return the table of the newest snapshot that contains no skipped command, and its index.
+    """Return the state and index of the newest snapshot that contains no skipped command.
 
-    If there is none, return the newest one with `accept_loss`, and raise StorageError without.
+    If there is none, raise StorageError, or fall back to the newest snapshot if `accept_loss` is set.
     """
     taint: Skipped | None = None
     for meta in _snapshots_of(log):
@@ -285,7 +291,7 @@ def _untainted_table(log: Log, skips: Skips, accept_loss: bool) -> tuple[LockTab
 
 
 def _snapshots_of(log: Log) -> Iterator[SnapshotMeta]:
-    """Yield the intact snapshots that the log continues, newest first. Index 0 is the empty table."""
+    """Yield the intact snapshots that the log continues, newest first. Index 0 is the empty state."""
     yield log.snapshot
     for file in reversed(snapshot_files.listing(log.snapshot_directory)):
         if log.first_index - 1 <= file.index < log.snapshot.index:
@@ -310,8 +316,10 @@ def _entries_after(log: Log, index: int) -> Iterator[Entry]:
 
 
 def _apply_all(log: Log, table: LockTable, index: int, skips: Skips, failed: Skips) -> SnapshotMeta:
-    """Apply all entries after `index`, but for skipped commands, and return the place of the last. Raises
-    _Failed."""
+    """Apply all entries after `index`, except skipped commands, and return the final log position.
+
+    Raises `_Failed`.
+    """
     for entry in _entries_after(log, index):
         left_out = {*skips.within(entry, log.last_index), *failed.within(entry, log.last_index)}
         try:
@@ -326,7 +334,7 @@ def _apply_all(log: Log, table: LockTable, index: int, skips: Skips, failed: Ski
 
 
 def _write(path: Path, node_id: NodeId, table: LockTable, meta: SnapshotMeta) -> None:
-    """Create a data directory whose log begins after a snapshot of the table."""
+    """Create a data directory with a snapshot of `table` and an empty log after it."""
     directory = DataDirectory.open(path, node_id)
     try:
         directory.allow_level(table.feature_level)

@@ -1,7 +1,7 @@
-"""resplock serve --check: looks for what would keep a node from starting, or others from accepting it.
+"""`resplock serve --check`: find problems that would keep a node from starting or from joining its peers.
 
-I/O layer. It changes nothing, and may run beside the node. What the settings alone tell was checked when they
-were read.
+I/O layer. The check leaves the node's data unchanged, and can run while the node is running. The settings
+themselves were already validated when they were read.
 """
 
 from __future__ import annotations
@@ -29,16 +29,16 @@ from resplock.types import NodeId
 
 
 class Finding(msgspec.Struct, frozen=True):
-    """What was found out about one thing."""
+    """The result of one check."""
 
     subject: str
     text: str
     is_problem: bool = False
-    """Whether somebody must do something about it."""
+    """Whether the operator must act."""
 
 
 async def check(settings: Settings) -> list[Finding]:
-    """Return what there is to say about a node with these settings."""
+    """Run all checks for a node with these settings."""
     found = [Finding("settings", "valid")]
     try:
         tls = TlsKeeper(settings)
@@ -61,7 +61,7 @@ def _certificate(tls: TlsKeeper) -> Finding:
 
 
 def _data_directory(settings: Settings) -> tuple[Finding, bool]:
-    """Return what there is to say about the data directory, and whether a node uses it now."""
+    """Check the data directory. Also return whether a running node is using it."""
     subject, path = "data directory", settings.data_dir.absolute()
     try:
         if not (path / "identity").exists():
@@ -80,7 +80,7 @@ def _data_directory(settings: Settings) -> tuple[Finding, bool]:
 
 
 async def _ports(settings: Settings, tls: TlsKeeper) -> Finding:
-    """Open the ports for a moment."""
+    """Check that the ports are free by binding them briefly."""
     peers = _peers(settings, tls)
     try:
         ports = await bind_ports(settings, tls)
@@ -94,7 +94,7 @@ async def _ports(settings: Settings, tls: TlsKeeper) -> Finding:
 
 
 async def _other_nodes(settings: Settings, tls: TlsKeeper) -> list[Finding]:
-    """Greet the nodes that the settings and the data directory name, and those that these know."""
+    """Probe the nodes named in the settings and the data directory, and the members that they report."""
     peers = _peers(settings, tls)
     found: list[Finding] = []
     asked = {settings.node_id}
@@ -114,7 +114,7 @@ async def _other_nodes(settings: Settings, tls: TlsKeeper) -> list[Finding]:
 
 
 def _known_nodes(settings: Settings) -> Iterator[tuple[str, str]]:
-    """Yield the ids and addresses of the other nodes, as far as they are known here."""
+    """Yield the ID and peer address of each locally known peer. The --join seed has its address as ID."""
     if settings.join is not None:
         yield settings.join.for_peers, settings.join.for_peers
     for node in settings.cluster:
@@ -123,14 +123,14 @@ def _known_nodes(settings: Settings) -> Iterator[tuple[str, str]]:
     try:
         cluster = bootstrap.read_cluster(settings.data_dir)
     except ResplockError:
-        return  # that was said of the data directory
+        return  # already reported by `_data_directory`
     for member in cluster.initial if cluster else ():
         if member.id != settings.node_id:
             yield member.id, member.peer_address
 
 
 async def _greet(peers: Peers, id: str, address: str) -> tuple[Finding, Hello | None]:
-    """Greet a node, and compare its clock with this machine's."""
+    """Probe a node, and compare its clock with this machine's."""
     subject = id if id == address else f"{id} at {address}"
     host, port = split_host(address)
     mine = hello(peers.identity, ConnectionKind.PROBE)

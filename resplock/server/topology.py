@@ -1,10 +1,10 @@
-"""The cluster as clients see it: its leader and its members, on which all discovery commands are based.
+"""The cluster as clients see it: its leader and members. All discovery commands use this view.
 
-I/O layer, but without any I/O. The view is built from the node's configuration and consensus core
-whenever the term, the leader or the configuration has changed.
+I/O layer, but it performs no I/O. The view is rebuilt from the settings and the Raft core whenever the term,
+the leader or the configuration changes.
 
-For Redis clients, the leader owns all data. While no leader is known, the last known one does: clients
-that ask it find out that it no longer leads, and ask again.
+For Redis clients, the leader owns all data. While no leader is known, the last known leader is reported as
+the owner. Clients that contact it learn that it is no longer the leader, and repeat the discovery.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ from resplock.raft.entries import Configuration, Member
 from resplock.types import NodeId, Term
 
 SHARD_NAME = hashlib.sha1(b"resplock shard", usedforsecurity=False).hexdigest()
-"""The ID of the only shard, for cluster clients."""
+"""The ID of the only shard, for Redis Cluster clients."""
 
 
 class NodeView(msgspec.Struct, frozen=True):
@@ -29,16 +29,16 @@ class NodeView(msgspec.Struct, frozen=True):
 
     id: NodeId
     name: str
-    """The node's ID in Redis's terms: 40 hex digits. A new data directory gives a new ID."""
+    """The Redis Cluster node ID: 40 hex digits. It changes with the data directory's UUID."""
     host: str
     port: int
     peer_port: int
     is_voter: bool
-    """Learners are not shown as replicas, because they have not caught up yet."""
+    """Whether the node votes. Learners have not caught up yet, so they are not shown as replicas."""
 
     @property
     def address(self) -> str:
-        """`host:port`."""
+        """The client address, as `host:port`."""
         return join_host(self.host, self.port)
 
 
@@ -48,7 +48,7 @@ class View(msgspec.Struct, frozen=True):
     term: Term
     me: NodeView
     nodes: tuple[NodeView, ...]
-    """All nodes including this one, sorted by id."""
+    """All nodes, including this one, sorted by ID."""
     leader: NodeView | None
     owner: NodeView | None
     """The leader, or the last known one if it is still a member. None if there has been no leader."""
@@ -75,7 +75,7 @@ class View(msgspec.Struct, frozen=True):
 
 
 class Core(Protocol):
-    """The properties of the consensus core that the view is built from."""
+    """The properties of `RaftCore` that the view is built from."""
 
     @property
     def term(self) -> Term: ...
@@ -95,10 +95,10 @@ class Topology:
         self._view: View | None = None
 
     def host_for(self, asked_at: str) -> str:
-        """Return this node's host as long as it is alone.
+        """Return the host that this node advertises in a single-node cluster.
 
-        asked_at: the `host:port` through which the client has reached the node. It is the right answer
-        for this client if the node listens on all addresses.
+        asked_at: the `host:port` that the client connected to. Its host is used if the node listens on all
+        addresses.
         """
         settings = self._settings
         if settings.announce_host:
@@ -116,9 +116,9 @@ class Topology:
     ) -> View:
         """Return the current view.
 
-        port: the port on which this node listens for clients. tls_ports: the ports with which clients reach
-        the nodes with TLS, if the view is for such a client. A node whose port is not known keeps the one
-        that it has in the cluster.
+        port: this node's client port.
+        tls_ports: the TLS port of each node, if the view is for a TLS client. A node that is missing from the
+        mapping keeps its port from the cluster's configuration.
         """
         ports = dict(tls_ports or {})
         host = self.host_for(asked_at)
@@ -138,8 +138,8 @@ class Topology:
         for id, (member, is_voter) in sorted(members.items()):
             node = _node_view(member, is_voter)
             if id == my_id and (len(members) == 1 or not node.port):
-                # A node that is alone may have moved since it was created. The others know it by the
-                # address with which it was added.
+                # A standalone node's address may have changed since it was created. In a larger cluster,
+                # peers know a node by the address with which it was added.
                 node = msgspec.structs.replace(
                     node,
                     host=host,

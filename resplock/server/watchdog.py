@@ -1,7 +1,7 @@
-"""Ends the process when its event loop hangs.
+"""Exit the process if its event loop hangs.
 
-A disk that hangs in fsync also blocks the event loop. The other nodes then elect another leader, but this
-process must not keep its port and its clients forever.
+A hanging fsync blocks the event loop. The other nodes then elect a new leader, but this process must not keep
+its port and its clients forever.
 """
 
 from __future__ import annotations
@@ -19,8 +19,8 @@ EXIT_STALLED = 70
 class Watchdog:
     """A thread that checks once a second whether `beat` was called since the last check.
 
-    It counts its checks instead of time, so that a process that was paused as a whole (SIGSTOP, a
-    suspended machine) is not mistaken for one whose event loop hangs.
+    It counts checks instead of elapsed time, so that a pause of the whole process (SIGSTOP, a suspended
+    machine) is not mistaken for a hung event loop.
     """
 
     def __init__(self) -> None:
@@ -29,7 +29,6 @@ class Watchdog:
         self._thread = threading.Thread(target=self._watch, name="watchdog", daemon=True)
 
     def start(self) -> None:
-        """Start the thread."""
         self._thread.start()
 
     def beat(self) -> None:
@@ -50,7 +49,7 @@ class Watchdog:
 
 
 def _end(silent_s: int) -> None:
-    """Log the reason and end the process. The event loop can hang anywhere, but logging never blocks."""
+    """Log the reason and exit. Logging never blocks, wherever the event loop hangs."""
     try:
         logs.last_words(
             f"the event loop has been blocked for {silent_s} s (is the disk hanging?): ending the process"

@@ -1,10 +1,11 @@
-"""Withdraws a node from its cluster after its data directory was deleted or moved.
+"""Take a node out of service after its data directory was deleted or moved.
 
-I/O layer. Whatever such a node writes is gone at its next start, so it may neither vote nor acknowledge
-anything. It hands over the lead, and then talks to no other node any more. Its clients are told the reason.
+I/O layer. Such a node's writes would be lost at its next start, so it must neither vote nor acknowledge
+entries. It transfers leadership and then disconnects from its peers. Its clients get an error with the
+reason.
 
-But the process lives: if a script has deleted the directories of all nodes, their memory is the last copy of
-the data, and `resplock backup` can still save it.
+The process keeps running: if a script has deleted the directories of all nodes, their memory is the last copy
+of the data, and `resplock backup` can still save it.
 """
 
 from __future__ import annotations
@@ -20,14 +21,14 @@ logger = structlog.get_logger()
 
 
 class Withdrawal:
-    """Watches over the data directory of one node."""
+    """Withdraws the node from its cluster when its data directory disappears."""
 
     def __init__(self, engine: Engine) -> None:
         self._engine = engine
         self._task: asyncio.Task[None] | None = None
 
     def look(self) -> None:
-        """Withdraw the node if its files are gone."""
+        """Start the withdrawal if the log's files are missing."""
         if self._task is None and self._engine.log.missing is not None:
             self._task = asyncio.get_running_loop().create_task(self._withdraw())
 
