@@ -1,29 +1,29 @@
-"""The `resplock` command. Each of its commands has a file, which is imported when it is needed:
+"""The `resplock` command. Each subcommand has its own module, which is imported on demand:
 
-serve.py          resplock serve
-cluster.py        resplock cluster, with supervisor.py
-status.py         resplock status, with node_query.py
-backup.py         resplock backup
-compare.py        resplock compare, with replicas.py
-restore.py        resplock restore
-restart.py        resplock restart
-console.py        resplock console
-certs.py          resplock certs, with trial_certificates.py
-run.py            resplock run, with runner.py, process_tree.py and successes.py
+    serve.py          resplock serve
+    cluster.py        resplock cluster, with supervisor.py
+    status.py         resplock status, with node_query.py
+    backup.py         resplock backup
+    compare.py        resplock compare, with replicas.py
+    restore.py        resplock restore
+    restart.py        resplock restart
+    console.py        resplock console
+    certs.py          resplock certs, with trial_certificates.py
+    run.py            resplock run, with runner.py, process_tree.py and successes.py
 
-Shared by them:
+Shared modules:
 
-connecting.py     the options with which a command connects to a node, with client_certificates.py
-nodes.py          all nodes of a cluster, whose clients' writes can be paused
-options.py        the options of a server's settings
-parameters.py     types of values, and options for secrets
-node_urls.py      the option --url of clients
-settings_file.py  the TOML file that may have them
-secret_files.py   passwords from files
-text_files.py     text in any encoding
-sources.py        where the value of a setting came from, for errors
-messages.py       progress messages, which may fail without harm
-child_signals.py  what Linux does when a parent process ends
+    connecting.py     options for connecting to a node, with client_certificates.py
+    nodes.py          sending commands to all nodes, and pausing client writes
+    options.py        options for the server's settings
+    parameters.py     parameter types, and options for secrets
+    node_urls.py      the --url option of client commands
+    settings_file.py  the TOML configuration file
+    secret_files.py   reading passwords from files
+    text_files.py     detecting the encoding of a text file
+    sources.py        where a setting's value came from, for error messages
+    messages.py       best-effort progress messages
+    child_signals.py  Linux prctl(2) calls that handle the death of a parent process
 """
 
 from __future__ import annotations
@@ -52,18 +52,18 @@ _NAMES = (
     "serve",
     "status",
 )
-"""The commands, each called like its module."""
+"""The subcommands. Each has the same name as its module."""
 
 
 class _Main(Commands):
-    """The group of all commands. An installation of the client alone has only `run`."""
+    """The top-level command group. A client-only installation has only `run`."""
 
     def list_commands(self, ctx: click.Context) -> list[str]:
         """Return the names of the commands that are installed."""
         return [name for name in _NAMES if find_spec(f"{__name__}.{name}")]
 
     def get_command(self, ctx: click.Context, cmd_name: str) -> click.Command | None:
-        """Import a command; None if there is no such command. Raises UsageError if it is not installed."""
+        """Import a command, or return None for an unknown name. Raises UsageError if it is not installed."""
         if cmd_name not in _NAMES:
             return None
         if cmd_name not in self.list_commands(ctx):
@@ -83,5 +83,5 @@ class _Main(Commands):
 @click.pass_context
 def main(context: click.Context) -> None:
     """resplock: a distributed lock server that speaks the Redis protocol."""
-    if context.invoked_subcommand != _RUN:  # whose command may look for them
+    if context.invoked_subcommand != _RUN:  # the child of `run` may need these variables
         forget_invented()

@@ -1,4 +1,4 @@
-"""resplock backup: copies the locks of a running node into a file."""
+"""resplock backup: copy a snapshot of a running node to a file."""
 
 from __future__ import annotations
 
@@ -60,7 +60,7 @@ def backup(file: Path, target: Target) -> None:
 
 
 def _is_stdout(file: Path) -> bool:
-    """Return whether the backup is to go to standard output, by whatever name."""
+    """Return whether `file` is standard output: `-`, or a path such as /dev/stdout."""
     if str(file) == "-":
         return True
     try:
@@ -71,7 +71,7 @@ def _is_stdout(file: Path) -> bool:
 
 @contextmanager
 def _unfinished(file: Path, is_stdout: bool) -> Iterator[IO[bytes]]:
-    """Open a new file. If nothing fails, it becomes `file`, or a pipe or device of that name gets it."""
+    """Yield a temporary file. On success, rename it to `file`, or copy it to `file` if that is a stream."""
     if is_stdout or _is_stream(file):
         with tempfile.NamedTemporaryFile(prefix="resplock-") as copy:
             yield copy
@@ -79,7 +79,7 @@ def _unfinished(file: Path, is_stdout: bool) -> Iterator[IO[bytes]]:
             with open(_STDOUT if is_stdout else file, "wb", closefd=not is_stdout) as stream:
                 shutil.copyfileobj(copy, stream)
         return
-    file = Path(os.path.realpath(file))  # a link stays, and what it points to is replaced
+    file = Path(os.path.realpath(file))  # replace a symlink's target, not the symlink
     with _open_beside(file) as copy:
         try:
             yield copy
@@ -92,7 +92,7 @@ def _unfinished(file: Path, is_stdout: bool) -> Iterator[IO[bytes]]:
 
 
 def _is_stream(file: Path) -> bool:
-    """Return whether a file can only be written to: a pipe or a device."""
+    """Return whether `file` is a stream, such as a pipe or a device, which a rename must not replace."""
     try:
         mode = file.stat().st_mode
     except OSError:
@@ -101,9 +101,9 @@ def _is_stream(file: Path) -> bool:
 
 
 def _open_beside(file: Path) -> IO[bytes]:
-    """Open an empty file beside `file` that no other backup uses, and only its owner can read.
+    """Open and lock an empty temporary file next to `file`, reusing one that a killed backup left behind.
 
-    It will have the hashes of passwords. One that was left by a backup that was killed is used again.
+    Only the owner can read the file, because it will contain password hashes.
     """
     for number in itertools.count(1):
         path = f"{file}.unfinished{number if number > 1 else ''}"
@@ -111,7 +111,7 @@ def _open_beside(file: Path) -> IO[bytes]:
         try:
             fcntl.flock(copy, fcntl.LOCK_EX | fcntl.LOCK_NB)
             found = os.fstat(copy.fileno())
-            if os.path.samestat(found, os.stat(path)):  # else it has become a backup meanwhile
+            if os.path.samestat(found, os.stat(path)):  # else another backup has renamed it
                 os.fchmod(copy.fileno(), 0o600)
                 if found.st_size:
                     copy.truncate(0)
@@ -126,7 +126,7 @@ def _open_beside(file: Path) -> IO[bytes]:
 
 
 def _parts(client: Any, taken: dict[str, Any]) -> Iterator[bytes]:
-    """Yield the file of a snapshot, part by part."""
+    """Yield the snapshot file in parts, using RAFT.READ. `taken` is the reply to RAFT.SNAPSHOT."""
     offset = 0
     while part := client.execute_command(
         "RAFT.READ", taken["index"], taken["term"], offset, NEVER_DECODE=True
@@ -136,7 +136,7 @@ def _parts(client: Any, taken: dict[str, Any]) -> Iterator[bytes]:
 
 
 def _verify(path: Path, taken: dict[str, Any]) -> int:
-    """Read a copied snapshot as `resplock restore` does. Return its number of locks. Raises StorageError."""
+    """Load the copy as `resplock restore` would, and return its lock count. Raises StorageError."""
     from resplock.errors import StorageError
     from resplock.server.disk.snapshot_files import read_file
     from resplock.state.snapshots import restore

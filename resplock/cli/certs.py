@@ -1,4 +1,4 @@
-"""resplock certs: makes an authority and certificates, to try out TLS."""
+"""resplock certs: create a CA and certificates for trying out TLS."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ def certs(directory: Path, hosts: tuple[str, ...], days: int) -> None:
     DIRECTORY gets an authority (ca.crt, ca.key), a certificate for servers (server.crt, server.key) and one
     for clients (client.crt, client.key). Called again, it keeps the authority and renews the others.
     """
-    from resplock.cli.trial_certificates import make_certificates  # slow: not for --help
+    from resplock.cli.trial_certificates import make_certificates  # slow import; skip for --help
 
     try:
         make_certificates(directory, hosts, days)
@@ -54,14 +54,14 @@ def certs(directory: Path, hosts: tuple[str, ...], days: int) -> None:
 
 
 class TrialCertificates:
-    """The certificates that this command makes in a directory, and how they are used."""
+    """The settings and flags for using the certificates that `resplock certs` creates in a directory."""
 
     def __init__(self, directory: Path) -> None:
         self.directory = directory
 
     @property
     def settings(self) -> dict[str, Any]:
-        """The settings of a node that uses them for clients and for the other nodes."""
+        """The server settings that use the certificates for both client and peer connections."""
         return {
             "tls_cert_file": self.directory / "server.crt",
             "tls_key_file": self.directory / "server.key",
@@ -70,7 +70,7 @@ class TrialCertificates:
         }
 
     def used_by(self, target: Target) -> Target:
-        """Return how a client connects to the same node with these files."""
+        """Return a copy of `target` that connects over TLS with the client certificate."""
         return replace(
             target,
             is_tls=True,
@@ -81,6 +81,6 @@ class TrialCertificates:
 
     @property
     def client_flags(self) -> str:
-        """The flags with which redis-cli and `resplock status` use the files."""
+        """The TLS flags for redis-cli and `resplock status`."""
         made = self.directory
         return f"--tls --cacert {made / 'ca.crt'} --cert {made / 'client.crt'} --key {made / 'client.key'}"

@@ -1,5 +1,4 @@
-"""What Linux does for a process and its children when a parent ends. On other systems these functions do
-nothing."""
+"""Linux prctl(2) calls that handle the death of a parent process. They are no-ops on other systems."""
 
 from __future__ import annotations
 
@@ -13,13 +12,12 @@ _LIBC = ctypes.CDLL(None) if sys.platform == "linux" else None
 
 
 def end_with_parent() -> None:
-    """Have this process sent SIGTERM when its parent ends, for whatever reason. Called in a child between
-    fork and exec."""
+    """Request SIGTERM when the parent process dies. Call this in the child, between fork and exec."""
     if _LIBC is not None:
         _LIBC.prctl(_PR_SET_PDEATHSIG, signal.SIGTERM)
 
 
 def adopt_orphans() -> None:
-    """Become the parent of every descendant that loses its own."""
+    """Become a child subreaper, so that orphaned descendants are reparented to this process."""
     if _LIBC is not None:
         _LIBC.prctl(_PR_SET_CHILD_SUBREAPER, 1)

@@ -1,7 +1,7 @@
-"""Checks the TLS files of a client before it connects.
+"""Validate a client's TLS files before it connects.
 
-redis-py would report OpenSSL's error without the file, and OpenSSL would ask for the passphrase of a key on
-the terminal, once for each connection.
+Otherwise redis-py would report OpenSSL's error without the file name, and OpenSSL would prompt for the key's
+passphrase on every connection.
 """
 
 from __future__ import annotations
@@ -15,8 +15,8 @@ from resplock.errors import ConfigError
 def check_files(
     authority: Path | None, certificate: Path | None, key: Path | None, passphrase: str
 ) -> None:
-    """Raise ConfigError if a file of --cacert, --cert or --key cannot be used."""
-    from resplock.server.tls.pem_files import (  # slow: only for those who use TLS
+    """Raise ConfigError if the file given by --cacert, --cert or --key is unusable."""
+    from resplock.server.tls.pem_files import (  # slow import; only needed for TLS
         KeyPair,
         load_authority,
     )

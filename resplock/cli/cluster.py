@@ -1,7 +1,7 @@
-"""resplock cluster: several nodes on one machine, each in a process of its own.
+"""resplock cluster: run several nodes on one machine, one process per node.
 
-Each node is a `resplock serve` with the list of all nodes. Its own settings (id, ports, directory) are
-flags. The common ones are in its environment, so that a process list does not show the password.
+Each node is a `resplock serve` that gets the full member list. Per-node settings (ID, ports, directory) are
+passed as flags. Common settings are passed in the environment, to keep the password out of process lists.
 """
 
 from __future__ import annotations
@@ -89,8 +89,8 @@ def cluster(
 
 
 def _make_certificates(data_dir: Path, members: list[ClusterNode]) -> TrialCertificates:
-    """Make certificates for the nodes and their clients. Raises ConfigError, OSError."""
-    from resplock.cli.trial_certificates import make_certificates  # slow: not for --help
+    """Create certificates for the nodes and their clients. Raises ConfigError or OSError."""
+    from resplock.cli.trial_certificates import make_certificates  # slow import; skip for --help
 
     directory = (data_dir / "certs").absolute()
     make_certificates(directory, [members[0].address.host])
@@ -98,13 +98,12 @@ def _make_certificates(data_dir: Path, members: list[ClusterNode]) -> TrialCerti
 
 
 def _check_number(data_dir: Path, members: list[ClusterNode]) -> None:
-    """Refuse a number of nodes that the cluster in `data_dir` does not have. Raises ConfigError,
-    StorageError.
+    """Reject a --nodes value that does not match the existing cluster in `data_dir`.
 
-    A node that was removed may still have its directory, and one that was wiped has none. A node that
-    waits to be added does not know the size of the cluster.
+    Counting directories is not enough: a removed node may still have one, and a wiped node has none. A node
+    that is waiting to be added does not know the cluster's size. Raises ConfigError or StorageError.
     """
-    from resplock.server.bootstrap import read_cluster  # starting up is slow: not for --help
+    from resplock.server.bootstrap import read_cluster  # slow import; skip for --help
 
     files = {number: read_cluster(data_dir / f"n{number}") for number in range(1, _NODES_MAX + 1)}
     sizes = {number: file.size for number, file in files.items() if file and file.size}

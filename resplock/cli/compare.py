@@ -1,4 +1,4 @@
-"""resplock compare: finds out whether all nodes of a cluster hold the same."""
+"""resplock compare: check whether the replicas of a cluster have diverged."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ if TYPE_CHECKING:
     from resplock.cli.replicas import Difference
 
 _LOOKS = 4
-"""How often to look, if locks expire while the nodes take their snapshots."""
+"""The maximum number of attempts. Locks that expire between snapshots cause transient differences."""
 _NOT_COMPARED = 2
 
 
@@ -60,9 +60,8 @@ def compare(target: Target, pause_s: int) -> None:
 
 
 def _compare(cluster: Cluster) -> bool:
-    """Compare the nodes, show what differs, and return whether anything does. Raises Unavailable and
-    StorageError."""
-    from resplock.cli.replicas import Comparison  # this takes time and memory
+    """Compare the nodes, and print and return whether they differ. Raises Unavailable or StorageError."""
+    from resplock.cli.replicas import Comparison  # expensive import
 
     if len(cluster.nodes) < 2:
         raise Unavailable("this cluster has only one node")
@@ -74,7 +73,7 @@ def _compare(cluster: Cluster) -> bool:
         found = Comparison(names, list(map(_chunks, cluster.nodes, taken)))
         lasting = found.differences.keys() & (found.differences if lasting is None else lasting)
         if not lasting or len({each["index"] for each in taken}) == 1:
-            break  # otherwise a lock may have expired in one snapshot, and not yet in another
+            break  # else a lock may have expired between the snapshots, so retry
     waited = f"writes waited for {cluster.waited_s:.1f} s"
     if not lasting:
         click.echo(f"{', '.join(names)} hold the same: {found.keys:,} keys; {waited}")
@@ -93,7 +92,7 @@ def _show(differences: list[Difference]) -> None:
 
 
 def _chunks(node: Node, taken: dict[str, Any]) -> Iterator[bytes]:
-    """Yield the chunks of a node's snapshot, as they arrive. Raises Unavailable, StorageError."""
+    """Return an iterator that streams the chunks of a node's snapshot. Raises Unavailable or StorageError."""
     from resplock.server.disk.snapshot_files import read_stream
 
     file = io.BufferedReader(_Parts(node.snapshot(taken)))
@@ -102,18 +101,16 @@ def _chunks(node: Node, taken: dict[str, Any]) -> Iterator[bytes]:
 
 
 class _Parts(io.RawIOBase):
-    """A file that arrives in parts."""
+    """A read-only file backed by an iterator of byte strings."""
 
     def __init__(self, parts: Iterator[bytes]) -> None:
         self._parts = parts
         self._part = memoryview(b"")
 
     def readable(self) -> bool:
-        """See io.IOBase."""
         return True
 
     def readinto(self, buffer: Any) -> int:
-        """See io.RawIOBase."""
         part = self._part or memoryview(next(self._parts, b""))
         count = min(len(part), len(buffer))
         buffer[:count] = part[:count]

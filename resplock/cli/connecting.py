@@ -1,4 +1,4 @@
-"""How a command connects to a node: the options for that, which are those of redis-cli."""
+"""The options for connecting to a node, which are modeled on redis-cli's."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from resplock.errors import ConfigError
 
 
 class Target(msgspec.Struct, frozen=True):
-    """A node, and how to connect to it."""
+    """A node's address, with the credentials and TLS settings for connecting to it."""
 
     host: str
     port: int
@@ -31,12 +31,12 @@ class Target(msgspec.Struct, frozen=True):
     def client(
         self, timeout_s: float = 60.0, *, connect_s: float | None = None, is_repeated: bool = True
     ) -> Any:
-        """Return a client of redis-py, which connects when it is used.
+        """Return a redis-py client, which connects on first use.
 
-        timeout_s: how long it waits for an answer, and for a connection if `connect_s` is None. is_repeated:
-        whether it tries again when the connection fails.
+        timeout_s: the reply timeout, and also the connect timeout if `connect_s` is None.
+        is_repeated: whether to retry after a connection error.
         """
-        import redis  # this takes time and memory, which `serve` does not have to spend
+        import redis  # expensive import that `serve` does not need
         from redis.backoff import NoBackoff
         from redis.retry import Retry
 
@@ -48,7 +48,7 @@ class Target(msgspec.Struct, frozen=True):
         more: dict[str, Any] = {} if is_repeated else {"retry": Retry(NoBackoff(), 0)}
         if self.is_tls:
             more |= {name: path and str(path) for name, path in files.items()}
-            more["ssl_password"] = self.key_pass  # with None, OpenSSL asks for it on the terminal
+            more["ssl_password"] = self.key_pass  # with None, OpenSSL prompts on the terminal
         return redis.Redis(
             self.host,
             self.port,
@@ -63,7 +63,7 @@ class Target(msgspec.Struct, frozen=True):
         )
 
     def explain(self, error: BaseException) -> str:
-        """Return what to tell an operator about an error, on one line."""
+        """Return a one-line description of the error for an operator."""
         import redis
 
         if isinstance(error, redis.AuthenticationError):
@@ -77,12 +77,12 @@ class Target(msgspec.Struct, frozen=True):
 
 
 def is_denied(error: BaseException) -> bool:
-    """Return whether a node is in protected mode and refuses other machines."""
+    """Return whether the error is the DENIED reply of a node in protected mode."""
     return str(error).startswith("DENIED ")
 
 
 def connection_options(command: Callable[..., None]) -> Callable[..., None]:
-    """Add the options, and pass them to the command as `target`."""
+    """Add the connection options to a command, which receives their values as `target`."""
 
     @options.setting("host", help="Host of a node.")
     @options.setting("port", type=click.IntRange(0, 65535), help="Its port for clients.")
@@ -131,7 +131,7 @@ def connection_options(command: Callable[..., None]) -> Callable[..., None]:
     @wraps(command)
     def with_target(*arguments: Any, **given: Any) -> None:
         tls_port = given.pop("tls_port")
-        if not given["port"]:  # the variable of a node that has only a port for TLS
+        if not given["port"]:  # RESPLOCK_PORT=0 in the environment of a TLS-only node
             if not tls_port:
                 raise click.BadParameter("there is no port 0", param_hint="--port, RESPLOCK_PORT")
             given["port"], given["is_tls"] = tls_port, True

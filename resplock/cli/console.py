@@ -1,4 +1,4 @@
-"""resplock console: serves a web page that shows a cluster."""
+"""resplock console: serve the web console for a cluster."""
 
 from __future__ import annotations
 
@@ -56,9 +56,7 @@ def console(urls: Sequence[str], host: str, port: int, require_login: bool) -> N
         listener = bind(host, port)
     except OSError as error:
         address = join_host(host, port)
-        reason = (
-            str(error.strerror).partition(" (")[0].lower()
-        )  # what follows has the address again
+        reason = str(error.strerror).partition(" (")[0].lower()  # the rest repeats the address
         click.echo(f"resplock: cannot listen on {address}: {reason} (--host, --port)", err=True)
         sys.exit(1)
     address = join_host(*listener.getsockname()[:2])
@@ -71,7 +69,7 @@ def console(urls: Sequence[str], host: str, port: int, require_login: bool) -> N
 
 
 def _nodes(urls: Sequence[str]) -> dict[Node, dict[str, Any]]:
-    """Return the nodes of the URLs, each with redis-py's arguments of a connection. Raises BadParameter."""
+    """Map each URL's node to its redis-py connection arguments. Raises BadParameter."""
     import redis.asyncio
 
     from resplock.console.nodes import Node
@@ -80,7 +78,7 @@ def _nodes(urls: Sequence[str]) -> dict[Node, dict[str, Any]]:
     with node_urls.reading():
         for url in urls:
             pool: Any = redis.asyncio.ConnectionPool.from_url(url)
-            pool.make_connection()  # which does not connect yet
+            pool.make_connection()  # validates the arguments without connecting
             arguments = {"connection_class": pool.connection_class, **pool.connection_kwargs}
             if "path" in arguments:
                 raise ValueError(

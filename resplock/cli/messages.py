@@ -1,6 +1,6 @@
-"""Progress messages to the user.
+"""Best-effort progress messages for the user.
 
-Invariant: a message that cannot be written changes nothing else, see `resplock.streams`.
+Invariant: a failure to write a message has no other effect. See `resplock.streams`.
 """
 
 from __future__ import annotations
@@ -13,19 +13,19 @@ _OUTPUT, _ERRORS = 1, 2
 
 
 def prepare() -> None:
-    """Open the streams, before anything depends on them."""
+    """Set up standard output and standard error. Call this before anything depends on them."""
     occupy_closed_streams()
     for descriptor in (_OUTPUT, _ERRORS):
         _stream(descriptor)
 
 
 def tell(line: str, *, is_error: bool = False) -> None:
-    """Write the line to standard output or standard error soon, without blocking."""
+    """Write a line to standard output or standard error, without blocking."""
     _stream(_ERRORS if is_error else _OUTPUT).write(f"{line}\n")
 
 
 def finish() -> None:
-    """Wait for a moment until everything is written that can be."""
+    """Wait briefly for pending messages to be written."""
     for descriptor in (_OUTPUT, _ERRORS):
         _stream(descriptor).drain()
 

@@ -1,4 +1,4 @@
-"""Asks a running node for its status, through redis-py."""
+"""Query a running node's status with redis-py."""
 
 from __future__ import annotations
 
@@ -11,8 +11,8 @@ _TIMEOUT_S = 2.0
 
 
 def ask_status(target: Target) -> NodeStatus:
-    """Return the status of a node, within seconds. Raises NoAnswer."""
-    import redis  # this takes time and memory, which `serve` does not have to spend
+    """Return a node's reply to RAFT.STATUS, with a short timeout and no retries. Raises NoAnswer."""
+    import redis  # expensive import that `serve` does not need
 
     try:
         with target.client(_TIMEOUT_S, is_repeated=False) as client:

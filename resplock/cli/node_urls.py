@@ -1,4 +1,4 @@
-"""The option --url of the commands that are clients of a cluster: its nodes, as redis-py's URLs."""
+"""The --url option of client commands, which lists a cluster's nodes as redis-py URLs."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from resplock.cli import sources
 
 
 def check_text(_: click.Context, __: click.Parameter, value: str | Sequence[str] | None) -> Any:
-    """Refuse text that is not UTF-8: Python reads such bytes into a str, but cannot send them."""
+    """Reject arguments that are not valid UTF-8. Python accepts them as a str, but cannot encode them."""
     try:
         "".join(value or ()).encode()
     except UnicodeEncodeError as error:
@@ -25,7 +25,10 @@ def check_text(_: click.Context, __: click.Parameter, value: str | Sequence[str]
 def _check_urls(
     context: click.Context, parameter: click.Parameter, urls: Sequence[str]
 ) -> Sequence[str]:
-    """Refuse a URL that would be cut within its password: the rest may name another host."""
+    """Reject URLs that are malformed, or that name an encrypted key without its passphrase.
+
+    An unescaped character in a password can split the URL, so that part of the password is used as the host.
+    """
     for url in check_text(context, parameter, urls):
         try:
             parts = urlsplit(url)
@@ -46,9 +49,9 @@ def _check_urls(
 
 
 def _encrypted_key(url: SplitResult) -> str:
-    """Return the path of the client's key if it needs a passphrase and has none, otherwise an empty text.
+    """Return the path of the client's key if it is encrypted and the URL has no passphrase, else "".
 
-    OpenSSL would ask for it on the terminal, once for each connection.
+    OpenSSL would prompt for the passphrase on every connection.
     """
     given = dict(parse_qsl(url.query))
     path = given.get("ssl_keyfile", "")
@@ -57,11 +60,11 @@ def _encrypted_key(url: SplitResult) -> str:
     try:
         return path if "ENCRYPTED" in Path(path).read_text("latin-1") else ""
     except OSError:
-        return ""  # redis-py says what is wrong with it
+        return ""  # redis-py will report the error
 
 
 def _has_rest_of_password(url: SplitResult) -> bool:
-    """Return whether the host comes later than in a valid URL: behind a `/`, `?` or `#`."""
+    """Return whether an `@` follows a `/`, `?` or `#`, which indicates an unescaped password."""
     options = url.query.split("&")
     is_in_query = "@" in url.query and not all("=" in option for option in options)
     return "@" in url.path or "@" in url.fragment or is_in_query
@@ -83,15 +86,15 @@ URLS = click.option(
 
 @contextmanager
 def reading() -> Iterator[None]:
-    """Turn redis-py's errors about a URL into errors about the option. Raises BadParameter."""
-    import redis  # this takes time and memory, which other commands do not have to spend
+    """Convert redis-py's errors about a URL into a BadParameter for --url."""
+    import redis  # expensive import that other commands do not need
 
     try:
         yield
     except (ValueError, redis.RedisError) as error:
         raise click.BadParameter(str(error), param_hint=_hint()) from error
     except TypeError as error:
-        # It became an argument of redis-py's Connection, which has none of that name or type.
+        # redis-py passes query parameters to `Connection`, which rejected the name or type of one.
         raise click.BadParameter(
             "what follows its ? is not understood; redis://[[user]:password@]host:port[/db] is.",
             param_hint=_hint(),

@@ -1,10 +1,10 @@
-"""All nodes of a cluster at once, and the writes of their clients paused.
+"""Send commands to all nodes of a cluster concurrently, and pause client writes.
 
-`resplock compare` and `resplock restart` need snapshots with the same content from all nodes. For that the
-clients of all nodes have to wait: what they write would reach one node's snapshot, and not another's.
+`resplock compare` and `resplock restart` need snapshots with the same content from all nodes. Writes must be
+paused on every node, or a write could land in one node's snapshot but not in another's.
 
-Invariant: writes never wait for longer than was said, because each node ends its pause by itself. Usually it
-is told to end it earlier, also after an error or a signal.
+Invariant: writes never pause for longer than requested, because each node times out its own pause. Normally
+the pause is lifted earlier, even after an error or a signal.
 """
 
 from __future__ import annotations
@@ -25,27 +25,27 @@ from resplock.cli.connecting import Target
 
 _CONNECT_S = 2.0
 _ANSWER_S = 5.0
-"""How long a node may take for an answer, besides the time for which writes wait."""
+"""A node's reply timeout, in addition to the length of the pause."""
 _LOOK_EVERY_S = 0.02
 _ENDING = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
 
 
 class Unavailable(Exception):
-    """A node gave no answer, or refused a command. The text names it, and gives the reason on one line."""
+    """A node did not reply, or rejected a command. The one-line message names the node and the reason."""
 
 
 class Node:
-    """One node, which has to answer."""
+    """A client for one node. It does not retry: every Redis error raises Unavailable."""
 
     def __init__(self, id: str, target: Target, answer_s: float) -> None:
-        """answer_s: how long it may take for an answer."""
+        """answer_s: the reply timeout."""
         self.id = id
         self.target = target
         self.client = target.client(answer_s, connect_s=_CONNECT_S, is_repeated=False)
 
     def ask(self, *words: object, **options: bool) -> Any:
-        """Return the reply to a command. Raises Unavailable."""
-        import redis  # this takes time and memory, which `serve` does not have to spend
+        """Send a command and return its reply. Raises Unavailable."""
+        import redis  # expensive import that `serve` does not need
 
         try:
             return self.client.execute_command(*words, **options)
@@ -56,11 +56,11 @@ class Node:
 
     @property
     def process(self) -> str:
-        """An id of the node's process, which is another one after a restart. Raises Unavailable."""
+        """The node's `run_id`, which changes on every restart. Raises Unavailable."""
         return str(self.ask("INFO", "server")["run_id"])
 
     def snapshot(self, taken: dict[str, Any]) -> Iterator[bytes]:
-        """Yield the file of a snapshot that RAFT.SNAPSHOT has named, part by part. Raises Unavailable."""
+        """Yield the snapshot file in parts. `taken` is the reply to RAFT.SNAPSHOT. Raises Unavailable."""
         offset = 0
         where = (taken["index"], taken["term"])
         while part := self.ask("RAFT.READ", *where, offset, NEVER_DECODE=True):
@@ -69,26 +69,26 @@ class Node:
 
 
 def members(entry: Target, answer_s: float) -> list[Node]:
-    """Return the nodes of the cluster that a node belongs to. Raises Unavailable."""
+    """Return the members of the cluster that `entry` belongs to, sorted by ID. Raises Unavailable."""
     status = Node("", entry, answer_s).ask("RAFT.STATUS")
     found = []
     for member in status["members"]:
         host, port = split_host(member["address"])
-        is_entry = member["id"] == status["id"]  # which may have another name here
+        is_entry = member["id"] == status["id"]  # keep the address that the user gave
         target = entry if is_entry else replace(entry, host=host, port=port)
         found.append(Node(member["id"], target, answer_s))
     return sorted(found, key=lambda node: node.id)
 
 
 class Cluster:
-    """The nodes of a cluster, asked at the same time."""
+    """Clients for all nodes of a cluster, which are queried concurrently."""
 
     def __init__(self, entry: Target, pause_s: float) -> None:
-        """entry: one of the nodes. pause_s: how long writes may wait at most. Raises Unavailable."""
+        """entry: any one node. pause_s: the maximum length of a write pause. Raises Unavailable."""
         self.nodes = members(entry, pause_s + _ANSWER_S)
         self.pause_s = pause_s
         self.waited_s = 0.0
-        """How long writes have waited, the last time."""
+        """The length of the most recent write pause."""
         self._paused_at = 0.0
         self._threads = ThreadPoolExecutor(2 * len(self.nodes) or 1)
         self._resuming: list[Future[Any]] = []
@@ -97,28 +97,28 @@ class Cluster:
         return self
 
     def __exit__(self, *_: object) -> None:
-        """Break all connections, so that no thread waits for an answer any more."""
+        """Close all connections, to unblock threads that are still waiting for a reply."""
         wait(self._resuming, timeout=_CONNECT_S)
         for node in self.nodes:
             node.client.connection_pool.disconnect(inuse_connections=True)
         self._threads.shutdown(wait=False, cancel_futures=True)
 
     def ask(self, *words: object) -> list[Any]:
-        """Return what each node replies to a command. Raises Unavailable."""
+        """Send a command to every node and return the replies. Raises Unavailable."""
         return self.each(lambda node: node.ask(*words))
 
     def each(self, ask: Callable[[Node], Any]) -> list[Any]:
-        """Return the result of a function for each node. Raises Unavailable."""
+        """Call `ask` for every node concurrently and return the results. Raises Unavailable."""
         return [asked.result() for asked in self._begin(ask)]
 
     def _begin(self, ask: Callable[[Node], Any]) -> list[Future[Any]]:
         return [self._threads.submit(ask, node) for node in self.nodes]
 
-    # --- writes that wait ------------------------------------------------------------------------
+    # --- pausing writes ---------------------------------------------------------------------------
 
     @contextmanager
     def writes_paused(self) -> Iterator[None]:
-        """Have the clients of all nodes wait with their writes. Raises Unavailable."""
+        """Pause client writes on all nodes with CLIENT PAUSE. Raises Unavailable."""
         self._paused_at = time.monotonic()
         words = ("CLIENT", "PAUSE", round(self.pause_s * 1000), "WRITE")
         pausing = self._begin(lambda node: node.ask(*words))
@@ -127,34 +127,34 @@ class Cluster:
                 each.result()
             yield
         finally:
-            wait(pausing, timeout=_CONNECT_S)  # otherwise the end could overtake the beginning
+            wait(pausing, timeout=_CONNECT_S)  # so that UNPAUSE does not overtake PAUSE
             self._resuming = self._begin(lambda node: node.ask("CLIENT", "UNPAUSE"))
             wait(self._resuming, timeout=_CONNECT_S)
             self.waited_s = min(time.monotonic() - self._paused_at, self.pause_s)
 
     @property
     def is_pause_over(self) -> bool:
-        """Whether writes may go on, because they have waited for as long as they may."""
+        """Whether the pause has timed out, so that writes may have resumed."""
         return time.monotonic() - self._paused_at >= self.pause_s
 
     def take_snapshots(self) -> list[dict[str, Any]]:
-        """Have each node take a snapshot while writes are paused, and return what it says of it.
+        """Take a snapshot on every node while writes are paused, and return the RAFT.SNAPSHOT replies.
 
-        The snapshots have everything that was written before the pause. Their indexes may differ, because
-        locks expire meanwhile. Raises Unavailable.
+        The snapshots contain all writes from before the pause. Their indexes may differ, because locks
+        continue to expire. Raises Unavailable.
         """
         written = self._settle()
         while True:
             taken = self.ask("RAFT.SNAPSHOT")
             self._check_time("taken their snapshots")
-            # A node that was taking a snapshot when it was asked has replied with that one.
+            # A node that was already taking a snapshot replies with that one, which may be too old.
             if _least(taken, "index") >= written:
                 return taken
 
     def _settle(self) -> int:
-        """Wait until all nodes have applied what clients wrote before the pause. Return its last index."""
+        """Wait until all nodes have applied the writes from before the pause. Return the last log index."""
         self._wait_until(self._has_leader, "found a leader for")
-        time.sleep(_LOOK_EVERY_S)  # by then each node has proposed, or forwarded, what it had read
+        time.sleep(_LOOK_EVERY_S)  # let each node propose or forward what it has read
         proposed = [each["total"] for each in self.ask("RAFT.PROPOSALS")]
 
         def are_answered() -> bool:
@@ -169,7 +169,7 @@ class Cluster:
         return written
 
     def _has_leader(self) -> bool:
-        """Return whether all nodes know the same leader."""
+        """Return whether all nodes agree on a leader."""
         leaders = {each["leader_id"] for each in self.ask("RAFT.STATUS")}
         return len(leaders) == 1 and None not in leaders
 
@@ -192,7 +192,7 @@ def _least(replies: Sequence[dict[str, Any]], field: str) -> int:
 
 @contextmanager
 def ended_by_signals() -> Iterator[None]:
-    """Have signals end this process in order, so that writes go on first."""
+    """Turn SIGINT, SIGTERM and SIGHUP into SystemExit, so that writes are unpaused before the exit."""
 
     def end(number: int, _: FrameType | None) -> None:
         sys.exit(128 + number)

@@ -1,7 +1,7 @@
-"""The options of a server's settings. Name, type and default come from `config.Settings`, the rest from here.
+"""The options for the server's settings. Names and defaults come from `config.Settings`.
 
-A value comes from the flag, else from RESPLOCK_<NAME>, else from the TOML file of --config, else it is the
-default. In all of these, spaces around it are ignored, except in a password and in a prefix of keys.
+In order of precedence, a value comes from the flag, RESPLOCK_<NAME>, the --config file, or the default.
+Surrounding whitespace is ignored, except in passwords and key prefixes.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ _FIELDS = {field.name: field for field in msgspec.structs.fields(Settings)}
 
 
 def with_options(*options: Option) -> Option:
-    """Return a decorator that declares options. --help shows them in this order."""
+    """Combine option decorators into one. --help shows the options in the given order."""
 
     def decorate(command: Callable[..., Any]) -> Callable[..., Any]:
         return reduce(lambda inner, option: option(inner), reversed(options), command)
@@ -38,10 +38,10 @@ def with_options(*options: Option) -> Option:
 
 
 def setting(name: str, *, parse: Callable[[str], Any] | None = None, **more: Any) -> Option:
-    """Return the option of the field `name` of Settings, with the field's default.
+    """Return the option for the `Settings` field `name`, with the field's default.
 
-    parse: makes the value of the text, or raises ConfigError. more: arguments of click.option, which replace
-    those that follow from the field.
+    parse: converts the text to a value, or raises ConfigError.
+    more: arguments for `click.option`, which override the ones derived from the field.
     """
     default, kind = _FIELDS[name].default, _FIELDS[name].type
     flag = "--" + name.replace("_", "-")
@@ -58,7 +58,7 @@ def setting(name: str, *, parse: Callable[[str], Any] | None = None, **more: Any
 
 
 def _parsed(parse: Callable[[str], Any], absent: Any) -> Callable[..., Any]:
-    """Return a callback that parses the text, and gives `absent` when there is none."""
+    """Return a callback that parses the option's text, or returns `absent` if the option is not set."""
 
     def callback(_: click.Context, __: click.Parameter, text: str | None) -> Any:
         if text is None:
@@ -72,13 +72,13 @@ def _parsed(parse: Callable[[str], Any], absent: Any) -> Callable[..., Any]:
 
 
 def given(context: click.Context) -> list[str]:
-    """Return the names of the settings that have a value from a flag, a variable or the file."""
+    """Return the names of the settings that were set by a flag, the environment or the --config file."""
     default = click.core.ParameterSource.DEFAULT
     return [name for name in context.params if context.get_parameter_source(name) is not default]
 
 
 def as_flags(context: click.Context, names: Container[str]) -> list[str]:
-    """Return those of these settings that are not defaults, as flags. The password is replaced by dots."""
+    """Format the explicitly set settings among `names` as flags, with secrets masked."""
     flags = []
     for parameter in context.command.params:
         if parameter.name in names and parameter.name in given(context):
@@ -86,7 +86,7 @@ def as_flags(context: click.Context, names: Container[str]) -> list[str]:
             if value is True:
                 flags.append(parameter.opts[0])
             elif value is False:
-                flags += parameter.secondary_opts  # a flag that is off by default has none
+                flags += parameter.secondary_opts  # empty for a flag that is off by default
             else:
                 shown = value if parameter.name not in _SECRETS else "..."
                 flags.append(f"{parameter.opts[0]}={shown}")
@@ -94,11 +94,11 @@ def as_flags(context: click.Context, names: Container[str]) -> list[str]:
 
 
 _SECRETS = ("requirepass", "tls_key_file_pass")
-"""Settings whose values are not shown."""
+"""Settings whose values are masked."""
 
 
 def password_warnings(context: click.Context) -> list[str]:
-    """Return a warning if the password has quotes or white space around it that were hardly meant."""
+    """Return a warning if the password has surrounding quotes or whitespace, which is likely a mistake."""
     parameter = next(each for each in context.command.params if each.name == "requirepass")
     password = context.params["requirepass"]
     if password.endswith("\n"):
@@ -119,7 +119,7 @@ def _check_host(host: str) -> str:
     return host
 
 
-# --- the settings --------------------------------------------------------------------------------
+# --- the settings ---------------------------------------------------------------------------------
 
 HOST = setting(
     "host",

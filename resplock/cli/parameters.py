@@ -1,4 +1,4 @@
-"""What the parameters of all commands have in common: types of values, and options for secrets."""
+"""Parameter types and secret-file options that the commands share."""
 
 from __future__ import annotations
 
@@ -18,8 +18,8 @@ CONTEXT = {"help_option_names": ["-h", "--help"], "max_content_width": 100}
 Option = Callable[[Callable[..., Any]], Callable[..., Any]]
 
 
-class Word(click.Choice):  # type: ignore[type-arg]  # that of click 8.1 is not generic
-    """One of several words, in upper or lower case."""
+class Word(click.Choice):  # type: ignore[type-arg]  # not generic in click 8.1
+    """A case-insensitive choice that ignores surrounding whitespace."""
 
     def __init__(self, *words: str) -> None:
         super().__init__(words, case_sensitive=False)
@@ -27,13 +27,13 @@ class Word(click.Choice):  # type: ignore[type-arg]  # that of click 8.1 is not 
     def convert(
         self, value: Any, parameter: click.Parameter | None, context: click.Context | None
     ) -> str:
-        """Return the word as it is declared. Raises BadParameter."""
+        """Return the word in its declared case. Raises BadParameter."""
         word: str = super().convert(str(value).strip(), parameter, context)
         return word
 
 
 class ExpandedPath(click.Path):
-    """A path in which `~` is the home directory. A shell expands that in some places only."""
+    """A path in which `~` is expanded, because shells expand it only in some positions."""
 
     def __init__(self) -> None:
         super().__init__(path_type=Path)
@@ -41,10 +41,10 @@ class ExpandedPath(click.Path):
     def convert(
         self, value: Any, parameter: click.Parameter | None, context: click.Context | None
     ) -> Path:
-        """Return the path. Raises BadParameter."""
+        """Return the expanded path. Raises BadParameter."""
         path = Path(value)
-        # Also one whose name begins with `~`, or has quotes. Path.exists raises an error for a file in a
-        # directory that may not be entered, but whoever reads the file can say what it is for.
+        # Use an existing path as is, even if it starts with `~` or contains quotes. Avoid `Path.exists`,
+        # which raises for an inaccessible directory: the code that reads the file can give a better message.
         if os.path.exists(path):
             return path
         text = str(value).strip()
@@ -59,12 +59,12 @@ class ExpandedPath(click.Path):
 
 
 class ExistingPath(ExpandedPath):
-    """The same for something that has to be there."""
+    """An `ExpandedPath` that must exist."""
 
     def convert(
         self, value: Any, parameter: click.Parameter | None, context: click.Context | None
     ) -> Path:
-        """Return the path. Raises BadParameter."""
+        """Return the expanded path. Raises BadParameter."""
         path = super().convert(value, parameter, context)
         try:
             path.stat()
@@ -74,9 +74,10 @@ class ExistingPath(ExpandedPath):
 
 
 def secret_file(name: str, flag: str = "", **more: Any) -> Option:
-    """Return the option that names a file with a secret.
+    """Return an option that reads a secret from a file.
 
-    name: the option for the secret itself. flag: needed if it does not follow from that name.
+    name: the option that receives the secret.
+    flag: the new option's flag, if it is not `--<name>-file`.
     """
     flag = flag or f"--{name.replace('_', '-')}-file"
     callback = secret_files.into(name)
@@ -89,4 +90,4 @@ PASSWORD_FILE = secret_file(
     envvar="RESPLOCK_REQUIREPASS_FILE",
     help="File with the password, on one line.",
 )
-"""The option of clients for the file that a server reads with --requirepass-file."""
+"""The option that lets a client read the same password file as the server's --requirepass-file."""

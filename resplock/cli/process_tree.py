@@ -1,12 +1,12 @@
-"""A command and all its descendants: signals them, and waits until they have ended.
+"""Signal a command and all its descendants, and wait for them to exit.
 
-On Linux each of them that loses its parent becomes a child of this process ("child subreaper", prctl(2)).
-So none can escape, and when this process has no child left, all have ended. On other systems only the
-command itself is signalled and waited for. Processes that others start on behalf of the command
-(systemd-run, at, a container's daemon) are not its descendants, and not covered.
+On Linux, this process is a child subreaper (prctl(2)), so orphaned descendants become its children. None can
+escape, and when this process has no children left, all have exited. On other systems, only the command itself
+is signaled and waited for. Processes that a service starts on the command's behalf (systemd-run, at, a
+container daemon) are not descendants and are not covered.
 
-Invariant: only the main thread waits for children, here, and every child is the command or its
-descendant.
+Invariant: only this module waits for children, on the main thread, and every child is the command or one of
+its descendants.
 """
 
 from __future__ import annotations
@@ -37,21 +37,21 @@ class Process(NamedTuple):
 
 
 def descendants() -> list[Process]:
-    """Return all descendants of this process, parents first; none where there is no Linux /proc."""
+    """Return all descendants of this process, parents first. The list is empty without Linux's /proc."""
     children = defaultdict(list)
     try:
         stats = list(Path("/proc").glob("[0-9]*/stat"))
     except OSError:
-        stats = []  # too many open files: who is known is signalled all the same
+        stats = []  # too many open files; the command itself is still signaled
     for stat in stats:
         try:
-            # pid (name) state parent group ..., and the name may have any character: proc_pid_stat(5)
+            # The format is `pid (name) state ppid pgrp ...`, where the name is arbitrary: proc_pid_stat(5).
             _, parent, group, *_ = stat.read_bytes().rpartition(b")")[2].split()
         except OSError:
-            continue  # it has ended
+            continue  # the process has exited
         children[int(parent)].append(Process(int(stat.parent.name), int(parent), int(group)))
     found = children[os.getpid()]
-    for process in found:  # which grows meanwhile
+    for process in found:  # breadth first: the list grows during the loop
         found += children[process.pid]
     return found
 
@@ -62,9 +62,9 @@ class ProcessTree:
     def __init__(
         self, command: Sequence[str], environment: Mapping[str, str], is_tied: bool
     ) -> None:
-        """Start the command. Raises OSError when it cannot be run.
+        """Start the command. Raises OSError if it cannot be run.
 
-        is_tied: give it a descriptor that its children inherit, for `is_kept_open`.
+        is_tied: give the command a pipe descriptor that its children inherit; see `is_kept_open`.
         """
         adopt_orphans()
         self._tie, theirs = os.pipe()
@@ -73,7 +73,7 @@ class ProcessTree:
             self._command = subprocess.Popen(
                 command,
                 env=environment,
-                close_fds=False,  # it gets what we were given, such as the pipes of make and of shells
+                close_fds=False,  # pass on inherited descriptors, such as pipes from make or a shell
                 preexec_fn=end_with_parent,  # noqa: PLW1509 - one call into libc, which takes no lock
             )
         finally:
@@ -81,18 +81,20 @@ class ProcessTree:
         self._signalled: set[int] = set()
 
     def signal_command(self, number: int) -> None:
-        """Signal only the command."""
+        """Signal the command, but not its descendants."""
         if self._command.returncode is None:
             _signal(self._command.pid, number)
 
     def signal_all(self, number: int) -> None:
-        """Signal the command and all its descendants, parents first. Otherwise a parent might go on to
-        its next step because a child has ended."""
+        """Signal the command and all its descendants.
+
+        Parents are signaled first, so that a parent does not continue to its next step when its child exits.
+        """
         self.signal_command(number)
         self.signal_descendants(number)
 
     def signal_descendants(self, number: int) -> None:
-        """Signal all that the command has started, and what they have, parents first."""
+        """Signal the command's descendants, parents first."""
         found = [process.pid for process in descendants()]
         self._signalled.update(found)
         for pid in found:
@@ -100,14 +102,14 @@ class ProcessTree:
                 _signal(pid, number)
 
     def note_terminal_signal(self) -> None:
-        """Note that the terminal has signalled all processes in this process's group."""
+        """Record that the terminal has already signaled every descendant in this process group."""
         group = os.getpgrp()
         self._signalled.update(process.pid for process in descendants() if process.group == group)
 
     def wait(self, look: Callable[[], object] = lambda: None) -> int:
-        """Wait until the command itself has ended. Return its exit status, or -N when signal N ended it.
+        """Wait for the command itself to exit. Return its exit status, or -N if signal N killed it.
 
-        look: is called several times a second meanwhile.
+        look: called several times per second while waiting.
         """
         with _signals_wake() as woken:
             while self._command.returncode is None:
@@ -121,17 +123,16 @@ class ProcessTree:
         return self._command.returncode
 
     def is_kept_open(self, seconds: float) -> bool:
-        """Return whether a process still has the command's descriptor open after this many seconds at
-        most."""
+        """Wait up to `seconds` for the inherited pipe to close. Return whether a process still has it
+        open."""
         readable, _, _ = select.select([self._tie], [], [], seconds)
         return not readable or bool(os.read(self._tie, 4096))
 
     def end_descendants(self, grace_s: float) -> None:
-        """Wait until all descendants have ended, after the command has ended because it was told to. Kill
-        those that are left after `grace_s` seconds.
+        """Wait for the descendants of a terminated command to exit, and kill any that outlast `grace_s`.
 
-        A process that was started while the others were signalled may have got no signal. It gets one
-        when it has lost its parent: before that, the parent may need it to clean up.
+        A descendant may not have been signaled yet, for example if it started while the others were being
+        signaled. It gets SIGTERM only once it is orphaned, because its parent may need it for cleanup.
         """
         kill_at = time.monotonic() + grace_s
         while _has_children():
@@ -147,10 +148,10 @@ class ProcessTree:
 
 @contextmanager
 def _signals_wake() -> Iterator[int]:
-    """Return a descriptor that becomes readable when a signal arrives, also when a child has ended.
+    """Yield a descriptor that becomes readable when a signal arrives, including SIGCHLD.
 
-    A signal that arrives just before a blocking call does not interrupt it, and Python would run the
-    handler only after that call.
+    This avoids a race: a signal that arrives just before a blocking call does not interrupt the call, so
+    Python would run the handler only after it returns.
     """
     woken, wakes = os.pipe()
     os.set_blocking(wakes, False)
@@ -166,7 +167,7 @@ def _signals_wake() -> Iterator[int]:
 
 
 def _has_children() -> bool:
-    """Return whether a child is still running."""
+    """Reap exited children, and return whether any child is still running."""
     try:
         while os.waitpid(-1, os.WNOHANG)[0]:
             pass
@@ -179,6 +180,6 @@ def _signal(pid: int, number: int) -> None:
     try:
         os.kill(pid, number)
     except ProcessLookupError:
-        pass  # it has ended
+        pass  # the process has exited
     except PermissionError:
-        pass  # it is another user's, as with sudo: it is waited for all the same
+        pass  # another user's process, as with sudo; it is still waited for

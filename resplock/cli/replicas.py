@@ -1,7 +1,7 @@
-"""Compares what the nodes of a cluster hold, by their snapshots.
+"""Compare the state machines of a cluster's nodes by their snapshots.
 
-Pure. Snapshots have their keys in the same order, so that they are read side by side, and only a few chunks
-of each are in memory. What is the same on all nodes, as nearly everything is, is not even decoded.
+Pure. All snapshots store keys in the same order, so they are streamed side by side with only a few chunks of
+each in memory. Chunks that are identical on all nodes, as most are, are not compared record by record.
 """
 
 from __future__ import annotations
@@ -19,13 +19,13 @@ from resplock.state.records import CollectionRecord, Element, Lock, Mode
 from resplock.types import LockName, hash_slot, key_of
 
 DIFFERENCES_MAX = 10_000
-"""The number of differences that are kept."""
+"""The maximum number of differences to keep."""
 _SHOWN = 60
-"""The number of characters of a value that are shown."""
+"""The maximum number of bytes of a value to show."""
 
 _Record: TypeAlias = Lock | CollectionRecord
 _Place: TypeAlias = tuple[bool, int, LockName]
-"""The place of a record in a snapshot: the locks before the elements, each in the order of their slots."""
+"""A record's sort key in a snapshot: locks come before collections, each ordered by hash slot and name."""
 
 _ELEMENTS = {
     Mode.HASH: "field",
@@ -45,24 +45,24 @@ _KINDS = {
 
 
 class Difference(msgspec.Struct, frozen=True):
-    """Something that is not the same on all nodes."""
+    """A key, or another part of the state, that differs between nodes."""
 
     title: str
-    """The key, with its type and its database; or what else differs."""
+    """The key with its type and database, or the name of the other part of the state."""
     versions: list[tuple[list[str], str]]
-    """The nodes that agree with each other, and what they have."""
+    """Each group of nodes that agree, with a description of their value."""
 
 
 class Comparison:
     """The result of comparing the snapshots of several nodes."""
 
     def __init__(self, nodes: Sequence[str], snapshots: Sequence[Iterator[bytes]]) -> None:
-        """snapshots: the chunks of each node. Raises msgspec.DecodeError, and what reading them raises."""
+        """snapshots: each node's chunks. Raises msgspec.DecodeError, or any error from the iterators."""
         self.keys = 0
-        """The number of keys that any node has."""
+        """The number of distinct keys across all nodes."""
         self.differences: dict[object, Difference] = {}
         self.has_more = False
-        """Whether there are more than DIFFERENCES_MAX."""
+        """Whether differences were dropped because of `DIFFERENCES_MAX`."""
         self._nodes = nodes
         self._streams = [_Stream(chunks) for chunks in snapshots]
         for stream in self._streams:
@@ -72,7 +72,7 @@ class Comparison:
         self._compare_rest()
 
     def _pass_equal_chunks(self) -> bool:
-        """Pass over the next chunk, if all nodes have the same one."""
+        """Skip the next chunk if it is identical on all nodes, and return whether it was skipped."""
         streams = self._streams
         if any(stream.records for stream in streams):
             return False
@@ -87,7 +87,7 @@ class Comparison:
         return False
 
     def _compare_next(self) -> bool:
-        """Compare the next record of the nodes, and return whether there was one."""
+        """Compare the next record across the nodes. Return False if there are no more records."""
         places = [stream.place() for stream in self._streams]
         place = min((each for each in places if each is not None), default=None)
         if place is None:
@@ -103,7 +103,7 @@ class Comparison:
         return True
 
     def _note(self, name: object, title: str, records: Sequence[_Record | bytes | None]) -> None:
-        """Note a difference. The elements of a key say more than its lock, which has come before them."""
+        """Record a difference. A collection's elements are more informative, so they replace its lock."""
         if name in self.differences or len(self.differences) < DIFFERENCES_MAX:
             self.differences[name] = Difference(title, list(self._versions(records)))
         else:
@@ -112,7 +112,7 @@ class Comparison:
     def _versions(
         self, records: Sequence[_Record | bytes | None]
     ) -> Iterator[tuple[list[str], str]]:
-        """Yield the nodes that agree with each other, with what they have. Most of them come first."""
+        """Yield each group of nodes that agree, with a description of their value, largest group first."""
         distinct = [each for at, each in enumerate(records) if each not in records[:at]]
         distinct.sort(key=records.count, reverse=True)
         for record in distinct:
@@ -123,7 +123,7 @@ class Comparison:
             yield having, text
 
     def _compare_rest(self) -> None:
-        """Compare what is not a key."""
+        """Compare the state other than keys, by digest."""
         for kind, title in TITLES.items():
             digests = [stream.digest(kind) for stream in self._streams]
             if len(set(digests)) > 1:
@@ -131,7 +131,7 @@ class Comparison:
 
 
 class _Stream:
-    """The snapshot of one node. `records` are those of a chunk that is being compared."""
+    """A cursor over one node's snapshot. `records` has the current chunk's uncompared records."""
 
     def __init__(self, chunks: Iterator[bytes]) -> None:
         self.records: deque[tuple[_Place, _Record]] = deque()
@@ -140,7 +140,7 @@ class _Stream:
         self._digests: dict[type[Any], Any] = {}
 
     def skip_head(self) -> None:
-        """Pass over the head, whose counters and clock are not compared."""
+        """Skip the head chunk, whose counters and clock are not compared."""
         next(self._chunks, None)
 
     def next_chunk(self) -> bytes | None:
@@ -151,11 +151,11 @@ class _Stream:
         return next(self._chunks, None)
 
     def undo(self, chunk: bytes | None) -> None:
-        """Give back what `next_chunk` has returned."""
+        """Push back the chunk that `next_chunk` returned."""
         self._undone = chunk
 
     def place(self) -> _Place | None:
-        """Return the place of the next record, or None at the end."""
+        """Return the sort key of the next record, or None at the end."""
         while not self.records:
             encoded = self.next_chunk()
             if encoded is None:
@@ -180,11 +180,11 @@ class _Stream:
                         digest.update(msgspec.msgpack.encode(item))
 
     def digest(self, kind: type[Any]) -> bytes | None:
-        """Return a digest of all records of a kind that were compared; None if there were none."""
+        """Return a digest of the unskipped chunks of type `kind`, or None if there were none."""
         return self._digests[kind].digest() if kind in self._digests else None
 
 
-# --- texts ---------------------------------------------------------------------------------------
+# --- formatting -----------------------------------------------------------------------------------
 
 
 def _title(name: LockName, records: Iterable[_Record | None]) -> str:
@@ -195,7 +195,7 @@ def _title(name: LockName, records: Iterable[_Record | None]) -> str:
 
 
 def _text(record: _Record | bytes | None) -> str:
-    """Return what a node has, in a few words."""
+    """Return a short description of one node's record."""
     match record:
         case None:
             return "nothing"
@@ -213,7 +213,7 @@ def _text(record: _Record | bytes | None) -> str:
 
 
 def _first_difference(record: object, other: object) -> str:
-    """Return the first thing that two keys with the same text do not have in common."""
+    """Describe the first difference between two records that have the same `_text`."""
     if isinstance(record, CollectionRecord) and isinstance(other, CollectionRecord):
         for place, (item, its) in enumerate(zip(record.items, other.items, strict=False)):
             if item != its:

@@ -1,8 +1,8 @@
-"""resplock restart: restarts a node while the writes of all clients wait.
+"""resplock restart: restart a node while client writes are paused.
 
-The snapshots of release 0.3.0 have elements of keys that were added while they were taken, and a start adds
-these again, from the log. So each node first takes a snapshot while nobody writes. It is also the one that a
-leader of that release sends to the restarted node, should that need one.
+A 0.3.0 snapshot can contain collection elements that were added while it was being written, and replaying the
+log at startup adds them again. Each node therefore first takes a snapshot with writes paused. A 0.3.0 leader
+also sends that snapshot to the restarted node, if the node needs one.
 """
 
 from __future__ import annotations
@@ -61,7 +61,7 @@ def restart(target: Target, pause_s: int, command: Sequence[str]) -> None:
 
 
 def _restart(cluster: Cluster, command: Sequence[str]) -> str:
-    """Restart a node, and return which one it was, when it has everything. Raises Unavailable."""
+    """Restart a node, wait until it has caught up, and return a line naming it. Raises Unavailable."""
     before = cluster.each(lambda node: node.process)
     cluster.take_snapshots()
     if command:
@@ -84,9 +84,9 @@ def _restart(cluster: Cluster, command: Sequence[str]) -> str:
 
 
 def _restarted(cluster: Cluster, before: Sequence[str]) -> str:
-    """Return which node was restarted. before: the ids of all processes, as they were.
+    """Return a line naming the restarted nodes. `before` has every node's `run_id` before the restart.
 
-    Raises Unavailable if there is none, or if a node has not applied everything.
+    Raises Unavailable if no node was restarted, or if any node has not caught up.
     """
     after = cluster.each(lambda node: node.process)
     if list(before) == after:

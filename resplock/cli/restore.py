@@ -1,4 +1,4 @@
-"""resplock restore: makes a new data directory with the locks of another one."""
+"""resplock restore: create a data directory from a snapshot or from another data directory."""
 
 from __future__ import annotations
 

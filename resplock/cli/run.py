@@ -1,4 +1,4 @@
-"""resplock run: runs a command while holding a lock. `runner` says how."""
+"""resplock run: run a command while holding a lock. See `runner` for the guarantees."""
 
 from __future__ import annotations
 
@@ -16,11 +16,11 @@ from resplock.cli.messages import prepare
 from resplock.cli.runner import Rules, Runner
 
 _PATIENCE_S = 5.0
-"""How long to retry without a server or a leader."""
+"""How long to retry while there is no reachable server or no leader."""
 _DEATH_S = 1.0
-"""How long it may take at most until all processes have ended after SIGKILL."""
+"""The time allowed for all processes to exit after SIGKILL."""
 _CLOCKS_DIFFER_BY = 0.02
-"""The part of a time by which the server's clock may be ahead of ours."""
+"""The fraction by which the server's clock may run faster than the local clock."""
 _DELAY_MOST_S = 86_400.0
 """The longest DELAY that LOCK.ACQUIRE accepts."""
 _WEEK_S = 7 * 86_400.0
@@ -38,7 +38,7 @@ Exit status:
 
 
 class Seconds(click.FloatRange):
-    """A number of seconds. Refuses nan, which click takes for a number in every range."""
+    """A duration in seconds. Rejects NaN, which passes all of click's range checks."""
 
     def convert(
         self, value: Any, parameter: click.Parameter | None, context: click.Context | None
@@ -197,7 +197,7 @@ def run(
     prepare()
     if slots and once:
         raise click.UsageError("--once is for one command at a time, and --slots for several.")
-    import redis  # this takes time and memory, which other commands do not have to spend
+    import redis  # expensive import that other commands do not need
     from redis.backoff import NoBackoff
     from redis.retry import Retry
 
@@ -210,7 +210,7 @@ def run(
             redis.Redis.from_url(url, password=password or None, retry=retry) for url in urls
         ]
         for client in clients:
-            client.connection_pool.make_connection()  # which does not connect yet
+            client.connection_pool.make_connection()  # validates the URL without connecting
     make = partial(Semaphore, limit=slots, slot=True) if slots else Lock
     lock = make(
         clients,

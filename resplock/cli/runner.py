@@ -1,25 +1,24 @@
-"""Runs a command under a lock that was asked for, with its signals.
+"""Acquire a lock, run a command under it, and forward signals to the command.
 
-The main thread waits for the command and passes signals on. The client's threads renew the lock, and one
-of them ends the command when the lock is lost.
+The main thread waits for the command and forwards signals. The client's threads renew the lock, and one of
+them terminates the command if the lock is lost.
 
-Invariant: while this process runs, nobody else is granted the lock before the work has ended.
+Invariant: while this process runs, no other client is granted the lock until the work has stopped.
 
-- When the command is ended (by a signal, or because the lock is lost), all its descendants are ended,
-  too, and waited for. The command has its time first: it may need them to clean up.
-- When the command ends by itself, processes that it left in the background keep the lock, as with
-  flock(1): until the last of them has closed a descriptor that the command was given. Daemons close what
-  they inherit, and do not count.
-- When the hold ends otherwise (it is broken, or no server can be reached), it counts as lost here before
-  it ends on the server. The server then grants the lock to nobody for the time that the command has to
-  end: DELAY. That time counts from the deadline of the hold, also while the machine is suspended.
+- If the command is terminated (by a signal, or because the lock is lost), its descendants are terminated and
+  waited for too. The command goes first, because it may need them for cleanup.
+- If the command exits by itself, its background processes keep the lock, as with flock(1), until the last one
+  closes a descriptor inherited from the command. Daemons close inherited descriptors, so they do not count.
+- If the lock is broken or no server is reachable, the client considers the lock lost before the server frees
+  it. The lock-delay (DELAY) then blocks other owners for as long as the command has to exit. That time counts
+  from the hold's deadline, and includes time during which the machine is suspended.
 
-Not covered: processes that do not descend from the command, see `process_tree`; systems other than Linux,
-where only the command itself is ended; processes of another user, which may not be signalled; a lock that
-is broken while no server can be reached; and SIGKILL of this process. After that nobody renews the lock,
-and Linux tells the command to end, but not its descendants.
+Not covered: processes that do not descend from the command (see `process_tree`); systems other than Linux,
+where only the command itself is terminated; other users' processes, which cannot be signaled; a lock that is
+broken while no server is reachable; and SIGKILL of this process. After SIGKILL, the lock is no longer
+renewed, and Linux sends SIGTERM to the command but not to its descendants.
 
-The command stays in this process's group, so that it can read from the terminal and gets its signals.
+The command stays in this process group, so that it can read from the terminal and receive its signals.
 """
 
 from __future__ import annotations
@@ -43,20 +42,19 @@ if TYPE_CHECKING:
     from resplock.client import Lock, Lost, Semaphore
 
 _ENDING = (signal.SIGTERM, signal.SIGHUP, signal.SIGINT, signal.SIGQUIT)
-"""Signals that ask the command to end."""
+"""Signals that ask the command to exit."""
 _PASSED_ON = (*_ENDING, signal.SIGUSR1, signal.SIGUSR2)
 _OF_THE_TERMINAL = (signal.SIGINT, signal.SIGQUIT)
-"""Signals that a terminal also sends to the command, because it is in this process's group."""
+"""Signals that a terminal also sends to the command, because it is in the same process group."""
 _WRONG_PASSWORD = "invalid username-password pair"
-"""The beginning of Redis's error when a wrong password was given. Without a password the error explains
-HELLO."""
+"""Part of Redis's error for a wrong password. The error for a missing password mentions HELLO instead."""
 _LOOK_EVERY_S = 0.1
 _SILENCE_S = 1.0
-"""How long background processes may keep the lock before a message says so."""
+"""How long background processes may keep the lock before a message reports it."""
 
 
 class Exit(IntEnum):
-    """The exit statuses of resplock run itself, which commands should not use. See --help."""
+    """The exit statuses of `resplock run` itself, which commands should avoid. See --help."""
 
     LOST = 123
     TIMED_OUT = 124
@@ -66,12 +64,12 @@ class Exit(IntEnum):
 
 
 class Rules(NamedTuple):
-    """How to run a command.
+    """Options for running a command.
 
-    grace_s        how long it has to end after the lock is lost, and its descendants after a signal
-    closes         release the lock when the command ends, even if it has left processes in the background
-    signals_all    pass signals that end the command on to its descendants at once
-    taken_status   the exit status when the lock was not acquired in time; None for 124 and a message
+    grace_s: the time allowed to exit, for the command after lock loss and for its descendants after a signal.
+    closes: release the lock when the command exits, even if background processes remain.
+    signals_all: forward terminating signals to the descendants immediately.
+    taken_status: the exit status if the lock is not acquired in time; None means 124 and a message.
     """
 
     grace_s: float
@@ -81,7 +79,7 @@ class Rules(NamedTuple):
 
 
 class Signalled(BaseException):
-    """A signal arrived before there was a command to pass it on to."""
+    """A signal arrived before the command was started."""
 
     def __init__(self, number: int) -> None:
         super().__init__(number)
@@ -89,7 +87,7 @@ class Signalled(BaseException):
 
 
 class Runner:
-    """Runs one command, with its lock and its signals."""
+    """Runs one command under a lock, and forwards signals to it."""
 
     def __init__(
         self,
@@ -98,7 +96,7 @@ class Runner:
         rules: Rules,
         successes: Successes | None = None,
     ) -> None:
-        """successes: knows whether the command has succeeded before, and is not to run again."""
+        """successes: with --once, the marker that keeps a command from running again after a success."""
         self._lock = lock
         self._command = command
         self._rules = rules
@@ -128,7 +126,7 @@ class Runner:
         return repr(self._lock.name)
 
     def _describe_holder(self) -> str:
-        """Return who holds the lock, as the end of a message."""
+        """Return a message suffix that names the lock's holder, or "" if the holder is unknown."""
         from redis import RedisError
 
         try:
@@ -138,7 +136,7 @@ class Runner:
         owner = info and info.get("owner")
         return f": it is held by {owner.decode(errors='replace')!r}" if owner else ""
 
-    # --- with the lock ---------------------------------------------------------------------------
+    # --- running under the lock -------------------------------------------------------------------
 
     def _run_with_lock(self) -> int:
         try:
@@ -150,7 +148,7 @@ class Runner:
             raise
 
     def _acquire(self) -> int | None:
-        """Acquire the lock. Return None, or the exit status when there is nothing to run."""
+        """Acquire the lock. Return None on success, or the exit status if the command must not run."""
         from redis import AuthenticationError, RedisError
 
         try:
@@ -190,7 +188,7 @@ class Runner:
         return Exit.LOST if self._release() else status
 
     def _has_succeeded_meanwhile(self) -> bool:
-        """Return whether the former holder has done the work. Without an answer it is done again."""
+        """Return whether a previous holder has done the work. On an error, assume that none has."""
         from redis import RedisError
 
         try:
@@ -208,7 +206,7 @@ class Runner:
             _say(f"could not note that the command has succeeded, so it may run again: {error}")
 
     def _wait_for_end(self, tree: ProcessTree) -> int:
-        """Wait until the command and all work under the lock has ended. Return the command's exit status."""
+        """Wait for the command and all other work under the lock. Return the command's exit status."""
         status = tree.wait(self._check_clock)
         self._wait_for_background(tree)
         if self._is_ending:
@@ -226,7 +224,7 @@ class Runner:
         return tree
 
     def _wait_for_background(self, tree: ProcessTree) -> None:
-        """Wait until the background processes have ended, or are told to."""
+        """Wait until the background processes have exited, or termination has been requested."""
         silent_until = time.monotonic() + _SILENCE_S
         while not self._is_ending and tree.is_kept_open(_LOOK_EVERY_S):
             self._check_clock()
@@ -237,8 +235,7 @@ class Runner:
                 )
 
     def _check_clock(self) -> None:
-        """Notice a loss of the lock while the machine was suspended. The client's timers do not count
-        that time."""
+        """Poll `lost` to detect expiry during a system suspend, which the client's timers do not count."""
         bool(self._lock.lost)
 
     def _variables(self) -> dict[str, str]:
@@ -270,10 +267,10 @@ class Runner:
         return False
 
     def _end_command(self, lost: Lost) -> None:
-        """End the command because the lock is lost, and report that. Runs in a thread of the client.
+        """Terminate the command after the lock is lost, and report the loss. Runs on a client thread.
 
-        The command is told first, since it may need its descendants to finish. They are told after half of
-        the time, and whatever is left at its end is killed.
+        The command gets SIGTERM first, because it may need its descendants to finish. They get SIGTERM
+        halfway through the grace period, and all remaining processes get SIGKILL at its end.
         """
         self._has_started.wait()
         assert self._tree is not None
@@ -292,21 +289,21 @@ class Runner:
             has_ended = self._has_ended.wait(_LOOK_EVERY_S)
 
     def _ends_before(self, deadline: float) -> bool:
-        """Wait until all work has ended, or the deadline has passed, also by a suspension. Return whether the
-        work has ended."""
+        """Return whether all work stops before the deadline. Time in system suspend counts."""
         while (left_s := deadline - _clock()) > 0:
             if self._has_ended.wait(min(left_s, _LOOK_EVERY_S)):
                 return True
         return self._has_ended.is_set()
 
-    # --- signals ---------------------------------------------------------------------------------
+    # --- signals ----------------------------------------------------------------------------------
 
     @contextmanager
     def _signals(self) -> Iterator[None]:
-        """Pass signals on to the command. While there is none, a signal ends the wait for the lock."""
+        """Forward signals to the command. Before the command starts, a signal aborts the wait for the
+        lock."""
         numbers = set(_PASSED_ON)
         if signal.getsignal(signal.SIGHUP) is signal.SIG_IGN:
-            numbers.remove(signal.SIGHUP)  # as nohup(1) has set it, for the command as well
+            numbers.remove(signal.SIGHUP)  # ignored by nohup(1); the command inherits that
         before = {number: signal.signal(number, self._pass_on) for number in numbers}
         try:
             yield
@@ -319,7 +316,7 @@ class Runner:
         if tree is None:
             self._early.append(number)
             if not self._is_starting and len(self._early) == 1:
-                raise Signalled(number)  # once: nothing may interrupt the release of the lock
+                raise Signalled(number)  # only once, so the release is not interrupted
         elif number not in _ENDING:
             tree.signal_command(number)
         else:
@@ -333,14 +330,14 @@ class Runner:
 
 
 def _clock() -> float:
-    """Return the time in seconds on the clock that the locks go by."""
+    """Return the client's lock clock, in seconds."""
     from resplock.client.effects import clock
 
     return clock()
 
 
 def _is_in_foreground() -> bool:
-    """Return whether the keys of a terminal send signals to this process, and so to the command."""
+    """Return whether this process, and thus the command, is in the terminal's foreground process group."""
     try:
         terminal = os.open("/dev/tty", os.O_RDONLY | os.O_NOCTTY)
     except OSError:

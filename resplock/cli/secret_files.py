@@ -1,8 +1,8 @@
-"""Secrets from files, as Docker, Kubernetes and systemd provide them.
+"""Read secrets from files, as provided by Docker, Kubernetes and systemd.
 
-An option such as --requirepass has a companion, --requirepass-file, which names a file with the value. Both
-may come from a flag, a variable or the settings file, but only one of them may be given. Click processes
-them in any order, so each looks for the other.
+An option such as --requirepass has a companion, --requirepass-file, that names a file with the value. Either
+may come from a flag, the environment or the configuration file, but they are mutually exclusive. Click
+processes options in any order, so each callback checks for the other option.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ Callback = Callable[[click.Context, click.Parameter, Any], Any]
 
 
 def read_secret(path: Path) -> str:
-    """Return the secret in a file, without a byte order mark and the end of its line. Raises ConfigError."""
+    """Return the secret in a file, without a byte order mark or trailing newlines. Raises ConfigError."""
     try:
         text = decode(path, path.read_bytes()).rstrip("\n")
     except OSError as error:
@@ -34,7 +34,7 @@ def read_secret(path: Path) -> str:
 
 
 def or_from(companion: str) -> Callback:
-    """Return the callback of an option for a secret that may be in a file. companion: the other option."""
+    """Return the callback for a secret option. `companion` is the name of its file option."""
 
     def callback(context: click.Context, parameter: click.Parameter, value: str) -> str:
         assert parameter.name is not None
@@ -50,7 +50,7 @@ def or_from(companion: str) -> Callback:
 
 
 def into(name: str) -> Callback:
-    """Return the callback of an option that names the file with a secret. name: the option for the secret."""
+    """Return the callback for a file option, which stores the file's secret in the option `name`."""
 
     def callback(context: click.Context, parameter: click.Parameter, path: Path | None) -> None:
         if path is None:
@@ -67,7 +67,7 @@ def into(name: str) -> Callback:
 
 
 def _is_given(context: click.Context, name: str) -> bool:
-    """Return whether an option has a value, as far as it was processed."""
+    """Return whether an option has already been processed and was set explicitly."""
     return context.get_parameter_source(name) not in (None, ParameterSource.DEFAULT)
 
 

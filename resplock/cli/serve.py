@@ -1,4 +1,4 @@
-"""resplock serve: runs one node in this process."""
+"""resplock serve: run one node in this process."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ _ARGUMENTS = f"{__name__}.arguments"
 
 
 class Serve(click.Command):
-    """The command, which can read its settings again after a SIGHUP."""
+    """The `serve` command, which can reload its settings on SIGHUP."""
 
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
         """Parse the arguments, and remember them for `read_again`."""
@@ -29,7 +29,7 @@ class Serve(click.Command):
         parent: click.Context | None = None,
         **extra: Any,
     ) -> click.Context:
-        """Return the context of a command line. Raises UsageError, or logs it if the log is to be JSON."""
+        """Parse the command line. Raises UsageError, or logs it and exits if the log format is JSON."""
         words = [*args]
         try:
             return super().make_context(info_name, args, parent, **extra)
@@ -46,7 +46,7 @@ class Serve(click.Command):
             raise
 
     def read_again(self, context: click.Context) -> Settings:
-        """Return the present settings from flags, environment and file. Raises ConfigError."""
+        """Reload the settings from the flags, environment and configuration file. Raises ConfigError."""
         try:
             return _settings(super().make_context(None, context.meta[_ARGUMENTS], context.parent))
         except click.UsageError as error:
@@ -55,7 +55,7 @@ class Serve(click.Command):
 
 
 def _log_in_json(context: click.Context, error: click.UsageError) -> None:
-    """If the log is to be JSON, log the error in this form and end the process, as click would."""
+    """If the log format is JSON, log the error as JSON and exit with click's status for it."""
     if context.params.get("log_format") != "json":
         return
     from resplock.server.reporting import logs
@@ -67,7 +67,7 @@ def _log_in_json(context: click.Context, error: click.UsageError) -> None:
 
 
 def _settings(context: click.Context) -> Settings:
-    """Return the settings of a command line. Raises UsageError when they contradict each other."""
+    """Build the settings from a parsed command line. Raises UsageError if they conflict."""
     values = {
         name: value for name, value in context.params.items() if name not in ("config", "is_check")
     }
@@ -78,7 +78,7 @@ def _settings(context: click.Context) -> Settings:
 
 
 def _check(settings: Settings) -> int:
-    """Print what there is to say about a node with these settings, and return the exit status."""
+    """Run the checks of --check, print the results, and return the exit status."""
     import asyncio
     import logging
 
@@ -117,7 +117,7 @@ def serve(context: click.Context, /, is_check: bool, **_: Any) -> None:
     SIGTERM and SIGINT stop the server cleanly. Every acknowledged command is on disk, so kill -9 loses
     nothing either. After SIGHUP it reads its settings, passwords and certificates again.
     """
-    import structlog  # starting up is slow: not for --help
+    import structlog  # slow import; skip for --help
 
     from resplock.server.app import run
     from resplock.server.reporting import logs

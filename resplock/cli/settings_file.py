@@ -1,4 +1,4 @@
-"""The TOML file of --config: its settings as text, and what is wrong with a file that cannot be read."""
+"""Parse the TOML file given by --config, and explain common syntax errors."""
 
 from __future__ import annotations
 
@@ -16,22 +16,22 @@ from resplock.errors import ConfigError
 
 
 class SettingsFile(msgspec.Struct, frozen=True):
-    """The settings of a TOML file: values as text, and line numbers, both by name."""
+    """The settings in a TOML file. `values` (as text) and `lines` are both keyed by setting name."""
 
     path: Path
     values: dict[str, str]
     lines: dict[str, int]
 
     def place(self, name: str) -> str:
-        """Return the file and the line of a setting, for messages."""
+        """Return a setting's file and line number, for error messages."""
         return f"{self.path}, line {self.lines[name]}"
 
 
 def read_file(path: Path, known: Collection[str]) -> SettingsFile:
-    """Read the settings of a TOML file. known: all names of settings, with `_` where flags have `-`.
+    """Read the settings in a TOML file. `known` lists the valid names, with `_` in place of `-`.
 
-    Values are returned as text, as in the environment; click checks them like those of flags. Raises
-    ConfigError for a file that cannot be read or parsed, and for unknown names.
+    Values are returned as text, like environment variables, and click validates them like flags. Raises
+    ConfigError if the file cannot be read or parsed, or has an unknown or duplicate name.
     """
     try:
         data = path.read_bytes()
@@ -76,13 +76,13 @@ def _as_text(name: str, value: Any, file: SettingsFile) -> str:
 
 
 def _line_of(key: str, text: str) -> int:
-    """Return the number of the line that begins with this key, or with a table of that name."""
+    """Return the number of the line that starts with this key or TOML table, or 1 if there is none."""
     found = re.search(rf"^[ \t]*\[*[ \t]*[\"']?{re.escape(key)}\b", text, re.MULTILINE)
     return text.count("\n", 0, found.start()) + 1 if found else 1
 
 
 def _what_is_wrong(path: Path, text: str, reason: str) -> str:
-    """Return the message for a file that is not valid TOML: the parser's reason, and how to repair it."""
+    """Return the error message for invalid TOML: the parser's reason, and a suggested fix."""
     number = re.search(r" \(at line (\d+), column \d+\)$", reason)
     lines = text.rstrip().split("\n")
     where = min(int(number[1]) if number else len(lines), len(lines))
@@ -91,7 +91,7 @@ def _what_is_wrong(path: Path, text: str, reason: str) -> str:
 
 
 def _advice(line: str) -> str:
-    """Return how to repair a line with a common mistake. The value is not shown: it may be a password."""
+    """Suggest a fix for a common mistake in the line. Never show the value, which may be a password."""
     name, equals, value = (part.strip() for part in line.partition("="))
     for character in line:
         if character in CURLY_QUOTES:

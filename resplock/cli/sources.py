@@ -1,7 +1,7 @@
-"""Finds where the value of a setting came from: a flag, a variable, or a line of the settings file.
+"""Track the source of each setting: a flag, an environment variable, or a line of the configuration file.
 
-Every error about a value names that place. Variables that a platform has invented are not taken for
-settings.
+Every error about a value names its source. Service-link variables that Kubernetes and Docker inject are not
+treated as settings.
 """
 
 from __future__ import annotations
@@ -19,10 +19,10 @@ if TYPE_CHECKING:
 ENVIRONMENT_PREFIX = "RESPLOCK"
 _FILE = f"{__name__}.file"
 _INVENTED = re.compile(rf"{ENVIRONMENT_PREFIX}_(\w+_)?PORT=(tcp|udp|sctp)://.*", re.DOTALL)
-"""Variables that Kubernetes and Docker set for each service: `<SERVICE>_PORT`, among others, has its
-address. The others are called `<SERVICE>_SERVICE_HOST`, `_SERVICE_PORT[_<NAME>]`,
-`_PORT_<NUMBER>_<PROTOCOL>[_ADDR]` (or `_PORT`, `_PROTO`), `_NAME` and `_ENV_*`: no setting has such a
-name.
+"""Matches the `<SERVICE>_PORT` variable that Kubernetes and Docker set to each service's address.
+
+Their other variables do not collide with any setting: `<SERVICE>_SERVICE_HOST`, `_SERVICE_PORT[_<NAME>]`,
+`_PORT_<NUMBER>_<PROTOCOL>[_ADDR]` (or `_PORT`, `_PROTO`), `_NAME` and `_ENV_*`.
 
 https://kubernetes.io/docs/concepts/services-networking/service/#environment-variables
 
@@ -31,10 +31,9 @@ https://docs.docker.com/engine/network/links/#environment-variables
 
 
 class Commands(click.Group):
-    """The group of all commands."""
+    """A command group whose usage errors name the source of the invalid value."""
 
     def invoke(self, ctx: click.Context) -> Any:
-        """Run the command. Errors name the place of a wrong value."""
         try:
             return super().invoke(ctx)
         except click.UsageError as error:
@@ -43,14 +42,14 @@ class Commands(click.Group):
 
 
 def add_place(error: click.UsageError) -> None:
-    """Add the place of a wrong value to an error."""
+    """Add the source of the invalid value to a usage error."""
     if isinstance(error, click.BadParameter) and error.param_hint is None:
         if error.param is not None and error.ctx is not None:
             error.param_hint = hint(error.ctx, error.param)
 
 
 def forget_invented() -> None:
-    """Remove variables from this process's environment that look like settings, but are none."""
+    """Remove service-link variables that look like settings from this process's environment."""
     for name, value in list(os.environ.items()):
         if _INVENTED.fullmatch(f"{name}={value}"):
             del os.environ[name]
@@ -63,7 +62,7 @@ def remember_file(context: click.Context, file: SettingsFile) -> None:
 
 
 def place(context: click.Context, parameter: click.Parameter) -> str:
-    """Return where the value of a setting stands: `RESPLOCK_PORT`, or `s.toml, line 3`. Empty for a flag."""
+    """Return a value's source, such as `RESPLOCK_PORT` or `s.toml, line 3`. Empty for a flag or default."""
     assert parameter.name is not None
     source = context.get_parameter_source(parameter.name)
     if source is ParameterSource.ENVIRONMENT:
@@ -77,14 +76,14 @@ def place(context: click.Context, parameter: click.Parameter) -> str:
 
 
 def hint(context: click.Context, parameter: click.Parameter) -> str:
-    """Return the name of a setting for errors: its flag, and the place of its value if that is another."""
+    """Return a setting's name for error messages: its flag, plus its source if that is not the flag."""
     named = parameter.get_error_hint(context)
     where = place(context, parameter)
     return f"{named} ({where})" if where else named
 
 
 def explain(context: click.Context, text: str) -> str:
-    """Return the text of an error, with the place of each setting whose flag it names."""
+    """Append to an error message the source of each setting whose flag the message mentions."""
     flags = set(re.findall(r"--[a-z-]+", text))
     places = {
         flag: place(context, parameter)

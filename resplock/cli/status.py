@@ -1,4 +1,4 @@
-"""resplock status: shows the cluster as a table."""
+"""resplock status: show the cluster's nodes as a table."""
 
 from __future__ import annotations
 
@@ -53,7 +53,7 @@ def status(target: Target) -> None:
 
 
 def _ask_members(entry: NodeStatus, target: Target) -> Answers:
-    """Ask all members for their status at the same time."""
+    """Query all members for their status concurrently."""
 
     def ask(member: NodeStatus) -> NodeStatus | NoAnswer:
         if member["id"] == entry["id"]:
@@ -70,7 +70,7 @@ def _ask_members(entry: NodeStatus, target: Target) -> Answers:
 
 
 def table(rows: Sequence[Row]) -> Iterator[tuple[str, str | None]]:
-    """Yield the lines of the table, each with its colour."""
+    """Yield each line of the table with its color."""
     cells = [_HEADER, *(_cells(row) for row in rows)]
     widths = [max(map(len, column)) for column in zip(*cells, strict=True)]
     yield _aligned(_HEADER, widths), None
@@ -86,7 +86,7 @@ def _cells(row: Row) -> tuple[str, ...]:
 
 
 def _aligned(cells: Sequence[str], widths: Sequence[int]) -> str:
-    """Return the cells as a line, with numbers to the right and words to the left."""
+    """Format the cells as a line, with numbers right-aligned and text left-aligned."""
     numbers = range(_HEADER.index(_NUMBERS[0]), _HEADER.index(_NUMBERS[-1]) + 1)
     padded = [
         cell.rjust(width) if place in numbers else cell.ljust(width)

@@ -1,8 +1,7 @@
-"""Runs the nodes of a cluster as child processes: starts them, passes on their output, stops them.
+"""Run the nodes of a cluster as child processes: start them, relay their output, and stop them.
 
-The children are in sessions of their own, so that Ctrl-C on the terminal reaches only this process. It
-then stops them in order: the followers first, and the leader when nobody asks it any more. On Linux they
-are also told to stop when this process is killed.
+Each child has its own session, so Ctrl-C reaches only this process, which then stops the followers first and
+the leader last. On Linux, the children also get SIGTERM if this process is killed.
 """
 
 from __future__ import annotations
@@ -42,9 +41,11 @@ class Supervisor:
         shown: Sequence[str],
         certificates: TrialCertificates | None = None,
     ) -> None:
-        """common: the settings of every node, by name. shown: the same as flags, for messages.
+        """Create a supervisor.
 
-        certificates: those that nodes and clients use, or None for no TLS.
+        common: the settings that all nodes share, by name.
+        shown: the same settings as flags, for messages.
+        certificates: the certificates for nodes and clients, or None for no TLS.
         """
         self._certificates = certificates
         self._members = members
@@ -55,12 +56,12 @@ class Supervisor:
         self._stopping = asyncio.Event()
 
     async def run(self) -> int:
-        """Run until told to stop, or until no node is left. Return the exit status."""
+        """Run until a signal arrives or all nodes have exited. Return the exit status."""
         prepare()
         loop = asyncio.get_running_loop()
         for number in (signal.SIGINT, signal.SIGTERM):
             loop.add_signal_handler(number, self._stop_or_kill)
-        if signal.getsignal(signal.SIGHUP) is not signal.SIG_IGN:  # as nohup(1) leaves it
+        if signal.getsignal(signal.SIGHUP) is not signal.SIG_IGN:  # ignored under nohup(1)
             loop.add_signal_handler(signal.SIGHUP, self._stop_or_kill)
         try:
             await self._start()
@@ -74,7 +75,7 @@ class Supervisor:
             await self._stop()
             finish()
 
-    # --- starting --------------------------------------------------------------------------------
+    # --- starting ---------------------------------------------------------------------------------
 
     async def _start(self) -> None:
         environment = _environment(self._common)
@@ -89,7 +90,7 @@ class Supervisor:
             self._children[member.id] = child
 
     async def _become_ready(self) -> bool:
-        """Wait until every node listens and there is a leader. Return False if a node ended before."""
+        """Wait until every node is listening and there is a leader. Return False if a node exits first."""
         ends = [child.ended for child in self._children.values()]
         for child in self._children.values():
             await asyncio.wait([child.listening, *ends], return_when="FIRST_COMPLETED")
@@ -110,7 +111,7 @@ class Supervisor:
         return True
 
     async def _find_leader(self) -> str | None:
-        """Wait for a leader and return its id; None if a majority of the nodes has ended."""
+        """Wait for a leader and return its ID, or None if too few nodes are left for a quorum."""
         while self._running > len(self._members) // 2:
             for child in self._children.values():
                 if not child.ended.done() and (leader := await self._leader_known_to(child)):
@@ -134,17 +135,17 @@ class Supervisor:
     def _running(self) -> int:
         return sum(not child.ended.done() for child in self._children.values())
 
-    # --- stopping --------------------------------------------------------------------------------
+    # --- stopping ---------------------------------------------------------------------------------
 
     def _stop_or_kill(self) -> None:
-        """Stop the nodes at the first signal, and kill them at the second."""
+        """Stop the nodes on the first signal, and kill them on the second."""
         if self._stopping.is_set():
             for child in self._children.values():
                 child.signal(signal.SIGKILL)
         self._stopping.set()
 
     async def _unless_stopped(self, work: Any) -> Any:
-        """Return the result of the work; None when this process is told to stop first."""
+        """Await `work` and return its result, or cancel it and return None if a stop signal comes first."""
         task = asyncio.ensure_future(work)
         stopping = asyncio.ensure_future(self._stopping.wait())
         await asyncio.wait({task, stopping}, return_when="FIRST_COMPLETED")
@@ -155,7 +156,7 @@ class Supervisor:
         return None
 
     async def _stop(self) -> None:
-        """Stop all nodes, the leader last: until then it answers the clients."""
+        """Stop all nodes. The leader stops last, so that it keeps serving clients until then."""
         running = [child for child in self._children.values() if not child.ended.done()]
         leader = None
         for child in running[:1]:
@@ -173,8 +174,11 @@ class NodeProcess:
     def __init__(
         self, member: ClusterNode, directory: Path, words: Sequence[str], common: Sequence[str]
     ) -> None:
-        """words: the node's own settings as flags of `resplock serve`. common: the settings of every
-        node, which it gets from its environment."""
+        """Describe a node without starting it.
+
+        words: the node's own settings, as `resplock serve` flags.
+        common: the shared settings as flags, for messages; the node reads them from its environment.
+        """
         self.member = member
         self.is_expected_to_end = False
         self._directory = directory
@@ -184,11 +188,11 @@ class NodeProcess:
         self.listening: asyncio.Future[Any] = loop.create_future()
         """Done when the node has reported that it is ready."""
         self.ended: asyncio.Future[Any]
-        """Done when the process has ended and all its output was passed on."""
+        """Done when the process has exited and all its output has been relayed."""
         self._process: asyncio.subprocess.Process
 
     async def start(self, environment: dict[str, str]) -> None:
-        """Start the process, and pass on its output from now on."""
+        """Start the process and begin relaying its output."""
         self._process = await asyncio.create_subprocess_exec(
             *(sys.executable, "-m", "resplock", "serve", *self._words),
             stdin=asyncio.subprocess.DEVNULL,
@@ -203,7 +207,7 @@ class NodeProcess:
 
     @property
     def described(self) -> str:
-        """The node's id, address, directory and process id, for people."""
+        """A human-readable line with the node's ID, address, directory and PID."""
         return f"{self.member.id}  {self.member.address}  data {self._directory}  pid {self.pid}"
 
     @property
@@ -211,12 +215,12 @@ class NodeProcess:
         return self._process.pid
 
     def signal(self, number: int) -> None:
-        """Send a signal to the process, unless it has ended."""
+        """Send a signal to the process, unless it has exited."""
         if self._process.returncode is None:
             self._process.send_signal(number)
 
     async def stop(self) -> None:
-        """Stop the node cleanly, or kill it when that takes too long."""
+        """Stop the node gracefully, or kill it after `_STOP_S`."""
         self.signal(signal.SIGTERM)
         done, _ = await asyncio.wait({self.ended}, timeout=_STOP_S)
         if not done:
@@ -240,7 +244,7 @@ class NodeProcess:
         return status
 
     async def _pass_on(self, stream: asyncio.StreamReader, *, to_errors: bool) -> None:
-        """Pass on each line with the node's id in front, except the one that reports it ready."""
+        """Relay each line prefixed with the node's ID. The ready line completes `listening` instead."""
         async for line in stream:
             text = line.decode(errors="replace").rstrip("\n")
             if not to_errors and " ready on " in text and not self.listening.done():
@@ -250,7 +254,7 @@ class NodeProcess:
 
 
 def _environment(common: Mapping[str, Any]) -> dict[str, str]:
-    """Return this process's environment, in which the common settings replace all others of resplock."""
+    """Return this process's environment, with all RESPLOCK_* variables replaced by the common settings."""
     prefix = ENVIRONMENT_PREFIX + "_"
     kept = {name: value for name, value in os.environ.items() if not name.startswith(prefix)}
     settings = {

@@ -1,4 +1,4 @@
-"""Reads text that people have written with any editor."""
+"""Decode hand-written text files, whichever editor saved them."""
 
 from __future__ import annotations
 
@@ -8,23 +8,23 @@ from pathlib import Path
 from resplock.errors import ConfigError
 
 CURLY_QUOTES = "\u2018\u2019\u201a\u201b\u201c\u201d\u201e\u201f\u2032\u2033\u00ab\u00bb\u00b4`"
-"""The quotes that word processors write for ' and ". TOML does not know them."""
+"""Characters that word processors substitute for ' and ". They are not valid quotes in TOML."""
 QUOTES = "'\"" + CURLY_QUOTES
 
 _ENCODINGS = {
     codecs.BOM_UTF8: "utf-8-sig",
-    codecs.BOM_UTF32_LE: "utf-32",  # before UTF-16, whose mark it begins with
+    codecs.BOM_UTF32_LE: "utf-32",  # first: its BOM starts with UTF-16 LE's
     codecs.BOM_UTF32_BE: "utf-32",
     codecs.BOM_UTF16_LE: "utf-16",
     codecs.BOM_UTF16_BE: "utf-16",
 }
-"""Encodings by their byte order mark. TOML is UTF-8, but editors on Windows save others, too."""
+"""Encodings by byte order mark (BOM). TOML requires UTF-8, but Windows editors also save others."""
 
 
 def decode(path: Path, data: bytes) -> str:
-    """Return the text of a file, whose lines end with a line feed. Raises ConfigError."""
+    """Decode a file's contents and normalize its line endings to LF. Raises ConfigError."""
     encoding = next((name for mark, name in _ENCODINGS.items() if data.startswith(mark)), "utf-8")
-    if 0 in data[:2]:  # no mark, but a character of ASCII in two bytes
+    if 0 in data[:2]:  # UTF-16 without a BOM: an ASCII character has a zero byte
         encoding = "utf-16-le" if data[0] else "utf-16-be"
     try:
         text = data.decode(encoding)

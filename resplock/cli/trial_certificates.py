@@ -1,6 +1,6 @@
-"""Makes an authority and certificates for trials. Production has an authority of its own.
+"""Create a CA and certificates for trying out TLS. Production deployments should use their own CA.
 
-`cryptography` does the work. The server never imports it.
+This module uses `cryptography`, which the server never imports.
 """
 
 from __future__ import annotations
@@ -20,16 +20,16 @@ from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 from resplock.errors import ConfigError
 
 AUTHORITY, SERVER, CLIENT = "ca", "server", "client"
-"""The names of the files, each with `.crt` for the certificate and `.key` for the private key."""
+"""The base names of the files: `.crt` is added for a certificate, and `.key` for its private key."""
 HERE = ("localhost", "127.0.0.1", "::1")
-"""The hosts that every certificate of a server names."""
+"""The hosts that every server certificate includes."""
 _DAYS = 365
 
 
 def make_certificates(directory: Path, hosts: Iterable[str] = (), days: int = _DAYS) -> None:
-    """Make certificates for servers and for clients, and their authority if there is none yet.
+    """Create a server and a client certificate, and the CA if it does not exist yet.
 
-    hosts: further hosts or ids of nodes that the servers' certificate names. Raises ConfigError, OSError.
+    hosts: extra hosts or node IDs for the server certificate. Raises ConfigError or OSError.
     """
     directory.mkdir(parents=True, exist_ok=True)
     authority = _load_authority(directory) or _make_authority(directory)
@@ -39,7 +39,7 @@ def make_certificates(directory: Path, hosts: Iterable[str] = (), days: int = _D
 
 
 class Authority:
-    """A certificate that signs others, and its key."""
+    """A CA certificate and its private key."""
 
     def __init__(self, certificate: x509.Certificate, key: ec.EllipticCurvePrivateKey) -> None:
         self.certificate = certificate
@@ -47,7 +47,7 @@ class Authority:
 
 
 def _load_authority(directory: Path) -> Authority | None:
-    """Return the authority that is there from an earlier call. Raises ConfigError if it is damaged."""
+    """Load the CA from an earlier run, or return None if there is none. Raises ConfigError if invalid."""
     certificate, key = (directory / f"{AUTHORITY}{suffix}" for suffix in (".crt", ".key"))
     if not (certificate.exists() and key.exists()):
         return None
@@ -88,7 +88,10 @@ def _make_authority(directory: Path) -> Authority:
 def _make(
     directory: Path, name: str, authority: Authority, hosts: Iterable[str], days: int
 ) -> None:
-    """Make one certificate. Both sides of a connection may use it, as nodes do among themselves."""
+    """Create a certificate for client authentication and, given `hosts`, also server authentication.
+
+    Nodes need both, because they connect to each other.
+    """
     key = ec.generate_private_key(ec.SECP256R1())
     issuer = authority.certificate
     purposes = [ExtendedKeyUsageOID.CLIENT_AUTH]
@@ -138,7 +141,7 @@ def _general_name(host: str) -> x509.GeneralName:
 def _write(
     directory: Path, name: str, certificate: x509.Certificate, key: ec.EllipticCurvePrivateKey
 ) -> None:
-    """Write both files. Only their owner may read the key."""
+    """Write the certificate and its key. Only the owner can read the key."""
     text = key.private_bytes(
         serialization.Encoding.PEM,
         serialization.PrivateFormat.PKCS8,
