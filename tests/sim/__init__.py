@@ -1,37 +1,58 @@
-"""The deterministic simulator: whole nodes in virtual time, and everything that may go wrong.
+"""The deterministic simulator: complete nodes in virtual time, with fault injection.
 
-    python -m tests.sim --seeds 200          a campaign: exit status 1 names the seeds that failed
-    python -m tests.sim 17                   replay one seed, with a readable trace
-    python -m tests.sim.mutants              which seed catches which planted bug
+    python -m tests.sim --seeds 200    run a campaign; lists any failed seeds and exits with status 1
+    python -m tests.sim 17             replay one seed, with a readable trace
+    python -m tests.sim.mutants        list the mutants and the seeds that detect them
 
-tests/README.md lists the rules by their numbers (I1, H1, pitfall 1), and says how to read a run.
+tests/README.md describes the phases of a run, and lists the rules by number (I1, H1, pitfall 1).
 
-One seed decides everything: what the world is like, which kinds of faults strike and how often, and
-when. Nothing reads a clock, a set's order or a hash, so a run is the same byte for byte anywhere.
+The seed determines everything: the settings, the workload, and which faults occur when. Nothing depends on a
+real clock, set order or `hash()`, so a run is byte-for-byte identical on any machine.
 
-    world        virtual time: a heap of events, streams of chance, the trace
-    knobs        what a seed's world is like
-    disk         what a server finds again after a crash
-    host         a machine, and the process on it, which drives a real Node as the runtime does
-    network      links between hosts: loss, delay, order, partitions
-    transfer     snapshots on their way from one host to another
-    clients      programs that take locks, and wait in line for them
-    asking       of which kind, and how
-    strings      how programs take locks that were written for Redis
-    jobs         programs that hand on work through lists, and what must hold of it
-    libraries    programs that lock with hashes and sorted sets, as Redisson and Symfony do;
-                 library_scripts, how they do it; elements, what must hold of such locks
-    members      programs that act in the names of users, whose permissions change meanwhile
-    faults       what strikes, when; and the operator who mends it
-    images       several machines restart from disk images of different ages
-    safety       what must hold at every entry, on every replica (I1 to I12, Raft's own)
-    skips        snapshots around skipped commands, and the invariant that no replica keeps their effect
-    entry        what one entry of the log was
-    locks        the naive model of the lock table beside the real one
-    history      what clients saw, and what must hold of it (H1 to H9)
-    linearizable whether one lock can explain what clients saw of it
-    simulation   one seed: faults, then healing, then rest
-    campaign     many seeds
-    mutants      planted bugs, and the seeds that catch them; each mutants_* has those of one subject;
-                 planting, how it is done
+Running:
+
+    simulation       one run: faults, recovery, convergence
+    campaign         the command line, which runs many seeds
+    knobs            the parameters of a run, drawn from its seed
+    world            virtual time, random streams and the trace
+
+Simulated environment:
+
+    host             a machine, and the process that drives a real `Node` on it
+    disk             a disk, and what survives a crash
+    network          peer links with loss, delay, reordering and partitions
+    transfer         snapshot transfers
+    faults           fault injection, and the operator who repairs the cluster
+    images           a fault: several machines restart from stale disk images
+    ballast          a canary key that faults corrupt on one replica
+
+Workloads, some with their own checks:
+
+    clients          clients of the LOCK.* commands, and their connections
+    asking           the lock types and options that those clients request
+    strings          Redis-style locks, using string commands and scripts
+    jobs             producers and consumers of lists and sorted sets (I13, I14)
+    libraries        clients that lock like Redisson and Symfony, with hashes and sorted sets
+    library_scripts  the Lua scripts of those clients
+    members          clients of ACL users whose permissions keep changing (I15, I16, I25)
+    pioneers         clients that use new commands during a rolling upgrade
+    failing          commands that raise an internal error (I21)
+
+Checkers:
+
+    observer         reports each applied entry to the checks
+    entry            the record of one applied entry
+    safety           Raft's safety properties, and the state machine invariants
+    locks            compares the state machine with the reference model
+    elements         a model of locks stored in hashes and sorted sets (I17, I18)
+    naming           the client that each hold is attributed to (I22)
+    reply_checks     replies about expiry and release (I23, I24)
+    skips            skipped commands, and snapshots around them (I26)
+    history          the clients' requests and replies (H1 to H7)
+    linearizable     the linearizability checker for one lock
+
+Mutation testing:
+
+    mutants          the search for seeds that detect mutants; mutants_*.py hold more mutants, by topic
+    planting         registers and applies mutants
 """

@@ -1,4 +1,4 @@
-"""`python -m tests.sim`: see the package."""
+"""The entry point of `python -m tests.sim`. See the package's docstring."""
 
 import sys
 

@@ -1,7 +1,7 @@
-"""What clients ask for when they ask for locks: of which kind, and whether they wait in line.
+"""Choose and inspect the options of acquire commands: the lock type, and whether to wait in the queue.
 
-A world says how often (`Knobs`). Each lock is used as one kind most of the time, and now and then as
-another one, which is refused or waits.
+`Knobs` sets the probabilities. Each lock has a usual type, but is occasionally requested as another type, so
+that the request is rejected or has to wait.
 """
 
 from __future__ import annotations
@@ -27,44 +27,44 @@ from tests.sim.knobs import Knobs
 from tests.sim.world import MS
 
 _STRAY = 0.06
-"""How often a lock is asked for as another kind than usual."""
+"""The probability of requesting a lock as a type other than its usual one."""
 _LIMIT = 3
 _PLAIN = Options()
 
 
 def options_of(command: Operation | Query) -> Options:
-    """How it asks for locks, or for the item of a list."""
+    """Return the options of an acquire, their equivalent for a blocking pop, or else the defaults."""
     if isinstance(command, TakeItem):
         return Options(wait_ms=max(command.wait_ms, 1), client=command.client)
     return getattr(command, "options", None) or _PLAIN
 
 
 def waits(command: Operation | Query) -> bool:
-    """Whether its connection is blocked while it waits in line."""
+    """Return whether the command blocks its connection while it waits in a queue."""
     options = options_of(command)
     return options.blocking and options.wait_ms > 0
 
 
 def wait_us(command: Operation | Query) -> int:
-    """How long its answer may take because it waits in line."""
+    """Return how long the command may block, in microseconds."""
     return options_of(command).wait_ms * MS if waits(command) else 0
 
 
 def names_of(command: Operation | Query) -> tuple[LockName, ...]:
-    """The locks that it asks for, each once."""
+    """Return the distinct locks that the command acquires."""
     if isinstance(command, AcquireAll):
         return tuple(dict.fromkeys(command.names))
     return (command.name,) if isinstance(command, Acquire) else ()
 
 
 def is_exclusive(command: Operation | Query) -> bool:
-    """Whether a grant keeps everybody else out."""
+    """Return whether the command requests an exclusive hold."""
     options = options_of(command)
     return not (options.shared or options.limit)
 
 
 def from_connection(command: Operation | Query, id: ClientId) -> Operation | Query:
-    """The same, asked on this connection, if it needs to be known which one that is."""
+    """Add the connection's ID to an acquire that needs it: one that blocks or uses ONCLOSE."""
     options = options_of(command)
     if isinstance(command, Acquire | AcquireAll) and (options.on_close or waits(command)):
         return replace(command, options=replace(options, client=id))
@@ -72,7 +72,7 @@ def from_connection(command: Operation | Query, id: ClientId) -> Operation | Que
 
 
 def with_more(options: Options, *, at_least_ms: int = 0, numbered: bool = False) -> HoldOptions:
-    """These options, and those that only the newest feature level has."""
+    """Extend `options` with a minimum hold time or a semaphore slot, which need a newer feature level."""
     return HoldOptions(
         *astuple(options)[:10],
         at_least_ms=at_least_ms,
@@ -81,7 +81,7 @@ def with_more(options: Options, *, at_least_ms: int = 0, numbered: bool = False)
 
 
 def acquiring(plain: Acquire, options: Options) -> Acquire:
-    """This acquisition with these options, as a command of the log."""
+    """Return the operation for `plain` with these options: `AcquireHold` if they require it."""
     if isinstance(options, HoldOptions):
         return AcquireHold(
             plain.name, plain.owner, plain.ttl_ms, plain.request, plain.metadata, options
@@ -90,7 +90,7 @@ def acquiring(plain: Acquire, options: Options) -> Acquire:
 
 
 class Asking:
-    """One client's taste."""
+    """Chooses random acquire options for one client."""
 
     def __init__(self, rng: random.Random, knobs: Knobs, keys: list[LockName]) -> None:
         self._rng = rng
@@ -101,7 +101,7 @@ class Asking:
         }
 
     def of(self, plain: Acquire, *, may_wait: bool) -> Acquire | AcquireAll:
-        """An acquisition like this one, as this world has them."""
+        """Return `plain` with random options, or sometimes as an acquire of several locks."""
         rng, knobs = self._rng, self._knobs
         options = self._kind(plain.name)
         delay_ms = rng.choice((200, 1_000)) if rng.random() < knobs.delays else 0
@@ -120,7 +120,7 @@ class Asking:
         return AcquireAll(tuple(names), plain.owner, plain.ttl_ms, plain.request, (), options)
 
     def again(self, plain: Acquire, former: Options) -> Acquire:
-        """An acquisition of a lock that is held already, as what it was asked for."""
+        """Return an acquire of a lock that is already held, usually with the `former` options."""
         if self._rng.random() < _STRAY:
             return plain
         return acquiring(plain, replace(former, wait_ms=0, blocking=True, client=None))

@@ -1,7 +1,7 @@
-"""A key that no client knows of. Faults change it in the table of one server.
+"""A canary key that no client uses. Faults corrupt it on one replica, to simulate divergence.
 
-So whoever has it wrong still does everything else right, and nothing that clients see may differ. In the end
-all must have it right again. Every table begins with it.
+A diverged replica therefore still behaves correctly toward clients. By the end of the run, recovery must have
+restored the key. In runs with such faults, every state machine starts with the key.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ RIGHT, WRONG = b"right", b"wrong"
 
 
 def put_into(table: LockTable, value: bytes = RIGHT, name: LockName = NAME) -> None:
-    """Set a key without changing anything else: no version, counter or event."""
+    """Set a key directly, without affecting fencing tokens, counters or events."""
     slot = table.locks.writable(name)
     before = slot.get(name)
     if before is not None:
@@ -24,6 +24,6 @@ def put_into(table: LockTable, value: bytes = RIGHT, name: LockName = NAME) -> N
 
 
 def is_right(table: LockTable) -> bool:
-    """Whether the key has its first value."""
+    """Return whether the canary key has its original value."""
     lock = table.locks.get(NAME)
     return lock is not None and lock.holds[0].owner == RIGHT

@@ -1,4 +1,4 @@
-"""Runs a range of seeds, and reports those that failed and one digest of all traces.
+"""Run a range of seeds, and report the failed ones and a combined digest of all traces.
 
 Without --start, the range begins at a random seed, so that every campaign explores new runs.
 """
@@ -24,7 +24,7 @@ _START_MAX = 10**12
 
 
 def main(argv: list[str] | None = None) -> None:
-    """The command line. Exit status 1 when a seed failed."""
+    """Run the command line. Exit with status 1 if a seed failed."""
     parser = argparse.ArgumentParser(prog="python -m tests.sim", description=__doc__)
     parser.add_argument("seed", nargs="?", type=int, help="replay this one, with its trace")
     parser.add_argument("--seeds", type=int, default=100, help="how many (default 100)")
@@ -80,7 +80,7 @@ def _campaign(seeds: range, jobs: int) -> int:
 
 
 def _reports(seeds: range, jobs: int) -> Iterator[Report]:
-    """In the order of the seeds."""
+    """Yield the reports in seed order."""
     if jobs <= 1:
         yield from map(_simulate, seeds)
         return
@@ -89,7 +89,7 @@ def _reports(seeds: range, jobs: int) -> Iterator[Report]:
 
 
 def _simulate(seed: int) -> Report:
-    """Run one seed. Nearly all that it allocates lives until it ends, so collect garbage only then."""
+    """Run one seed. Almost all its objects live until the end, so collect garbage only then."""
     gc.disable()
     try:
         return simulate(seed)
@@ -99,7 +99,7 @@ def _simulate(seed: int) -> Report:
 
 
 def _progress(done: int, total: int, virtual_us: int, elapsed_s: float, failed: int) -> None:
-    """A bar for people at a terminal."""
+    """Draw a progress bar. Without a terminal, draw only the final one."""
     if not sys.stdout.isatty() and done < total:
         return
     filled = _BAR * done // total

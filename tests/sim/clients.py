@@ -1,12 +1,11 @@
-"""Programs that take locks: each has an owner's name, one thing to do at a time, and little patience.
+"""Simulated lock clients. Each has one owner name, one request or pipeline in flight, and a short timeout.
 
-They use any node, and go to another when one does not lead, is gone or is slow. They hold locks and
-write to a resource under them, pipeline, ask again with the same REQUEST, or vanish and leave what
-they hold to its TTL.
+A client uses any node, and switches when that node rejects a command, dies or is slow. Clients hold locks and
+write to a resource under them, pipeline commands, retry with the same REQUEST, or vanish and leave their
+locks to expire.
 
-They wait in line, too, and then something may happen to them: they leave, for good or to come back
-elsewhere with the same REQUEST; or their wait is ended, given up or taken over from another
-connection (an `Errand`).
+Clients also wait in queues. A waiting client may disconnect, either permanently or to retry elsewhere with
+the same REQUEST. A second connection (an `Errand`) may also unblock, cancel or take over its wait.
 """
 
 from __future__ import annotations
@@ -75,10 +74,10 @@ _TRY_TTL_MS = 150
 
 
 class Resource:
-    """What a lock protects: a counter that clients read, and write one higher (H8).
+    """The resource that a lock protects: a counter that clients read and then write back incremented (H8).
 
-    The fenced one refuses a version below the highest that it has seen. The other one is the control:
-    that it loses updates shows that the faults are hard enough.
+    The fenced counter rejects tokens lower than the highest that it has seen. The unfenced counter is the
+    control: its lost updates show that the faults are severe enough.
     """
 
     def __init__(self) -> None:
@@ -87,14 +86,14 @@ class Resource:
         self.lost = self.unfenced_lost = 0
 
     def read(self, version: int) -> tuple[int, int] | None:
-        """Both values; None when refused."""
+        """Return the fenced and unfenced values, or None if the fencing token is stale."""
         if version < self.version:
             return None
         self.version = version
         return self.value, self.unfenced_value
 
     def write(self, version: int, read: tuple[int, int]) -> None:
-        """Write one more than was read."""
+        """Write back the values in `read`, incremented, and count lost updates."""
         value, unfenced = read
         self.unfenced_lost += unfenced != self.unfenced_value
         self.unfenced_value = unfenced + 1
@@ -104,17 +103,17 @@ class Resource:
 
 
 class Caller(Protocol):
-    """Whoever has a connection."""
+    """The client side of a `Connection`."""
 
     def answered(self, answers: list[tuple[Call, Result]]) -> None:
-        """Calls have their results."""
+        """Handle the replies to calls."""
 
     def disconnected(self) -> None:
-        """The connection broke."""
+        """Handle a broken connection."""
 
 
 class Connection:
-    """A client's connection to one process. The node knows it as its Client."""
+    """A client's connection to one process. It implements the node's `Client` interface."""
 
     def __init__(self, client: Caller, process: Process) -> None:
         self.client = client
@@ -124,16 +123,16 @@ class Connection:
         self.is_open = True
         self.calls: deque[Call] = deque()
         self.is_named = False
-        """Its id was sent."""
-        # The node's end.
+        """Whether the client has sent a command that contains this connection's ID."""
+        # Server-side state.
         self.is_attached = False
-        """Its id was submitted, so that the log must know when it closes."""
+        """Whether such a command has reached the node, which must then log the disconnect."""
         self.is_tied = False
-        """Holds may end with it."""
+        """Whether the connection may have ONCLOSE holds."""
         self.left_at = NEVER
-        """When the node was told that it is closed."""
+        """When the node learned that the connection is closed."""
         self.told: set[int | None] = set()
-        """The numbers of the calls that it has answered."""
+        """The numbers of the calls that the node replied to before the client left."""
         self._owed: deque[Call] = deque()
         process.connections.append(self)
         process.simulation.connections[self.id] = self
@@ -144,13 +143,13 @@ class Connection:
 
     @property
     def gone_at(self) -> int:
-        """Since when nothing should be attached to it."""
+        """When the connection closed or its process died. Nothing should stay attached to it afterward."""
         return min(self.left_at, self.process.ended_at)
 
-    # --- the client's end ------------------------------------------------------------------------
+    # --- client side ------------------------------------------------------------------------------
 
     def send(self, calls: list[Call]) -> None:
-        """One pipeline: operations, or one query."""
+        """Send a pipeline of operations, or a single query."""
         self.calls.extend(calls)
         self._owed.extend(calls)
         process = self.process
@@ -165,7 +164,7 @@ class Connection:
         world.after(delay, process.call_from_client, self, command)
 
     def close(self) -> None:
-        """The client leaves."""
+        """Close the connection from the client side."""
         if not self.is_open:
             return
         self.is_open = False
@@ -174,10 +173,10 @@ class Connection:
             delay = self.process.simulation.network.delay_us()
             self.process.world.after(delay, self.process.call_closed, self)
 
-    # --- the node's end --------------------------------------------------------------------------
+    # --- server side ------------------------------------------------------------------------------
 
     def arrived(self, operations: Sequence[Operation]) -> None:
-        """The node is about to be asked for these."""
+        """Note the operations that are about to be submitted to the node."""
         for operation in operations:
             options = options_of(operation)
             if options.client is not None:
@@ -185,7 +184,7 @@ class Connection:
                 self.is_tied |= options.on_close
 
     def deliver(self, results: Sequence[Result]) -> None:
-        """Answers to the oldest calls."""
+        """Send the replies to the oldest calls. Give back grants and items if the client has left."""
         if len(results) > len(self._owed):
             raise Violation(f"{self.id} is told {results}, and has asked nothing more")
         for result in results:
@@ -205,7 +204,7 @@ class Connection:
             self.process.simulation.items.told(self.id, taken)
 
     def abort(self) -> None:
-        """It cannot be answered."""
+        """Close the connection from the server side."""
         self.process.world.after(_DISCONNECT, self.break_off)
 
     def _reply(self, results: list[Result]) -> None:
@@ -217,14 +216,14 @@ class Connection:
             self.client.answered([(self.calls.popleft(), result) for result in results])
 
     def break_off(self) -> None:
-        """The process has ended: its machine says so."""
+        """Tell the client that the connection was reset."""
         if self.is_open:
             self.is_open = False
             self.client.disconnected()
 
 
 class Client:
-    """See the module."""
+    """A lock client that issues random commands and records them in the history."""
 
     def __init__(self, simulation: Simulation, number: int) -> None:
         self.simulation = simulation
@@ -237,7 +236,7 @@ class Client:
         self.connection: Connection | None = None
         self.holds: dict[LockName, int] = {}
         self._options: dict[LockName, Options] = {}
-        """How it asked for what it holds."""
+        """The options with which each held lock was acquired."""
         self.is_stopped = False
         self._used: set[int] = set()
         self._waiting: list[Call] = []
@@ -256,16 +255,14 @@ class Client:
         self._think = knobs.clients * 1_000_000 // knobs.operations_per_s
         self._vanishes = knobs.vanishes
         self.is_watcher = number % 4 == 3
-        """It only looks, or tries (`Knobs.tries`), now here and now there, and soon elsewhere."""
+        """Whether the client only reads or tries locks (`Knobs.tries`), reconnecting for every command."""
         self.patience = 500 * MS if self.is_watcher else knobs.patience
         self._write_takes = self.rng.choice(_WRITES)
 
     def start(self) -> None:
-        """Begin to do something now and then."""
         self._rest()
 
     def stop(self) -> None:
-        """Ask nothing more."""
         self.is_stopped = True
 
     @property
@@ -276,7 +273,7 @@ class Client:
         self._turn += 1
         self.world.after(chance(self.rng, int(self._think * share)), self._act, self._turn)
 
-    # --- doing something -------------------------------------------------------------------------
+    # --- sending commands -------------------------------------------------------------------------
 
     def _act(self, turn: int) -> None:
         if turn != self._turn or self.is_stopped or self._waiting:
@@ -291,7 +288,7 @@ class Client:
         self._send(connection, self._choose())
 
     def _vanish(self) -> None:
-        """Another program comes in its place and knows nothing of its holds."""
+        """Simulate a client restart, which forgets all holds."""
         self.holds.clear()
         self._again = None
         if self._strings is not None:
@@ -305,7 +302,7 @@ class Client:
             self.connection = None
 
     def _connected(self) -> Connection | None:
-        """A connection to a process that is up, whichever it is."""
+        """Return a connection to a running process, reconnecting if necessary."""
         if self.connection is None or self.connection.process.is_dead or self.is_watcher:
             self._leave()
             process = self._pick()
@@ -319,7 +316,7 @@ class Client:
             return None
         leaders = [process for process in processes if process.core.is_leader]
         if leaders and self.rng.random() < (0.7 if self.is_watcher else 0.3):
-            return self.rng.choice(leaders)  # also one that does not know yet that it leads no more
+            return self.rng.choice(leaders)  # may be a deposed leader
         return self.rng.choice(processes)
 
     def _send(self, connection: Connection, commands: Sequence[Operation | Query]) -> None:
@@ -337,7 +334,7 @@ class Client:
             delay = int(self._line.random() * 1.2 * wait_us(commands[0])) + 1
             self.world.after(delay, self._disturb, self._turn)
 
-    # --- choosing what ---------------------------------------------------------------------------
+    # --- choosing commands ------------------------------------------------------------------------
 
     def _choose(self) -> Sequence[Operation | Query]:
         rng = self.rng
@@ -422,10 +419,10 @@ class Client:
             case _:
                 return CountLocks(0)
 
-    # --- hearing ---------------------------------------------------------------------------------
+    # --- handling replies -------------------------------------------------------------------------
 
     def answered(self, answers: list[tuple[Call, Result]]) -> None:
-        """Calls of this client have their results."""
+        """Record the replies, and schedule the next command once all have arrived."""
         now = self.world.now
         for call, result in answers:
             call.returned, call.result = now, result
@@ -474,17 +471,17 @@ class Client:
                 self.holds.pop(name, None)
 
     def _use(self, name: LockName, version: int) -> None:
-        """Read what the lock protects, and write it back some time later, however late that is."""
+        """Read the lock's resource, and write it back after a random delay, even if the lock is lost."""
         resource = self.simulation.resources[name]
         read = resource.read(version)
         if read is not None:
             takes = chance(self.rng, self._write_takes)
             self.world.after(takes, resource.write, version, read)
 
-    # --- while waiting in line -------------------------------------------------------------------
+    # --- interrupting waits -----------------------------------------------------------------------
 
     def _disturb(self, turn: int) -> None:
-        """Something happens to a client that waits in line."""
+        """Interrupt a wait: disconnect, or send a command on a second connection."""
         if turn != self._turn or not self._waiting or self.connection is None:
             return
         command = self._waiting[0].command
@@ -519,23 +516,23 @@ class Client:
             Errand(self, process, command)
 
     def learn(self, call: Call) -> None:
-        """An errand has brought an answer."""
+        """Update the client's holds from the reply to an `Errand`."""
         self._learn(call)
 
-    # --- giving up -------------------------------------------------------------------------------
+    # --- timeouts and disconnects -----------------------------------------------------------------
 
     def _give_up(self, turn: int) -> None:
         if turn == self._turn and self._waiting:
             self._abandon()
 
     def disconnected(self) -> None:
-        """The connection broke."""
+        """Treat any pending calls as in doubt."""
         self.connection = None
         if self._waiting:
             self._abandon()
 
     def _abandon(self) -> None:
-        """What was asked has no answer; go elsewhere."""
+        """Give up on the pending calls, and disconnect in order to try another node."""
         for call in self._waiting:
             self._doubt(call)
         self._waiting.clear()
@@ -544,9 +541,9 @@ class Client:
 
 
 class Errand:
-    """One command of a client on a connection of its own, because the client's other one is blocked.
+    """One command sent on a second connection, while the client's main connection is blocked.
 
-    The connection stays for a while after the answer, with what is tied to it.
+    The connection stays open for a while after the reply, which keeps its ONCLOSE holds alive.
     """
 
     _STAYS = 1_000 * MS
@@ -561,7 +558,7 @@ class Errand:
         world.after(client.patience + wait_us(command), self._connection.close)
 
     def answered(self, answers: list[tuple[Call, Result]]) -> None:
-        """It is done."""
+        """Record the reply, and close the connection after a delay."""
         call, result = answers[0]
         world = self._client.world
         call.returned, call.result = world.now, result
@@ -570,9 +567,9 @@ class Errand:
         world.after(self._STAYS, self._connection.close)
 
     def disconnected(self) -> None:
-        """Nobody knows what came of it."""
+        """Leave the call's outcome unknown."""
 
 
 def first_keys(count: int) -> list[LockName]:
-    """The names that clients of a world with `count` locks use."""
+    """Return the lock names for a run with `count` locks."""
     return KEYS[:count]

@@ -1,13 +1,12 @@
-"""A simulated disk: what a server finds again after a crash, and what may have become of it.
+"""A simulated disk, which models what survives a crash and how it can be corrupted.
 
-It follows `resplock.server.disk.log`. A batch of the log is written, then synced, or synced later with
-others; before it, term and vote are durable in their own file. The mark of the log's end is written
-after each sync, and synced itself once in a while. Snapshots are files, durable when they appear
-under their name.
+It mirrors `resplock.server.disk.log`. The term and vote become durable first, in their own file. A log batch
+is then written, and synced either immediately or later with other batches. The end-of-log mark is written
+after each sync, but synced only periodically. A snapshot file is durable once it has its final name.
 
-When a process is killed, what was to be synced later is gone: until then the process keeps it. When the
-power fails, what was not synced may be gone, each part for itself; a batch is there whole or not at all,
-because a torn record at the log's end is dropped on recovery.
+Killing the process loses the batches whose sync was deferred, because the process buffers them. A power
+failure may lose any unsynced part, independently of the others. Batches are atomic, because recovery drops a
+torn record at the end of the log.
 """
 
 from __future__ import annotations
@@ -35,16 +34,16 @@ _NO_MARK = (Term(0), Index(0))
 
 
 def configuration_level(meta: SnapshotMeta) -> int:
-    """The feature level that the table of a snapshot has."""
+    """Return the feature level of a snapshot's state."""
     return meta.configuration.level
 
 
 class Damaged(Exception):
-    """Recovery refuses: bytes in the log or in the snapshots that it needs are wrong."""
+    """Recovery failed, because the log or a required snapshot is corrupt."""
 
 
 class DiskFull(Exception):
-    """A write failed. The process ends."""
+    """A write failed, so the process must exit."""
 
 
 @dataclass
@@ -57,7 +56,7 @@ class SnapshotFile:
 
     @property
     def crc(self) -> int:
-        """Over all chunks."""
+        """The CRC-32 of all chunks."""
         crc = 0
         for chunk in self.chunks:
             crc = crc32(chunk, crc)
@@ -65,40 +64,40 @@ class SnapshotFile:
 
 
 class Disk(MemoryLog):
-    """One server's disk. As a LogReader it shows what is written."""
+    """One server's disk. As a `LogReader`, it includes entries that are written but not synced."""
 
     def __init__(self, bootstrap: Configuration) -> None:
         super().__init__(bootstrap)
         self._bootstrap = self.snapshot
         self.files: list[SnapshotFile] = []
-        """Oldest first."""
+        """The snapshot files, oldest first."""
         self.mark = self._synced_mark = _NO_MARK
         self.level = configuration_level(self._bootstrap)
-        """The feature level that a release must know to start here."""
+        """The feature level that a release must support to start from this disk."""
         self.is_full = False
         self.is_damaged = False
-        """Somewhere in the middle of the log."""
+        """Whether the middle of the log is corrupt."""
         self.has_lost = False
-        """Entries that were acknowledged are gone: those before the mark."""
+        """Whether acknowledged entries were lost, so that the log ends before `mark`."""
         self.has_copy = False
-        """The table came from another server, and was not compared since."""
+        """Whether the state was copied from a peer and has not passed a consistency check since."""
         self.unapplied_from = 0
         """The first index of an entry that this server has never applied."""
         self.marks: tuple[Mark, ...] = ()
-        """What this server remembers of the others."""
+        """The log positions that this server remembers its peers acknowledging."""
         self.is_stale = False
         """The server's own record that its log is stale: the file `stale`."""
         self.awaits_catch_up = False
-        """The checker's record of the same, which the server does not read."""
+        """The checker's own record that the log is stale. The server never reads it."""
         self._written: tuple[HardState | None, Sequence[Entry]] | None = None
         self._unsynced: list[Entry] = []
-        """The end of `kept` that a power failure may take."""
+        """The suffix of `kept` that a crash can lose."""
         self._dropped: list[Entry] = []
 
-    # --- what a running process does -------------------------------------------------------------
+    # --- writes by a running process --------------------------------------------------------------
 
     def write(self, hard_state: HardState | None, entries: Sequence[Entry]) -> None:
-        """A batch: not durable before `sync`. Raises DiskFull."""
+        """Start writing a batch, which is not durable until `sync`. Raises DiskFull."""
         assert self._written is None
         if hard_state is not None:
             before = self.hard_state
@@ -115,7 +114,7 @@ class Disk(MemoryLog):
         self._written = (hard_state, entries)
 
     def written(self) -> None:
-        """The batch that was written can be read, and outlives the process."""
+        """Complete the pending write. Its entries become readable, but are not durable yet."""
         assert self._written is not None
         (hard_state, entries), self._written = self._written, None
         if hard_state is not None:
@@ -125,7 +124,7 @@ class Disk(MemoryLog):
             self._unsynced.extend(entries)
 
     def sync(self) -> None:
-        """All that was written is durable."""
+        """Make all writes durable."""
         if self._written is not None:
             self.written()
         self._dropped.clear()
@@ -144,11 +143,11 @@ class Disk(MemoryLog):
         self.kept.extend(entries)
 
     def sync_mark(self) -> None:
-        """The mark's own sync, once in a while."""
+        """Make the end-of-log mark durable. This is called periodically."""
         self._synced_mark = self.mark
 
     def store(self, file: SnapshotFile) -> None:
-        """A snapshot's file appears. Raises DiskFull."""
+        """Store a snapshot file durably, and keep only the newest ones. Raises DiskFull."""
         assert configuration_level(file.meta) <= self.level, "an old release could start here"
         if self.is_full:
             raise DiskFull
@@ -158,13 +157,13 @@ class Disk(MemoryLog):
         del self.files[:-SNAPSHOTS_KEPT]
 
     def drop_through(self, meta: SnapshotMeta, through: int) -> None:
-        """Continue the snapshot `meta`; the log up to `through` is no longer needed. Not synced."""
+        """Compact the log up to `through`, after the snapshot `meta`. This is not durable until `sync`."""
         kept = [entry for entry in self.kept if entry.last > through]
         self._dropped = self.kept[: len(self.kept) - len(kept)]
         self.kept, self.snapshot = kept, meta
 
     def install(self, meta: SnapshotMeta) -> None:
-        """The log is replaced by a durable snapshot that came from elsewhere."""
+        """Replace the log with a durable snapshot from the leader."""
         self.snapshot = meta
         self.kept.clear()
         self._dropped.clear()
@@ -172,16 +171,16 @@ class Disk(MemoryLog):
         self._set_mark()
 
     def replaced(self, meta: SnapshotMeta) -> None:
-        """The state machine goes on behind a durable snapshot that came from elsewhere; so does a start."""
+        """Record a resync from the durable snapshot `meta`: keep the log, and delete older snapshots."""
         self.snapshot = meta
         self.files = [file for file in self.files if file.meta.index >= meta.index]
 
     def file_at(self, index: int) -> SnapshotFile | None:
-        """The snapshot's file, if it is still there."""
+        """Return the snapshot file at `index`, if it still exists."""
         return next((file for file in self.files if file.meta.index == index), None)
 
     def _set_mark(self) -> None:
-        """Durably, to where the log ends now."""
+        """Durably move the mark to the current end of the log."""
         last = self.last_index
         term = self.term_at(last)
         assert term is not None
@@ -189,12 +188,12 @@ class Disk(MemoryLog):
         self._synced_mark = self.mark
 
     def _move_mark(self, end: tuple[Term, Index]) -> None:
-        """A mark whose entries were lost stays until the log is as new again."""
+        """Move the mark. After entries were lost, it stays until the log has caught up with it."""
         if not self.has_lost or end >= self.mark:
             self.mark, self.has_lost = end, False
 
     def image(self) -> Disk:
-        """A copy of the whole disk, as it is made of a virtual machine that runs."""
+        """Return a copy of the disk, like an image of a running virtual machine."""
         made = copy.copy(self)
         made.kept, made.files = list(self.kept), [copy.copy(file) for file in self.files]
         made._written, made._unsynced = None, list(self._unsynced)
@@ -209,10 +208,10 @@ class Disk(MemoryLog):
         assert term is not None
         return term, self.last_index
 
-    # --- how it ends -----------------------------------------------------------------------------
+    # --- crashes ----------------------------------------------------------------------------------
 
     def lose_process(self) -> None:
-        """Killed: what waited for a sync is gone, and so is what it would have dropped."""
+        """Simulate a kill: lose the unsynced entries, and undo any unsynced compaction."""
         if self._written is not None:
             self.written()
         del self.kept[len(self.kept) - len(self._unsynced) :]
@@ -221,12 +220,12 @@ class Disk(MemoryLog):
         self._dropped.clear()
 
     def lose_power(self, rng: random.Random) -> None:
-        """What was not synced may be gone."""
+        """Simulate a power failure: lose a random part of the unsynced writes."""
         written, self._written = self._written, None
         if written is not None:
             hard_state, entries = written
             fate = rng.randrange(3)
-            if fate:  # term and vote are durable before the batch is
+            if fate:  # the term and vote become durable before the batch
                 self._written = (hard_state, entries if fate == 2 else ())
                 self.written()
         if self._unsynced:
@@ -240,18 +239,19 @@ class Disk(MemoryLog):
             self.mark = self._synced_mark
 
     def lose_tail(self, count: int) -> bool:
-        """Damage to the newest records, which recovery takes for a torn end. Whether any is gone."""
+        """Lose the last `count` entries, which recovery treats as a torn write. Return whether any
+        existed."""
         self._unsynced.clear()
         gone = self.kept[max(len(self.kept) - count, 0) :]
         del self.kept[len(self.kept) - len(gone) :]
         return bool(gone)
 
-    # --- and begins again ------------------------------------------------------------------------
+    # --- recovery ---------------------------------------------------------------------------------
 
     def recover(self) -> tuple[Term, Index]:
-        """Judge what is there, as `resplock.server.disk.recovery` does.
+        """Validate the disk at startup, like `resplock.server.disk.recovery`. Raises Damaged.
 
-        The voting mark: (0, 0), or the place of acknowledged entries that are gone. Raises Damaged.
+        Return the voting mark: the term and index of the last acknowledged entry if it was lost, else (0, 0).
         """
         if self.is_damaged:
             raise Damaged("the log")
@@ -263,7 +263,7 @@ class Disk(MemoryLog):
         self.snapshot = meta
         if self.kept and not self._continues(meta):
             self.kept.clear()
-        self._unsynced.clear()  # what is found is put into a table before the log is open
+        self._unsynced.clear()  # opening the log makes the recovered entries durable
         if not self.has_lost:
             self.has_lost = self.mark[1] > meta.index and not self.has_end(
                 self.mark[1], self.mark[0]
@@ -275,18 +275,18 @@ class Disk(MemoryLog):
         return self.kept[0].first == meta.index + 1 or self.has_end(meta.index, meta.term)
 
     def has_end(self, index: int, term: int) -> bool:
-        """Whether an entry of `term` ends at `index`, durably."""
+        """Return whether the log has an entry of `term` that ends at `index`."""
         entry = self._find(Index(index))
         return entry is not None and (entry.last, entry.term) == (index, term)
 
     @property
     def durable_index(self) -> int:
-        """Everything up to here would be found again."""
+        """The highest index that would survive a crash."""
         synced = self._unsynced[0].first - 1 if self._unsynced else self.last_index
         return max(synced, self.files[-1].meta.index if self.files else 0)
 
     def covers(self, index: int, term: int) -> bool:
-        """Whether the log has that entry, or a snapshot what it did."""
+        """Return whether the entry is durable, in the log or in a snapshot."""
         if self.files and index <= self.files[-1].meta.index:
             return True
         return index <= self.durable_index and self.has_end(index, term)

@@ -1,14 +1,13 @@
-"""What must hold of locks that are hashes and sorted sets, whose holders are elements.
+"""A model of locks that are stored in hashes and sorted sets, with one element per holder.
 
-`Rules` knows from the description of the libraries' scripts what each should answer and leave behind, and
-notices whatever differs:
+`Rules` predicts the reply and the effect of each library script, and reports these violations:
 
-    I1   a grant while somebody else has the lock
-    I2   an element whose version is not above all before it
-    I7   a renewal or a release of somebody who does not have the lock, or that is refused to who has it
-    I8   a hold that ends before its time, or that is still there afterwards
-    I17  an element whose version changes while it is there
-    I18  a release without its message, or a message without a release
+    I1   a grant while another owner holds the lock
+    I2   a new element whose fencing token does not exceed all earlier ones
+    I7   a renewal or release that succeeds for a non-holder, or fails for the holder
+    I8   a hold that expires early, or outlives its deadline
+    I17  an element whose fencing token changes
+    I18  a release without its published message, or a message without a release
 """
 
 from __future__ import annotations
@@ -45,47 +44,48 @@ from tests.sim.world import Violation
 
 @dataclass
 class Held:
-    """An element. `value`: how often its owner has the lock, or until when by TIME."""
+    """One holder's element. `value` is the hold count in a hash, or the deadline (by TIME) in a sorted
+    set."""
 
     value: int = 0
     since_ms: int = 0
-    """When it was taken or renewed last, by the replicated clock."""
+    """When the hold was last acquired or renewed, on the replicated clock."""
     ttl_ms: int = 0
     version: int = 0
 
 
 @dataclass
 class Lock:
-    """A key with its elements."""
+    """The model of one key: its expiry time and its elements."""
 
     until_ms: int = 0
     holds: dict[bytes, Held] = field(default_factory=dict)
 
 
 class Rules:
-    """See the module."""
+    """Checks each applied entry against the model."""
 
     def __init__(self, *, ends_are_prompt: bool) -> None:
-        """`ends_are_prompt`: an entry carries out every timed end that is due by its stamp."""
+        """ends_are_prompt: whether each entry processes all expirations that are due at its timestamp."""
         self.outcomes: dict[int, Scripted] = {}
-        """What came of the calls in the log, by their numbers."""
+        """The result of each logged call, by call number."""
         self.versions: set[tuple[LockName, bytes, int]] = set()
-        """Every element that ever was, with its version."""
+        """The lock, owner and fencing token of every element that ever existed."""
         self.held: dict[LockName, list[tuple[int, frozenset[bytes]]]] = defaultdict(list)
-        """Who had each lock since when, in virtual time: a new item for each change."""
+        """For each lock, the virtual time of every change of owners, with the new owners."""
         self.latches: dict[LockName, tuple[int, int]] = {}
-        """What a release was answered, and until when that is remembered."""
+        """The stored reply of each release and its expiry time, by latch key."""
         self._ends_are_prompt = ends_are_prompt
         self._locks = {name: Lock() for name in (*HASHES, *SORTED_SETS)}
         self._stamp_ms = 0
         self._added: list[tuple[LockName, bytes, Held]] = []
-        """The elements that the present entry has added, in order."""
+        """The elements that the current entry added, in order."""
         self._released: list[bytes] = []
-        """The channels of the locks that it has released, in order."""
+        """The channels of the locks that the current entry released, in order."""
         self._last_version = 0
 
     def follow(self, entry: Entry, table: LockTable) -> None:
-        """Look at an entry that was applied for the first time."""
+        """Check an entry that was applied for the first time."""
         self._stamp_ms, self._added, self._released = entry.stamp_ms, [], []
         for lock in self._locks.values():
             if lock.until_ms <= entry.stamp_ms:
@@ -104,10 +104,10 @@ class Rules:
             if not self.held[name] or self.held[name][-1][1] != owners:
                 self.held[name].append((entry.now, owners))
 
-    # --- what scripts do -------------------------------------------------------------------------
+    # --- modeling the scripts ---------------------------------------------------------------------
 
     def _check_call(self, operation: Evaluate, outcome: Scripted) -> None:
-        """The script has done and answered what it should."""
+        """Run a script on the model, and check that the real reply matches."""
         number = int(operation.arguments[-1])
         if number in self.outcomes:
             raise Violation(f"H10: {operation} takes effect again")
@@ -158,7 +158,7 @@ class Rules:
         return is_last
 
     def _free(self, name: LockName, lock: Lock) -> int:
-        """Take a hash from its holder, and publish that. Return whether there was one."""
+        """Delete a hash lock and expect its release message. Return 1 if it was held, else 0."""
         if not lock.holds:
             return 0
         lock.holds.clear()
@@ -166,7 +166,7 @@ class Rules:
         return 1
 
     def _run_on_sorted_set(self, operation: Evaluate, lock: Lock, now_ms: int) -> bool:
-        """Return whether it is done."""
+        """Run a sorted-set script on the model, and return whether it succeeded."""
         name, holds = operation.names[0], lock.holds
         ttl_ms, owner = int(operation.arguments[0]), operation.arguments[1]
         if operation.script in (READ, WRITE):
@@ -191,7 +191,7 @@ class Rules:
         return True
 
     def _purge(self, lock: Lock, now_ms: int) -> None:
-        """Remove the members whose time is over by TIME, which gains a thousandth at most."""
+        """Remove the members that have expired according to TIME, which may run at most 0.1% fast."""
         for owner, hold in list(lock.holds.items()):
             if hold.value <= now_ms:
                 del lock.holds[owner]
@@ -200,17 +200,17 @@ class Rules:
                     raise Violation(f"I8: {owner!r} loses its lock {early_ms} ms too early")
 
     def _put(self, name: LockName, owner: bytes, value: int, ttl_ms: int) -> None:
-        """Add an element, or change it: then it keeps its version."""
+        """Add an element, or update it while keeping its fencing token."""
         hold = self._locks[name].holds.get(owner)
         if hold is None:
             hold = self._locks[name].holds[owner] = Held()
             self._added.append((name, owner, hold))
         hold.value, hold.since_ms, hold.ttl_ms = value, self._stamp_ms, ttl_ms
 
-    # --- what is told, and what is there ---------------------------------------------------------
+    # --- checking events and state ----------------------------------------------------------------
 
     def _check_events(self, entry: Entry) -> None:
-        """Each new element has a new version, and each release its message."""
+        """Check that each new element has a new fencing token, and each release has its message."""
         messages = [each.channel for each in entry.events if isinstance(each, Published)]
         if messages != self._released:
             raise Violation(f"I18: entry {entry.first} releases {self._released}, tells {messages}")
@@ -235,11 +235,11 @@ class Rules:
                 raise Violation(f"I17: {event} is of no element that ever was")
 
     def knows(self, name: LockName, owner: bytes, version: int) -> bool:
-        """Whether there ever was such an element."""
+        """Return whether this element ever existed."""
         return (name, owner, version) in self.versions
 
     def was_held(self, name: LockName, owner: bytes, since: int, until: int) -> bool:
-        """Whether somebody else had a lock at some moment between these two, in virtual time."""
+        """Return whether another owner held the lock between the virtual times `since` and `until`."""
         spans = pairwise([*self.held[name], (until + 1, frozenset[bytes]())])
         return any(
             begin <= until and end >= since and owners - {owner}
@@ -247,7 +247,7 @@ class Rules:
         )
 
     def _compare(self, name: LockName, lock: Lock, table: LockTable) -> None:
-        """The table has the elements that follow from what was asked, with their versions and their end."""
+        """Check that the key's elements, fencing tokens and expiry time match the model."""
         there, elements = table.locks.get(name), elements_of(table, name)
         if there is not None and 0 < there.next_deadline_ms <= self._stamp_ms:
             if self._ends_are_prompt:
@@ -262,13 +262,13 @@ class Rules:
 
 
 def elements_of(table: LockTable, name: LockName) -> list[tuple[bytes, Element]]:
-    """The elements of a hash or a sorted set; none if there is no such key."""
+    """Return the elements of a hash or sorted set, or an empty list if the key does not exist."""
     found = table.collections.get(name)
     return [*found.elements.items()] if found is not None else []
 
 
 def answer_of(outcome: Scripted) -> int | None:
-    """A script's answer: a number or nothing."""
+    """Return a script's reply as an integer or None. Raises Violation for any other reply."""
     if outcome.resp2[:1] == b":":
         return int(outcome.resp2[1:])
     if outcome.resp2 != b"$-1\r\n":

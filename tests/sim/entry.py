@@ -1,4 +1,4 @@
-"""What one entry of the log was, and what the first replica to apply it made of it."""
+"""The record of one applied log entry, for the checkers."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from resplock.operations import Answer, Ended, Event, Operation
 
 @dataclass
 class Entry:
-    """See the module."""
+    """A log entry's operations, with the results and events of applying them."""
 
     first: int
     stamp_ms: int
@@ -19,4 +19,4 @@ class Entry:
     ended: Sequence[Ended]
     events: Sequence[Event]
     now: int = 0
-    """When that was, in virtual time."""
+    """The virtual time at which the entry was applied."""

@@ -1,7 +1,8 @@
-"""Commands in which an unexpected error comes up: on all servers, or on some, or until a fault is mended.
+"""Commands that raise an internal error: on all servers, on some, or until the bug is fixed.
 
-Each changes a half before it fails. In the end a command has had an effect exactly if its client was told so:
-I21. The whole effect of a command is its key, so that `skips` can check it apart from the rest of the state.
+Each command corrupts the state before it fails. In the end, its effect must match its reply (I21). A
+command's only effect is to create its own key, so that `skips` can check it separately from the rest of the
+state.
 """
 
 from __future__ import annotations
@@ -28,38 +29,39 @@ _NEVER_FIXED = 1000 * S
 
 
 def is_of_these(name: object) -> bool:
-    """Whether a key is that of such a command."""
+    """Return whether a key belongs to one of the failing commands."""
     return isinstance(name, bytes) and name.startswith(PREFIX)
 
 
 class Planted(Exception):
-    """The unexpected error."""
+    """The injected internal error."""
 
 
 class _Call:
-    """One command, and who can apply it."""
+    """One failing command, and the servers that can apply it."""
 
     sender = b""
 
     def __init__(self, name: LockName, able: frozenset[str], mended_at: int) -> None:
-        """able: servers that always can. mended_at: from when on a process can that is started."""
+        """able: servers that always succeed. mended_at: processes started from then on also succeed."""
         self.name = name
         self.able = able
         self.mended_at = mended_at
         self.result: Result | None = None
         self.is_overruled = False
-        """Whether the operator has skipped it although a server that was cut off may have acknowledged it."""
+        """Whether the operator skipped the command even though an isolated server may have acknowledged
+        it."""
 
     def deliver(self, results: Sequence[Result]) -> None:
-        """Take the answer."""
+        """Record the reply."""
         [self.result] = results
 
     def abort(self) -> None:
-        """Lose the connection."""
+        """Ignore the lost connection."""
 
 
 class Caller:
-    """A program that sends such a command now and then, to any server."""
+    """A client that periodically sends failing commands to any server, and the operator who skips them."""
 
     sender = b""
 
@@ -72,17 +74,15 @@ class Caller:
         self._scenario = SkipScenario(simulation) if simulation.knobs.has_skip_snapshots else None
 
     def start(self) -> None:
-        """Begin to ask."""
         self._simulation.world.after(self._rng.randrange(_EVERY) + 1, self._ask)
         self._simulation.world.after(_LOOKS_EVERY, self._look_after)
 
     def stop(self) -> None:
-        """Ask no more."""
         self._has_stopped = True
 
     @property
     def _is_healed(self) -> bool:
-        """Whether all has been well for a while: then everybody has to be answered soon."""
+        """Whether the faults ended long enough ago that all clients must get prompt replies."""
         simulation = self._simulation
         return simulation.world.now > simulation.knobs.faulty + _UNTIL
 
@@ -98,7 +98,7 @@ class Caller:
             )
 
     def _submit(self, process: Process, calls: Sequence[_Call]) -> None:
-        """Submit these for one entry."""
+        """Submit the calls together, so that they share one log entry."""
         for call in calls:
             process.node.submit(call, [Increment(call.name, 1)])
 
@@ -114,8 +114,7 @@ class Caller:
         return call
 
     def _look_after(self) -> None:
-        """An operator skips a command, once all servers are there and only he can decide that; or while
-        the scenario has cut off a server."""
+        """Skip a command that awaits the operator, once faults are over or while a server is isolated."""
         self._simulation.world.after(_LOOKS_EVERY, self._look_after)
         is_early = self._scenario is not None and self._scenario.is_isolating
         decides = is_early or self._simulation.faults.is_over
@@ -130,8 +129,10 @@ class Caller:
                 process.call(process.node.administer, self, SkipCommand(failure.skipped[0]))
 
     def _follows_overruled(self, index: int) -> bool:
-        """Return whether a command is between an overruled one and its SKIP entry. The server that was cut
-        off may have acknowledged it too, and has had to discard that state."""
+        """Return whether a command lies between an overruled command and its SKIP entry.
+
+        The isolated server may have acknowledged this command too, and then had to discard that state.
+        """
         checks = self.checks
         return any(
             self.calls[name].is_overruled and at < index < checks.skipped.get(name, 0)
@@ -139,13 +140,13 @@ class Caller:
         )
 
     def deliver(self, _: Sequence[Result]) -> None:
-        """Take the answer to the operator."""
+        """Ignore the reply to the operator."""
 
     def abort(self) -> None:
-        """Lose his connection."""
+        """Ignore the operator's lost connection."""
 
     def plant(self, process: Process, table: LockTable) -> None:
-        """Let the commands fail that this process cannot apply."""
+        """Wrap the `Increment` handler so that it raises for commands that this process cannot apply."""
         real = table.handlers[Increment]
 
         def increment(operation: Increment, index: int) -> Any:
@@ -161,7 +162,7 @@ class Caller:
         table.handlers[Increment] = increment
 
     def applied(self, process: Process, table: LockTable, first: int, last: int) -> None:
-        """Check a table that has applied the entry from `first` to `last`, and advance the scenario."""
+        """Check a state machine that has applied the entry `first` to `last`, and advance the scenario."""
         checks, is_in_use = self.checks, table is process.node.table
         checks.read_log(process.core)
         checks.check(
@@ -178,7 +179,7 @@ class Caller:
                 self._scenario.applied_alone(process)
 
     def check_at_rest(self, table: LockTable) -> None:
-        """What clients were told is so."""
+        """Check that each command's effect matches its reply (I21)."""
         for call in self.calls.values():
             is_there = table.locks.get(call.name) is not None
             if isinstance(call.result, Number) and not (is_there or call.is_overruled):

@@ -1,9 +1,9 @@
-"""What strikes, when, and for how long; and the operator, who mends what does not mend itself.
+"""Fault injection, and the simulated operator who repairs what the cluster cannot repair by itself.
 
-Faults lose no more than what Raft promises to survive: the data of at most one voter, and only of
-three or more, may be damaged or wiped before its replacement votes, and nobody shrinks the cluster
-meanwhile. A stale server does not vote until a leader has caught it up, so its data counts as lost until
-then. All else may strike at any time. `images` goes further, and has the operator undo it.
+Faults stay within what Raft tolerates. At most one voter, out of three or more, has corrupt or wiped data
+until its replacement votes, and the cluster does not shrink in the meantime. A stale server does not vote
+until a leader has caught it up, so its data counts as lost until then. All other faults can occur at any
+time. `images` exceeds these limits, and has the operator undo the damage.
 """
 
 from __future__ import annotations
@@ -30,11 +30,11 @@ if TYPE_CHECKING:
 SERVERS_MAX = 5
 _FUSE_MAX = 40
 _MARKS_KNOWN = 700 * MS
-"""After so long, the others may know what a server has acknowledged since."""
+"""The time after which peers may have learned of a server's newer acknowledgments."""
 
 
 class Faults:
-    """Lets each kind of fault that this world has strike at random."""
+    """Injects each kind of fault that is enabled for the run, at random intervals."""
 
     def __init__(self, simulation: Simulation) -> None:
         self._simulation = simulation
@@ -66,7 +66,7 @@ class Faults:
         }
 
     def start(self) -> None:
-        """Begin."""
+        """Schedule the first fault of each kind."""
         for kind, mean in self._simulation.knobs.faults.items():
             self._world.after(chance(self.rng, mean), self._strike, kind, mean)
 
@@ -80,21 +80,21 @@ class Faults:
         return least + chance(self.rng, mean)
 
     def _victim(self) -> Process | None:
-        """A process that is up; often the leader."""
+        """Pick a running process, favoring leaders."""
         processes = self._simulation.processes()
         if not processes:
             return None
         leaders = [process for process in processes if process.core.is_leader]
         return self.rng.choice(leaders if leaders and self.rng.random() < 0.5 else processes)
 
-    # --- processes -------------------------------------------------------------------------------
+    # --- processes --------------------------------------------------------------------------------
 
     def kill(self) -> None:
-        """kill -9, now or at some step of a turn; then a restart."""
+        """Kill a process, immediately or at a later step of a turn. The operator restarts it."""
         self._end(power=False)
 
     def cut_power(self) -> None:
-        """As `kill`, and what was not synced may be gone."""
+        """Cut a machine's power. This is like `kill`, but can lose any unsynced write."""
         self._end(power=True)
 
     def _end(self, power: bool) -> None:
@@ -107,12 +107,12 @@ class Faults:
             process.host.kill(power)
 
     def black_out(self) -> None:
-        """The power fails for all at once."""
+        """Cut the power to all machines simultaneously."""
         for process in self._simulation.processes():
             process.host.kill(power=True)
 
     def pause(self) -> None:
-        """SIGSTOP and, later, SIGCONT."""
+        """Suspend a process for a while, as with SIGSTOP and SIGCONT."""
         process = self._victim()
         if process is not None and not process.is_stopped:
             self._world.note(process.id, "is stopped")
@@ -125,14 +125,14 @@ class Faults:
             process.go_on()
 
     def restart_all(self) -> None:
-        """One after the other."""
+        """Restart all servers at staggered times."""
         for number, host in enumerate(self._simulation.hosts()):
             self._world.after(number * self._lasts(300 * MS, 500 * MS) + 1, host.kill)
 
-    # --- the network -----------------------------------------------------------------------------
+    # --- the network ------------------------------------------------------------------------------
 
     def partition(self) -> None:
-        """Two sides; one of them is often the leader alone."""
+        """Split the network into two sides, often with the leader alone on one."""
         process = self._victim()
         ids = [host.id for host in self._simulation.hosts()]
         if process is None or len(ids) < 2:
@@ -143,8 +143,10 @@ class Faults:
         self._block([(a, b) for a in ids for b in ids if (a in side) != (b in side)])
 
     def sever(self) -> None:
-        """A leader is cut off, and its connections break. The others elect another one at once, of
-        which it knows nothing for an election timeout."""
+        """Isolate a leader and reset its connections.
+
+        The others elect a new leader immediately, while the old one is unaware for an election timeout.
+        """
         leaders = [process for process in self._simulation.processes() if process.core.is_leader]
         if not leaders:
             return
@@ -154,7 +156,7 @@ class Faults:
         self._simulation.network.sever(leader)
 
     def cut_one_way(self) -> None:
-        """Nothing passes from one to another, or from one to all."""
+        """Block traffic in one direction, between one server and one or all of the others."""
         process = self._victim()
         ids = [host.id for host in self._simulation.hosts() if process and host.id != process.id]
         if process is None or not ids:
@@ -175,7 +177,7 @@ class Faults:
             self._simulation.network.unblock(directions)
 
     def worsen_links(self) -> None:
-        """Loss and long delays for everybody, for a while."""
+        """Add packet loss and long delays to all links for a while."""
         network, knobs = self._simulation.network, self._simulation.knobs
         network.loss = self.rng.choice((0.05, 0.3))
         network.jitter = self.rng.choice((50 * MS, 400 * MS))
@@ -187,10 +189,10 @@ class Faults:
 
         self._world.after(self._lasts(), mend)
 
-    # --- disks and clocks ------------------------------------------------------------------------
+    # --- disks and clocks -------------------------------------------------------------------------
 
     def slow_disk(self) -> None:
-        """Every sync takes much longer, for a while."""
+        """Slow down one machine's syncs for a while."""
         host = self.rng.choice(self._simulation.hosts())
         host.sync_factor = self.rng.choice((10, 100))
         self._world.note(host.id, f"syncs {host.sync_factor} times as slowly")
@@ -201,7 +203,7 @@ class Faults:
         self._world.after(self._lasts(), mend)
 
     def fill_disk(self) -> None:
-        """The next write fails, and the process ends; there is room again after a while."""
+        """Fill a disk for a while, so that the next write fails and the process exits."""
         host = self.rng.choice(self._simulation.hosts())
         host.disk.is_full = True
 
@@ -211,7 +213,7 @@ class Faults:
         self._world.after(self._lasts(), mend)
 
     def damage(self) -> None:
-        """A bit flips: in the log, at its end, or in the newest snapshot. The process is killed."""
+        """Kill a process, and corrupt the middle of its log, the end of its log, or its newest snapshot."""
         host = self._expendable()
         if host is None:
             return
@@ -229,14 +231,14 @@ class Faults:
             self._world.note(host.id, "has a damaged log")
 
     def wipe(self) -> None:
-        """The data directory is gone."""
+        """Delete a server's data directory."""
         host = self._expendable()
         if host is not None:
             host.kill()
             self._simulation.operator.replace(host)
 
     def corrupt(self) -> None:
-        """A key changes in the table of one server, if all others have it right."""
+        """Corrupt the canary key on one replica, unless a server is down or has already diverged."""
         processes = self._simulation.processes()
         tables = [process.node.table for process in processes]
         if len(processes) < len(self._simulation.hosts()) or not all(map(ballast.is_right, tables)):
@@ -246,7 +248,7 @@ class Faults:
         self._world.note(process.id, "has a wrong key in its table")
 
     def copy_disk(self) -> None:
-        """Somebody makes an image of a machine, and puts it back later."""
+        """Take an image of a machine's disk, and restore it later."""
         host = self._expendable()
         if host is not None:
             image = host.disk.image()
@@ -254,10 +256,11 @@ class Faults:
             self._world.after(self._lasts(_MARKS_KNOWN), self._put_back, host, image)
 
     def _put_back(self, host: Host, image: Disk) -> None:
-        """Put an old copy back, if that is sure to be noticed.
+        """Restore a stale disk image, but only if detection is guaranteed.
 
-        So all others must have learned that the server has acknowledged more since. And no leader may be left
-        from before its last term, because this takes longer than an election timeout.
+        All peers must know that the server has acknowledged more than the image contains. No leader from
+        before the server's latest term may remain, because a real restore takes longer than an election
+        timeout.
         """
         term = host.disk.hard_state.term
         others = [each for each in self._simulation.hosts() if each is not host]
@@ -277,7 +280,7 @@ class Faults:
         host.has_lost_entries = True
 
     def _expendables(self) -> list[Host]:
-        """Whose data may be lost without losing what was acknowledged."""
+        """Return the hosts that can lose their data without the cluster losing acknowledged writes."""
         hosts = self._simulation.hosts()
         voters = self._simulation.operator.voters()
         if len(voters) < 3 or any(host.has_lost_entries for host in hosts):
@@ -287,21 +290,21 @@ class Faults:
         return [host for host in hosts if host.id in voters]
 
     def _expendable(self) -> Host | None:
-        """One of them, if there are any."""
+        """Pick one of `_expendables`, or None if there are none."""
         hosts = self._expendables()
         return self.rng.choice(hosts) if hosts else None
 
     def jump_clock(self) -> None:
-        """Unix time jumps: nothing may depend on it."""
+        """Step a machine's wall clock, which must not affect safety."""
         host = self.rng.choice(self._simulation.hosts())
         jump_ms = self.rng.choice((-3_600_000, -5_000, 700, 5_000, 3_600_000))
         host.clock.unix_offset_ms += jump_ms
         self._world.note(host.id, f"has its unix time moved by {jump_ms} ms")
 
-    # --- the operator's work ---------------------------------------------------------------------
+    # --- operator actions -------------------------------------------------------------------------
 
     def change_membership(self) -> None:
-        """One more server, or one fewer."""
+        """Add or remove one server."""
         operator = self._simulation.operator
         voters = operator.voters()
         if operator.is_busy or any(host.has_lost_entries for host in self._simulation.hosts()):
@@ -312,7 +315,7 @@ class Faults:
             operator.add()
 
     def update(self) -> None:
-        """Another release on one server: mostly the next one, sometimes the one before."""
+        """Upgrade one server to the newest release, or sometimes roll one back."""
         hosts = self._simulation.hosts()
         older = [host for host in hosts if host.release < levels.NEWEST or not host.version]
         if older and self.rng.random() < 0.75:
@@ -323,16 +326,16 @@ class Faults:
             self._simulation.operator.update(self.rng.choice(hosts), levels.RELEASE_0_4)
 
     def transfer(self) -> None:
-        """Another server is to lead."""
+        """Request a leadership transfer."""
         voters = self._simulation.operator.voters()
         chosen = self.rng.choice((None, *voters))
         self._simulation.operator.request(Transfer(chosen))
 
 
 class Operator:
-    """Whoever looks after the cluster: restarts, replaces, adds and removes servers.
+    """The simulated operator, who restarts, replaces, adds and removes servers.
 
-    Works towards `_wanted`, the members that there should be, one change of membership at a time.
+    The operator moves the membership toward `_wanted`, one change at a time.
     """
 
     sender = b""
@@ -351,18 +354,18 @@ class Operator:
         self.restarts_at_once = False
 
     def start(self) -> None:
-        """Begin to look after it."""
+        """Start polling the cluster."""
         self._world.after(self._EVERY, self._look)
 
-    # --- what is wanted --------------------------------------------------------------------------
+    # --- desired membership -----------------------------------------------------------------------
 
     def voters(self) -> list[NodeId]:
-        """Who should vote in the end."""
+        """Return the IDs of the desired voters."""
         return list(self._wanted)
 
     @property
     def is_busy(self) -> bool:
-        """Whether the membership is not yet, everywhere it counts, what it should be."""
+        """Whether there is no leader, or the leader has not yet committed the desired membership."""
         leader = self._leader()
         if leader is None:
             return True
@@ -375,7 +378,7 @@ class Operator:
         return voters == self._wanted and not configuration.learners
 
     def add(self) -> None:
-        """One more server."""
+        """Start adding a new server."""
         self._made += 1
         id = NodeId(f"n{self._made}")
         host = self._simulation.add_host(id, f"u-{id}")
@@ -383,12 +386,12 @@ class Operator:
         self._world.note(id, "is to be added")
 
     def remove(self, id: NodeId) -> None:
-        """One fewer."""
+        """Start removing a server."""
         del self._wanted[id]
         self._world.note(id, "is to be removed")
 
     def replace(self, host: Host) -> None:
-        """Its data is of no use: an empty server takes its place, under the same id."""
+        """Replace a server whose data is unusable with an empty one that has the same ID."""
         if host.is_retired:
             return
         host.is_retired = True
@@ -408,7 +411,7 @@ class Operator:
             self._world.note(host.id, f"gets a release that knows feature level {release}")
             host.kill()
 
-    # --- working towards it ----------------------------------------------------------------------
+    # --- reconciliation ---------------------------------------------------------------------------
 
     def _look(self) -> None:
         self._world.after(self._EVERY, self._look)
@@ -421,7 +424,7 @@ class Operator:
             self._notice(leader)
 
     def _ask_for_change(self, leader: Process) -> None:
-        """The next request that brings the membership closer to what is wanted."""
+        """Request the next change toward the desired membership, unless a request is pending."""
         if self._asked_until > self._world.now:
             return
         request = self._next(leader.core.configuration)
@@ -441,7 +444,7 @@ class Operator:
         return None
 
     def request(self, request: Request) -> None:
-        """Ask any node."""
+        """Send an administrative request to a random node."""
         processes = self._simulation.processes()
         if processes:
             process = self._rng.choice(processes)
@@ -449,20 +452,20 @@ class Operator:
             process.call(process.node.administer, self, request)
 
     def deliver(self, results: Sequence[Result]) -> None:
-        """The answer to a request."""
+        """Handle the reply to a request."""
         self._asked_until = 0
         self._world.note("op", f"is answered {results[0]!r}")
 
     def abort(self) -> None:
-        """There is no answer."""
+        """Ignore the lost connection."""
 
     def _leader(self) -> Process | None:
-        """The leader of the latest term."""
+        """Return the leader with the highest term, if any."""
         leaders = [each for each in self._simulation.processes() if each.core.is_leader]
         return max(leaders, key=lambda each: each.core.term, default=None)
 
     def _notice(self, leader: Process) -> None:
-        """Servers that were removed are switched off; who has caught up has lost nothing."""
+        """Shut down removed servers, and clear `has_lost_entries` on servers that have caught up."""
         core = leader.core
         if core.membership.index > core.commit_index:
             return

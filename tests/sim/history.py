@@ -1,7 +1,7 @@
-"""What clients asked and were told, and what must hold of it (H1 to H8 of tests/README.md).
+"""The clients' requests and replies, and the checks on them (H1, H2, H4, H5 and H7 of tests/README.md).
 
-Times are the world's, in microseconds. A call that was never answered, or answered InDoubt, may have
-taken effect at any time after it was sent, or never. A call that was refused certainly did not.
+Times are virtual microseconds. A call with no reply, or with `InDoubt`, may have taken effect at any time
+after it was sent, or never. A refused call (`Call.is_refused`) certainly had no effect.
 """
 
 from __future__ import annotations
@@ -61,12 +61,12 @@ from tests.sim.world import MS, Violation
 
 Holds: TypeAlias = dict[LockName, tuple[bytes | int, ...]]
 TAG = b"op"
-"""Acquires carry their call's number in their metadata, so that it is found again in the log."""
+"""The metadata key under which an acquire carries its call number, which identifies it in the log."""
 
 
 @dataclass(eq=False, slots=True)
 class Call:
-    """One command of one client. `previous`: the call before it in its pipeline."""
+    """One command from one client. `previous` is the preceding call in the same pipeline."""
 
     number: int
     client: int
@@ -76,16 +76,16 @@ class Call:
     returned: int = NEVER
     result: Result | None = None
     is_left: bool = False
-    """Its client has gone away on purpose while it waited."""
+    """Whether the client deliberately disconnected while the call was waiting."""
 
     @property
     def is_refused(self) -> bool:
-        """It certainly did nothing."""
+        """Whether the node rejected the call, so that it certainly had no effect."""
         return isinstance(self.result, Moved | NoLeader | Busy | Loading | CommandError)
 
     @property
     def is_refused_try(self) -> bool:
-        """It may have been refused by a read, of which the log knows nothing."""
+        """Whether this is a failed non-waiting acquire, which the leader may reject without a log entry."""
         match self.command, self.result:
             case (Acquire() | AcquireAll()) as asked, Held() | Refused():
                 options = options_of(asked)
@@ -104,8 +104,10 @@ class Call:
 
 @dataclass
 class Moment:
-    """Something happened to a hold that no call did: in the entry that was appended and first applied
-    then. `kind`: expired, released (with its client, or unclaimed), acquired (from a place in line)."""
+    """A change to a hold that no call made directly, with the times its entry was appended and first applied.
+
+    `kind` is "expired", "released" (on disconnect, or unclaimed) or "acquired" (granted to a waiter).
+    """
 
     kind: str
     name: LockName
@@ -119,30 +121,30 @@ class Moment:
 
 @dataclass
 class History:
-    """See the module. `keys` are all locks that clients know of."""
+    """The history of all clients. `keys` lists the locks that they use."""
 
     keys: list[LockName]
     calls: list[Call] = field(default_factory=list)
     moments: list[Moment] = field(default_factory=list)
     outcomes: dict[int, list[Any]] = field(default_factory=lambda: defaultdict(list))
-    """By call number: what each entry that carried it came to, in the end if it had to wait."""
+    """By call number: the final result from each log entry that contained the call."""
     promoted: dict[int, list[Granted]] = field(default_factory=lambda: defaultdict(list))
-    """By call number: grants to the place that it took."""
+    """By call number: the grants to the queue entry that the call created or joined."""
     applied: dict[int, int] = field(default_factory=dict)
-    """By call number: when an entry that carried it was first applied."""
+    """By call number: when the call's result was first applied."""
     puts: dict[int, int | None] = field(default_factory=dict)
-    """The grants by string commands and scripts: by version, the number of the call."""
+    """By fencing token: the number of the string command or script call that made the grant."""
     over: dict[tuple[LockName, int], int] = field(default_factory=dict)
-    """By lock and version: when the end of that hold was first applied."""
+    """By lock and fencing token: when the end of the hold was first applied."""
     has_lines: bool = False
-    """Whether a lock that nobody holds may be refused: somebody waits for it, or a DELAY runs."""
+    """Whether an acquire of an unheld lock may fail, because of waiters or a lock-delay."""
     checked: int = 0
-    """Locks whose history was searched for a linearization."""
+    """The number of locks that were checked for linearizability."""
     unknown: int = 0
-    """Locks for which the search was given up."""
+    """The number of locks for which the search reached its step limit."""
 
     def tagged(self, command: Any) -> Any:
-        """The command with the number of the next call, if it is of a kind that can carry it."""
+        """Return the command tagged with the next call's number, if its type can carry a tag."""
         number = len(self.calls)
         match command:
             case Acquire() | AcquireAll() if not command.metadata:
@@ -152,18 +154,18 @@ class History:
         return strings.tagged(command, number)
 
     def call(self, client: int, command: Operation | Query, now: int) -> Call:
-        """A client is about to send a command."""
+        """Record a command that a client is about to send."""
         call = Call(len(self.calls), client, command, now)
         self.calls.append(call)
         return call
 
-    # --- all checks ------------------------------------------------------------------------------
+    # --- all checks -------------------------------------------------------------------------------
 
     def check(self, final: Holds, now: int, rate_max: float) -> None:
-        """Raise Violation unless all of it can be explained.
+        """Check the whole history, and raise Violation on failure.
 
-        final: owners and versions, in turn, that hold each lock at the end. rate_max: how fast a
-        clock may run.
+        final: each lock's holds at the end of the run, as alternating owners and fencing tokens.
+        rate_max: the highest rate of any clock, relative to virtual time.
         """
         self._check_log()
         self._check_versions()
@@ -174,9 +176,9 @@ class History:
         self._check_linearizable(final, now)
 
     def _check_log(self) -> None:
-        """H5, I9: what was refused is not in the log; what was answered is, once, with that answer.
+        """H5, I9: a refused call is not in the log, and an answered call is in it once, with that reply.
 
-        A refused try need not be.
+        A failed non-waiting acquire may be missing from the log.
         """
         sent: Counter[int] = Counter()
         for call in self.calls:
@@ -197,7 +199,7 @@ class History:
                 )
 
     def _check_versions(self) -> None:
-        """H2: a grant that was asked for after another had returned has the higher version."""
+        """H2: a grant that was requested after another was acknowledged has a higher fencing token."""
         first_returned: dict[int, int] = {}
         first_invoked: dict[int, int] = {}
         owners: dict[int, bytes] = {}
@@ -216,7 +218,7 @@ class History:
                     version = outcome.version
                     first_invoked[version] = min(first_invoked.get(version, NEVER), call.invoked)
         for version, tag in self.puts.items():
-            # An owner may set its own name, more than once: then it is not known when.
+            # A SET of the owner's own name has no tag, so its invocation time is unknown.
             first_invoked[version] = self.calls[tag].invoked if tag is not None else NEVER
         returned = sorted((when, version) for version, when in first_returned.items())
         highest = list(accumulate((version for _, version in returned), max))
@@ -229,7 +231,7 @@ class History:
                 )
 
     def _check_released(self) -> None:
-        """H4: no success by a version after its release was acknowledged."""
+        """H4: no command succeeds with a fencing token after its release was acknowledged."""
         released: dict[tuple[LockName, int], int] = {}
         for call in self.calls:
             match call.command, call.result:
@@ -247,9 +249,9 @@ class History:
                         raise Violation(f"version {version} is used after its release: {call}")
 
     def _check_refusals(self) -> None:
-        """H1: the hold by which a try is refused had not ended when it was asked.
+        """H1: the hold that caused a rejection had not already ended when the acquire was sent.
 
-        The search would see it too, but only if whoever ended the hold was told so in time.
+        The linearizability search catches this only if the call that ended the hold got its reply in time.
         """
         for call in self.calls:
             match call.command, call.result:
@@ -258,7 +260,7 @@ class History:
                         raise Violation(f"a stale refusal: version {version} was over: {call}")
 
     def _check_ttls(self, rate_max: float) -> None:
-        """H7: no hold ends before its TTL has passed since it was asked for."""
+        """H7: no hold expires before its TTL has passed since the request was sent."""
         asked: dict[tuple[LockName, int], list[tuple[int, int]]] = defaultdict(list)
         by_value: dict[tuple[LockName, bytes], list[tuple[int, int]]] = defaultdict(list)
         unsure: set[tuple[LockName, bytes]] = set()  # may have been given a shorter TTL
@@ -297,7 +299,7 @@ class History:
                 raise Violation(f"{moment} came before {min(ends)}, the end of its TTL")
 
     def _check_totals(self) -> None:
-        """STATS never shows less than what had returned before it was asked for."""
+        """Check that LOCK.STATS reflects every grant that was acknowledged before the query was sent."""
         granted = sorted(
             (call.returned, call.result.version)
             for call in self.calls
@@ -311,7 +313,7 @@ class History:
                 if before and call.result.last_version < highest[before - 1]:
                     raise Violation(f"{call} is stale: {highest[before - 1]} had been granted")
 
-    # --- H1 --------------------------------------------------------------------------------------
+    # --- H1 ---------------------------------------------------------------------------------------
 
     def _check_linearizable(self, final: Holds, now: int) -> None:
         by_key: dict[LockName, list[Step]] = {name: [] for name in self.keys}
@@ -320,11 +322,11 @@ class History:
         for call in self._told_by_the_log():
             if isinstance(call.result, Granted) and call.result.version in promoted:
                 if tag_of(call.command) in self.promoted:
-                    continue  # its place was granted the lock: see below
+                    continue  # granted from the queue: added as a moment below
             for name, step in steps_of(call, self.keys):
                 if step.request and step.reply is not None and step.reply[0] == "held":
                     first = asked.setdefault((step.owner, step.request), step.invoked)
-                    step = step._replace(invoked=first)  # it may have been true of an earlier try
+                    step = step._replace(invoked=first)  # the reply may date from an earlier try
                 asked.setdefault((step.owner, step.request), step.invoked)
                 if step.reply != ("not set",) or not self.has_lines:
                     by_key[name].append(step)
@@ -350,8 +352,11 @@ class History:
                 raise Violation(f"{name!r} is not linearizable:\n{table(by_key[name])}")
 
     def _told_by_the_log(self) -> Iterator[Call]:
-        """The calls that may have done something. Of an unanswered one that carries a number, and
-        was sent once, the log tells whether it did, and what came of it: the search is shorter."""
+        """Yield the calls that may have taken effect.
+
+        An unanswered call that is tagged and was sent once gets its outcome from the log, which shortens the
+        search.
+        """
         sent = Counter(tag_of(call.command) for call in self.calls if not call.is_refused)
         for call in self.calls:
             tag = tag_of(call.command)
@@ -364,7 +369,7 @@ class History:
 
 
 def tag_of(command: Operation | Query) -> int | None:
-    """The number that the command carries into the log, if it is of a kind that can."""
+    """Return the call number that the command carries into the log, if any."""
     match command:
         case Acquire() | AcquireAll():
             return tag_in(command.metadata)
@@ -374,12 +379,12 @@ def tag_of(command: Operation | Query) -> int | None:
 
 
 def tag_in(metadata: Metadata) -> int | None:
-    """The number of a call in the metadata of an acquisition."""
+    """Return the call number in an acquire's metadata, if any."""
     return int(metadata[0][1]) if metadata and metadata[0][0] == TAG else None
 
 
 def steps_of(call: Call, keys: list[LockName]) -> list[tuple[LockName, Step]]:
-    """What a call is for each lock that it concerns. Without an answer, what it may have done."""
+    """Convert a call to linearizability steps, one per affected lock. An unanswered step has no reply."""
     command, result = call.command, call.result
     answered = call.is_answered
     returned = call.returned if answered else NEVER
@@ -394,7 +399,7 @@ def steps_of(call: Call, keys: list[LockName]) -> list[tuple[LockName, Step]]:
             common |= {"hold": kind_of(command), "reply": reply_of(result) if answered else None}
             return [(name, Step("acquire", **common)) for name in names_of(command)]
         case Renew() if not answered:
-            return []  # whether it took effect shows in no reply
+            return []  # no later reply reveals whether it took effect
         case Release() | Renew() | Break():
             reply = reply_of(result) if answered else None
             kind = type(command).__name__.lower()
@@ -426,11 +431,11 @@ def steps_of(call: Call, keys: list[LockName]) -> list[tuple[LockName, Step]]:
 
 
 def _says_something(command: Acquire | AcquireAll, result: Any) -> bool:
-    """Whether the answer tells of a hold, and of one of when it was given.
+    """Return whether the reply describes a specific hold at the time of the reply.
 
-    A refusal of several locks does not say of which, nor whether all of them are lost. One may name a
-    place in line, or nobody, instead
-    of a hold. That a wait has run out may have been said before, to the same REQUEST.
+    A rejection of a multi-lock acquire does not say which lock was held or lost. A rejection may also name a
+    waiter, or no owner, instead of a hold. A timeout may be the remembered reply to an earlier call with the
+    same REQUEST.
     """
     match result:
         case Granted():
@@ -445,7 +450,7 @@ def _says_something(command: Acquire | AcquireAll, result: Any) -> bool:
 
 
 def kind_of(command: Operation | Query) -> Kind:
-    """The kind of hold that an acquisition asks for."""
+    """Return the type of hold that an acquire requests."""
     options = options_of(command)
     permits = options.permits if options.limit else 1
     closes = options.at_least_ms > 0
@@ -453,7 +458,7 @@ def kind_of(command: Operation | Query) -> Kind:
 
 
 def reply_of(result: Any) -> tuple[Any, ...]:
-    """An outcome as the model of one lock knows it: its kind, and whom and which version it names."""
+    """Convert a result to the checker's reply tuple: its type, then any owner and fencing token."""
     kind = "granted" if isinstance(result, Granted) else type(result).__name__.lower()
     if isinstance(result, Released):
         return kind, result.holds
@@ -470,7 +475,7 @@ def _info(result: LockInfo | None) -> tuple[Any, ...]:
 
 
 def table(steps: list[Step]) -> str:
-    """For people."""
+    """Format the steps as a readable table."""
     lines = [
         f"  {step.invoked / 1e6:10.6f} {step.returned / 1e6 if step.returned < NEVER else NEVER:10.6f} "
         f"{step.kind:<8} {step.owner.decode()} v{step.version} {step.request.decode()} -> {step.reply}"

@@ -1,9 +1,9 @@
-"""A machine, and the process on it that drives a real Node as `resplock.server.engine` does.
+"""A simulated machine, and the process on it that drives a real `Node` like `resplock.server.engine`.
 
-A turn: gather; while there is a Ready, and not enough was applied: send_now, write, sync,
-send_after_persist, advance; answer.
-While the process syncs or is stopped, what comes in waits. A crash may come between any two of these
-steps: `fuse` counts them down.
+A turn calls `gather` and then processes each `Ready` (`send_now`, write, sync, `send_after_persist`,
+`advance`) until none is left or the apply budget is used up. Then it sends the replies. Input is queued while
+the process is syncing or suspended. The process can crash between any two steps; `fuse` counts down to the
+crash.
 """
 
 from __future__ import annotations
@@ -49,11 +49,11 @@ _UPGRADE_AFTER_MS = 500
 
 
 class Crashed(Exception):
-    """The process has ended in the middle of something."""
+    """Unwinds the stack when the simulator crashes a process during a turn."""
 
 
 class Clock:
-    """A machine's two clocks. The monotonic one drifts; the other one also jumps."""
+    """A machine's two clocks. The monotonic clock drifts, and the wall clock is offset and can jump."""
 
     def __init__(self, rng: random.Random, drift_permille: int) -> None:
         self.rate_permille = 1000 + rng.randint(-drift_permille, drift_permille)
@@ -68,7 +68,7 @@ class Clock:
 
 
 class Host:
-    """A machine with a disk and a clock, on which one server runs, or does not."""
+    """A machine with a disk, a clock and at most one running server process."""
 
     def __init__(
         self, simulation: Simulation, id: NodeId, uuid: str, bootstrap: Configuration
@@ -84,22 +84,22 @@ class Host:
         self.incarnation = 0
         self.sync_factor = 1
         self.release = simulation.knobs.oldest_level
-        """The newest feature level that the release knows which is installed here."""
+        """The newest feature level that the installed release supports."""
         self.version = VERSIONS.get(self.release, "")
-        """The release as it names itself to others; 0.3.0 and earlier ones do not."""
+        """The version that the release reports to peers. Empty for 0.3.0 and earlier, which report none."""
         self.is_retired = False
-        """It was removed, or its data is gone: it never starts again."""
+        """Whether the server was removed or lost its data, and so never starts again."""
         self.promise_ms = 0
-        """What its servers have promised to leaders with a lease: see `LeasePromise`."""
+        """The longest lease promise that any process on this host has made. See `LeasePromise`."""
         self.has_lost_entries = False
-        """What it has acknowledged may not be on its disk any more."""
+        """Whether acknowledged entries may be missing from the disk."""
 
     @property
     def member(self) -> Member:
         return Member(self.id, self.uuid, f"{self.id}:7379", f"{self.id}:17379")
 
     def start(self) -> bool:
-        """Start a process, if it is not running and its data can be used."""
+        """Start a process unless one is running or the data is unusable. Return whether it started."""
         if self.process is not None or self.is_retired or self.disk.is_full:
             return False
         if self.release < self.disk.level:
@@ -126,7 +126,7 @@ class Host:
         return True
 
     def kill(self, power: bool = False) -> None:
-        """End the process at once; with `power`, what was not synced may be lost."""
+        """Kill the process immediately. With `power`, simulate a power failure."""
         process = self.process
         if process is None:
             return
@@ -141,7 +141,7 @@ class Host:
 
 
 class Process:
-    """One life of a server."""
+    """One incarnation of a server, from start to exit."""
 
     def __init__(self, host: Host, voting_mark: tuple[Any, Any]) -> None:
         self.host = host
@@ -152,20 +152,20 @@ class Process:
         self.ended_at = NEVER
         self.is_dead = False
         self.is_busy = False
-        """Writing and syncing, which blocks the loop."""
+        """Whether a sync is blocking the event loop."""
         self.is_stopped = False
-        """SIGSTOP."""
+        """Whether the process is suspended, as by SIGSTOP."""
         self.fuse: int | None = None
-        """Crash at the so-manieth step from now."""
+        """The number of steps until the process crashes, or None."""
         self.fuse_cuts_power = False
         self.connections: list[Connection] = []
         self._serial = 0
         self.position = 0
-        """How many entries of the cluster's history its table has applied."""
+        """The number of entries in `Safety.history` that this process has applied."""
         self._inbox: list[tuple[Callable[..., None], tuple[Any, ...]]] = []
         self._open: Ready | None = None
         self.sessions: dict[NodeId, Session] = {}
-        """By peer."""
+        """The open peer sessions, by peer ID."""
         self.incoming = Incoming()
         self.wants_snapshot = False
         """Whether to take a snapshot as soon as possible, as after RAFT.SNAPSHOT."""
@@ -231,19 +231,19 @@ class Process:
     def mono_ms(self) -> int:
         return self.host.clock.mono_ms(self.world.now)
 
-    # --- events ----------------------------------------------------------------------------------
+    # --- events -----------------------------------------------------------------------------------
 
     def start(self) -> None:
-        """Begin to tick."""
+        """Start the periodic timers."""
         self.world.after(self.host.rng.randrange(10 * MS) + 1, self.call, self._tick)
         self.world.after(_MARK_SYNC, self._sync_mark)
         if self.simulation.knobs.faults.keys() & {"old-copy", "images"}:
             self.world.after(_MARKS_ASKED, self._ask_for_marks)
 
     def call(self, action: Callable[..., None], *arguments: Any) -> None:
-        """Something happens to the process: it takes notice at once, or when it comes to look.
+        """Deliver an event to the process, or queue it while the process is suspended or syncing.
 
-        While a batch is written it does not look, as the runtime does not, or only notes it.
+        With `Knobs.overlaps`, an event during a sync is handled immediately, but starts no turn.
         """
         if self.is_dead:
             return
@@ -255,7 +255,7 @@ class Process:
             with_turn(self, action, arguments)
 
     def link_up(self, session: Session) -> None:
-        """A session with a peer has begun."""
+        """Handle a new peer session."""
         peer = session.peer_of(self)
         if session.is_over or peer.is_dead:
             return
@@ -266,12 +266,13 @@ class Process:
             self._store_staleness()
             if self.core.has_gone_back:
                 raise Violation(f"{self.id} believes that its memory was replaced")
-        # A leader of 0.3.0 would refuse nothing. Here it refuses what ends it, or it would end at once.
+        # A real 0.3.0 leader rejects nothing and would crash immediately. The simulated one treats all peers
+        # as 0.3.0 nodes, so it rejects the commands that crash that release.
         version = peer.version if self.version else ""
         self.node.link_up(peer.id, peer.incarnation, peer.release, version)
 
     def link_down(self, session: Session) -> None:
-        """A session has broken."""
+        """Handle a broken peer session."""
         peer = session.peer_of(self)
         if self.sessions.get(peer.id) is session:
             del self.sessions[peer.id]
@@ -288,7 +289,7 @@ class Process:
             self._begin_sync()
 
     def _store_staleness(self) -> None:
-        """As `Recollection.store_staleness` does."""
+        """Persist or clear the stale flag, like `Recollection.store_staleness`."""
         if self.core.has_forgotten:
             self.host.disk.is_stale = True
         elif self.host.disk.is_stale and self.core.is_durably_caught_up:
@@ -300,7 +301,7 @@ class Process:
             self.world.after(_MARK_SYNC, self._sync_mark)
 
     def _ask_for_marks(self) -> None:
-        """Learn from the leader what others have acknowledged, and store it."""
+        """Fetch from the leader the log positions that peers have acknowledged, and persist them."""
         if self.is_dead:
             return
         self.world.after(_MARKS_ASKED, self._ask_for_marks)
@@ -312,11 +313,11 @@ class Process:
         self.host.disk.marks = self.core.report_log().marks
 
     def stop(self) -> None:
-        """SIGSTOP."""
+        """Suspend the process, as with SIGSTOP."""
         self.is_stopped = True
 
     def go_on(self) -> None:
-        """SIGCONT: timers and sockets are due all at once; its clients' are perhaps read first."""
+        """Resume the process, as with SIGCONT. All queued events fire, sometimes with client input first."""
         self.is_stopped = False
         if self.host.rng.random() < 0.5:
             clients = [event for event in self._inbox if event[0] == self._from_client]
@@ -326,7 +327,7 @@ class Process:
             self._drain()
 
     def _drain(self) -> None:
-        """Take what has come in meanwhile, and have a turn."""
+        """Handle the queued events and run a turn."""
         if self.is_dead or self.is_stopped:
             return
         inbox, self._inbox = self._inbox, []
@@ -338,17 +339,17 @@ class Process:
             action(*arguments)
             self.simulation.safety.committed(self)
 
-    # --- clients ---------------------------------------------------------------------------------
+    # --- clients ----------------------------------------------------------------------------------
 
     def client_id(self) -> ClientId:
-        """A name in the log for one more connection."""
+        """Return the ID that identifies a new connection in the log."""
         self._serial += 1
         return self.node.client_id(self._serial)
 
     def call_from_client(
         self, connection: Connection, command: Query | Sequence[Operation]
     ) -> None:
-        """A client's query, or its operations, arrive."""
+        """Deliver a client's query or operations."""
         self.call(self._from_client, connection, command)
 
     def _from_client(self, connection: Connection, command: Query | Sequence[Operation]) -> None:
@@ -364,7 +365,7 @@ class Process:
             self.node.submit(connection, command)
 
     def call_closed(self, connection: Connection) -> None:
-        """A client's end of its connection is closed."""
+        """Deliver the event that a client closed its connection."""
         self.call(self._closed, connection)
 
     def _closed(self, connection: Connection) -> None:
@@ -373,16 +374,16 @@ class Process:
             self.node.disconnect(connection.id)
 
     def _close_tied(self) -> None:
-        """Cut off from any leader, it must believe that its clients' ONCLOSE holds have ended."""
+        """Close connections with ONCLOSE holds, which a node without a leader must assume have ended."""
         for connection in list(self.connections):
             if connection.is_tied and not connection.has_left:
                 self._closed(connection)
                 connection.abort()
 
-    # --- the turn --------------------------------------------------------------------------------
+    # --- the turn ---------------------------------------------------------------------------------
 
     def turn(self) -> None:
-        """One turn of the loop, up to its first sync."""
+        """Run one turn of the event loop, up to its first sync."""
         now_us = self.world.now
         node = self.node
         self.simulation.safety.committed(self)
@@ -432,7 +433,7 @@ class Process:
             host.disk.written()
 
     def _begin_sync(self) -> None:
-        """It blocks the loop."""
+        """Start a sync, which blocks the event loop."""
         self.is_busy = True
         self.world.after(self.simulation.sync_us(self.host), self._synced)
 
@@ -467,7 +468,8 @@ class Process:
             self._send_snapshot(to_id)
 
     def _is_late(self) -> bool:
-        """Whether this turn has applied for long: in some worlds always."""
+        """Return whether this turn has used up its time for applying: always or never, depending on the
+        run."""
         return self.simulation.knobs.applied_per_turn == 1
 
     def _answer(self) -> None:
@@ -505,7 +507,7 @@ class Process:
         return "corrupt" in knobs.faults or knobs.has_failures
 
     def _rebuild(self) -> None:
-        """An error has left the table half changed: make it anew from the disk, a little at a time."""
+        """Rebuild the state machine incrementally from disk, after an error left it partly modified."""
         disk = self.host.disk
         meta = disk.snapshot
         file = disk.file_at(meta.index)
@@ -527,7 +529,7 @@ class Process:
             self.world.after(1 * MS, self.call, self._go_on_rebuilding, rebuilding)
 
     def _digest(self) -> None:
-        """Digest a little of the table, while commands go on."""
+        """Hash one slice of the state machine, between commands."""
         self._digests = False
         self.node.digester.work(lambda: True)
 
@@ -541,7 +543,7 @@ class Process:
             network.send(self, message)
 
     def _step_done(self) -> None:
-        """A place where the process may end."""
+        """Mark a crash point, and crash if the fuse has run out."""
         if self.fuse is not None:
             self.fuse -= 1
             if self.fuse <= 0:
@@ -551,10 +553,10 @@ class Process:
         self.host.kill(power)
         raise Crashed
 
-    # --- snapshots -------------------------------------------------------------------------------
+    # --- snapshots --------------------------------------------------------------------------------
 
     def _begin_snapshot(self) -> None:
-        """Freeze the table; encode it while commands go on; write, sync and rename the file."""
+        """Freeze the state machine, encode it between commands, and then store the file."""
         self._snapshot_runs, self.wants_snapshot = True, False
         meta, snapshot = self.node.begin_snapshot()
         self.world.after(1 * MS, self.call, self._encode_snapshot, meta, snapshot, [])
@@ -588,7 +590,7 @@ class Process:
             self._crash()
 
     def receive_snapshot(self, file: SnapshotFile) -> None:
-        """A snapshot came from the leader, whole."""
+        """Store and load a complete snapshot from the leader."""
         disk, fitness = self.host.disk, self.node.fitness
         disk.level = max(disk.level, file.meta.configuration.level)
         disk.has_copy = fitness.is_copy = True
@@ -606,7 +608,7 @@ class Process:
             self.simulation.transfers.begin(self, to_id)
 
     def _replaced(self, meta: SnapshotMeta) -> None:
-        """The table of this process is another one now, and its log goes on."""
+        """Record a resync, which replaces the state machine but keeps the log."""
         self.world.note(self.id, f"has another table, as of {meta.index}")
         self.host.disk.replaced(meta)
         self.simulation.safety.installed(self, meta)
@@ -620,7 +622,7 @@ class Process:
 def with_turn(
     process: Process, action: Callable[..., None], arguments: tuple[Any, ...] = ()
 ) -> None:
-    """An event and the turn that follows it."""
+    """Handle an event, and then run a turn."""
     try:
         action(*arguments)
         if not process.is_busy:
@@ -632,7 +634,7 @@ def with_turn(
 def with_crash(
     process: Process, action: Callable[..., None], arguments: tuple[Any, ...] = ()
 ) -> None:
-    """The rest of a turn."""
+    """Run `action` without starting a turn, and handle a crash in it."""
     try:
         action(*arguments)
     except Exception as error:  # noqa: BLE001
@@ -640,6 +642,6 @@ def with_crash(
 
 
 def _crashed(process: Process, error: Exception) -> None:
-    """Raise Violation unless the simulator itself has crashed the process."""
+    """Raise Violation unless the simulator itself crashed the process."""
     if not isinstance(error, Crashed):
         raise Violation(f"{process.id} failed: {type(error).__name__}: {error}") from error

@@ -1,12 +1,12 @@
-"""Several or all machines restart from disk images of different ages.
+"""A fault in which several or all machines restart from disk images of different ages.
 
-The images are taken one after another, each once the other disks record that the previous machine has
-acknowledged more than its image contains. So whenever two servers connect, the one with the older image
-learns that it is stale: the fault is detectable.
+The images are taken one at a time, each after the other disks have recorded that the previous machine
+acknowledged more than its image contains. The fault is therefore detectable: whenever two servers connect,
+the one with the older image learns that it is stale.
 
-If the intact servers are a quorum, they catch the others up. Otherwise no leader may be elected, because it
-would issue fencing tokens again. A real operator then runs `resplock restore`, or reattaches the disks that
-the images replaced. The simulated one does the latter, so that all checks still apply to the rest of the run.
+If the intact servers form a quorum, they catch the others up. Otherwise no leader may be elected, because it
+would reissue fencing tokens. A real operator then runs `resplock restore`, or reattaches the original disks.
+The simulated operator reattaches them, so that all checks still apply to the rest of the run.
 """
 
 from __future__ import annotations
@@ -24,12 +24,12 @@ _POLL = 100 * MS
 
 
 def knows_more(disk: Disk, uuid: str, image: Disk) -> bool:
-    """Whether a disk says that the server `uuid` has acknowledged more than this image of it has."""
+    """Return whether `disk` records that the server `uuid` acknowledged more than its `image` contains."""
     return any(mark.uuid == uuid and (mark.term, mark.index) > image.end for mark in disk.marks)
 
 
 class Images:
-    """The fault. It needs a world with fixed membership, in which nothing else loses data."""
+    """Injects the fault. It requires a run with fixed membership and no other data loss."""
 
     def __init__(self, simulation: Simulation) -> None:
         self._simulation = simulation
@@ -37,7 +37,7 @@ class Images:
         self._rng = simulation.world.rng("images")
         self._is_active = False
         self._outage = 2 * S + 4 * simulation.knobs.election_timeout_ms * MS
-        """How long the operator takes to react: enough for all restarts and several elections."""
+        """The operator's reaction time, which is long enough for all restarts and several elections."""
 
     def begin(self) -> None:
         """Take the first image, unless the cluster is still recovering from the last ones."""
@@ -83,7 +83,7 @@ class Images:
                 self._restart_once_stale()
 
     def _restart_once_stale(self) -> None:
-        """The operator first tries to restart everything, as soon as a server reports a stale disk."""
+        """Restart all servers once one reports a stale disk, as an operator might try first."""
         simulation = self._simulation
         if simulation.safety.has_intact_quorum:
             return

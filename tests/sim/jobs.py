@@ -1,9 +1,8 @@
-"""Programs that hand on work through lists and sorted sets: some add items, and others wait for them with
-BLPOP and its relatives.
+"""Producers and consumers of lists and sorted sets. Consumers block with BLPOP and related commands.
 
-Each item is pushed once, so somebody who sees everything can check I13 and I14. One exception is allowed: an
-item may be lost that was on its way to a client when the client's node ended, or was taken for gone, because
-nobody can know whether the client got it.
+Every item is unique, so `Ledger` can check I13 and I14. One exception is allowed: an item in transit to a
+client may be lost if the client's node dies or is presumed dead, because it is unknown whether the client
+received it.
 """
 
 from __future__ import annotations
@@ -51,25 +50,25 @@ _OVERRUN = b"""
     string.rep('too long', 10000)
     redis.call('rpush', KEYS[2], item or member)
 """
-"""Hands on an item, but reaches a limit halfway: then it must have done nothing."""
+"""A script that moves an item but hits a limit halfway, so it must have no effect."""
 
 
 class Ledger:
-    """What became of every item."""
+    """Tracks every item from push to delivery."""
 
     def __init__(self, simulation: Simulation) -> None:
         self._simulation = simulation
         self._waiting: dict[int, TakeItem] = {}
-        """Who waits, by ticket, in the order of the log."""
+        """The blocked pops by ticket, in log order."""
         self._pushed: set[bytes] = set()
         self._told: dict[bytes, ClientId] = {}
         self._claimed: dict[bytes, ClientId] = {}
-        """For whom an item was under way last, without a way back but by the client's node."""
+        """The client to which each item was last handed. Only that client's node can return the item."""
         self._gone: set[ClientId] = set()
-        """Clients whose node was taken for gone."""
+        """Clients whose node was presumed dead."""
 
     def told(self, id: ClientId, taken: Taken) -> None:
-        """A node sends items to its client."""
+        """Record that a node sent items to its client, and check that none was sent before."""
         for item in _items_in(taken):
             if item in self._told:
                 before = self._told[item]
@@ -77,7 +76,7 @@ class Ledger:
             self._told[item] = id
 
     def follow(self, entry: Entry, ended: Sequence[Ended | Offered], table: LockTable) -> None:
-        """Look at an entry that was applied for the first time, and at what it has offered and ended."""
+        """Check an entry that was applied for the first time, with the waits that it served or ended."""
         for number, (operation, outcome) in enumerate(
             zip(entry.operations, entry.outcomes, strict=True)
         ):
@@ -93,7 +92,7 @@ class Ledger:
         self._check_order([each for each in served if each], table)
 
     def _end(self, each: Ended | Offered) -> int:
-        """Note what was said of a wait. Return its ticket if it has got an item."""
+        """Record an offer or the end of a wait. Return the ticket if it was offered an item, else 0."""
         self._waiting.pop(each.ticket, None)
         if isinstance(each, Ended) and isinstance(each.outcome, Taken):
             assert each.client is not None
@@ -114,7 +113,7 @@ class Ledger:
             raise Violation(f"I13: {[*self._waiting]} wait, and not {[*table.item_waits.waits]}")
 
     def check_at_rest(self, table: LockTable) -> None:
-        """Nobody waits any more, and every item is somewhere."""
+        """Check that no client is still blocked, and that no item was lost or duplicated."""
         if self._waiting or table.item_waits.deliveries:
             left = table.item_waits.deliveries
             raise Violation(f"H6: at rest {self._waiting} wait, and {left} are on their way")
@@ -131,13 +130,13 @@ class Ledger:
 
 
 def items_of(table: LockTable, name: LockName) -> list[bytes]:
-    """The items of a list or a sorted set; none if there is no such key."""
+    """Return the items of a list or sorted set, or an empty list if the key does not exist."""
     found = table.collections.get(name)
     return [*found.items, *found.elements] if found is not None else []
 
 
 def _items_in(taken: Taken) -> tuple[bytes, ...]:
-    """What a client got."""
+    """Return the items in the reply to a blocking pop."""
     if taken.popped is None:
         return (taken.item,)
     if isinstance(taken.popped, PoppedItems):
@@ -146,7 +145,7 @@ def _items_in(taken: Taken) -> tuple[bytes, ...]:
 
 
 class Worker:
-    """A client that adds items, or that waits for them, and now and then leaves or is unblocked."""
+    """A producer or consumer, which occasionally disconnects or is unblocked."""
 
     def __init__(self, simulation: Simulation, number: int) -> None:
         self._simulation = simulation
@@ -160,11 +159,10 @@ class Worker:
         self._is_stopped = False
 
     def start(self) -> None:
-        """Begin to do something now and then."""
         self._rest()
 
     def stop(self) -> None:
-        """Ask nothing more, and wait for nothing."""
+        """Stop sending commands, and disconnect."""
         self._is_stopped = True
         self._leave()
 
@@ -222,7 +220,7 @@ class Worker:
         return b"%d/%d" % (self._number, self._made)
 
     def _disturb(self, turn: int) -> None:
-        """It has waited for long: it leaves, or somebody ends its wait."""
+        """Interrupt a long wait by disconnecting, or with CLIENT UNBLOCK."""
         connection = self._connection
         if turn != self._turn or connection is None:
             return
@@ -241,12 +239,12 @@ class Worker:
             self._connection = None
 
     def answered(self, answers: list[tuple[Call, Result]]) -> None:
-        """It goes on, elsewhere if it was refused."""
+        """Schedule the next command, on a new connection if this one was rejected."""
         if self._rng.random() < 0.1 or not isinstance(answers[0][1], Number | Taken):
             self._leave()
         self._rest()
 
     def disconnected(self) -> None:
-        """The process has ended."""
+        """Schedule the next command on a new connection."""
         self._connection = None
         self._rest()

@@ -1,7 +1,8 @@
-"""What one seed's world is like: how large, how fast, how faulty.
+"""The parameters of one run, drawn from its seed: cluster size, timing, workload, faults and server settings.
 
-Most worlds have only a few kinds of faults ("swarm testing", Groce and others, 2012): with all of
-them at once, each hides what the others would show. The settings of the code under test vary too.
+Most runs enable only a few kinds of faults ("swarm testing", Groce et al., 2012), because faults mask each
+other when all are enabled. Each optional feature is drawn from its own random stream, so that adding one does
+not change the runs that do not use it.
 """
 
 from __future__ import annotations
@@ -30,29 +31,29 @@ FAULTS = {
     "rolling-restart": 20 * S,
     "transfer": 6 * S,
 }
-"""Every kind of fault, with the mean time between two of its kind where it is of middling rate."""
+"""The general fault kinds, each with its base mean interval."""
 
 UPDATE_EVERY = 3 * S
-"""The same of updates, from one release to the next and back, in worlds that begin with an old one."""
+"""The mean interval between upgrades or rollbacks, in runs that start with an old release."""
 
 COPY_EVERY = 2 * S
-"""The same of images of a machine that are put back later, in some worlds without other releases."""
+"""The mean interval between restores of one machine's stale disk image. See `draw_copies`."""
 
 IMAGES_EVERY = 6 * S
-"""The same of restarts of several machines from images of different ages: see `draw_images`."""
+"""The mean interval between restarts of several machines from disk images. See `draw_images`."""
 
 CORRUPT_EVERY = 3 * S
-"""The same of wrong tables, which comes with comparisons: see `draw_comparisons`."""
+"""The mean interval between corruptions of a replica. See `draw_comparisons`."""
 
 SEVER_EVERY = 4 * S
-"""The same of one more kind, which comes with clients that try: see `draw_tries`."""
+"""The mean interval between isolations of the leader. See `draw_tries`."""
 
 REORDERED_INFLIGHT_MAX = 16
-"""The largest replication window in a world that reorders messages and sends one entry in each.
+"""The largest replication window in a run that reorders messages and sends one entry per message.
 
-An append that overtakes another is rejected, and the leader then sends its whole window again. With hundreds
-of single-entry appends in flight, catching up can take a whole window of messages for each entry.
-Real nodes cannot get there: a link is one TCP connection, which never reorders messages.
+An append that overtakes another is rejected, and the leader then resends its whole window. With hundreds of
+single-entry appends in flight, catching up can take a whole window of messages per entry. This cannot happen
+to real nodes, because a link is one TCP connection.
 """
 
 KINDS = (
@@ -67,11 +68,11 @@ KINDS = (
 
 @dataclass
 class Knobs:
-    """See the module. Times in microseconds unless they say otherwise."""
+    """The parameters of one run. Times are in microseconds unless the name has another unit."""
 
     servers: int = 3
     faults: dict[str, int] = field(default_factory=dict)
-    """The kinds that strike, with their mean time between."""
+    """The enabled fault kinds, each with its mean interval."""
 
     # the network
     delay: int = 300
@@ -86,20 +87,20 @@ class Knobs:
     sync_jitter: int = 1500
     tick: int = 20 * MS
     drift_permille: int = 0
-    """Clocks run up to so much too fast or too slow."""
+    """The maximum drift of a monotonic clock in either direction, in thousandths."""
 
     overlaps: bool = False
-    """Whether messages are noted while a batch is written: the core allows it."""
+    """Whether a process handles messages during a sync, which the Raft core allows."""
 
     # the code under test
     election_timeout_ms: int = 500
     lease: bool = False
     has_other_settings: float = 0.0
-    """How often a server is started without the lease, or with another election timeout."""
+    """The probability that a server starts without leases. If nonzero, election timeouts also vary."""
     redirects: bool = False
     snapshot_entries: int = 200
     stream_breaks: float = 0.0
-    """How often a snapshot's stream breaks, for each chunk."""
+    """The probability per chunk that a snapshot stream breaks."""
     snapshot_chunk_bytes: int = 256 << 10
     snapshot_window_bytes: int = 1 << 20
     append_bytes_max: int = 4 << 20
@@ -118,71 +119,71 @@ class Knobs:
     keys: int = 5
     operations_per_s: int = 20
     patience: int = 3 * S
-    """How long a client waits for an answer before it goes elsewhere."""
+    """How long a client waits for a reply before it tries another node."""
     vanishes: float = 0.0
-    """How often a client leaves in the middle of what it does."""
+    """The probability per action that a client disconnects and forgets its holds."""
 
-    # waiting in line, and kinds of locks: shares of the acquisitions (see `draw_line`)
+    # queues and lock types, mostly as probabilities per acquire (see `draw_line`)
     waits: float = 0.0
     enqueues: float = 0.0
     wait_ms: tuple[int, ...] = (300, 2_000, 5_000)
     priorities: tuple[int, ...] = (0,)
     disturbs: float = 0.0
-    """How often something happens to a client that waits: it leaves, cancels, asks again, ..."""
+    """The probability that a wait is interrupted by a disconnect, a cancellation, a retry or the like."""
     requests: float = 0.3
     on_close: float = 0.0
     delays: float = 0.0
     at_least: float = 0.0
-    """How often a lock stays closed for a while after its grant, even if it is released before."""
+    """The probability that an acquire has a minimum hold time (ATLEAST)."""
     several: float = 0.0
-    """MACQUIRE."""
+    """The probability that an acquire names several locks (LOCK.MACQUIRE)."""
     kinds: tuple[str, ...] = ("exclusive",)
-    """What the locks are used as, in turn: exclusive, reentrant, shared, semaphore, numbered."""
+    """The lock types, assigned round-robin: exclusive, reentrant, shared, semaphore or numbered."""
     waiters_per_lock: int = 10_000
     waiter_grace_ms: int = 10_000
     node_gone_ms: int = 3_000
 
     strings: float = 0.0
-    """How much of what clients do they do by Redis's string commands and scripts."""
+    """The fraction of client actions that use Redis string commands and scripts."""
 
     tries: float = 0.0
-    """How often those who only look try for a lock instead, wherever they are."""
+    """The probability that a read-only client tries to acquire a lock instead."""
 
     renames: float = 0.0
-    """How often a transaction on two keys gives one of them the other's name."""
+    """The probability that a transaction on two keys includes RENAME, COPY or MOVE."""
 
     workers: int = 0
-    """Clients that hand on work through lists (see `jobs`)."""
+    """The number of producers and consumers (see `jobs`)."""
 
     overruns: float = 0.0
-    """How often those who hand on work do it with a script that reaches a limit halfway."""
+    """The probability that a worker runs a script that hits a limit halfway."""
 
     members: int = 0
-    """Clients that act in the names of users, or change them (see `members`)."""
+    """The number of clients that act as ACL users or modify them (see `members`)."""
 
     libraries: int = 0
-    """Clients that lock with hashes and sorted sets (see `libraries`)."""
+    """The number of clients that lock with hashes and sorted sets (see `libraries`)."""
 
     is_old: bool = False
-    """Whether all servers begin with a release that knows the first feature level only."""
+    """Whether all servers start with a release that supports only the first feature level."""
 
     is_former: bool = False
-    """Whether all servers begin with release 0.3.0."""
+    """Whether all servers start with release 0.3.0. `is_old` takes precedence."""
 
     starts_at_0_4: bool = False
-    """Whether all servers begin with release 0.4.0. They may be rolled back to it until the level rises."""
+    """Whether all servers start with release 0.4.0. They can roll back to it until the level rises."""
 
     pioneers: int = 0
-    """Clients that use new commands before all servers are updated (see `pioneers`)."""
+    """The number of clients that use new commands during a rolling upgrade (see `pioneers`)."""
 
     has_failures: bool = False
-    """Whether an unexpected error comes up in some commands (see `failing`)."""
+    """Whether some commands raise an internal error (see `failing`)."""
 
     has_skip_snapshots: bool = False
-    """Whether servers take snapshots between such a command and its SKIP entry, and restart (see `skips`)."""
+    """Whether servers snapshot and restart between a failing command and its SKIP entry (see `skips`)."""
 
     compare_every_ms: int = 0
-    """How often the leader compares the tables of all members; 0 for never."""
+    """The interval between consistency checks, or 0 for none."""
 
     # phases
     faulty: int = 40 * S
@@ -190,7 +191,7 @@ class Knobs:
 
     @property
     def has_lines(self) -> bool:
-        """Whether clients ask for more than trying for an exclusive lock."""
+        """Whether clients use queues or other lock types, instead of only trying exclusive locks."""
         return self.waits > 0 or self.enqueues > 0 or self.kinds != ("exclusive",)
 
     @property
@@ -199,7 +200,7 @@ class Knobs:
 
     @property
     def oldest_level(self) -> int:
-        """The newest feature level that the release knows with which all servers begin."""
+        """The newest feature level supported by the release that all servers start with."""
         if self.is_old:
             return levels.FIRST
         if self.is_former:
@@ -208,7 +209,7 @@ class Knobs:
 
 
 def draw(rng: random.Random) -> Knobs:
-    """A seed's world."""
+    """Draw the basic parameters: cluster, network, disks, server settings and faults."""
     knobs = Knobs(
         servers=rng.choice((1, 2, 3, 3, 3, 3, 3, 4, 5, 5)),
         delay=rng.choice((100, 300, 2 * MS)),
@@ -247,7 +248,7 @@ def draw(rng: random.Random) -> Knobs:
 
 
 def draw_world(world: World) -> Knobs:
-    """All of a seed's world."""
+    """Draw all parameters for a seed, including the optional features."""
     knobs = draw_line(world.rng("line"), draw(world.rng("knobs")))
     rng = world.rng("strings")
     if rng.random() < 0.5:
@@ -277,14 +278,14 @@ def draw_world(world: World) -> Knobs:
 
 
 def draw_updates(rng: random.Random, knobs: Knobs) -> Knobs:
-    """The same world, in which the servers are updated one by one, and now and then back again; or not."""
+    """Sometimes add a rolling upgrade from 0.3.0 or an earlier release, with occasional rollbacks."""
     if rng.random() < 0.8:
         return knobs
     faults = knobs.faults | {"update": int(UPDATE_EVERY * rng.choice((0.3, 1.0)))}
     knobs = replace(knobs, is_old=True, faults=faults)
     if rng.random() < 0.6:
         return knobs
-    faults.pop("membership", None)  # a lone server of 0.3.0 has nobody to refuse anything for
+    faults.pop("membership", None)  # a lone 0.3.0 node would reject no commands
     return replace(
         knobs,
         servers=max(knobs.servers, 3),
@@ -295,7 +296,7 @@ def draw_updates(rng: random.Random, knobs: Knobs) -> Knobs:
 
 
 def draw_upgrade_from_0_4(rng: random.Random, knobs: Knobs) -> Knobs:
-    """Return the same world, sometimes with a rolling upgrade from 0.4.0 and with rollbacks."""
+    """Sometimes add a rolling upgrade from 0.4.0, with rollbacks."""
     if rng.random() < 0.85 or knobs.oldest_level < levels.NEWEST or knobs.has_failures:
         return knobs
     faults = knobs.faults | {"update": int(UPDATE_EVERY * rng.choice((1, 3)))}
@@ -303,14 +304,14 @@ def draw_upgrade_from_0_4(rng: random.Random, knobs: Knobs) -> Knobs:
 
 
 def draw_copies(rng: random.Random, knobs: Knobs) -> Knobs:
-    """The same world, in which old copies of disks are put back; or are not."""
+    """Sometimes add the fault that restores one machine's stale disk image."""
     if rng.random() < 0.85 or knobs.servers < 3 or knobs.is_old or knobs.is_former:
         return knobs
     return replace(knobs, faults=knobs.faults | {"old-copy": COPY_EVERY})
 
 
 def draw_images(rng: random.Random, knobs: Knobs) -> Knobs:
-    """The same world, in which several machines may restart from disk images (see `images`)."""
+    """Sometimes add the fault that restarts several machines from disk images (see `images`)."""
     excluded = {"membership", "wipe", "damage", "old-copy", "corrupt", "update"}
     if rng.random() < 0.8 or knobs.servers < 2 or knobs.faults.keys() & excluded:
         return knobs
@@ -320,10 +321,7 @@ def draw_images(rng: random.Random, knobs: Knobs) -> Knobs:
 
 
 def draw_tries(rng: random.Random, knobs: Knobs) -> Knobs:
-    """The same world, in which leaders are cut off and tried by who knows nothing of it; or are not.
-
-    A stream of its own, as that of `draw_line`.
-    """
+    """Sometimes add leader isolation, with clients that still try to acquire locks on the old leader."""
     if rng.random() < 0.8:
         return knobs
     faults = knobs.faults | {"sever": int(SEVER_EVERY * rng.choice((0.4, 1.0, 2.0)))}
@@ -331,10 +329,7 @@ def draw_tries(rng: random.Random, knobs: Knobs) -> Knobs:
 
 
 def draw_comparisons(rng: random.Random, knobs: Knobs) -> Knobs:
-    """The same world, in which tables are compared, and some of them may become wrong; or are not.
-
-    A stream of its own, as that of `draw_line`.
-    """
+    """Sometimes enable consistency checks and, where recovery is guaranteed, replica corruption."""
     if rng.random() < 0.7:
         return knobs
     knobs = replace(knobs, compare_every_ms=1_500)
@@ -344,16 +339,17 @@ def draw_comparisons(rng: random.Random, knobs: Knobs) -> Knobs:
         "damage",
         "old-copy",
     }:
-        return knobs  # who has lost its data may get a wrong table from the leader
+        return knobs  # a node that lost its data could resync from a diverged leader
     return replace(
         knobs, faults=knobs.faults | {"corrupt": int(CORRUPT_EVERY * rng.choice((1, 3)))}
     )
 
 
 def draw_failures(rng: random.Random, knobs: Knobs) -> Knobs:
-    """The same world, in which an unexpected error comes up in some commands; or does not.
+    """Sometimes add commands that raise an internal error.
 
-    Who has lost its data, or is new, cannot say whether a command was ever applied.
+    This excludes data loss and membership changes, because a wiped or new node cannot tell whether a command
+    was ever applied.
     """
     lossy = {"membership", "wipe", "damage", "old-copy", "corrupt", "update"}
     if rng.random() < 0.8 or knobs.faults.keys() & lossy or knobs.is_old or knobs.is_former:
@@ -362,10 +358,7 @@ def draw_failures(rng: random.Random, knobs: Knobs) -> Knobs:
 
 
 def draw_line(rng: random.Random, knobs: Knobs) -> Knobs:
-    """The same world, in which clients wait in line and use every kind of lock; or do not.
-
-    It is drawn from a stream of its own, so that the worlds in which they do not stay as they are.
-    """
+    """Usually enable queues, lock types and the other acquire options."""
     if rng.random() < 0.2:
         return knobs
     return replace(
@@ -387,11 +380,7 @@ def draw_line(rng: random.Random, knobs: Knobs) -> Knobs:
 
 
 def draw_spent(rng: random.Random, knobs: Knobs) -> Knobs:
-    """The same world, in which holds have numbers or a shortest time; or do not.
-
-    Only servers that all know the newest feature level let them be asked for. A stream of its own, as that of
-    `draw_line`.
-    """
+    """Sometimes add semaphore slots and minimum hold times, if all servers run the newest release."""
     if not knobs.has_lines or knobs.oldest_level < levels.NEWEST or rng.random() < 0.4:
         return knobs
     return replace(
@@ -402,7 +391,7 @@ def draw_spent(rng: random.Random, knobs: Knobs) -> Knobs:
 
 
 def _draw_faults(rng: random.Random) -> dict[str, int]:
-    """A few kinds, each at a rate of its own; sometimes none, sometimes all."""
+    """Draw a few fault kinds, or sometimes none or all, each with its own mean interval."""
     kinds = list(FAULTS)
     mood = rng.random()
     if mood < 0.05:

@@ -1,8 +1,8 @@
-"""Programs that lock with Redisson and Symfony Lock: with hashes and sorted sets, by scripts.
+"""Clients that lock like Redisson and Symfony Lock, with scripts on hashes and sorted sets.
 
-Each takes one lock at a time, maybe again and again, renews it, and gives it back; or it does not, and the
-lock ends by itself. Under an exclusive lock it asks LOCK.GET for the version, and writes to a resource. A
-release that was not answered is sent again, with the same latch.
+Each client holds one lock at a time. It may reenter, renew and release the lock, or let it expire. Under an
+exclusive lock, it gets the fencing token with LOCK.GET and writes to a resource. It retries an unanswered
+release with the same latch key.
 """
 
 from __future__ import annotations
@@ -57,7 +57,7 @@ _PATIENCE = 1_000 * MS
 
 
 class Calls:
-    """What all these programs have asked, and what must hold of what they were told."""
+    """The calls of all library clients, and the checks on their replies."""
 
     def __init__(self, rules: Rules) -> None:
         self.rules = rules
@@ -65,7 +65,7 @@ class Calls:
         self.made: list[Call] = []
 
     def call(self, command: Operation | Query, now: int) -> Call:
-        """Give a command its number."""
+        """Record a call. A script gets the call number as its last argument."""
         if isinstance(command, Evaluate):
             number = b"%d" % len(self.made)
             command = replace(command, arguments=(*command.arguments, number))
@@ -74,7 +74,7 @@ class Calls:
         return call
 
     def check_at_rest(self) -> None:
-        """Nobody was told anything else than what was done, and no update was lost."""
+        """Check that every reply matches the log, and that no fenced update was lost."""
         for call in self.made:
             outcome = self.rules.outcomes.get(call.number)
             if outcome is not None:
@@ -89,7 +89,7 @@ class Calls:
                 raise Violation(f"H8: {resource.lost} fenced updates of {name!r} were lost")
 
     def _check_read(self, call: Call) -> None:
-        """H1: what a leader has answered by itself is a refusal, and was true meanwhile."""
+        """H1: a reply without a log entry must be a rejection that was true at some time during the call."""
         assert isinstance(call.command, Evaluate)
         assert isinstance(call.result, Scripted)
         script, names, owner = call.command.script, call.command.names, call.command.arguments[1]
@@ -106,7 +106,7 @@ class Calls:
 
 
 class Program:
-    """See the module."""
+    """One client of a lock library."""
 
     def __init__(self, simulation: Simulation, number: int) -> None:
         self._simulation = simulation
@@ -116,20 +116,18 @@ class Program:
         self._owner = b"c%d" % number
         self._connection: Connection | None = None
         self._call: Call | None = None
-        """What it waits for."""
+        """The call that is awaiting its reply."""
         self._held: LockName | None = None
         self._wants_version = False
         self._again: Evaluate | None = None
-        """A release whose answer did not come."""
+        """An unanswered release, to be retried."""
         self._turn = 0
         self._is_stopped = False
 
     def start(self) -> None:
-        """Begin to do something now and then."""
         self._rest()
 
     def stop(self) -> None:
-        """Ask nothing more."""
         self._is_stopped = True
 
     def _rest(self) -> None:
@@ -150,7 +148,7 @@ class Program:
         self._world.after(_PATIENCE, self._give_up, self._turn)
 
     def _connected(self) -> Connection | None:
-        """A connection to a process that is up, now and then to another one."""
+        """Return a connection to a running process, occasionally switching to another."""
         processes = self._simulation.processes()
         connection = self._connection
         if connection is None or connection.process.is_dead or self._rng.random() < 0.05:
@@ -164,7 +162,7 @@ class Program:
             self._connection.close()
             self._connection = None
 
-    # --- asking ----------------------------------------------------------------------------------
+    # --- choosing commands ------------------------------------------------------------------------
 
     def _choose(self) -> Operation | Query:
         rng = self._rng
@@ -189,7 +187,7 @@ class Program:
             script = RENEW if self._held in HASHES else EXTEND
             return Evaluate(script, (self._held,), (self._ttl(), self._owner))
         if dice < 0.5:
-            return KeepAlive(self._owner, 20_000)  # which renews neither hashes nor sorted sets
+            return KeepAlive(self._owner, 20_000)  # must not renew hashes or sorted sets
         if dice < 0.6:
             self._forget()
             return GetLock(rng.choice(HASHES))
@@ -212,14 +210,14 @@ class Program:
         return Evaluate(RELEASE, keys, words)
 
     def _forget(self) -> None:
-        """The program is another one from now on, and leaves its lock to its TTL."""
+        """Switch to a new owner name, and leave the current lock to expire."""
         self._held, self._wants_version = None, False
         self._owner += b"'"
 
-    # --- hearing ---------------------------------------------------------------------------------
+    # --- handling replies -------------------------------------------------------------------------
 
     def answered(self, answers: list[tuple[Call, Result]]) -> None:
-        """It learns what came of its call, and goes on, elsewhere if it was refused."""
+        """Handle a reply and schedule the next command, on a new connection after an error."""
         [(call, result)] = answers
         call.result, call.returned = result, self._world.now
         if call is not self._call:
@@ -245,7 +243,7 @@ class Program:
             self._held = None
 
     def _use(self, info: LockInfo) -> None:
-        """Read what the lock protects, and write it back some time later, however late that is."""
+        """Read the lock's resource, and write it back after a random delay, even if the lock is lost."""
         if not self._all.rules.knows(info.name, self._owner, info.version):
             raise Violation(f"H2: {info} has a version that nobody was given")
         resource = self._all.resources[info.name]
@@ -255,7 +253,7 @@ class Program:
             self._world.after(takes, resource.write, info.version, read)
 
     def _doubt(self, call: Call) -> None:
-        """A release may be sent again. What else is in doubt is left to its TTL."""
+        """Handle an unknown outcome: retry a release, and otherwise leave the lock to expire."""
         command = call.command
         if isinstance(command, Evaluate) and command.script == RELEASE:
             self._again = replace(command, arguments=command.arguments[:-1])
@@ -269,7 +267,7 @@ class Program:
             self._rest()
 
     def disconnected(self) -> None:
-        """The connection broke."""
+        """Treat any pending call as in doubt."""
         self._connection = None
         if self._call is not None:
             self._doubt(self._call)

@@ -1,7 +1,7 @@
-"""The scripts by which Redisson's locks, which are hashes, and Symfony's, which are sorted sets, are used.
+"""Lua scripts for Redisson's locks (hashes) and Symfony's locks (sorted sets).
 
-They do what those of the libraries do. Each has as arguments a TTL, or a word in its place, and an owner. The
-last argument of all is the number of the call, which no script reads.
+They behave like the libraries' own scripts. Their arguments include a TTL, or a placeholder for it, and an
+owner. The last argument is the call number, which no script reads.
 """
 
 from __future__ import annotations
@@ -9,7 +9,7 @@ from __future__ import annotations
 from resplock.state.redis import native_hashes
 from resplock.types import LockName, key_of, lock_name
 
-# --- Redisson: a field counts how often its owner has the lock -----------------------------------
+# --- Redisson: a hash field is its owner's hold count ---------------------------------------------
 
 TAKE = native_hashes.TAKE.encode()
 RELEASE = native_hashes.RELEASE.encode()
@@ -29,7 +29,7 @@ FORCE = b"""
 """
 OF_HASHES = {TAKE: "take", RELEASE: "release", RENEW: "renew", FORCE: "force"}
 
-# --- Symfony: a member's score says until when it has the lock -----------------------------------
+# --- Symfony: a member's score is its deadline ----------------------------------------------------
 
 WRITER = b"__write__"
 _NOW = b"""
@@ -83,20 +83,20 @@ GIVE_BACK = b"\n".join(
     ]
 )
 OF_SORTED_SETS = {WRITE: "write", READ: "read", EXTEND: "extend", GIVE_BACK: "give back"}
-"""They answer the TIME by which they go, which is negative when they are refused."""
+"""Each of these scripts returns the TIME that it used, in milliseconds, negated if it was rejected."""
 
 NAMES = OF_HASHES | OF_SORTED_SETS
 GRANTING = (TAKE, WRITE, READ)
 
 
 def is_done(script: bytes, answer: int | None) -> bool:
-    """Whether a script has done something, by its answer."""
+    """Return whether a script's reply indicates success."""
     if script == TAKE:
         return answer is None
     return answer is not None and (answer > 0 or script == RELEASE)
 
 
-# --- keys ----------------------------------------------------------------------------------------
+# --- keys -----------------------------------------------------------------------------------------
 
 HASHES = tuple(lock_name(0, b"hash/%d" % number) for number in range(3))
 SORTED_SETS = tuple(lock_name(0, b"members/%d" % number) for number in range(2))
@@ -104,15 +104,15 @@ _LATCH = lock_name(0, b"latch/")
 
 
 def latch(number: int) -> LockName:
-    """The key from which a release that is sent again gets its answer."""
+    """Return the key that stores a release's reply, so that a retry gets the same reply."""
     return LockName(b"%b%d" % (_LATCH, number))
 
 
 def channel(name: LockName) -> LockName:
-    """Where the release of a lock is published."""
+    """Return the channel on which a lock's release is published."""
     return LockName(name[:1] + b"released:" + key_of(name))
 
 
 def is_of_library(name: LockName) -> bool:
-    """Whether only these scripts use a key."""
+    """Return whether a key belongs to the library workload."""
     return name in HASHES or name in SORTED_SETS or name.startswith(_LATCH)

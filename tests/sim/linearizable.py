@@ -1,16 +1,15 @@
-"""Whether one lock can explain what its clients saw: the search of porcupine and of knossos.
+"""A linearizability checker for the history of one lock, using the same search as porcupine and Knossos.
 
-Wing and Gong, Testing and verifying concurrent objects (1993), with Lowe's cache of states that were
-seen before. A history of one lock is a set of steps, each with the moments at which it was invoked
-and returned. It is linearizable if there is an order that puts no step before one that had returned
-when it was invoked, and in which each step's reply is what the lock answers.
+The algorithm is from Wing and Gong, "Testing and verifying concurrent objects" (1993), with Lowe's cache of
+visited states. A history is a set of steps, each with an invocation time and a return time. It is
+linearizable if the steps have an order that respects real time, and in which every reply matches the model.
 
-A step without a reply may take effect at any time after its invocation, or never: so it fits into any
-state, and need not be placed. A hold whose grant nobody saw has version 0 until a reply tells it.
+A step without a reply may take effect at any time after its invocation, or never, so it is valid in any state
+and may be left out. A hold whose grant no client saw has fencing token 0 (`UNSEEN`) until a reply reveals it.
 
-The lock is the union of Jepsen's models: owner-aware and fenced, re-entrant, shared, and a semaphore.
-Who waited in line is granted the lock by a step of its own ("promote"), which the log tells. So are the ends
-of holds by time ("expire"). Without a log, holds have a TTL instead, and end at any time after it.
+The model combines Jepsen's lock models: owner-aware and fenced, reentrant, shared, and semaphore. Grants to
+waiters ("promote") and expirations ("expire") are separate steps, taken from the log. Without a log, each
+hold has a TTL instead, and may expire at any time after it.
 """
 
 from __future__ import annotations
@@ -19,31 +18,31 @@ from collections.abc import Callable, Iterator
 from typing import Any, NamedTuple
 
 NEVER = 1 << 60
-"""The return of what did not return."""
+"""The return time of a call that never returned."""
 EARLY = 2_000
-"""How much sooner than promised an end may seem to come: stamps are whole milliseconds."""
+"""How early an expiration may appear, in microseconds, because timestamps are whole milliseconds."""
 STEPS_MAX = 30_000
-"""How long to search before giving up."""
+"""The number of search steps after which a history is undecided."""
 
 
 class Kind(NamedTuple):
-    """What kind of hold is asked for: exclusive unless it says otherwise."""
+    """The type of hold that an acquire requests. The default is exclusive."""
 
     shared: bool = False
     limit: int = 0
     permits: int = 1
     reentrant: bool = False
     numbered: bool = False
-    """The limits may differ. The naive model looks at the numbers."""
+    """Whether the hold has a semaphore slot. Limits may then differ; the reference model checks the slots."""
     closes: bool = False
-    """A release may be repeated: the lock stays closed for a while."""
+    """Whether the hold has a minimum hold time, so that a repeated release may succeed."""
 
 
 EXCLUSIVE = Kind()
 
 
 class Step(NamedTuple):
-    """One step of one lock's history; replies are listed at `RULES`."""
+    """One step in a lock's history. `RULES` lists the possible replies."""
 
     kind: str
     invoked: int
@@ -54,14 +53,14 @@ class Step(NamedTuple):
     reply: tuple[Any, ...] | None = None
     call: int = -1
     after: int = -1
-    """The call that came before it on its connection, if both were answered."""
+    """The preceding call in the same pipeline, if both got replies."""
     hold: Kind = EXCLUSIVE
     ttl: int = NEVER
-    """How long the hold lasts for certain from `invoked` on, unless its end is a step of its own."""
+    """The hold's minimum lifetime from `invoked`, or NEVER if its expiration is a separate step."""
 
 
 class Hold(NamedTuple):
-    """One owner's. Its version is above `floor`, the highest that was known before it."""
+    """One owner's hold. Its fencing token exceeds `floor`, the highest token known before the grant."""
 
     owner: bytes
     version: int
@@ -69,20 +68,20 @@ class Hold(NamedTuple):
     kind: Kind = EXCLUSIVE
     count: int = 1
     until: int = NEVER
-    """It does not end by itself before."""
+    """The earliest time at which the hold can expire."""
 
 
 class State(NamedTuple):
-    """The lock during the search. `last` is the highest version known so far."""
+    """The model's state during the search. `last` is the highest fencing token known so far."""
 
     holds: tuple[Hold, ...] = ()
     last: int = 0
     remembered: tuple[tuple[bytes, tuple[Any, ...]], ...] = ()
-    """Answers by (owner and request id), in the order in which they were given."""
+    """The remembered replies by owner and request ID, oldest first."""
     released: tuple[tuple[bytes, int], ...] = ()
-    """The owners and versions of holds whose release may be repeated."""
+    """The owners and fencing tokens of holds whose release may be repeated."""
     now: int = 0
-    """Nothing that follows took effect before: a hold had to end by itself."""
+    """A lower bound on the time of all remaining steps, implied by an assumed expiration."""
 
 
 FREE = State()
@@ -97,7 +96,7 @@ def _of(state: State, owner: bytes) -> Hold | None:
 
 
 def _fits(state: State, kind: Kind) -> bool:
-    """Whether there is room for one more hold of this kind."""
+    """Return whether a new hold of this type is compatible with the current holds."""
     if not state.holds:
         return True
     there = state.holds[0].kind
@@ -124,7 +123,7 @@ def _changed(state: State, old: Hold, new: Hold | None) -> State:
 
 
 def _is(state: State, owner: bytes, version: int) -> State | None:
-    """The state, if it can have this owner's hold with this version; then it is known to have it."""
+    """Return the state refined so that `owner` holds token `version`, or None if that is impossible."""
     hold = _of(state, owner)
     if hold is None:
         return None
@@ -165,7 +164,7 @@ def _unseen_reply(state: State, step: Step) -> tuple[Any, ...]:
 
 
 def _again(state: State, step: Step, earlier: tuple[Any, ...]) -> State | None:
-    """The same REQUEST: the same answer, unless the grant is over."""
+    """Handle a repeated REQUEST, which gets the original reply unless the hold has ended."""
     reply = step.reply
     if reply is None:
         return state
@@ -208,17 +207,16 @@ def _take(state: State, step: Step) -> State | None:
 
 
 def _counted(state: State, mine: Hold, step: Step) -> State:
-    """What the owner asks for now counts besides what it has asked for before."""
+    """Merge a repeated acquire into the owner's existing hold."""
     kind = mine.kind._replace(closes=mine.kind.closes or step.hold.closes)
     count, until = mine.count + step.hold.reentrant, max(mine.until, _end_of(step))
     return _changed(state, mine, mine._replace(kind=kind, count=count, until=until))
 
 
 def _on_hold(state: State, step: Step) -> tuple[State | None, bool]:
-    """RELEASE and RENEW: the state that fits the reply, and whether the step took effect.
+    """For a release or renewal, return the state that matches the reply, and whether it took effect.
 
-    A version that was given never fits a hold whose grant nobody saw: its owner learnt the version
-    from an earlier one.
+    An explicit fencing token never matches an unseen grant, because the owner got it from an earlier grant.
     """
     reply = step.reply
     mine = _of(state, step.owner)
@@ -242,7 +240,7 @@ def _on_hold(state: State, step: Step) -> tuple[State | None, bool]:
 
 
 def _releases_again(state: State, step: Step) -> bool:
-    """Whether the hold that is meant was released before."""
+    """Return whether the step targets a hold that was already released."""
     mine = _of(state, step.owner)
     if mine is not None and step.version in (0, UNSEEN, mine.version):
         return False
@@ -282,7 +280,7 @@ def _break(state: State, step: Step) -> State | None:
             return state if not state.holds else None
         case "broken" if len(reply) == 1:
             return _without(state, step.version) if state.holds else None
-        case "broken" if not reply[2]:  # nobody held it any more
+        case "broken" if not reply[2]:  # the hold had already ended
             return state if step.version or not state.holds else None
         case "broken" if step.version in (0, reply[2]):
             found = _is(state, reply[1], reply[2])
@@ -293,7 +291,7 @@ def _break(state: State, step: Step) -> State | None:
 
 
 def _without(state: State, version: int) -> State:
-    """Without the hold of this version; without any when it is 0."""
+    """Remove the hold with this fencing token, or all holds if `version` is 0."""
     left = tuple(hold for hold in state.holds if version not in (0, hold.version))
     return state._replace(holds=left)
 
@@ -343,16 +341,16 @@ def _promote(state: State, step: Step) -> State | None:
     return found._replace(remembered=(*found.remembered, known))
 
 
-# --- the same lock as a string key: its value is the owner of an exclusive hold --------------------
+# --- the lock as a string key, whose value is the owner of an exclusive hold ----------------------
 
 
 def _is_key_of_several(state: State) -> bool:
-    """Whether it is shared or a semaphore, and has no one value."""
+    """Return whether the lock is shared or a semaphore, and so has no single value."""
     return bool(state.holds) and (state.holds[0].kind.shared or state.holds[0].kind.limit > 0)
 
 
 def _put(state: State, step: Step) -> State:
-    """An equal value keeps the hold and its version; another one is a new grant."""
+    """Set the key. The same value keeps the hold and its fencing token; another value is a new grant."""
     if _of(state, step.owner) is not None:
         return state
     return _added(state._replace(holds=()), step, UNSEEN)
@@ -368,7 +366,7 @@ def _set(state: State, step: Step) -> State | None:
 
 
 def _set_anew(state: State, step: Step) -> State | None:
-    """Another key's value: a new grant also when it is equal."""
+    """Set the key from another key (RENAME, COPY), which is a new grant even if the value is the same."""
     return None if _is_key_of_several(state) else _put(state._replace(holds=()), step)
 
 
@@ -389,7 +387,7 @@ def _set_xx(state: State, step: Step) -> State | None:
 
 
 def _has_value(state: State, owner: bytes) -> bool:
-    """Whether the key is there; with an owner, whether that is its value."""
+    """Return whether the key exists and, if `owner` is not empty, has that value."""
     if not owner:
         return bool(state.holds)
     return not _is_key_of_several(state) and _of(state, owner) is not None
@@ -433,19 +431,29 @@ RULES: dict[str, Callable[[State, Step], State | None]] = {
     "touch": _look,
     "look": _look,
 }
-"""How each kind of step goes on from a state; None where its reply is impossible.
+"""The transition function for each kind of step. It returns None if the step's reply is impossible.
 
-acquire: granted v, held owner v, timedout owner v, lost v. release: released (holds left). renew:
-renewed v. Both: notheld, notowner holder v, stale v. break: broken (owner v), notheld, stale v. keep:
-kept, lost. get: info owner v (owner v ...), nil. check: 1, 0. expire and promote: no reply, but they
-certainly happened. Of string keys, all but set nx: wrong type. set, set nx, set xx: set, not set. set
-anew: set. delete (with an owner: only if it is the value): deleted (value), nothing. touch and look:
-there (value), nothing.
+The possible replies, where v is a fencing token:
+
+    acquire               granted v | held owner v | timedout owner v | lost v
+    release               released [holds left] | notheld | notowner holder v | stale v
+    renew                 renewed v | notheld | notowner holder v | stale v
+    break                 broken [owner v] | notheld | stale v
+    keep                  kept | lost
+    get                   info owner v [owner v ...] | nil
+    check                 1 | 0
+    expire, promote       no reply, but the step certainly happened
+    set, set nx, set xx   set | not set
+    set anew              set
+    delete                deleted [value] | nothing (with an owner, deletes only that value)
+    touch, look           there [value] | nothing
+
+All string steps except "set nx" can also reply "wrong type".
 """
 
 
 def explain(steps: list[Step], steps_max: int = STEPS_MAX, begin: State = FREE) -> bool | None:
-    """Whether the steps are linearizable from this state on; None when the search was given up."""
+    """Return whether the steps are linearizable from `begin`, or None if the search hits `steps_max`."""
     return _Search(steps, begin).run(steps_max)
 
 
@@ -454,7 +462,7 @@ def _is_certain(step: Step) -> bool:
 
 
 class _Search:
-    """Depth first. `done` is a set of positions in `steps`, as bits. The certain steps come first there."""
+    """A depth-first search. `done` is a bit set over `steps`, which lists the certain steps first."""
 
     def __init__(self, steps: list[Step], begin: State) -> None:
         self.steps = sorted(steps, key=lambda step: (not _is_certain(step), step.invoked))
@@ -465,7 +473,7 @@ class _Search:
         self.begin = begin
         ends = [step.ttl for step in steps] + [hold.until for hold in begin.holds]
         self.is_timed = min(ends, default=NEVER) < NEVER
-        """Whether holds may end by themselves."""
+        """Whether holds can expire without an "expire" step."""
 
     def run(self, steps_max: int) -> bool | None:
         seen: set[tuple[int, State]] = set()
@@ -488,7 +496,7 @@ class _Search:
         return False
 
     def next_of(self, done: int, state: State) -> Iterator[tuple[int, State]]:
-        """Every way to go on: the certain steps first, in the order of their invocation."""
+        """Yield each successor of a search state, trying certain steps first, in invocation order."""
         earliest, heads = self.heads_of(done)
         if self.is_timed:
             state = _without_the_past(state, earliest)
@@ -496,7 +504,7 @@ class _Search:
             step = self.steps[at]
             if step.after in self.place and not done & self.place[step.after]:
                 continue
-            # What nobody saw, and changes nothing, need not have happened.
+            # An unanswered step that changes nothing can be left out.
             is_idle = at >= self.certain and step.call not in self.followed
             for reading in _readings(state, step) if self.is_timed else (state,):
                 found = RULES[step.kind](reading, step)
@@ -504,7 +512,7 @@ class _Search:
                     yield done | 1 << at, found
 
     def heads_of(self, done: int) -> tuple[int, list[int]]:
-        """When the first certain step returned that is left, and the steps that were invoked by then."""
+        """Return the earliest return time of the remaining certain steps, and the steps invoked by then."""
         earliest, heads = NEVER, []
         first = (~done & (done + 1)).bit_length() - 1
         for begin, end in ((first, self.certain), (self.certain, len(self.steps))):
@@ -520,7 +528,7 @@ class _Search:
 
 
 def _readings(state: State, step: Step) -> list[State]:
-    """What a step may find: the state, or that without a hold that has ended by itself."""
+    """Return the states that a step may observe: the current one, or one in which a hold has expired."""
     if step.returned < state.now:
         return []
     return [state] + [
@@ -531,9 +539,9 @@ def _readings(state: State, step: Step) -> list[State]:
 
 
 def _without_the_past(state: State, returned: int) -> State:
-    """The state without times that matter no more to what returns from `returned` on.
+    """Clear the times that cannot affect steps returning at or after `returned`.
 
-    So that what differs in nothing else is looked at once.
+    Equivalent states then compare equal, and are visited only once.
     """
     if state.now and state.now <= returned:
         state = state._replace(now=0)

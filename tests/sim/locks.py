@@ -1,7 +1,7 @@
-"""What must hold of locks after every entry: it has answered, told and left what the naive model says.
+"""Compare the state machine with the reference model after every entry: replies, events and state.
 
-The model was written from the reference of the commands (see `tests.state.model`), and knows locks and
-strings. Keys of other kinds have rules of their own: see `elements`, `jobs`, `members` and `failing`.
+The model (`tests.state.model`) was written from the command reference, and covers locks and strings. Other
+keys are checked by `elements`, `jobs`, `members` and `failing`.
 """
 
 from __future__ import annotations
@@ -42,21 +42,21 @@ _NOTHING = Settle(())
 
 
 class Locks:
-    """The model beside the table."""
+    """Runs the reference model in step with the state machine."""
 
     def __init__(self, names: Sequence[LockName], *, has_others: bool) -> None:
-        """`names` are all locks. has_others: whether clients use keys of other kinds, too."""
+        """names: all locks. has_others: whether clients also use keys that the model does not cover."""
         self._names = frozenset(names)
         self._has_others = has_others
         self._others: set[LockName] = set()
-        """The keys of which the model knows nothing."""
+        """The keys that the model does not cover."""
         self._gone: set[ClientId] = set()
         self._expiries = ReportedExpiries(self._names)
         self._releases = ReleaseReplies(self._names)
         self.model = Model()
 
     def follow(self, entry: Entry, table: LockTable) -> None:
-        """Raise Violation unless the model comes to the same."""
+        """Apply the entry to the model, and raise Violation if any result differs."""
         self._check_askers(entry)
         self._expiries.follow(entry, table)
         self._releases.follow(entry, table)
@@ -91,7 +91,7 @@ class Locks:
                 )
 
     def _check_askers(self, entry: Entry) -> None:
-        """H9: nothing comes of a client after it was said to have gone, which nobody would ever end."""
+        """H9: no command follows its client's disconnect in the log, because its holds would leak."""
         for operation in entry.operations:
             if options_of(operation).client in self._gone:
                 raise Violation(
@@ -101,7 +101,7 @@ class Locks:
                 self._gone.update(operation.clients)
 
     def _knows(self, operation: Operation) -> bool:
-        """Whether the model can carry out an operation."""
+        """Return whether the model can execute an operation."""
         match operation:
             case Execute(steps):
                 return all(self._knows(step) for step in steps)
@@ -114,12 +114,12 @@ class Locks:
         return self._names.issuperset(names_in(operation))
 
     def _is_open(self, operation: Operation, wanted: Answer) -> bool:
-        """Whether the answer is about keys of other kinds, or may be."""
+        """Return whether the reply may depend on keys that the model does not cover."""
         may_be = isinstance(operation, Unblock) and wanted == Cancelled(0)
         return operation is _NOTHING or (self._has_others and may_be)
 
     def _see_others(self, entry: Entry, table: LockTable) -> None:
-        """Tell the model the last version, and what the next entry may end besides locks."""
+        """Give the model the highest fencing token, and the deadlines of keys and waits it does not cover."""
         for operation in entry.operations:
             for each in operation.steps if isinstance(operation, Execute) else (operation,):
                 self._others.update(names_in(each))

@@ -1,10 +1,10 @@
-"""Programs that act in the names of users, while others change what these users may do.
+"""Clients that run commands as ACL users, while other clients change those users' permissions.
 
-Here are also a small model of what a server does about permissions (`Gate`, after `resplock.server.clients`),
-and what must hold of them, seen by somebody who knows every change and when it was answered (`Rules`).
+`Gate` is a small model of the permission checks in `resplock.server.clients`. `Rules` sees every change and
+when it was acknowledged, and checks I15, I16 and I25.
 
-Each command adds a number of its own to a set, so that it is found again in the log. Every other script comes
-from a client of database 1, and selects database 0, where the sets are.
+Each command adds a unique number to a set, which identifies the command in the log. Half of the scripts come
+from a client on database 1 and select database 0, which has the sets.
 """
 
 from __future__ import annotations
@@ -57,23 +57,23 @@ _ADDED = b":1\r\n"
 
 
 class Gate:
-    """What the server around a node does when users change."""
+    """Models how the server around a node enforces user permissions."""
 
     def __init__(self, process: Process) -> None:
         self._process = process
         self.users_at = 0
-        """The last change of users that the node follows."""
+        """The log index of the latest user change that this node enforces."""
         self.follow()
 
     def follow(self) -> None:
-        """Have the node follow the present rules, before anything is answered."""
+        """Make the node enforce the current permissions. Call this before sending any reply."""
         node = self._process.node
         if node.table.users.changed_at != self.users_at:
             self.users_at = node.table.users.changed_at
             node.follow_rules(partial(rules_changed_at, node))
 
     def lets(self, user: bytes, command: Operation) -> bool:
-        """Whether a user may call a command, as far as this node knows. Scripts are checked when they run."""
+        """Return whether this node lets the user run the command. Scripts are checked when they run."""
         found = self._process.node.table.users.get(user)
         if found is None or not isinstance(command, AddMembers):
             return found is not None
@@ -82,37 +82,37 @@ class Gate:
 
 @dataclass(eq=False)
 class Call:
-    """One command of a user, on a connection, and what came of it."""
+    """One command from a user, with the reply that the client received."""
 
     number: int
     connection: Connection
     name: LockName
     result: Result | None = None
     outcome: Result | None = None
-    """The log's."""
+    """The result according to the log."""
 
     @property
     def is_refused(self) -> bool:
-        """Whether its client was told that nothing was done."""
+        """Whether the client was told that the command had no effect."""
         return isinstance(self.result, Busy | CommandError | Loading | Moved | NoLeader)
 
 
 class Rules:
-    """What each user might ever do, and what was done in its name."""
+    """Checks each logged command against the history of its user's permissions."""
 
     def __init__(self) -> None:
         self.calls: list[Call] = []
         self.answered: dict[int, int] = {}
-        """When a change was answered, by its log index."""
+        """When each user change was acknowledged, by log index."""
         self._changes: dict[bytes, list[tuple[int, frozenset[LockName]]]] = defaultdict(list)
-        """The log index of each change of a user, and the sets that it might use from then on."""
+        """For each user, the log index of every change and the sets that it allows."""
         self._present: dict[bytes, int] = {}
-        """The last change of each user that exists."""
+        """The log index of the latest change to each existing user."""
         self._latest: dict[Connection, int] = {}
-        """The last command of each connection that is in the log."""
+        """The number of each connection's latest logged call."""
 
     def follow(self, entry: Entry, appended: int, table: LockTable) -> None:
-        """Look at an entry that was applied for the first time."""
+        """Check an entry that was applied for the first time. `appended` is when the leader appended it."""
         commands = zip(entry.operations, entry.outcomes, strict=True)
         for index, (operation, outcome) in enumerate(commands, entry.first):
             match operation:
@@ -156,7 +156,7 @@ class Rules:
         return call
 
     def _check_permission(self, call: Call, index: int, appended: int) -> None:
-        """Some node may have checked it by any rules since the last change that was answered before."""
+        """I15: the last change acknowledged before the append, or a later one, must allow the command."""
         user = call.connection.user
         changes = self._changes[user]
         told = max([at for at, _ in changes if self.answered.get(at, NEVER) < appended], default=0)
@@ -167,7 +167,7 @@ class Rules:
             )
 
     def check_at_rest(self) -> None:
-        """Everybody was answered, and nobody wrongly."""
+        """Check that every call to a live process got a reply, and that the replies match the log."""
         for call in self.calls:
             if call.result is None and not call.connection.process.is_dead:
                 raise Violation(f"H6: {call} was never answered")
@@ -191,7 +191,7 @@ def _sets_of(user: User) -> frozenset[LockName]:
 
 
 class Connection:
-    """The client of a node that commands of one user come from. It waits for no answer."""
+    """One user's connection to a node. It sends commands without waiting for replies."""
 
     sender = b""
 
@@ -205,7 +205,7 @@ class Connection:
         return f"{self.user.decode()} on {self.process.id}"
 
     def arrive(self, name: LockName, *, is_script: bool) -> None:
-        """A command arrives. The server submits it if its user may call it."""
+        """Submit a new command, if the user's permissions allow it."""
         number = len(self._rules.calls)
         member = b"%d" % number
         command: Operation = AddMembers(name, (member,))
@@ -219,16 +219,16 @@ class Connection:
             self.process.node.submit(self, [command])
 
     def deliver(self, results: Sequence[Result]) -> None:
-        """Answers to the oldest commands."""
+        """Record the replies to the oldest calls."""
         for result in results:
             self._calls.popleft().result = result
 
     def abort(self) -> None:
-        """It cannot be answered."""
+        """Ignore the lost connection."""
 
 
 class Change:
-    """The client of a node that changes a user. It is answered once the node follows the change."""
+    """A connection that changes one user. The change is acknowledged once the node enforces it."""
 
     sender = b""
 
@@ -237,7 +237,7 @@ class Change:
         self._rules = rules
 
     def arrive(self, name: bytes, allowed: Sequence[LockName] | None) -> None:
-        """Let a user write these sets and no others, or delete it if `allowed` is None."""
+        """Allow a user to write only these sets, or delete the user if `allowed` is None."""
         node = self._process.node
         if allowed is None:
             node.submit(self, [DeleteUsers((name,))])
@@ -248,7 +248,7 @@ class Change:
         node.submit(self, [PutUser(user, known.changed_at if known else 0)])
 
     def deliver(self, results: Sequence[Result]) -> None:
-        """The node has the outcome."""
+        """Handle the result of the change."""
         if isinstance(results[0], Numbers) and results[0].values[0] > 0:
             self._answer(results[0].values[1])
 
@@ -260,13 +260,13 @@ class Change:
             world.after(1 * MS, self._answer, index)
 
     def abort(self) -> None:
-        """It cannot be answered."""
+        """Ignore the lost connection."""
 
 
 class Member:
-    """A program that sends commands of one user, a few at once, or that changes users.
+    """A client that either sends bursts of commands as one user, or changes users.
 
-    Once all is mended, users stay as they are: a node serves nobody while they change faster than it can
+    Changes stop when the faults do, because a node serves no clients while users change faster than it can
     follow.
     """
 
@@ -280,11 +280,10 @@ class Member:
         self._is_stopped = False
 
     def start(self) -> None:
-        """Begin to do something now and then."""
+        """Schedule the next action."""
         self._world.after(chance(self._rng, 150 * MS), self._act)
 
     def stop(self) -> None:
-        """Ask nothing more."""
         self._is_stopped = True
 
     def _act(self) -> None:

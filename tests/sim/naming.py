@@ -29,15 +29,18 @@ def sender_of(owner: bytes, connection: object) -> bytes:
 
 
 class Attribution:
-    """See the module."""
+    """Checks the client that is recorded in each hold."""
 
     def __init__(self, caller_of: Callable[[Operation], bytes], *, is_always_known: bool) -> None:
-        """caller_of: returns the name of the client that sent a transaction.
-        is_always_known: whether entries have named their senders since the start of the run."""
+        """Create the checker.
+
+        caller_of: returns the name of the client that sent a transaction.
+        is_always_known: whether entries have recorded their senders since the start of the run.
+        """
         self._caller_of = caller_of
         self._is_always_known = is_always_known
         self._copied_by: dict[tuple[LockName, int], bytes] = {}
-        """The client that created a hold from another key, by lock and version."""
+        """The client that created a hold from another key, by lock and fencing token."""
 
     def check(self, entry: Entry, table: LockTable) -> None:
         """Raise Violation if a lock that this entry touched names the wrong client."""

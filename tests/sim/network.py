@@ -1,10 +1,10 @@
-"""The network between hosts: links with loss, repetition, delay and disorder; partitions.
+"""The simulated peer network, with loss, duplication, delay, reordering and partitions.
 
-It follows `resplock.server.peers`. Two processes that reach each other have a session, until one of
-them dies or nothing passes for a while; each end learns of its beginning and of its end at a moment
-of its own. Raft messages may be lost, repeated and overtake each other within a session; node
-messages are a stream: in order, each once, delayed while nothing passes, lost only at the end. Servers
-that were removed are refused.
+It mirrors `resplock.server.peers`. Two processes that can reach each other have a session, which lasts until
+one dies or traffic is blocked for too long. Each end learns independently when the session starts and ends.
+Within a session, Raft messages can be lost, duplicated or reordered. Node messages form a stream: they arrive
+once and in order, stall while traffic is blocked, and are lost only when the session ends. Removed servers
+cannot connect.
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ _STALL_TICK = 20 * MS
 
 
 def _level_of(message: Message) -> int:
-    """The feature level that a release must know to read the message."""
+    """Return the feature level that a release must support to decode the message."""
     if type(message) is not AppendRequest:
         return levels.FIRST
     changes = (entry for entry in message.entries if entry.kind is EntryKind.CONFIG)
@@ -46,29 +46,29 @@ class Session:
         self.ends = (one, other)
         self.is_over = False
         self.patience = patience
-        """How long nothing may pass before it is given up."""
+        """How long traffic can be blocked before the session times out."""
         self.stalled = 0
         self.streams: dict[NodeId, deque[tuple[int, NodeMessage]]] = {
             one.id: deque(),
             other.id: deque(),
         }
-        """By sender: node messages on their way, each with the moment at which it may arrive."""
+        """By sender: the node messages in flight, each with its earliest arrival time."""
 
     def peer_of(self, process: Process) -> Process:
-        """The other end."""
+        """Return the other end of the session."""
         one, other = self.ends
         return other if process is one else one
 
 
 class Network:
-    """See the module. `hosts` has whoever can be reached, by id."""
+    """The links between all hosts. `hosts` has the machines in use, by node ID."""
 
     def __init__(self, world: World, knobs: Knobs) -> None:
         self.world = world
         self.rng: random.Random = world.rng("network")
         self.hosts: dict[NodeId, Host] = {}
         self.cut: dict[tuple[NodeId, NodeId], int] = {}
-        """Directions in which nothing passes, with how many faults cut them."""
+        """The blocked directions, each with the number of active faults that block it."""
         self.delay, self.jitter = knobs.delay, knobs.jitter
         self.loss, self.repeat = knobs.loss, knobs.repeat
         self.reorders, self.uses_codec = knobs.reorders, knobs.uses_codec
@@ -77,21 +77,21 @@ class Network:
         world.after(_LOOK_EVERY, self._look)
 
     def passes(self, from_id: NodeId, to_id: NodeId) -> bool:
-        """Whether a packet that arrives now gets through."""
+        """Return whether a packet that arrives now gets through."""
         return (from_id, to_id) not in self.cut
 
     def pass_both(self, one: NodeId, other: NodeId) -> bool:
-        """Whether packets get through in both directions."""
+        """Return whether packets get through in both directions."""
         return self.passes(one, other) and self.passes(other, one)
 
     def delay_us(self) -> int:
-        """How long a packet is on its way."""
+        """Return a random one-way latency."""
         return self.delay + int(self.rng.random() * self.jitter)
 
-    # --- sessions --------------------------------------------------------------------------------
+    # --- sessions ---------------------------------------------------------------------------------
 
     def _look(self) -> None:
-        """Give up sessions in which nothing passes; begin those that are missing."""
+        """Time out stalled sessions, and open missing ones."""
         self.world.after(_LOOK_EVERY, self._look)
         for session in list(self._sessions):
             one, other = session.ends
@@ -104,7 +104,7 @@ class Network:
         self.connect()
 
     def connect(self) -> None:
-        """Begin the sessions that are missing between processes that can reach each other."""
+        """Try to open the missing sessions between processes that can reach each other."""
         processes = [host.process for host in self.hosts.values() if host.process is not None]
         if len(self._sessions) == len(processes) * (len(processes) - 1) // 2:
             return
@@ -134,30 +134,30 @@ class Network:
             self.world.after(self.delay_us(), end.call, end.link_up, session)
 
     def end(self, session: Session) -> None:
-        """It breaks; each end notices in its own time."""
+        """Break a session. Each end notices after its own delay."""
         session.is_over = True
         self._sessions.remove(session)
         for end in session.ends:
             self.world.after(self.delay_us(), end.call, end.link_down, session)
 
     def sever(self, process: Process) -> None:
-        """All its sessions break."""
+        """Break all sessions of a process."""
         for session in list(self._sessions):
             if process in session.ends:
                 self.end(session)
 
     def process_ended(self, process: Process, is_seen: bool) -> None:
-        """Its system closes its connections, unless that is gone too."""
+        """Close a dead process's sessions if `is_seen`. After a power failure, they must time out."""
         for session in list(self._sessions):
             if process in session.ends:
                 peer = session.peer_of(process)
                 if is_seen and self.passes(process.id, peer.id):
                     self.end(session)
 
-    # --- Raft messages ---------------------------------------------------------------------------
+    # --- Raft messages ----------------------------------------------------------------------------
 
     def send(self, sender: Process, message: Message) -> None:
-        """Try to bring a Raft message to its addressee."""
+        """Send a Raft message, which may be lost or duplicated."""
         session = sender.sessions.get(message.to_id)
         if session is None or (self.loss and self.rng.random() < self.loss):
             return
@@ -190,17 +190,17 @@ class Network:
         data = messages.encode(message)
         self.world.trace.update(data)
         if receiver.release < _level_of(message):
-            if not session.is_over:  # what a release cannot read ends the link
+            if not session.is_over:  # an undecodable message breaks the link
                 self.end(session)
             return
         if self.uses_codec:
             message = messages.decode(data)
         receiver.call(receiver.node.step, message)
 
-    # --- node messages ---------------------------------------------------------------------------
+    # --- node messages ----------------------------------------------------------------------------
 
     def send_node(self, sender: Process, peer: NodeId, message: NodeMessage) -> None:
-        """Put a node message into the stream to a peer."""
+        """Append a node message to the stream to a peer."""
         session = sender.sessions.get(peer)
         if session is None:
             return
@@ -215,7 +215,7 @@ class Network:
         self.world.after(stream[-1][0] - self.world.now, self._pump, session, sender)
 
     def _pump(self, session: Session, sender: Process) -> None:
-        """Let what is due in the stream arrive, unless nothing passes."""
+        """Deliver the stream's due messages, or retry later if traffic is blocked."""
         receiver = session.peer_of(sender)
         stream = session.streams[sender.id]
         if receiver.is_dead or receiver.sessions.get(sender.id) is not session:
@@ -232,15 +232,15 @@ class Network:
             _, message = stream.popleft()
             receiver.call(receiver.node.receive, sender.id, message)
 
-    # --- partitions ------------------------------------------------------------------------------
+    # --- partitions -------------------------------------------------------------------------------
 
     def block(self, directions: list[tuple[NodeId, NodeId]]) -> None:
-        """Let nothing pass in these directions, until they are unblocked."""
+        """Block traffic in these directions until a matching `unblock`."""
         for direction in directions:
             self.cut[direction] = self.cut.get(direction, 0) + 1
 
     def unblock(self, directions: list[tuple[NodeId, NodeId]]) -> None:
-        """The end of one such fault."""
+        """Undo one `block`. A direction stays blocked while another fault blocks it."""
         for direction in directions:
             left = self.cut.get(direction, 0) - 1
             if left > 0:
@@ -249,6 +249,6 @@ class Network:
                 self.cut.pop(direction, None)
 
     def heal(self) -> None:
-        """Everything passes, and nothing is lost."""
+        """End all partitions, packet loss and duplication."""
         self.cut.clear()
         self.loss = self.repeat = 0.0

@@ -1,8 +1,8 @@
-"""Reports every entry that a replica applies to the safety checks.
+"""Report every entry that a replica applies to the safety checks.
 
-The observer replaces no method, so it works with the compiled build as well as with the pure-Python build.
-It also varies two things that must not affect the result of `apply`: whether the replica collects events,
-and whether scripts take their native fast paths.
+The observer replaces no method, so it works with both the compiled and the pure-Python build. It also varies
+two things that must not affect the result of `apply`: whether the replica collects events, and whether
+scripts take their native fast paths.
 """
 
 from __future__ import annotations
@@ -21,9 +21,9 @@ if TYPE_CHECKING:
     from tests.sim.host import Process
 
 _WITHOUT_EVENTS = 0.3
-"""The share of processes that collect no events for entries that another replica has applied already."""
+"""The fraction of processes that collect no events for entries that another replica has already applied."""
 _WITHOUT_NATIVES = 0.3
-"""The share of processes that run every script in the interpreter."""
+"""The fraction of processes that run every script in the interpreter."""
 
 
 class Observer:
@@ -44,7 +44,7 @@ class Observer:
         ) -> None:
             try:
                 self._report(table, Entry(first, stamp_ms, operations, outcomes, (), ()))
-            except Exception as error:  # the node would take it for an error in a command
+            except Exception as error:  # the node would treat it as a command's error
                 raise Violation(f"checking entry {first} failed: {error!r}") from error
 
         table.on_applied = applied
@@ -64,17 +64,17 @@ class Observer:
         self._choose_events(table, entry.first + max(len(entry.operations), 1))
 
     def _choose_events(self, table: LockTable, next_index: int) -> None:
-        """The first replica to apply an entry always collects its events, because the checks need them."""
+        """Decide whether to collect the next entry's events. The checks need them from the first replica."""
         table.keeps_events = self._wants_events or next_index > self._safety.applied_first
 
     def advance(self, ready: Ready, is_late: Callable[[], bool]) -> None:
-        """Call `Node.advance`."""
+        """Call `Node.advance` with this process's choice of events and native scripts."""
         node = self._process.node
         if not ready.committed:
             node.advance(ready, is_late)
             return
         if ready.installed is not None or not node.has_long_entry:
-            node.take_events()  # of an entry that was abandoned halfway
+            node.take_events()  # discard the events of an abandoned entry
             self._choose_events(node.table, ready.committed[0].first)
         if self._uses_natives:
             node.advance(ready, is_late)

@@ -1,7 +1,6 @@
-"""Programs that use new commands while the cluster is being updated.
+"""Clients that use new commands during a rolling upgrade, on keys that no other client uses.
 
-Whatever becomes of these commands, none may reach a server whose release cannot apply it: see
-`Safety.check_known`. Their keys are their own.
+Whatever the replies are, no such command may reach a server whose release cannot apply it. See `check_known`.
 """
 
 from __future__ import annotations
@@ -38,7 +37,7 @@ _SCRIPT = b"return redis.call('incr', KEYS[1])"
 
 
 class Pioneer:
-    """A program without any patience: it asks any server, and does not look at the answers."""
+    """A client that sends commands to any server at a fixed rate, and ignores the replies."""
 
     sender = b""
 
@@ -48,18 +47,16 @@ class Pioneer:
         self._has_stopped = False
 
     def start(self) -> None:
-        """Begin to ask."""
         self._simulation.world.after(self._rng.randrange(_EVERY) + 1, self._ask)
 
     def stop(self) -> None:
-        """Ask no more."""
         self._has_stopped = True
 
     def deliver(self, _: Sequence[Result]) -> None:
-        """Take answers."""
+        """Ignore the replies."""
 
     def abort(self) -> None:
-        """Lose the connection."""
+        """Ignore the lost connection."""
 
     def _ask(self) -> None:
         if self._has_stopped:
@@ -85,7 +82,7 @@ class Pioneer:
 
 
 def check_known(process: Process, entry: Entry) -> None:
-    """A server applies only what its release can apply."""
+    """Check that the server's release supports every operation in an entry that it applied."""
     is_present = process.release >= levels.NEWEST and process.version
     if entry.kind is not EntryKind.BATCH or is_present:
         return
@@ -99,7 +96,7 @@ def check_known(process: Process, entry: Entry) -> None:
 
 
 def _is_fatal(operation: Any) -> bool:
-    """Whether machine code of 0.3.0 fails at it."""
+    """Return whether the operation crashes the compiled build of 0.3.0."""
     names = getattr(operation, "names", ()) or (getattr(operation, "name", b""),)
     is_call = isinstance(operation, Increment | Evaluate)
     return is_call and any(name in TOKENS[:2] for name in names)

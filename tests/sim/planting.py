@@ -1,6 +1,6 @@
-"""How bugs are planted: each is a function that patches the code under test.
+"""Register and apply mutants. A mutant is a function that patches a bug into the code under test.
 
-Some show themselves in some worlds only: those are tried, or made, when a seed is looked for.
+Some mutants are detectable only with certain knobs, so the seed search filters or overrides the knobs.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ Plant: TypeAlias = Callable[[Patch], None]
 
 MUTANTS: dict[str, Plant] = {}
 NEEDS: dict[str, Callable[[Knobs], bool]] = {}
-"""Which worlds a search tries: those in which the bug can show itself at all."""
+"""By mutant: a predicate for the knobs with which it is detectable. The search skips other seeds."""
 WORLDS: dict[str, dict[str, Any]] = {}
 PAUSES = {"pause": 1500 * MS}
 BUSY = {
@@ -61,28 +61,29 @@ LINES = {
     "faulty": 12 * S,
     "healed": 10 * S,
 }
-"""A world in which everybody waits in line."""
+"""Knobs for a run in which most acquires wait in a queue."""
 STRINGS = LINES | {
     "strings": 0.7,
     "waits": 0.4,
     "kinds": ("exclusive", "exclusive", "exclusive", "shared"),
     "delays": 0.0,
 }
-"""A world in which most locks are taken by string commands and scripts, and some are waited for."""
+"""Knobs for a run in which most locks are acquired with string commands and scripts, and some have
+waiters."""
 WORKERS = LINES | {
     "workers": 12,
     "faults": {"kill": 1500 * MS, "partition": 2000 * MS},
 }
-"""A world in which clients also hand on work through lists and sorted sets."""
+"""Knobs that add producers and consumers of lists and sorted sets."""
 OVERRUNS = WORKERS | {"overruns": 0.4, "is_old": False, "faulty": 6 * S}
-"""The same, with scripts that reach a limit after they have taken an item."""
+"""`WORKERS`, plus scripts that hit a limit after popping an item."""
 LIBRARIES = LINES | {
     "clients": 6,
     "operations_per_s": 10,
     "libraries": 12,
     "faults": {"kill": 1500 * MS, "partition": 2000 * MS},
 }
-"""A world in which clients also lock with hashes and sorted sets."""
+"""Knobs that add clients that lock with hashes and sorted sets."""
 MEMBERS = {
     "servers": 3,
     "clients": 2,
@@ -95,17 +96,17 @@ MEMBERS = {
     "faulty": 12 * S,
     "healed": 10 * S,
 }
-"""A world in which clients act in the names of users whose permissions change all the time."""
+"""Knobs for a run with ACL users whose permissions change constantly."""
 
 
 def mutant(plant: Plant) -> Plant:
-    """Register a planted bug."""
+    """Register a mutant."""
     MUTANTS[plant.__name__] = plant
     return plant
 
 
 def mutant_of(needs: Callable[[Knobs], bool]) -> Callable[[Plant], Plant]:
-    """Register a planted bug that shows itself in some worlds only."""
+    """Register a mutant that is detectable only in runs whose knobs satisfy `needs`."""
 
     def register(plant: Plant) -> Plant:
         NEEDS[plant.__name__] = needs
@@ -115,7 +116,7 @@ def mutant_of(needs: Callable[[Knobs], bool]) -> Callable[[Plant], Plant]:
 
 
 def mutant_in(**world: Any) -> Callable[[Plant], Plant]:
-    """Register a planted bug that needs a world of its own: these settings replace those drawn."""
+    """Register a mutant that needs specific knobs, which override the drawn ones."""
 
     def register(plant: Plant) -> Plant:
         WORLDS[plant.__name__] = world
@@ -125,13 +126,13 @@ def mutant_in(**world: Any) -> Callable[[Plant], Plant]:
 
 
 def knobs_of(name: str, seed: int) -> Knobs:
-    """The world of this seed in which to look for this bug: a short one."""
+    """Return the knobs for a short run of this seed with the mutant `name`."""
     world = {"faulty": 20 * S, "healed": 10 * S} | WORLDS.get(name, {})
     return dataclasses.replace(draw(World(seed).rng("knobs")), **world)
 
 
 def restored(patch: Patch, change: Callable[[LockTable], None]) -> None:
-    """Let `change` break every table that comes from a snapshot."""
+    """Apply `change` to every state machine that is restored from a snapshot."""
     real = snapshots.restore
 
     def restore(chunks: Iterator[bytes]) -> LockTable:
@@ -144,7 +145,7 @@ def restored(patch: Patch, change: Callable[[LockTable], None]) -> None:
 
 @contextmanager
 def planted(name: str) -> Iterator[None]:
-    """The code under test with this bug in it."""
+    """Apply the mutant `name` for the duration of the context."""
     with pytest.MonkeyPatch.context() as patch:
         MUTANTS[name](patch)
         yield

@@ -1,7 +1,8 @@
 """Checks that compare replies with what happens to the holds: I23 and I24.
 
-They use only commands, replies and events. They know neither the table's records nor the reference model,
-so they also catch a bug that the two share. Both invariants hold from feature level RELEASE_0_5 on.
+They use only commands, replies and events. They depend on neither the state machine's records nor the
+reference model, so they also catch a bug that the two share. Both invariants hold from feature level
+RELEASE_0_5 on.
 """
 
 from __future__ import annotations
@@ -31,12 +32,13 @@ _ENDS = frozenset({"expired", "released", "broken", "deleted"})
 
 
 class ReportedExpiries:
-    """I23: a hold does not end by time before the end that LOCK.GET, PTTL or a rejection reported."""
+    """I23: a hold does not expire before the deadline that LOCK.GET, PTTL or a rejection reported."""
 
     def __init__(self, names: frozenset[LockName]) -> None:
         self._names = names
         self._reported: dict[tuple[LockName, int], float] = {}
-        """The latest end reported for each live hold since it was last changed, by lock and version."""
+        """The latest deadline reported for each live hold since its last change, by lock and fencing
+        token."""
 
     def follow(self, entry: Entry, table: LockTable) -> None:
         """Check the holds that this entry ended, and record what is reported about the others."""
@@ -86,18 +88,18 @@ class ReportedExpiries:
                 self._record(name, info.version, now_ms, max(pttl.value, 0))
 
     def _record(self, name: LockName, version: int, now_ms: int, ttl_ms: int) -> None:
-        """A TTL of 0 means no expiry, so an overdue hold is reported with 1 ms: allow for that."""
+        """Record a reported deadline, less 1 ms: an overdue hold reports 1 ms, because 0 means no expiry."""
         end_ms = now_ms + ttl_ms - 1 if ttl_ms else math.inf
         self._reported[name, version] = max(end_ms, self._reported.get((name, version), 0))
 
 
 class ReleaseReplies:
-    """I24: a release succeeds only if it ends a hold, or if the owner did release its latest one."""
+    """I24: a release succeeds only if it ends a hold, or repeats the release of the owner's latest hold."""
 
     def __init__(self, names: frozenset[LockName]) -> None:
         self._names = names
         self._released: defaultdict[tuple[LockName, bytes], set[int]] = defaultdict(set)
-        """The versions that each owner has released since its latest grant, by lock and owner."""
+        """The fencing tokens that each owner has released since its latest grant, by lock and owner."""
 
     def follow(self, entry: Entry, table: LockTable) -> None:
         """Check the releases of this entry. The order of commands and events within it is not known."""

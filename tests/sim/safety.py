@@ -1,9 +1,11 @@
-"""What must hold at every entry that is applied, on every replica, and of every message that leaves.
+"""Safety checks on every applied entry, on every replica, and on every outgoing Raft message.
 
-Raft's own (paper, figure 3): election safety, leader completeness, log matching, state machine
-safety; what is committed is on the disks of a majority; what a message promises is durable when it
-leaves. The lock table's (I1 to I12 of tests/README.md): what each entry brings is what a naive model makes
-of it, see `locks`; and it is the same on every replica, as is the state.
+For Raft (figure 3 of the paper), the checks are election safety, leader completeness, log matching and state
+machine safety. In addition, a committed entry must be durable on a quorum, and whatever a message promises
+must be durable before it is sent.
+
+For the state machine (I1 to I12 of tests/README.md), each entry's results must match the reference model (see
+`locks`), and all replicas must have the same results and state.
 """
 
 from __future__ import annotations
@@ -63,15 +65,15 @@ if TYPE_CHECKING:
     from tests.sim.simulation import Simulation
 
 _STATE_EVERY = 8
-"""The states are compared at entries whose index is a multiple of this."""
+"""Replica states are compared at entries whose last index is a multiple of this."""
 _TABLE_EVERY = 256
-"""A table is checked against itself after so many entries."""
+"""`LockTable.check` runs at entries whose first index is a multiple of this."""
 _CONFIGURATION_EVERY = 8
-"""The configuration in effect is compared with the log after so many entries."""
+"""The number of entries between comparisons of the active configuration with the log."""
 _LOGS_EVERY = 64
-"""Two logs are compared after so many entries."""
+"""The number of entries between log matching checks."""
 _TOLD = 3 * S
-"""When all is well, the log knows after so long that a client has gone."""
+"""Without faults, a client's disconnect reaches the log within this time."""
 _ENDS = ("released", "expired", "broken", "deleted")
 """The events that end a hold."""
 Results = tuple[Sequence[Answer], Sequence[Ended], Sequence[Event]]
@@ -79,7 +81,7 @@ _encoder = msgspec.msgpack.Encoder(enc_hook=tuple)  # for indexed holds and arra
 
 
 class Safety:
-    """The cluster's history, as somebody who sees everything remembers it."""
+    """An omniscient record of the cluster's history, and the checks against it."""
 
     def __init__(self, simulation: Simulation) -> None:
         self._simulation = simulation
@@ -88,20 +90,21 @@ class Safety:
         self.leaders: dict[Term, NodeId] = {}
         self.votes: dict[tuple[int, str], str] = {}
         self.history: list[Entry] = []
-        """What was applied anywhere, in order."""
+        """Every entry that any replica has applied, in order."""
         self._lasts: list[int] = []
         self.high_commit = (0, 0, 0)
         """The highest commit index anywhere, its entry's term, and the term in which it was seen."""
         self._configurations: list[tuple[int, Configuration]] = []
         self._newest_configurations: dict[Process, tuple[Entry, Configuration | None]] = {}
-        """For each process, the last entry of its log at the last check, and the configuration there."""
+        """For each process, its last log entry at the previous check, and the configuration at that entry."""
         self._appended: dict[tuple[int, int], int] = {}
-        """When the entry of this term that begins at this index was appended by its leader."""
+        """When the leader appended each entry, by term and first index."""
         self._last_stamp = (0, 0)
         self._last_time: tuple[int, int, set[int]] | None = None
-        """The clock, the offset of TIME and all versions after the last entry, if a script has asked TIME."""
+        """The clock, TIME offset and live fencing tokens after the last entry, if a script has called
+        TIME."""
         self._level = 0
-        # The table: what the first replica to apply an entry made of it.
+        # The state machine, as seen on the first replica to apply each entry.
         knobs = simulation.knobs
         others = (knobs.pioneers, knobs.has_failures, knobs.workers, knobs.members, knobs.libraries)
         self.locks = Locks(simulation.history.keys, has_others=any(others))
@@ -109,30 +112,30 @@ class Safety:
             self._caller_of, is_always_known=knobs.oldest_level >= levels.RELEASE_0_4
         )
         self._granted_at: dict[int, int] = {}
-        """When the grant of each version was first applied."""
+        """When each grant was first applied, by fencing token."""
         self._connections = simulation.connections
         self.calm_since = 0 if not knobs.faults else NEVER
-        """Since when nothing fails any more."""
+        """The time from which the cluster counts as free of faults."""
         self.applied_first = 0
         """The first index of the newest entry that any replica has applied."""
         self._results: dict[int, Results] = {}
         self._states: dict[int, bytes] = {}
         self._stamps: dict[int, int] = {}
         self.met: Counter[str] = Counter()
-        """How often which operation, outcome, end of a wait and event came: what was tested at all."""
+        """Coverage counts for each type of operation, result, wait outcome and event."""
         self.unfit_until = 0
-        """When a server could last not use its table."""
+        """The last time at which any server's state machine was unusable."""
         self._blocked: dict[int, int | None] = {}
-        """The calls that wait, by their tickets."""
+        """The call numbers of blocked commands, by ticket."""
         self.has_intact_quorum = True
         """False while so many servers run on detectably stale images that no leader may be elected."""
         self._stale_votes: dict[int, tuple[int, str]] = {}
         """The term and vote of each process when it was first seen to be stale, by its incarnation."""
 
-    # --- the log ---------------------------------------------------------------------------------
+    # --- the log ----------------------------------------------------------------------------------
 
     def appended(self, process: Process, last: int) -> None:
-        """A leader has just appended what is behind `last`."""
+        """Record and check the entries that a leader has just appended after index `last`."""
         core = process.core
         while last < core.last_index:
             entry = core.log.entry_at(Index(last + 1))
@@ -143,7 +146,8 @@ class Safety:
                 self._check_change(process)
 
     def _check_change(self, process: Process) -> None:
-        """One change at a time, in a term that has committed something; voters have caught up."""
+        """Check a membership change: one at a time, after a commit in this term, with new voters caught
+        up."""
         core = process.core
         steps = core.membership.steps
         if len(steps) < 2:
@@ -160,7 +164,8 @@ class Safety:
                 raise Violation(f"{member.id} is made a voter and has the log up to {has} only")
 
     def _check_level(self, process: Process, raised: Configuration) -> None:
-        """A level is raised once every member runs a release that knows it, as its link says."""
+        """Check that the leader raises the feature level only if every member is connected and supports
+        it."""
         for member in raised.voters + raised.learners:
             session = process.sessions.get(member.id)
             peer = process if member.id == process.id else session and session.peer_of(process)
@@ -170,14 +175,14 @@ class Safety:
                 )
 
     def advanced(self, process: Process, ready: Ready) -> None:
-        """A process has done a Ready, or has applied as much of it as it does in one turn."""
+        """Check a process that has handled a `Ready`, or as much of it as fits in one turn."""
         applied = [each for each in ready.committed if each.last <= process.core.applied_index]
         if applied:
             self._check_applied(process, applied)
         self.committed(process)
 
     def committed(self, process: Process) -> None:
-        """Look at who leads, at how far a process takes the log for committed, and at what it finds."""
+        """Check a process's health, consistency check results, leadership and commit index."""
         core = process.core
         if core.is_unfit:
             self.unfit_until = self._world.now
@@ -213,7 +218,7 @@ class Safety:
                 caller.checks.read_log(core)
 
     def _check_stale(self, process: Process) -> None:
-        """A server that has learned that it is stale, even before a restart, neither votes nor campaigns."""
+        """Check that a server known to be stale, even from before a restart, neither votes nor campaigns."""
         core, disk = process.core, process.host.disk
         disk.awaits_catch_up = core.has_forgotten or not core.has_had_all
         if not disk.awaits_catch_up:
@@ -226,7 +231,7 @@ class Safety:
             raise Violation(f"pitfall 26: {core.id} is stale, and votes for {core.vote}")
 
     def _check_applied(self, process: Process, committed: Sequence[Entry]) -> None:
-        """State machine safety: all apply the same, in the same order."""
+        """Check state machine safety: all replicas apply the same entries in the same order."""
         history = self.history
         for entry in committed:
             if process.position == len(history):
@@ -256,7 +261,7 @@ class Safety:
             self._check_configuration(process)
 
     def _check_configuration(self, process: Process) -> None:
-        """The configuration in effect is the newest in the log (thesis 4.1)."""
+        """Check that the active configuration is the newest one in the log (thesis section 4.1)."""
         core = process.core
         tail_first = core.log.tail_first
         on_disk = (entry for entry in reversed(process.host.disk.kept) if entry.last < tail_first)
@@ -280,7 +285,7 @@ class Safety:
             raise Violation(f"{core.id} goes by {core.configuration}, its log says {expected}")
 
     def _check_durable(self, process: Process, index: int, term: int) -> None:
-        """What is committed is on the disks of a majority of those who vote."""
+        """Check that a committed entry is durable on a quorum of voters."""
         servers = self._simulation.servers
         voters = process.core.configuration.voters
         have = []
@@ -295,7 +300,7 @@ class Safety:
             )
 
     def _check_leader(self, process: Process) -> None:
-        """Election safety; leader completeness."""
+        """Check election safety and leader completeness."""
         core = process.core
         if self.leaders.setdefault(core.term, core.id) != core.id:
             raise Violation(f"{self.leaders[core.term]} and {core.id} lead term {core.term}")
@@ -309,7 +314,7 @@ class Safety:
             )
 
     def _check_elected(self, process: Process) -> None:
-        """A majority of its configuration has voted for a leader, each by the uuid that is meant."""
+        """Check that a quorum of the leader's configuration voted for it, identifying voters by UUID."""
         core = process.core
         voters = core.configuration.voters
         votes = [
@@ -325,7 +330,7 @@ class Safety:
             )
 
     def check_logs(self, process: Process) -> None:
-        """Log matching: where two logs have an entry in common, they are alike before it."""
+        """Check log matching against a random peer: logs that share an entry are identical before it."""
         others = [each for each in self._simulation.processes() if each is not process]
         if not others:
             return
@@ -341,10 +346,10 @@ class Safety:
             if oldest <= last <= newest and mine[last] != theirs.get(last):
                 raise Violation(f"the logs of {process.id} and {other.id} differ at {last}")
 
-    # --- messages --------------------------------------------------------------------------------
+    # --- messages ---------------------------------------------------------------------------------
 
     def sent(self, process: Process, message: Message) -> None:
-        """What a message says of its sender is durable when it leaves."""
+        """Check that the term, vote and match index in a message are durable before it is sent."""
         disk = process.host.disk
         durable = disk.hard_state
         if message.term > durable.term and not isinstance(message, PreVoteRequest):
@@ -367,10 +372,10 @@ class Safety:
         if self.votes.setdefault(key, message.to_id) != message.to_id:
             raise Violation(f"{process.id} votes for {self.votes[key]} and in {message}")
 
-    # --- the table -------------------------------------------------------------------------------
+    # --- the state machine ------------------------------------------------------------------------
 
     def watch(self, process: Process, table: LockTable, meta: SnapshotMeta) -> None:
-        """Look at everything that this table applies from now on; it is as of `meta`."""
+        """Check a state machine that was loaded from `meta`, and observe every entry that it applies."""
         self._check_restored(process, table, meta)
         for caller in self._simulation.failing:
             caller.checks.check(process.id, table, 0, meta.index, meta.index)
@@ -382,7 +387,7 @@ class Safety:
         return self._results[first][2]
 
     def _check_restored(self, process: Process, table: LockTable, meta: SnapshotMeta) -> None:
-        # The level is raised after an entry has been applied and looked at.
+        # The level rises only after a configuration entry's state was recorded, so skip those indexes.
         is_known = meta.index > 0 and all(at != meta.index for at, _ in self._configurations)
         if is_known and self._states.get(meta.index, b"") not in (b"", self._image(table)):
             raise Violation(f"{process.id}: the snapshot at {meta.index} is not the state there")
@@ -391,7 +396,7 @@ class Safety:
             raise Violation(f"{process.id}: the snapshot at {meta.index} forgets version {known}")
 
     def installed(self, process: Process, meta: SnapshotMeta) -> None:
-        """The table of this process is now the one at `meta`."""
+        """Record that the process's state machine was replaced by the snapshot `meta`."""
         process.position = bisect_right(self._lasts, meta.index)
 
     def _versions_at(self, index: int) -> int:
@@ -421,23 +426,23 @@ class Safety:
             table.check()
 
     def _comparable(self, entry: Applied) -> Results:
-        """Return what must be the same on every replica.
+        """Return the results that must be identical on every replica.
 
         A server may apply a command that the others skip, until it learns of the SKIP entry. `skips` checks
-        the effect of such a command, and `failing` what its client is told.
+        the effect of such a command, and `failing` checks its reply.
         """
         if not self._simulation.failing:
             return entry.outcomes, entry.ended, entry.events
         outcomes = [
             outcome
             for operation, outcome in zip(entry.operations, entry.outcomes, strict=True)
-            if not isinstance(operation, NameOrigins)  # as those that are skipped become
+            if not isinstance(operation, NameOrigins)  # the placeholder for a skipped command
             if not is_of_these(getattr(operation, "name", b""))
         ]
         return outcomes, entry.ended, entry.events
 
     def _apply_first(self, process: Process, table: LockTable, entry: Applied) -> None:
-        """An entry that nobody has applied before: the model and the clients' history follow."""
+        """Feed an entry that no replica has applied before to the models and the client history."""
         first, stamp_ms = entry.first, entry.stamp_ms
         self.applied_first = first
         appended = self._append_time(process, first)
@@ -459,7 +464,7 @@ class Safety:
         return self._simulation.clients[self._simulation.history.calls[tag].client].owner
 
     def _without_elements(self, entry: Applied, table: LockTable) -> Applied:
-        """What is left of an entry when those have seen it who know about keys with elements."""
+        """Run the checks for collection keys, and return the entry without their waits and events."""
         simulation = self._simulation
         if simulation.pioneers:
             events = [each for each in entry.events if getattr(each, "name", b"") not in PIONEERED]
@@ -482,7 +487,7 @@ class Safety:
         return dataclasses.replace(entry, ended=ended, events=events)
 
     def _tell_history(self, entry: Applied, appended: int) -> None:
-        """What came of which call, and what happened to holds by itself."""
+        """Record in the history each call's result, and the changes to holds that no call made directly."""
         history = self._simulation.history
         self.met.update(_names_of(entry))
         now = self._world.now
@@ -520,7 +525,7 @@ class Safety:
                 history.applied.setdefault(tag, now)
 
     def _note_grants(self, entry: Applied) -> None:
-        """Note when each grant was, and which string command or script has made it."""
+        """Record the time of each grant, and which string command or script made it."""
         now, history = self._world.now, self._simulation.history
         acquired = [event for event in entry.events if event.kind == "acquired"]
         self._granted_at.update((event.version, now) for event in acquired)
@@ -555,7 +560,7 @@ class Safety:
         self._last_stamp = (stamp_ms, appended)
 
     def _check_time(self, table: LockTable) -> None:
-        """I8: while a hold lasts, scripts do not see TIME run ahead of the replicated clock."""
+        """I8: while a hold lasts, the TIME that scripts see runs at most 0.1% faster than the clock."""
         locks = [table.locks.get(name) for name in self._simulation.history.keys]
         versions = {hold.version for lock in locks if lock is not None for hold in lock.holds}
         last, self._last_time = self._last_time, None
@@ -567,7 +572,7 @@ class Safety:
             self._last_time = (table.clock_ms, table.time_offset_ms, versions)
 
     def _image(self, table: LockTable) -> bytes:
-        """The replicated state, as bytes."""
+        """Serialize the replicated state, for comparison."""
         locks = [table.locks.get(name) for name in self._simulation.history.keys]
         head = (
             *(table.feature_level, table.clock_ms, table.unix_offset_ms),
@@ -588,10 +593,10 @@ class Safety:
             (head, locks, places, answers, means, scripts, watched, elements, under_way, users)
         )
 
-    # --- at rest ---------------------------------------------------------------------------------
+    # --- after convergence ------------------------------------------------------------------------
 
     def check_equal(self, processes: Sequence[Process]) -> None:
-        """All replicas are at one index with one state, and each agrees with itself."""
+        """Check that all replicas have the same state, and that each is internally consistent."""
         images = {process.id: self._image(process.node.table) for process in processes}
         if len(set(images.values())) > 1:
             raise Violation(f"the states differ at rest: {images}")
@@ -599,11 +604,11 @@ class Safety:
             process.node.table.check()
 
     def check_ballast(self, processes: Sequence[Process]) -> None:
-        """The table of a majority has replaced those that a fault has changed.
+        """Check that diverged replicas were resynced from the majority.
 
-        While a server has a copy that was not compared yet, there may be no majority that knows. Until an
-        operator chooses, a wrong table may then reach all others with snapshots that they need for their
-        logs. That no repair brings it is checked when it happens.
+        While a server has an unverified copy of a peer's state, there may be no verified majority. Until an
+        operator decides, the corrupt state can then spread through ordinary catch-up snapshots.
+        `Process.turn` checks that a resync never spreads it.
         """
         wrong = [each.id for each in processes if not ballast.is_right(each.node.table)]
         has_copies = any(each.node.fitness.is_copy for each in processes)
@@ -613,13 +618,13 @@ class Safety:
             raise Violation(f"{' '.join(wrong)} still have what a fault has changed")
 
     def check_nobody_waits(self, table: LockTable) -> None:
-        """H6: once nobody asks, every wait comes to its end."""
+        """H6: once the clients have stopped, every wait ends."""
         places = list(table.queues.places.values())
         if places:
             raise Violation(f"H6: {places} wait for ever")
 
     def check_nothing_leaks(self) -> None:
-        """H9: nothing is held for a client that has gone, once there was time to tell the log."""
+        """H9: a disconnected client has no holds, once there was time to log the disconnect."""
         knobs = self._simulation.knobs
         since = self._world.now - int(_TOLD * self._simulation.rate_max)
         if since < self.calm_since:
@@ -633,7 +638,7 @@ class Safety:
                 raise Violation(f"H9: {hold} was granted to who had gone")
 
     def _nobody_knows_of(self, hold: ModelHold, since: int) -> bool:
-        """Whether it was granted to a client that waited, and had left before it could be told."""
+        """Return whether the hold was granted to a waiter that disconnected before it got the reply."""
         client = options_of(hold.asked).client
         if client is None or not (hold.unheard or hold.claim):
             return False
@@ -645,7 +650,7 @@ class Safety:
 
 
 def _names_of(entry: Applied) -> Iterator[str]:
-    """What there was in an entry."""
+    """Yield the coverage labels of an entry's operations, results, wait outcomes and events."""
     for each in (*entry.operations, *entry.outcomes):
         yield type(each).__name__
         if isinstance(each, Execute):

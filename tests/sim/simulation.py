@@ -1,8 +1,8 @@
-"""One seed: a cluster lives through faults, is healed, serves again, and comes to rest.
+"""One simulator run, in three phases: faults, recovery and convergence.
 
-First only safety is demanded. Then everything is mended, or all but a minority, and within bounded
-time new clients must get and give back locks on every lock (liveness). In the end nobody asks any
-more, and all replicas must hold the same, which is what the clients' histories say.
+During the faults, only safety is checked. Then all faults are repaired, and the cluster must reply to clients
+within a bounded time (liveness). Finally the clients stop, and all replicas must converge to one state that
+is consistent with the clients' history.
 """
 
 from __future__ import annotations
@@ -44,7 +44,7 @@ _SETTLE = 5 * S
 
 @dataclass
 class Report:
-    """What came of a seed."""
+    """The result and statistics of one run."""
 
     seed: int
     digest: str
@@ -60,13 +60,13 @@ class Report:
     histories: int = 0
     """The number of per-lock histories that were checked for linearizability."""
     unknown: int = 0
-    """The number of those for which the search reached its step limit."""
+    """The number of histories for which the search reached its step limit."""
     unfenced_lost: int = 0
     met: Counter[str] = field(default_factory=Counter)
 
 
 class Simulation:
-    """See the module."""
+    """The cluster, clients, faults and checkers of one run."""
 
     def __init__(
         self,
@@ -81,9 +81,9 @@ class Simulation:
         self.resources: dict[LockName, Resource] = {key: Resource() for key in self.history.keys}
         self.network = Network(self.world, self.knobs)
         self.servers: dict[str, Host] = {}
-        """Every server that ever was, by its uuid."""
+        """Every server that ever existed, by UUID."""
         self.connections: dict[ClientId, Connection] = {}
-        """Every one that ever was."""
+        """Every client connection that ever existed, by ID."""
         self.items = jobs.Ledger(self)
         self.rules = users.Rules()
         self.libraries = libraries.Calls(Rules(ends_are_prompt=self.knobs.ends_per_entry > 1))
@@ -93,7 +93,7 @@ class Simulation:
         self.rate_max = (1000 + self.knobs.drift_permille) / 1000
         ids = [NodeId(f"n{number + 1}") for number in range(self.knobs.servers)]
         self._begins = Configuration(level=self.knobs.oldest_level)
-        """What a server knows that belongs to no cluster yet: none has to raise the level first."""
+        """The configuration of a server that has not joined yet. It already has the run's initial level."""
         members = tuple(Member(id, f"u-{id}", f"{id}:7379", f"{id}:17379") for id in ids)
         bootstrap = replace(self._begins, voters=members)
         for id in ids:
@@ -108,23 +108,23 @@ class Simulation:
         self.pioneers = [pioneers.Pioneer(self, number) for number in range(self.knobs.pioneers)]
         self.world.note("sim", f"seed {seed}: {self.knobs}")
 
-    # --- hosts -----------------------------------------------------------------------------------
+    # --- hosts ------------------------------------------------------------------------------------
 
     def hosts(self) -> list[Host]:
-        """Every machine that is in use, in the order of the ids."""
+        """Return the machines in use, in the order in which their IDs were added."""
         return list(self.network.hosts.values())
 
     def processes(self) -> list[Process]:
-        """Every process that is up."""
+        """Return the running processes."""
         return [host.process for host in self.network.hosts.values() if host.process is not None]
 
     def next_incarnation(self) -> int:
-        """A number for a process: later ones have higher numbers."""
+        """Return a new, increasing incarnation number for a process."""
         self._incarnations += 1
         return self._incarnations
 
     def add_host(self, id: NodeId, uuid: str) -> Host:
-        """An empty server that belongs to no configuration."""
+        """Add an empty server that is not a member yet."""
         return self._make_host(id, uuid, self._begins)
 
     def _make_host(self, id: NodeId, uuid: str, bootstrap: Configuration) -> Host:
@@ -132,26 +132,26 @@ class Simulation:
         return host
 
     def remove_host(self, host: Host) -> None:
-        """It is gone for good."""
+        """Remove a machine permanently."""
         if self.network.hosts.get(host.id) is host:
             del self.network.hosts[host.id]
 
     def process_ended(self, process: Process, power: bool) -> None:
-        """Its connections break, if its machine still runs to close them."""
+        """Reset a dead process's connections, unless the machine lost power."""
         self.network.process_ended(process, is_seen=not power)
         if not power:
             for connection in process.connections:
                 self.world.after(self.network.delay_us(), connection.break_off)
 
     def sync_us(self, host: Host) -> int:
-        """How long a sync takes."""
+        """Return a random duration for a sync on this host."""
         knobs = self.knobs
         return (knobs.sync + int(host.rng.random() * knobs.sync_jitter)) * host.sync_factor
 
-    # --- the phases ------------------------------------------------------------------------------
+    # --- the phases -------------------------------------------------------------------------------
 
     def run(self, until_us: int = NEVER) -> Report:
-        """All of it, or its faulty phase up to a moment. What is wrong is in the report."""
+        """Run all phases, or only the fault phase up to `until_us`. The report includes any violation."""
         violation = ""
         with _constants(self.knobs, self.world):
             try:
@@ -173,7 +173,7 @@ class Simulation:
             client.start()
 
     def _everybody(self) -> Iterator[Any]:
-        """All programs that ask for something."""
+        """Yield the clients of all workloads."""
         yield from (*self.clients, *self.workers, *self.members, *self.programs, *self.pioneers)
         yield from self.failing
 
@@ -184,7 +184,7 @@ class Simulation:
         self._check_all()
 
     def _heal(self) -> None:
-        """Nothing fails any more."""
+        """Stop injecting faults, repair the active ones, and upgrade all servers."""
         self.world.note("sim", "all is mended")
         self.safety.calm_since = min(self.safety.calm_since, self.world.now + 5 * S)
         self.faults.is_over = True
@@ -200,7 +200,7 @@ class Simulation:
                 host.process.go_on()
 
     def _demand_progress(self) -> None:
-        """A leader, soon; the membership that is wanted; and answers for everybody who asks."""
+        """Check liveness: the cluster elects a leader, reaches the desired membership and replies."""
         start = self.world.now
         bound = start + self.knobs.healed
         answered = sum(call.is_answered for call in self.history.calls)
@@ -221,13 +221,15 @@ class Simulation:
             raise Violation(f"no answers in a healed cluster: {self._states()}")
 
     def _is_excused(self, call: Call) -> bool:
-        """Whether its client did not stay for the answer, or may have been told too early that there
-        is none: its node's clock may run so much faster than the leader's. Or the node lacks more and more of
-        the log, because it gets it entry by entry, in the wrong order."""
+        """Return whether it is acceptable that the call got no definite reply.
+
+        The client may have left. For a waiting call, its node may also have timed out early because of clock
+        drift, or be falling behind because it gets the log one entry at a time and out of order.
+        """
         if call.is_left or self.clients[call.client].is_watcher:
             return True
         if isinstance(call.result, InDoubt) and call.invoked <= self.safety.unfit_until:
-            return True  # its server could not use its table
+            return True  # the node's state machine may have been unusable
         drift_ms = 2 * self.knobs.drift_permille * wait_us(call.command) // (1000 * MS)
         lacks_much = self.knobs.append_bytes_max == 1
         is_told_early = drift_ms > self.knobs.election_timeout_ms or lacks_much
@@ -243,7 +245,7 @@ class Simulation:
         )
 
     def _come_to_rest(self) -> None:
-        """Nobody asks, and everybody catches up."""
+        """Stop the clients, and wait for all replicas to catch up."""
         for client in self._everybody():
             client.stop()
         self.world.run(self.world.now + self.knobs.patience + self._longest_end())
@@ -251,7 +253,7 @@ class Simulation:
         while self.world.now < end:
             self.world.run(self.world.now + 100 * MS)
             applied = {process.core.applied_index for process in self.processes()}
-            if min(applied) > slowest:  # some get the log entry by entry
+            if min(applied) > slowest:  # catching up one entry at a time is slow
                 end, slowest = self.world.now + _SETTLE, min(applied)
             if len(applied) == 1 and len(self.processes()) == len(self.hosts()):
                 if not any(process.node.departing for process in self.processes()):
@@ -259,7 +261,7 @@ class Simulation:
         raise Violation(f"the replicas do not come to one state: {self._states()}")
 
     def _longest_end(self) -> int:
-        """How long the wait or the grace that ends last may take, with an errand for it."""
+        """Return an upper bound on the remaining waits and grace periods, including an `Errand`'s."""
         knobs = self.knobs
         if not knobs.has_lines:
             return 0
@@ -316,7 +318,7 @@ class Simulation:
 
 @contextmanager
 def _constants(knobs: Knobs, world: World) -> Iterator[None]:
-    """Constants are smaller in some worlds, for all replicas alike."""
+    """Override limits for the duration of the run, identically on all replicas."""
     wanted: list[tuple[Any, str, int]] = [
         (limits, "APPLIED_PER_TURN", knobs.applied_per_turn),
         (limits, "KEEPALIVE_PIECE", knobs.applied_per_turn),

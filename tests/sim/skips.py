@@ -1,7 +1,7 @@
 """Skipped commands: the invariant that no replica keeps their effect (I26), and a scenario that tests it.
 
-Between a command and its SKIP entry, replicas may differ in the key of that command and in nothing else. So
-I10 compares everything else at every index, and `SkipChecks` says exactly when that key must be present.
+Between a command and its SKIP entry, replicas may differ only in that command's key. I10 therefore compares
+everything else at every index, and `SkipChecks` defines exactly when that key must be present.
 """
 
 from __future__ import annotations
@@ -34,7 +34,7 @@ class SkipChecks:
         self._read_index = 0
 
     def read_log(self, core: RaftCore) -> None:
-        """Read the entries that this server is the first to know as committed."""
+        """Read the committed entries that no other server has reported yet."""
         while self._read_index < core.commit_index:
             entry = core.log.entry_at(Index(self._read_index + 1))
             assert entry is not None, "compacted before any server knew it as committed"
@@ -49,10 +49,11 @@ class SkipChecks:
                         self.commands[index] = operation.name
 
     def check(self, id: NodeId, table: LockTable, first: int, last: int, known: int) -> None:
-        """Check a table that has just applied or loaded the log from `first` to `last`.
+        """Check a state machine that has just applied or loaded the log from `first` to `last`.
 
-        known: the table must respect the SKIP entries up to this index. For a table in use, it is the node's
-        commit index, so the node has stopped before it could serve or lead with a skipped command.
+        known: the state must respect the SKIP entries up to this index. For the state in use, this is the
+        node's commit index, so the node must stop before it can serve or lead with a skipped command's
+        effect.
         """
         for name, at in self.skipped.items():
             if at <= known and table.locks.get(name) is not None:
@@ -66,8 +67,8 @@ class SkipChecks:
 class SkipScenario:
     """Takes snapshots between a command and its SKIP entry, and restarts servers from them.
 
-    A server that has left out a command takes a correct snapshot. A server that alone could apply a command
-    takes one that contains it, and is cut off for long enough that the operator skips the command.
+    A server that left out the command takes a correct snapshot. The only server that could apply the command
+    takes a tainted snapshot, and is isolated until the operator has had time to skip the command.
     """
 
     def __init__(self, simulation: Simulation) -> None:
@@ -75,7 +76,7 @@ class SkipScenario:
         self._world = simulation.world
         self.rng = simulation.world.rng("skip-snapshots")
         self.is_isolating = False
-        """Whether a server is cut off. The operator then skips commands without waiting for it."""
+        """Whether a server is isolated. The operator then skips commands without waiting for it."""
 
     def left_out(self, process: Process) -> None:
         """React to a server that has just left out a command."""

@@ -1,10 +1,10 @@
-"""Programs that take locks as they do with Redis: SET NX PX, and scripts that compare and delete.
+"""Clients that lock the Redis way, with SET NX PX and compare-and-delete scripts.
 
-Each hold has a value of its own, by which it is released and extended, through strings, scripts, or
-the other view of the same lock: LOCK.RELEASE and LOCK.RENEW by the value's owner. LOCK.GET tells the
-fencing version, under which the client then writes.
+Each hold has a unique value. The client uses it to release or extend the hold with string commands, scripts,
+or LOCK.RELEASE and LOCK.RENEW, where the value is the owner. It gets the fencing token for its writes from
+LOCK.GET.
 
-Also here: what such a command is for the history of each lock that it concerns.
+This module also converts these commands to linearizability steps.
 """
 
 from __future__ import annotations
@@ -54,18 +54,18 @@ from resplock.types import LockName
 from tests.state.string_model import EXTEND, MEANINGS, RELEASE, TAKE, TAKE_UNTIL
 
 SCRIPTS = {script_sha1(source): source for source in MEANINGS} | {each: each for each in MEANINGS}
-"""Sources, by themselves and by their SHA1."""
+"""Maps each known script's SHA1, and its source, to the source."""
 NOT_KNOWN = b"-NOSCRIPT"
 _TTLS_MS = (150, 400, 400, 1500, 1500, 5000, 20_000)
 _VALUE = b"v%d"
 _NUMBER = b"#%d"
 
 
-# --- numbers of calls, which are found again in the log ------------------------------------------
+# --- call numbers, which identify commands in the log ---------------------------------------------
 
 
 def tagged(command: Any, number: int) -> Any:
-    """The command as the call of this number: a new lock's value, or one more argument, says so."""
+    """Return the command tagged with a call number, in its new value or in an extra script argument."""
     match command:
         case SetString(value=b""):
             return replace(command, value=_VALUE % number)
@@ -80,7 +80,7 @@ def tagged(command: Any, number: int) -> Any:
 
 
 def tag_of(command: Any) -> int | None:
-    """The number that it carries. Who sets a key to what it is already carries the first one's."""
+    """Return the command's call number. A SET that reuses a value has the original call's number."""
     match command:
         case SetString(value=value) | SetAll(values=(value, *_)) if value.startswith(b"v"):
             return int(value[1:])
@@ -92,15 +92,15 @@ def tag_of(command: Any) -> int | None:
 
 
 def source_of(command: Evaluate) -> bytes:
-    """The script, whether it was sent or named."""
+    """Return a script's source, whether the command has the source or its SHA1."""
     return SCRIPTS[command.script]
 
 
-# --- what they ask -------------------------------------------------------------------------------
+# --- choosing commands ----------------------------------------------------------------------------
 
 
 class Strings:
-    """One client's taste, and what it believes to hold."""
+    """Chooses string commands for one client, and tracks the locks that it believes it holds."""
 
     def __init__(
         self, rng: random.Random, keys: list[LockName], owner: bytes, renames: float
@@ -115,13 +115,13 @@ class Strings:
         self._watched: tuple[tuple[LockName, int], ...] | None = None
 
     def forget(self) -> None:
-        """Another program comes in its place."""
+        """Forget all holds, as after a client restart."""
         self._values.clear()
         self._unversioned.clear()
         self._again = self._watched = None
 
     def choose(self) -> Sequence[Operation | Query]:
-        """The next command, or a pipeline of two: a lock is given back, and taken anew."""
+        """Return the next command, or a pipeline that releases and reacquires a lock."""
         if self._watched is not None:
             return [self._execute()]
         if self.rng.random() < 0.08:
@@ -150,7 +150,7 @@ class Strings:
         return self._on_any(dice)
 
     def query(self) -> Query:
-        """Look at a key."""
+        """Return a random read-only command."""
         name = self.rng.choice(self._keys)
         match self.rng.randrange(6):
             case 0 | 1 | 2:
@@ -163,7 +163,7 @@ class Strings:
                 return ScriptsExist((script_sha1(RELEASE),))
 
     def _execute(self) -> Execute:
-        """What was watched is taken or given back, if nobody has touched it meanwhile."""
+        """Return a transaction that releases and acquires the watched keys, unless they have changed."""
         assert self._watched is not None
         watched, self._watched = self._watched, None
         name = watched[0][0]
@@ -201,7 +201,7 @@ class Strings:
                 return SetString(name, value, rng.choice(_TTLS_MS), "XX")
 
     def _on_any(self, dice: float) -> Operation:
-        """Take a lock; now and then somebody else's, or what is held in the other view."""
+        """Return an acquire, or an overwrite or deletion that may take another client's lock."""
         rng = self.rng
         name, ttl_ms = rng.choice(self._keys), rng.choice(_TTLS_MS)
         if dice < 0.71:
@@ -224,14 +224,14 @@ class Strings:
     def _script(
         self, source: bytes, names: tuple[LockName, ...], value: bytes, *numbers: int
     ) -> Evaluate:
-        """By its SHA1 first, as libraries do it."""
+        """Call a script by its SHA1, as lock libraries do. `learn` sends the source after NOSCRIPT."""
         arguments = (value, *[b"%d" % number for number in numbers])
         return Evaluate(script_sha1(source), names, arguments, by_sha=True)
 
-    # --- what they are told ----------------------------------------------------------------------
+    # --- handling replies -------------------------------------------------------------------------
 
     def learn(self, command: Any, result: Any) -> tuple[LockName, int] | None:
-        """The version of a hold of this client's, when it has just learnt it."""
+        """Process a reply. If it reveals the fencing token of an own hold, return the lock and token."""
         match command, result:
             case Evaluate(), Scripted(resp2) if resp2.startswith(NOT_KNOWN):
                 arguments = command.arguments[:-1]
@@ -253,7 +253,7 @@ class Strings:
             match step["kind"], step["reply"]:
                 case "set" | "set nx" | "set xx" | "set anew", ("set",):
                     if step["owner"] not in (*values_of(command), *self._values.values()):
-                        self._values.pop(name, None)  # another name for somebody else's hold
+                        self._values.pop(name, None)  # renamed or copied from another's hold
                         continue
                     self._values[name] = step["owner"]
                     self._unversioned.append(name)
@@ -264,7 +264,7 @@ class Strings:
 
 
 def values_of(command: Any) -> Iterator[bytes]:
-    """The values that it brings along."""
+    """Yield the values that the command supplies."""
     match command:
         case SetString(value=value) | SetAll(values=(value, *_)) | Evaluate(arguments=(value, *_)):
             yield value
@@ -273,11 +273,11 @@ def values_of(command: Any) -> Iterator[bytes]:
                 yield from values_of(step)
 
 
-# --- what it is in the history of a lock ---------------------------------------------------------
+# --- conversion to linearizability steps ----------------------------------------------------------
 
 
 def ttls_of(command: Any) -> Iterator[tuple[LockName, bytes, int]]:
-    """The holds that may end so many milliseconds after it was asked for, by their values."""
+    """Yield the key, value and TTL in milliseconds of each hold that the command may set or extend."""
     match command:
         case SetString(name=name, value=value, ttl_ms=ttl_ms):
             yield name, value, ttl_ms
@@ -290,14 +290,14 @@ def ttls_of(command: Any) -> Iterator[tuple[LockName, bytes, int]]:
 
 
 def steps_of(command: Any, result: Any) -> Iterator[tuple[LockName, dict[str, Any]]]:
-    """The steps, without their times: see `linearizable.RULES`. `result` is None when unanswered."""
+    """Yield the command's steps without times; see `linearizable.RULES`. `result` is None if unanswered."""
     match command:
         case SetString(name=name, value=value):
             kind = f"set {command.condition.lower()}".rstrip()
             yield name, _step(kind, value, _reply(result, "set", "not set"))
         case SetAll(names, (value, *_)):
             reply = _reply(result, "set", "not set")
-            if reply != ("not set",) or len(names) == 1:  # it does not say which
+            if reply != ("not set",) or len(names) == 1:  # a rejection does not name the key
                 for name in names:
                     yield name, _step("set nx", value, reply)
         case Delete(name) | GetDelete(name):
@@ -312,9 +312,7 @@ def steps_of(command: Any, result: Any) -> Iterator[tuple[LockName, dict[str, An
             is_there = result.value > 0 or result.value == -1
             is_there = is_there or (isinstance(command, GetTtl) and result.value == 0)
             yield name, _step("look", b"", ("there",) if is_there else ("nothing",))
-        case Evaluate(script) if (
-            script in SCRIPTS
-        ):  # others have theirs: see `members`, `libraries`
+        case Evaluate(script) if script in SCRIPTS:  # `members` and `libraries` check other scripts
             yield from _steps_of_script(command, result)
         case Execute(steps) if isinstance(result, Executed) and result.results is not None:
             value = b""
@@ -328,7 +326,7 @@ def steps_of(command: Any, result: Any) -> Iterator[tuple[LockName, dict[str, An
 
 
 def named(command: Any, result: Any) -> Iterator[tuple[LockName, bytes]]:
-    """What a transaction has set that gives a key the value, and the end, of another one."""
+    """Yield each key and value set by a transaction that moves a value and TTL with RENAME, COPY or MOVE."""
     if isinstance(command, Execute) and isinstance(result, Executed):
         if any(isinstance(step, Rename | Copy) for step in command.steps):
             for name, step in steps_of(command, result):
@@ -339,9 +337,9 @@ def named(command: Any, result: Any) -> Iterator[tuple[LockName, bytes]]:
 def _steps_of_naming(
     command: Rename | Copy, result: Any, value: bytes
 ) -> Iterator[tuple[LockName, dict[str, Any]]]:
-    """`value` is that of the first key, at which the transaction has just looked.
+    """Yield the steps of RENAME, COPY or MOVE. `value` is the source key's, which the transaction just read.
 
-    A refusal does not say which of the two keys is in the way.
+    A rejection yields no steps if it does not reveal which of the two keys caused it.
     """
     name, to = command.names
     if isinstance(result, Refused):
@@ -388,6 +386,6 @@ def _steps_of_script(command: Evaluate, result: Any) -> Iterator[tuple[LockName,
             yield command.names[0], _step(kind, value, reply)
         return
     if result is None or (not is_done and len(command.names) > 1):
-        return  # the log tells what came of it; a refusal does not say whose
+        return  # the log has the outcome; a rejection does not name the key
     for name in command.names:
         yield name, _step("set nx", value, ("set" if is_done else "not set",))

@@ -1,9 +1,8 @@
-"""Snapshots on their way from a leader to a follower: `resplock.raft.snapshot_transfer` over broken links.
+"""Snapshot transfers from a leader to a follower: `resplock.raft.snapshot_transfer` over unreliable links.
 
-An attempt lives as long as its session: one that breaks is followed by another, which goes on where
-the receiver stands, until several in a row have brought nothing. What the receiver has taken is lost
-with its process. Once it has all, it verifies it, stores it durably and adopts it; only then the leader
-is told.
+Each attempt uses one session. If it breaks, the next attempt resumes at the receiver's offset, until too many
+in a row make no progress. A receiver that restarts loses its partial file. The receiver verifies the complete
+file, stores it durably and loads it before it reports success to the leader.
 """
 
 from __future__ import annotations
@@ -38,29 +37,29 @@ if TYPE_CHECKING:
     from tests.sim.simulation import Simulation
 
 _ATTEMPTS_MAX = 20
-"""So many without any progress end the transfer."""
+"""The transfer fails after this many consecutive attempts without progress."""
 _RETRY = 150 * MS
 _STALL = 700 * MS
-"""An attempt in which nothing arrives for so long is given up."""
+"""An attempt times out if no message arrives for this long."""
 
 
 def file_bytes(file: SnapshotFile) -> bytes:
-    """A snapshot as the bytes of its file."""
+    """Serialize a snapshot file."""
     return msgspec.msgpack.encode(file.chunks)
 
 
 class Incoming:
-    """What a process has of a snapshot that it is being sent."""
+    """The partial snapshot that a process is receiving."""
 
     def __init__(self) -> None:
         self.state = Receiving()
         self.data = bytearray()
         self.attempt: Attempt | None = None
-        """The one that is heard: a later offer ends an earlier attempt."""
+        """The current attempt. A newer offer supersedes it."""
 
 
 class Attempt:
-    """One try to send a file, over one session."""
+    """One attempt to send a snapshot file, over one session."""
 
     def __init__(self, job: Job, session: Session, offer: Offer) -> None:
         self.job = job
@@ -76,7 +75,7 @@ class Attempt:
         self.world.after(_STALL, self._look)
 
     def _look(self) -> None:
-        """Give up when nothing comes any more."""
+        """End the attempt if the sender has died or the stream has stalled."""
         if self.is_over:
             return
         if self.sender.is_dead or self.world.now - self._heard_at >= _STALL:
@@ -85,16 +84,16 @@ class Attempt:
             self.world.after(_STALL, self._look)
 
     def end(self) -> None:
-        """It breaks; the next one goes on."""
+        """Abort this attempt and schedule the next one."""
         if not self.is_over:
             self.is_over = True
             self.job.reaches(self.sending.acknowledged)
             self.job.again()
 
-    # --- carrying --------------------------------------------------------------------------------
+    # --- transport --------------------------------------------------------------------------------
 
     def _carry(self, source: Process, target: Process, deliver: Callable[[], None]) -> None:
-        """In order; what cannot get through ends the attempt."""
+        """Deliver a message in order. If it is dropped, the attempt eventually times out."""
         delay = self.job.transfers.network.delay_us()
         arrives = max(self.world.now + delay, self._arrives[source.id])
         self._arrives[source.id] = arrives
@@ -116,7 +115,7 @@ class Attempt:
         data = snapshot_transfer.encode(message)
         self._carry(self.receiver, self.sender, lambda: self._hear(data))
 
-    # --- the receiver ----------------------------------------------------------------------------
+    # --- the receiver -----------------------------------------------------------------------------
 
     def _take(self, data: bytes) -> None:
         message = snapshot_transfer.decode_from_sender(data)
@@ -141,7 +140,7 @@ class Attempt:
             self._complete()
 
     def _complete(self) -> None:
-        """All is there: verify it, and store it, which takes a while."""
+        """If the file is complete, verify it and schedule storing it."""
         incoming = self.receiver.incoming
         if incoming.attempt is not self or not incoming.state.is_complete:
             return
@@ -159,7 +158,7 @@ class Attempt:
         self.receiver.receive_snapshot(file)
         self._answer(Done())
 
-    # --- the sender ------------------------------------------------------------------------------
+    # --- the sender -------------------------------------------------------------------------------
 
     def _hear(self, data: bytes) -> None:
         message = snapshot_transfer.decode_from_receiver(data)
@@ -179,7 +178,7 @@ class Attempt:
 
 
 class Job:
-    """A snapshot that a leader wants a follower to have."""
+    """The transfer of one snapshot to one follower, across all attempts."""
 
     def __init__(self, transfers: Transfers, sender: Process, to_id: NodeId, file: SnapshotFile):
         self.transfers = transfers
@@ -191,12 +190,12 @@ class Job:
         self._reached = self._in_vain = 0
 
     def reaches(self, acknowledged: int) -> None:
-        """An attempt has ended with so many bytes at the receiver."""
+        """Record that an attempt ended with `acknowledged` bytes at the receiver."""
         if acknowledged > self._reached:
             self._reached, self._in_vain = acknowledged, 0
 
     def begin(self) -> None:
-        """Try, or try again."""
+        """Start the next attempt, or fail the transfer after too many without progress."""
         if self.sender.is_dead:
             return
         session = self.sender.sessions.get(self.to_id)
@@ -210,11 +209,11 @@ class Job:
             Attempt(self, session, self.offer)
 
     def again(self) -> None:
-        """After a while."""
+        """Schedule a retry."""
         self.transfers.world.after(_RETRY, self.begin)
 
     def ended(self, outcome: Outcome) -> None:
-        """Tell the leader."""
+        """Report the outcome to the leader."""
         ok = outcome is Outcome.DONE
         transfers, sender = self.transfers, self.sender
         if ok:
@@ -228,7 +227,7 @@ class Job:
 
 
 class Transfers:
-    """All that are under way."""
+    """Starts snapshot transfers, and counts the finished and resumed ones."""
 
     def __init__(self, simulation: Simulation) -> None:
         self.simulation = simulation
@@ -239,11 +238,11 @@ class Transfers:
         self.finished = self.resumed = 0
 
     def breaks(self) -> bool:
-        """Whether a stream breaks for no other reason."""
+        """Decide at random whether to break a stream."""
         return self.rng.random() < self.simulation.knobs.stream_breaks
 
     def begin(self, sender: Process, to_id: NodeId) -> None:
-        """Bring the newest snapshot of this leader to that follower."""
+        """Start sending the leader's newest snapshot to a follower."""
         file = sender.host.disk.file_at(sender.node.snapshot.index)
         if file is None:
             sender.call(lambda: sender.core.report_snapshot(to_id, Index(0), False))

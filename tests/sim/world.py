@@ -1,6 +1,6 @@
-"""Virtual time: a heap of events, independent streams of chance, and the trace of what happened.
+"""Virtual time: an event queue, independent random streams, and the trace of a run.
 
-Times are whole microseconds. Events of one moment happen in the order in which they were planned.
+Times are integer microseconds. Simultaneous events run in the order in which they were scheduled.
 """
 
 from __future__ import annotations
@@ -14,16 +14,15 @@ from typing import Any
 MS = 1_000
 S = 1_000_000
 EVENTS_MAX = 2_000_000
-"""Ten times what the busiest seed takes: more means that something goes round in circles."""
+"""Ten times the event count of the busiest seed. Exceeding it indicates a livelock."""
 
 
 class Violation(BaseException):
-    """Something happened that must never happen. The code under test, which goes on after an unexpected
-    error, cannot hide it."""
+    """A rule was violated. This is a BaseException so that the code under test cannot swallow it."""
 
 
 class Trace:
-    """What happened, hashed; and told in words to whoever wants to read it."""
+    """A running hash of a run's events. `tell`, if given, receives the readable lines."""
 
     def __init__(self, tell: Callable[[str], None] | None = None) -> None:
         self.tell = tell
@@ -31,12 +30,12 @@ class Trace:
         self.update = self._hash.update
 
     def digest(self) -> str:
-        """Equal for equal runs."""
+        """Return a digest that is equal for identical runs."""
         return self._hash.hexdigest()
 
 
 class World:
-    """Time, chance and the trace of one run."""
+    """The virtual clock, event queue, randomness and trace of one run."""
 
     def __init__(self, seed: int, tell: Callable[[str], None] | None = None) -> None:
         self.seed = seed
@@ -46,18 +45,18 @@ class World:
         self._serial = 0
 
     def rng(self, concern: str) -> random.Random:
-        """A stream of chance of its own: what one concern draws changes nothing for the others."""
+        """Return an independent random stream, so that draws for one concern do not affect the others."""
         return random.Random(f"{self.seed}/{concern}")
 
     def after(self, delay_us: int, action: Callable[..., None], *arguments: Any) -> None:
-        """Plan an event."""
+        """Schedule `action` to run after `delay_us`."""
         self._serial += 1
         if self._serial > EVENTS_MAX:
             raise Violation("too many events: something goes round in circles")
         heappush(self._heap, (self.now + delay_us, self._serial, action, arguments))
 
     def run(self, until_us: int) -> None:
-        """Let time pass."""
+        """Run all events up to `until_us`, and advance the clock to that time."""
         heap = self._heap
         while heap and heap[0][0] <= until_us:
             self.now, _, action, arguments = heappop(heap)
@@ -65,7 +64,7 @@ class World:
         self.now = until_us
 
     def note(self, who: str, what: str) -> None:
-        """Put an event into the trace: for what is seldom. Messages go there as bytes."""
+        """Add a readable line to the trace. Use this for rare events; messages are only hashed."""
         line = f"{self.now / S:11.6f} {who:<4} {what}"
         self.trace.update(line.encode())
         if self.trace.tell is not None:
@@ -73,5 +72,5 @@ class World:
 
 
 def chance(rng: random.Random, mean_us: int) -> int:
-    """How long until the next of some events that come at random, `mean_us` apart on average."""
+    """Return an exponentially distributed delay with mean `mean_us`, of at least 1 microsecond."""
     return max(int(rng.expovariate(1.0) * mean_us), 1)
