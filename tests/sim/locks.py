@@ -64,7 +64,7 @@ class Locks:
         model.level = table.feature_level
         model.numbers = numbers_of(entry.first, entry.outcomes)
         if self._has_others:
-            operations = [each if self._knows(each) else _NOTHING for each in operations]
+            operations = [self._known_part(each) for each in operations]
             acquired = [each.version for each in entry.events if each.kind == "acquired"]
             model.others = dataclasses.replace(model.others, versions=acquired)
         expected = model.apply(entry.first, entry.stamp_ms, list(operations))
@@ -99,6 +99,14 @@ class Locks:
                 )
             if isinstance(operation, Disconnect):
                 self._gone.update(operation.clients)
+
+    def _known_part(self, operation: Operation) -> Operation:
+        """Return the part of an operation that concerns the model. A Settle can name keys of any kind."""
+        if self._knows(operation):
+            return operation
+        if isinstance(operation, Settle) and not self._names.isdisjoint(operation.names):
+            return Settle(tuple(name for name in operation.names if name in self._names))
+        return _NOTHING
 
     def _knows(self, operation: Operation) -> bool:
         """Return whether the model can execute an operation."""

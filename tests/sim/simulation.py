@@ -40,6 +40,7 @@ from tests.sim.transfer import Transfers
 from tests.sim.world import MS, S, Violation, World
 
 _SETTLE = 5 * S
+_SMALL_WINDOW_BYTES = 2_000
 
 
 @dataclass
@@ -206,7 +207,7 @@ class Simulation:
         answered = sum(call.is_answered for call in self.history.calls)
         while self.world.now < bound:
             self.world.run(self.world.now + 500 * MS)
-        if self.operator.is_busy:
+        if self.operator.is_busy and not self._is_window_too_small():
             raise Violation(f"the membership is not what it should be: {self._states()}")
         unanswered = [
             call
@@ -219,6 +220,23 @@ class Simulation:
             raise Violation(f"{unanswered[0]} was not answered in a healed cluster")
         if sum(call.is_answered for call in self.history.calls) <= answered:
             raise Violation(f"no answers in a healed cluster: {self._states()}")
+
+    def _is_window_too_small(self) -> bool:
+        """Return whether a learner may be unable to catch up until the clients stop.
+
+        While few clients write, a node outside the quorum gets one replication window per tick. A real window
+        holds megabytes, but a simulated one can be smaller than the writes of one tick. The membership is
+        then checked at rest instead.
+        """
+        knobs = self.knobs
+        if knobs.append_bytes_max * knobs.inflight_messages_max > _SMALL_WINDOW_BYTES:
+            return False
+        return any(
+            core.last_index - core.progress[learner.id].match_index > knobs.inflight_messages_max
+            for core in (process.core for process in self.processes())
+            if core.is_leader
+            for learner in core.configuration.learners
+        )
 
     def _is_excused(self, call: Call) -> bool:
         """Return whether it is acceptable that the call got no definite reply.
@@ -253,10 +271,11 @@ class Simulation:
         while self.world.now < end:
             self.world.run(self.world.now + 100 * MS)
             applied = {process.core.applied_index for process in self.processes()}
-            if min(applied) > slowest:  # catching up one entry at a time is slow
+            if min(applied) != slowest:  # catching up one entry at a time is slow
                 end, slowest = self.world.now + _SETTLE, min(applied)
             if len(applied) == 1 and len(self.processes()) == len(self.hosts()):
-                if not any(process.node.departing for process in self.processes()):
+                is_departing = any(process.node.departing for process in self.processes())
+                if not (is_departing or self.operator.is_busy):
                     return
         raise Violation(f"the replicas do not come to one state: {self._states()}")
 

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
+
 import pytest
 
 from resplock import levels, limits
@@ -15,6 +17,7 @@ from resplock.operations import (
     Rename,
     Senders,
     SetString,
+    Settle,
 )
 from resplock.raft.messages import AppendRequest
 from resplock.script import script_sha1
@@ -22,10 +25,12 @@ from resplock.state.table import LockTable
 from resplock.types import lock_name
 from tests.raft.cluster import Cluster
 from tests.sim.entry import Entry
-from tests.sim.knobs import REORDERED_INFLIGHT_MAX, draw
+from tests.sim.faults import Operator
+from tests.sim.knobs import REORDERED_INFLIGHT_MAX, Knobs, draw
 from tests.sim.locks import Locks
 from tests.sim.naming import Attribution, sender_of
-from tests.sim.world import Violation, World
+from tests.sim.simulation import Simulation
+from tests.sim.world import S, Violation, World
 from tests.state.string_model import RELEASE
 
 A, B = lock_name(0, b"a"), lock_name(0, b"b")
@@ -81,6 +86,43 @@ def test_only_a_script_that_runs_expires_its_overdue_keys(monkeypatch, is_loaded
     log.apply(b"c1", SetString(B, b"v2", 20))
     log.apply(b"c1", Evaluate(script_sha1(RELEASE), (B,), (b"v2",), by_sha=True), stamp_ms=100)
     assert (log.table.locks.get(B) is None) == is_loaded
+
+
+def test_a_settle_of_several_kinds_of_keys_expires_those_that_the_model_knows(monkeypatch):
+    monkeypatch.setattr(limits, "ENDS_PER_ENTRY", 1)
+    log = Log(Locks([A, B], has_others=True).follow)
+    log.apply(b"c1", SetString(A, b"v1", 10))
+    log.apply(b"c1", SetString(B, b"v2", 20))
+    log.apply(b"", Settle((lock_name(0, b"other"), B)), stamp_ms=100)
+    assert log.table.locks.get(B) is None
+
+
+class TestALearnerBehindATinyWindow:
+    """It gets one entry per tick, which is less than the clients write."""
+
+    def simulation(self):
+        knobs = Knobs(
+            servers=1, append_bytes_max=1, inflight_messages_max=1, election_timeout_ms=1_000
+        )
+        simulation = Simulation(
+            1,
+            knobs=replace(
+                knobs, operations_per_s=60, snapshot_entries=10**6, faulty=6 * S, healed=8 * S
+            ),
+        )
+        simulation.world.after(5 * S, simulation.operator.add)
+        return simulation
+
+    def test_is_promoted_once_the_clients_stop(self, monkeypatch):
+        simulation = self.simulation()
+        assert simulation.run().violation == ""
+        assert all(len(each.core.configuration.voters) == 2 for each in simulation.processes())
+        monkeypatch.setattr(Simulation, "_is_window_too_small", lambda _: False)
+        assert "the membership is not" in self.simulation().run().violation
+
+    def test_must_still_be_promoted(self, monkeypatch):
+        monkeypatch.setattr(Operator, "is_busy", True)
+        assert "do not come to one state" in self.simulation().run().violation
 
 
 def test_reordering_is_drawn_with_small_appends_but_not_with_a_large_window_of_them():
