@@ -15,6 +15,8 @@ settings.register_profile(
 settings.register_profile("thorough", settings.get_profile("default"), max_examples=20_000)
 settings.load_profile("default")
 
+_REDIS_FIXTURES = {"redis", "real_redis", "redis_with_keys", "oracle"}
+
 
 def pytest_xdist_auto_num_workers(config: pytest.Config) -> int:
     """One more than there are cores: many tests wait for an election or for a process."""
@@ -25,7 +27,7 @@ def pytest_xdist_auto_num_workers(config: pytest.Config) -> int:
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
     """Mark the tests that use a fixture which starts redis-server."""
     for item in items:
-        if {"redis", "real_redis", "redis_with_keys"} & set(getattr(item, "fixturenames", ())):
+        if _REDIS_FIXTURES & set(getattr(item, "fixturenames", ())):
             item.add_marker(pytest.mark.needs_redis)
 
 

@@ -119,7 +119,7 @@ LOOK = b"""return {
 
 
 @pytest.fixture(scope="module")
-def process() -> Iterator[RedisProcess]:
+def redis() -> Iterator[RedisProcess]:
     found = RedisProcess()
     yield found
     found.stop()
@@ -131,11 +131,11 @@ def process() -> Iterator[RedisProcess]:
     ids=["reentrant lock", "fair lock", "rate limiter", "readers and writers"],
 )
 def test_scripts_with_collections_do_what_they_do_on_redis(
-    scripts: list[str], process: RedisProcess
+    scripts: list[str], redis: RedisProcess
 ) -> None:
     chance = Random(len(scripts))
     replies = set()
-    with process.connect() as link:
+    with redis.connect() as link:
         servers = Servers(link)
         servers.table.raise_level(levels.NEWEST)
         for step in range(STEPS):

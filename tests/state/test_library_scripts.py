@@ -322,15 +322,15 @@ def same(ours: Any, theirs: Any) -> bool:
 
 
 @pytest.fixture(scope="module")
-def process() -> Iterator[RedisProcess]:
+def redis() -> Iterator[RedisProcess]:
     found = RedisProcess()
     yield found
     found.stop()
 
 
 @pytest.fixture
-def servers(process: RedisProcess) -> Iterator[Servers]:
-    with process.connect() as link:
+def servers(redis: RedisProcess) -> Iterator[Servers]:
+    with redis.connect() as link:
         yield Servers(link)
 
 
