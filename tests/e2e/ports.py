@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import fcntl
+import os
 import random
 import socket
 import tempfile
@@ -16,11 +17,11 @@ _ADDRESS = "127.0.0.1"
 
 
 class Ports:
-    """Ports that nobody uses, kept from all other tests on this machine until `release`."""
+    """Ports that nobody uses, kept from all other tests of this user until `release`."""
 
     def __init__(self) -> None:
         self._locks: list[TextIO] = []
-        self._directory = Path(tempfile.gettempdir()) / "resplock-test-ports"
+        self._directory = Path(tempfile.gettempdir()) / f"resplock-test-ports-{os.getuid()}"
         self._directory.mkdir(exist_ok=True)
 
     def take(self) -> int:

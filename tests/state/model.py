@@ -606,7 +606,9 @@ class Model:
             if not place.ticket or place.options.limit > 1:
                 continue
             for name in place.names:
-                others = [hold.owner for hold in self.held(name) if hold.limit <= 1]
+                # With SLOT, the holds' limits differ, and the lock's limit is the highest one.
+                limit = self.limits.get(name, 0)
+                others = [hold.owner for hold in self.held(name) if max(hold.limit, limit) <= 1]
                 others += [ahead.owner for ahead in self.ahead(name, place)]
                 found |= {(place.owner, name, other) for other in others if other != place.owner}
         return found

@@ -6,7 +6,7 @@ import random
 
 import msgspec
 import pytest
-from hypothesis import given
+from hypothesis import example, given
 from hypothesis import strategies as st
 from msgspec.structs import replace
 
@@ -123,6 +123,7 @@ def test_table_does_what_the_model_does(run: Entries) -> None:
 
 @pytest.mark.parametrize("level", [levels.RELEASE_0_4, levels.NEWEST])
 @given(st.integers(0, 2**32))
+@example(4986011)  # a wait with LIMIT 1 for a pool whose limit has been 2 is not a deadlock
 def test_so_it_does_with_spent_holds_and_numbers(level: int, seed: int) -> None:
     compare(seed, level=level)
 
