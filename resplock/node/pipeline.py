@@ -163,7 +163,12 @@ class Pipeline:
         return None
 
     def applied(self, batch: Batch, results: Sequence[Result]) -> None:
-        """Deliver the results of the oldest batch, whose entry has just been applied."""
+        """Deliver the results of a batch whose entry has just been applied, unless it is already resolved.
+
+        A long entry takes several turns, and its batch can time out with `InDoubt` in between.
+        """
+        if self.batches[0] is not batch:
+            return
         self.pop()
         self._answer(batch, results, is_applied=True)
         self.counts.successful += len(results)
