@@ -497,9 +497,16 @@ class Process:
         if node.digester.is_working and not self._digests:
             self._digests = True
             self.world.after(1 * MS, self.call, self._digest)
+        if self.simulation.knobs.piece_pause and node.has_long_entry:
+            self._pause_after_piece()
         if node.busy and not self._turn_planned:
             self._turn_planned = True
             self.world.after(50, self.call, self._turn_again)
+
+    def _pause_after_piece(self) -> None:
+        if not self.simulation.faults.is_over:
+            self.stop()
+            self.world.after(self.simulation.knobs.piece_pause, self.go_on)
 
     @property
     def _has_ballast(self) -> bool:

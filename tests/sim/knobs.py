@@ -89,6 +89,9 @@ class Knobs:
     drift_permille: int = 0
     """The maximum drift of a monotonic clock in either direction, in thousandths."""
 
+    piece_pause: int = 0
+    """How long each piece of a long entry blocks its process during the fault phase."""
+
     overlaps: bool = False
     """Whether a process handles messages during a sync, which the Raft core allows."""
 

@@ -53,3 +53,18 @@ def what_was_lost_is_done_after_a_later_command(patch: Patch) -> None:
         return resolve(batches, ())
 
     patch.setattr(pipeline, "resolve", resolved)
+
+
+@mutant_in(
+    **KILLS
+    | {"faults": {}, "election_timeout_ms": 200, "applied_per_turn": 1, "piece_pause": 300 * MS}
+)
+def a_long_entry_answers_a_batch_that_has_timed_out(patch: Patch) -> None:
+    """H10: a deposed leader replies INDOUBT halfway through an entry, and replies again at its end."""
+    real = Pipeline.applied
+
+    def applied(self: Pipeline, batch: Batch, results: Sequence[Any]) -> None:
+        self.batches[0] = batch
+        real(self, batch, results)
+
+    patch.setattr(Pipeline, "applied", applied)
