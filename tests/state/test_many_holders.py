@@ -10,7 +10,7 @@ from typing import Any
 
 import pytest
 
-from resplock import levels, limits
+from resplock import compiled, levels, limits
 from resplock.operations import Acquire, ListLocks, LockPage, Options, Release, Renew
 from resplock.state import queries, undo
 from resplock.state.digests import TableDigest
@@ -30,6 +30,8 @@ from tests.state.twin import compare
 
 def lines_run(work: Work) -> int:
     """Return the number of lines of Python that `work` executes."""
+    if compiled.is_in_use():
+        pytest.skip("line tracing does not see compiled modules")
     count = 0
 
     def trace(frame: Any, event: str, argument: Any) -> Any:
