@@ -38,7 +38,7 @@ WARM_UP = 500
 RESTARTS_MAX = 60
 """On a fast machine, most snapshots are right."""
 DAMAGE = re.compile(
-    r"there twice|back again|lost: \d|holds? (something else|different things)|\d differences in \d"
+    r"there twice|back again|lost: \d|holds? (something else|different things)|\d differences? in \d"
 )
 """What a drill says of it, or `resplock compare` before."""
 EXAMPLES = pages.read((pages.ROOT / "docs" / "upgrading.md").read_text()).examples
