@@ -114,7 +114,7 @@ class Safety:
         self._granted_at: dict[int, int] = {}
         """When each grant was first applied, by fencing token."""
         self._connections = simulation.connections
-        self.calm_since = 0 if not knobs.faults else NEVER
+        self.calm_since = NEVER if knobs.faults or knobs.has_skip_snapshots else 0
         """The time from which the cluster counts as free of faults."""
         self.applied_first = 0
         """The first index of the newest entry that any replica has applied."""
@@ -627,12 +627,14 @@ class Safety:
         """H9: a disconnected client has no holds, once there was time to log the disconnect."""
         knobs = self._simulation.knobs
         since = self._world.now - int(_TOLD * self._simulation.rate_max)
-        if since < self.calm_since:
+        # A cluster that is stuck at a command cannot apply the disconnect either.
+        calm_since = max(self.calm_since, self.unfit_until)
+        if since < calm_since:
             return
         for hold in self.locks.model.holds:
             if hold.client is not None:
                 gone = self._connections[hold.client].gone_at
-                if max(gone, self.calm_since) < since - knobs.node_gone_ms * MS:
+                if max(gone, calm_since) < since - knobs.node_gone_ms * MS:
                     raise Violation(f"H9: {hold} outlives its client")
             elif self._nobody_knows_of(hold, since - knobs.waiter_grace_ms * MS):
                 raise Violation(f"H9: {hold} was granted to who had gone")

@@ -97,6 +97,19 @@ def test_a_settle_of_several_kinds_of_keys_expires_those_that_the_model_knows(mo
     assert log.table.locks.get(B) is None
 
 
+def test_a_hold_may_outlive_its_client_only_while_the_cluster_is_stuck():
+    simulation = Simulation(1, knobs=Knobs(waits=0.5, on_close=1.0))
+    assert simulation.run(2 * S).violation == ""
+    safety, world = simulation.safety, simulation.world
+    tied = next(hold for hold in safety.locks.model.holds if hold.client)
+    simulation.connections[tied.client].left_at = world.now
+    world.now = safety.unfit_until = 10 * S
+    safety.check_nothing_leaks()
+    world.now = 20 * S
+    with pytest.raises(Violation, match=r"H9: .* outlives its client"):
+        safety.check_nothing_leaks()
+
+
 class TestALearnerBehindATinyWindow:
     """It gets one entry per tick, which is less than the clients write."""
 
