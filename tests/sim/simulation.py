@@ -25,7 +25,7 @@ from resplock.types import LockName, NodeId
 from tests.sim import ballast, failing, jobs, libraries, pioneers
 from tests.sim import knobs as knobs_module
 from tests.sim import members as users
-from tests.sim.asking import wait_us
+from tests.sim.asking import options_of, wait_us
 from tests.sim.clients import Client, Connection, Resource, first_keys
 from tests.sim.elements import Rules
 from tests.sim.faults import Faults, Operator
@@ -41,6 +41,8 @@ from tests.sim.world import MS, S, Violation, World
 
 _SETTLE = 5 * S
 _SMALL_WINDOW_BYTES = 2_000
+_FAR_BEHIND = 100
+"""A lag, in log indexes, that amounts to about a second of writes."""
 
 
 @dataclass
@@ -249,11 +251,26 @@ class Simulation:
         if isinstance(call.result, InDoubt) and call.invoked <= self.safety.unfit_until:
             return True  # the node's state machine may have been unusable
         drift_ms = 2 * self.knobs.drift_permille * wait_us(call.command) // (1000 * MS)
-        lacks_much = self.knobs.append_bytes_max == 1
+        lacks_much = self.knobs.append_bytes_max == 1 or self._is_slowed_by_reordering(call)
         is_told_early = drift_ms > self.knobs.election_timeout_ms or lacks_much
         if wait_us(call.command) == 0:
             return False
         return is_told_early if isinstance(call.result, InDoubt) else lacks_much
+
+    def _is_slowed_by_reordering(self, call: Call) -> bool:
+        """Return whether the call's node is still far behind because small appends overtake each other.
+
+        Each reordering discards the rest of a window. A TCP link never reorders messages.
+        """
+        client = options_of(call.command).client
+        if (
+            client is None
+            or not self.knobs.reorders
+            or self.knobs.append_bytes_max > _SMALL_WINDOW_BYTES
+        ):
+            return False
+        committed = self.safety.high_commit[0]
+        return committed - self.connections[client].process.core.last_index > _FAR_BEHIND
 
     def _states(self) -> str:
         return ", ".join(

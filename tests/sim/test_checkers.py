@@ -13,6 +13,7 @@ from resplock.operations import (
     Evaluate,
     Execute,
     GetString,
+    InDoubt,
     Look,
     Rename,
     Senders,
@@ -24,6 +25,7 @@ from resplock.script import script_sha1
 from resplock.state.table import LockTable
 from resplock.types import lock_name
 from tests.raft.cluster import Cluster
+from tests.sim.asking import wait_us
 from tests.sim.entry import Entry
 from tests.sim.faults import Operator
 from tests.sim.knobs import REORDERED_INFLIGHT_MAX, Knobs, draw
@@ -108,6 +110,34 @@ def test_a_hold_may_outlive_its_client_only_while_the_cluster_is_stuck():
     world.now = 20 * S
     with pytest.raises(Violation, match=r"H9: .* outlives its client"):
         safety.check_nothing_leaks()
+
+
+def test_a_running_snapshot_transfer_is_not_superseded():
+    lines = []
+    simulation = Simulation(1, lines.append, Knobs(snapshot_entries=20))
+    assert simulation.run(3 * S).violation == ""
+    leader, follower, _ = sorted(simulation.processes(), key=lambda each: not each.core.is_leader)
+    lines.clear()
+    for _ in range(2):
+        simulation.transfers.begin(leader, follower.id)
+        simulation.transfers.begin(leader, follower.id)
+        simulation.world.run(simulation.world.now + 1 * S)
+    assert sum("its snapshot at" in line for line in lines) == 2
+
+
+@pytest.mark.parametrize(
+    ("reorders", "lag", "is_excused"), [(True, 500, True), (True, 0, False), (False, 500, False)]
+)
+def test_a_late_wait_is_excused_only_on_a_node_that_reordering_holds_back(
+    reorders, lag, is_excused
+):
+    simulation = Simulation(1, knobs=Knobs(waits=1.0, reorders=reorders, append_bytes_max=400))
+    assert simulation.run(2 * S).violation == ""
+    call = next(call for call in simulation.history.calls if wait_us(call.command))
+    call.result = InDoubt()
+    index, *rest = simulation.safety.high_commit
+    simulation.safety.high_commit = (index + lag, *rest)
+    assert simulation._is_excused(call) is is_excused
 
 
 class TestALearnerBehindATinyWindow:

@@ -216,6 +216,7 @@ class Job:
         """Report the outcome to the leader."""
         ok = outcome is Outcome.DONE
         transfers, sender = self.transfers, self.sender
+        transfers.running.discard((sender, self.to_id))
         if ok:
             transfers.finished += 1
             transfers.resumed += self.attempts > 1
@@ -236,17 +237,27 @@ class Transfers:
         self.rng: random.Random = simulation.world.rng("transfers")
         self.window_bytes = simulation.knobs.snapshot_window_bytes
         self.finished = self.resumed = 0
+        self.running: set[tuple[Process, NodeId]] = set()
+        """The sender and the recipient of each transfer in progress."""
 
     def breaks(self) -> bool:
         """Decide at random whether to break a stream."""
         return self.rng.random() < self.simulation.knobs.stream_breaks
 
     def begin(self, sender: Process, to_id: NodeId) -> None:
-        """Start sending the leader's newest snapshot to a follower."""
+        """Start sending the leader's newest snapshot to a follower.
+
+        As in the server, a request is ignored while a transfer to the same follower is running. Otherwise,
+        repeated requests would keep superseding a slow transfer.
+        """
+        if (sender, to_id) in self.running:
+            sender.node.sends_snapshot(to_id)
+            return
         file = sender.host.disk.file_at(sender.node.snapshot.index)
         if file is None:
             sender.call(lambda: sender.core.report_snapshot(to_id, Index(0), False))
             return
         self.world.note(sender.id, f"sends {to_id} its snapshot at {file.meta.index}")
         sender.node.sends_snapshot(to_id)
+        self.running.add((sender, to_id))
         Job(self, sender, to_id, file).begin()
