@@ -180,8 +180,8 @@ def _again(state: State, step: Step, earlier: tuple[Any, ...]) -> State | None:
 
 def _lost(state: State, step: Step) -> State | None:
     assert step.reply is not None
-    hold = _of(state, step.owner)
-    return state if hold is None or hold.version not in (UNSEEN, step.reply[1]) else None
+    # The owner may hold the lock again. A grant that no client saw still has a token above its floor.
+    return state if _is(state, step.owner, step.reply[1]) is None else None
 
 
 def _take(state: State, step: Step) -> State | None:

@@ -29,6 +29,7 @@ from tests.sim.asking import wait_us
 from tests.sim.entry import Entry
 from tests.sim.faults import Operator
 from tests.sim.knobs import REORDERED_INFLIGHT_MAX, Knobs, draw
+from tests.sim.linearizable import Step, explain
 from tests.sim.locks import Locks
 from tests.sim.naming import Attribution, sender_of
 from tests.sim.simulation import Simulation
@@ -198,3 +199,13 @@ def test_only_reordering_makes_the_leader_resend_its_window():
     small = appends_to_catch_up(60, window=REORDERED_INFLIGHT_MAX, reorder=1.0)
     assert large > 1_000
     assert large > 2 * small
+
+
+@pytest.mark.parametrize("is_granted_again", [True, False])
+def test_a_request_can_be_lost_although_its_owner_holds_the_lock_again(is_granted_again):
+    """SET does not return the token of its grant, but that token must be above the lost one."""
+    steps = [Step("acquire", 0, 1, b"me", request=b"r", reply=("granted", 7))]
+    if is_granted_again:
+        steps += [Step("expire", 2, 3, b"me", 7), Step("set", 4, 5, b"me", reply=("set",))]
+    steps.append(Step("acquire", 6, 7, b"me", request=b"r", reply=("lost", 7)))
+    assert explain(steps) is is_granted_again
