@@ -9,7 +9,7 @@
     restart.py        resplock restart
     console.py        resplock console
     certs.py          resplock certs, with trial_certificates.py
-    run.py            resplock run, with runner.py, process_tree.py and successes.py
+    run.py            resplock run, with runner.py, process_tree.py and once_marker.py
 
 Shared modules:
 
@@ -23,7 +23,7 @@ Shared modules:
     text_files.py     detecting the encoding of a text file
     sources.py        where a setting's value came from, for error messages
     messages.py       best-effort progress messages
-    child_signals.py  Linux prctl(2) calls that handle the death of a parent process
+    prctl.py          Linux prctl(2) calls that handle the death of a parent process
 """
 
 from __future__ import annotations

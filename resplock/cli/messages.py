@@ -9,24 +9,24 @@ from functools import cache
 
 from resplock.streams import StandardStream, occupy_closed_streams
 
-_OUTPUT, _ERRORS = 1, 2
+_STDOUT, _STDERR = 1, 2
 
 
-def prepare() -> None:
+def open_streams() -> None:
     """Set up standard output and standard error. Call this before anything depends on them."""
     occupy_closed_streams()
-    for descriptor in (_OUTPUT, _ERRORS):
+    for descriptor in (_STDOUT, _STDERR):
         _stream(descriptor)
 
 
-def tell(line: str, *, is_error: bool = False) -> None:
+def print_line(line: str, *, is_error: bool = False) -> None:
     """Write a line to standard output or standard error, without blocking."""
-    _stream(_ERRORS if is_error else _OUTPUT).write(f"{line}\n")
+    _stream(_STDERR if is_error else _STDOUT).write(f"{line}\n")
 
 
-def finish() -> None:
+def flush_streams() -> None:
     """Wait briefly for pending messages to be written."""
-    for descriptor in (_OUTPUT, _ERRORS):
+    for descriptor in (_STDOUT, _STDERR):
         _stream(descriptor).drain()
 
 

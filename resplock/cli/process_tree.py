@@ -22,10 +22,10 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import NamedTuple
 
-from resplock.cli.child_signals import adopt_orphans, end_with_parent
+from resplock.cli.prctl import become_subreaper, set_parent_death_signal
 
-_LOOK_EVERY_S = 0.05
-_CALL_EVERY_S = 0.2
+_POLL_INTERVAL_S = 0.05
+_CALLBACK_INTERVAL_S = 0.2
 
 
 class Process(NamedTuple):
@@ -60,25 +60,25 @@ class ProcessTree:
     """The command and all its descendants."""
 
     def __init__(
-        self, command: Sequence[str], environment: Mapping[str, str], is_tied: bool
+        self, command: Sequence[str], environment: Mapping[str, str], track_background: bool
     ) -> None:
         """Start the command. Raises OSError if it cannot be run.
 
-        is_tied: give the command a pipe descriptor that its children inherit; see `is_kept_open`.
+        track_background: give the command a pipe that its children inherit; see `has_background_processes`.
         """
-        adopt_orphans()
-        self._tie, theirs = os.pipe()
+        become_subreaper()
+        self._background_pipe, write_end = os.pipe()
         try:
-            os.set_inheritable(theirs, is_tied)
+            os.set_inheritable(write_end, track_background)
             self._command = subprocess.Popen(
                 command,
                 env=environment,
                 close_fds=False,  # pass on inherited descriptors, such as pipes from make or a shell
-                preexec_fn=end_with_parent,  # noqa: PLW1509 - one call into libc, which takes no lock
+                preexec_fn=set_parent_death_signal,  # noqa: PLW1509 - one call into libc, which takes no lock
             )
         finally:
-            os.close(theirs)
-        self._signalled: set[int] = set()
+            os.close(write_end)
+        self._signaled: set[int] = set()
 
     def signal_command(self, number: int) -> None:
         """Signal the command, but not its descendants."""
@@ -96,7 +96,7 @@ class ProcessTree:
     def signal_descendants(self, number: int) -> None:
         """Signal the command's descendants, parents first."""
         found = [process.pid for process in descendants()]
-        self._signalled.update(found)
+        self._signaled.update(found)
         for pid in found:
             if pid != self._command.pid:
                 _signal(pid, number)
@@ -104,31 +104,31 @@ class ProcessTree:
     def note_terminal_signal(self) -> None:
         """Record that the terminal has already signaled every descendant in this process group."""
         group = os.getpgrp()
-        self._signalled.update(process.pid for process in descendants() if process.group == group)
+        self._signaled.update(process.pid for process in descendants() if process.group == group)
 
-    def wait(self, look: Callable[[], object] = lambda: None) -> int:
+    def wait(self, on_poll: Callable[[], object] = lambda: None) -> int:
         """Wait for the command itself to exit. Return its exit status, or -N if signal N killed it.
 
-        look: called several times per second while waiting.
+        on_poll: called several times per second while waiting.
         """
-        with _signals_wake() as woken:
+        with _signal_wakeup_fd() as read_end:
             while self._command.returncode is None:
                 pid, status = os.waitpid(-1, os.WNOHANG)
                 if pid == self._command.pid:
                     self._command.returncode = os.waitstatus_to_exitcode(status)
                 elif not pid:
-                    if select.select([woken], [], [], _CALL_EVERY_S)[0]:
-                        os.read(woken, 4096)
-                    look()
+                    if select.select([read_end], [], [], _CALLBACK_INTERVAL_S)[0]:
+                        os.read(read_end, 4096)
+                    on_poll()
         return self._command.returncode
 
-    def is_kept_open(self, seconds: float) -> bool:
+    def has_background_processes(self, seconds: float) -> bool:
         """Wait up to `seconds` for the inherited pipe to close. Return whether a process still has it
         open."""
-        readable, _, _ = select.select([self._tie], [], [], seconds)
-        return not readable or bool(os.read(self._tie, 4096))
+        readable, _, _ = select.select([self._background_pipe], [], [], seconds)
+        return not readable or bool(os.read(self._background_pipe, 4096))
 
-    def end_descendants(self, grace_s: float) -> None:
+    def terminate_descendants(self, grace_s: float) -> None:
         """Wait for the descendants of a terminated command to exit, and kill any that outlast `grace_s`.
 
         A descendant may not have been signaled yet, for example if it started while the others were being
@@ -140,30 +140,30 @@ class ProcessTree:
                 self.signal_all(signal.SIGKILL)
             else:
                 for process in descendants():
-                    if process.parent == os.getpid() and process.pid not in self._signalled:
-                        self._signalled.add(process.pid)
+                    if process.parent == os.getpid() and process.pid not in self._signaled:
+                        self._signaled.add(process.pid)
                         _signal(process.pid, signal.SIGTERM)
-            time.sleep(_LOOK_EVERY_S)
+            time.sleep(_POLL_INTERVAL_S)
 
 
 @contextmanager
-def _signals_wake() -> Iterator[int]:
+def _signal_wakeup_fd() -> Iterator[int]:
     """Yield a descriptor that becomes readable when a signal arrives, including SIGCHLD.
 
     This avoids a race: a signal that arrives just before a blocking call does not interrupt the call, so
     Python would run the handler only after it returns.
     """
-    woken, wakes = os.pipe()
-    os.set_blocking(wakes, False)
-    fd_before = signal.set_wakeup_fd(wakes, warn_on_full_buffer=False)
+    read_end, write_end = os.pipe()
+    os.set_blocking(write_end, False)
+    fd_before = signal.set_wakeup_fd(write_end, warn_on_full_buffer=False)
     handler_before = signal.signal(signal.SIGCHLD, lambda *_: None)
     try:
-        yield woken
+        yield read_end
     finally:
         signal.signal(signal.SIGCHLD, handler_before)
         signal.set_wakeup_fd(fd_before)
-        os.close(woken)
-        os.close(wakes)
+        os.close(read_end)
+        os.close(write_end)
 
 
 def _has_children() -> bool:

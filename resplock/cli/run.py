@@ -12,16 +12,16 @@ import click
 
 from resplock import limits
 from resplock.cli import node_urls, parameters
-from resplock.cli.messages import prepare
-from resplock.cli.runner import Rules, Runner
+from resplock.cli.messages import open_streams
+from resplock.cli.runner import Runner, RunOptions
 
-_PATIENCE_S = 5.0
+_RETRY_TIMEOUT_S = 5.0
 """How long to retry while there is no reachable server or no leader."""
-_DEATH_S = 1.0
+_KILL_WAIT_S = 1.0
 """The time allowed for all processes to exit after SIGKILL."""
-_CLOCKS_DIFFER_BY = 0.02
+_CLOCK_DRIFT_MAX = 0.02
 """The fraction by which the server's clock may run faster than the local clock."""
-_DELAY_MOST_S = 86_400.0
+_DELAY_MAX_S = 86_400.0
 """The longest DELAY that LOCK.ACQUIRE accepts."""
 _WEEK_S = 7 * 86_400.0
 
@@ -128,7 +128,7 @@ class Seconds(click.FloatRange):
 @click.option(
     "-E",
     "--conflict-exit-code",
-    "taken_status",
+    "conflict_status",
     type=click.IntRange(0, 255),
     metavar="N",
     show_default="124, and a message",
@@ -136,7 +136,7 @@ class Seconds(click.FloatRange):
 )
 @click.option(
     "--signal-all",
-    "signals_all",
+    "signal_all",
     is_flag=True,
     help="Pass SIGTERM, SIGHUP, SIGINT and SIGQUIT on to all processes that the command has started, too. "
     "Scripts that wait for a program need that to end before it does.",
@@ -166,9 +166,9 @@ def run(
     slots: int | None,
     once: str | None,
     once_for_s: float,
-    taken_status: int | None,
-    signals_all: bool,
-    closes: bool,
+    conflict_status: int | None,
+    signal_all: bool,
+    close: bool,
     command: Sequence[str],
     password: str = "",
 ) -> None:
@@ -194,14 +194,14 @@ def run(
     reached; processes of another user (sudo); and a resplock run that is itself stopped or killed.
     RESPLOCK_VERSION protects in these cases, too.
     """
-    prepare()
+    open_streams()
     if slots and once:
         raise click.UsageError("--once is for one command at a time, and --slots for several.")
     import redis  # expensive import that other commands do not need
     from redis.backoff import NoBackoff
     from redis.retry import Retry
 
-    from resplock.cli.successes import Successes
+    from resplock.cli.once_marker import OnceMarker
     from resplock.client import Lock, Semaphore
 
     retry = Retry(NoBackoff(), 0)
@@ -218,11 +218,11 @@ def run(
         ttl=ttl,
         blocking=wait_s != 0,
         blocking_timeout=wait_s,
-        delay=min(grace_s * (1 + _CLOCKS_DIFFER_BY) + _DEATH_S, _DELAY_MOST_S),
+        delay=min(grace_s * (1 + _CLOCK_DRIFT_MAX) + _KILL_WAIT_S, _DELAY_MAX_S),
         at_least=at_least_s,
-        patience=_PATIENCE_S,
+        patience=_RETRY_TIMEOUT_S,
         thread_local=False,
     )
-    rules = Rules(grace_s, closes, signals_all, taken_status)
-    successes = Successes(clients, name, once, once_for_s, _PATIENCE_S) if once else None
-    sys.exit(Runner(lock, command, rules, successes).run())
+    options = RunOptions(grace_s, close, signal_all, conflict_status)
+    once_marker = OnceMarker(clients, name, once, once_for_s, _RETRY_TIMEOUT_S) if once else None
+    sys.exit(Runner(lock, command, options, once_marker).run())

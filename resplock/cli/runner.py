@@ -34,51 +34,51 @@ from enum import IntEnum
 from types import FrameType
 from typing import TYPE_CHECKING, NamedTuple
 
-from resplock.cli.messages import finish, tell
+from resplock.cli.messages import flush_streams, print_line
 from resplock.cli.process_tree import ProcessTree
 
 if TYPE_CHECKING:
-    from resplock.cli.successes import Successes
+    from resplock.cli.once_marker import OnceMarker
     from resplock.client import Lock, Lost, Semaphore
 
-_ENDING = (signal.SIGTERM, signal.SIGHUP, signal.SIGINT, signal.SIGQUIT)
+_TERMINATING = (signal.SIGTERM, signal.SIGHUP, signal.SIGINT, signal.SIGQUIT)
 """Signals that ask the command to exit."""
-_PASSED_ON = (*_ENDING, signal.SIGUSR1, signal.SIGUSR2)
-_OF_THE_TERMINAL = (signal.SIGINT, signal.SIGQUIT)
+_FORWARDED = (*_TERMINATING, signal.SIGUSR1, signal.SIGUSR2)
+_KEYBOARD_SIGNALS = (signal.SIGINT, signal.SIGQUIT)
 """Signals that a terminal also sends to the command, because it is in the same process group."""
 _WRONG_PASSWORD = "invalid username-password pair"
 """Part of Redis's error for a wrong password. The error for a missing password mentions HELLO instead."""
-_LOOK_EVERY_S = 0.1
-_SILENCE_S = 1.0
+_POLL_INTERVAL_S = 0.1
+_NOTICE_DELAY_S = 1.0
 """How long background processes may keep the lock before a message reports it."""
 
 
-class Exit(IntEnum):
+class ExitStatus(IntEnum):
     """The exit statuses of `resplock run` itself, which commands should avoid. See --help."""
 
     LOST = 123
     TIMED_OUT = 124
-    NO_LOCK = 125
-    CANNOT_RUN = 126
+    SERVER_ERROR = 125
+    CANNOT_EXECUTE = 126
     NOT_FOUND = 127
 
 
-class Rules(NamedTuple):
+class RunOptions(NamedTuple):
     """Options for running a command.
 
     grace_s: the time allowed to exit, for the command after lock loss and for its descendants after a signal.
-    closes: release the lock when the command exits, even if background processes remain.
-    signals_all: forward terminating signals to the descendants immediately.
-    taken_status: the exit status if the lock is not acquired in time; None means 124 and a message.
+    close: release the lock when the command exits, even if background processes remain.
+    signal_all: forward terminating signals to the descendants immediately.
+    conflict_status: the exit status if the lock is not acquired in time; None means 124 and a message.
     """
 
     grace_s: float
-    closes: bool = False
-    signals_all: bool = False
-    taken_status: int | None = None
+    close: bool = False
+    signal_all: bool = False
+    conflict_status: int | None = None
 
 
-class Signalled(BaseException):
+class Interrupted(BaseException):
     """A signal arrived before the command was started."""
 
     def __init__(self, number: int) -> None:
@@ -93,33 +93,33 @@ class Runner:
         self,
         lock: Lock | Semaphore,
         command: Sequence[str],
-        rules: Rules,
-        successes: Successes | None = None,
+        options: RunOptions,
+        once_marker: OnceMarker | None = None,
     ) -> None:
-        """successes: with --once, the marker that keeps a command from running again after a success."""
+        """once_marker: with --once, the marker that keeps a command from running again after a success."""
         self._lock = lock
         self._command = command
-        self._rules = rules
-        self._successes = successes
+        self._options = options
+        self._once_marker = once_marker
         self._tree: ProcessTree | None = None
         self._is_starting = False
-        self._early: list[int] = []  # signals that arrived before the command was started
+        self._early_signals: list[int] = []  # signals that arrived before the command was started
         self._has_started = threading.Event()
-        self._is_ending = False
-        self._has_ended = threading.Event()
+        self._is_terminating = False
+        self._has_exited = threading.Event()
         self._is_lost = False
         self._is_loss_reported = threading.Event()
-        lock.on_lost(self._end_command)
+        lock.on_lost(self._terminate_after_loss)
 
     def run(self) -> int:
         """Acquire the lock, run the command, and return the exit status."""
         try:
             with self._signals():
                 return self._run_with_lock()
-        except Signalled as signalled:
-            return 128 + signalled.number
+        except Interrupted as interrupted:
+            return 128 + interrupted.number
         finally:
-            finish()
+            flush_streams()
 
     @property
     def _name(self) -> str:
@@ -140,9 +140,9 @@ class Runner:
 
     def _run_with_lock(self) -> int:
         try:
-            refusal = self._acquire()
-            return self._run_and_release() if refusal is None else refusal
-        except Signalled:
+            status = self._acquire()
+            return self._run_and_release() if status is None else status
+        except Interrupted:
             if self._lock.version is not None:  # the signal came just after the grant
                 self._release()
             raise
@@ -152,7 +152,7 @@ class Runner:
         from redis import AuthenticationError, RedisError
 
         try:
-            if self._successes is not None and self._successes.are_known():
+            if self._once_marker is not None and self._once_marker.exists():
                 return 0
             if self._lock.acquire():
                 return None
@@ -160,77 +160,79 @@ class Runner:
             reason = str(error)
             if isinstance(error, AuthenticationError) and _WRONG_PASSWORD not in reason:
                 reason = "the server wants a password: --url redis://:PASSWORD@HOST:PORT"
-            _say(f"cannot acquire the lock {self._name}: {reason}")
-            return Exit.NO_LOCK
-        if self._rules.taken_status is not None:
-            return self._rules.taken_status
-        _say(f"could not acquire the lock {self._name} in time{self._describe_holder()}")
-        return Exit.TIMED_OUT
+            _report(f"cannot acquire the lock {self._name}: {reason}")
+            return ExitStatus.SERVER_ERROR
+        if self._options.conflict_status is not None:
+            return self._options.conflict_status
+        _report(f"could not acquire the lock {self._name} in time{self._describe_holder()}")
+        return ExitStatus.TIMED_OUT
 
     def _run_and_release(self) -> int:
-        status: int = Exit.LOST
+        status: int = ExitStatus.LOST
         if self._has_succeeded_meanwhile():
             status = 0
         elif not self._lock.lost:  # this process may have been suspended since the grant
             try:
                 tree = self._start_command()
             except FileNotFoundError:
-                _say(f"{self._command[0]}: not found")
-                status = Exit.NOT_FOUND
+                _report(f"{self._command[0]}: not found")
+                status = ExitStatus.NOT_FOUND
             except OSError as error:
-                _say(f"{self._command[0]}: {error.strerror}")
-                status = Exit.CANNOT_RUN
+                _report(f"{self._command[0]}: {error.strerror}")
+                status = ExitStatus.CANNOT_EXECUTE
             else:
                 # If this raises, the lock is not released: the command may still run.
-                status = self._wait_for_end(tree)
-                if not status and not self._is_ending and not self._lock.lost:
-                    self._note_success()
-        return Exit.LOST if self._release() else status
+                status = self._wait_for_exit(tree)
+                if not status and not self._is_terminating and not self._lock.lost:
+                    self._record_success()
+        return ExitStatus.LOST if self._release() else status
 
     def _has_succeeded_meanwhile(self) -> bool:
         """Return whether a previous holder has done the work. On an error, assume that none has."""
         from redis import RedisError
 
         try:
-            return self._successes is not None and self._successes.are_known()
+            return self._once_marker is not None and self._once_marker.exists()
         except (RedisError, OSError):
             return False
 
-    def _note_success(self) -> None:
+    def _record_success(self) -> None:
         from redis import RedisError
 
         try:
-            if self._successes is not None:
-                self._successes.note(self._lock.version)
+            if self._once_marker is not None:
+                self._once_marker.write(self._lock.version)
         except (RedisError, OSError) as error:
-            _say(f"could not note that the command has succeeded, so it may run again: {error}")
+            _report(f"could not note that the command has succeeded, so it may run again: {error}")
 
-    def _wait_for_end(self, tree: ProcessTree) -> int:
+    def _wait_for_exit(self, tree: ProcessTree) -> int:
         """Wait for the command and all other work under the lock. Return the command's exit status."""
         status = tree.wait(self._check_clock)
         self._wait_for_background(tree)
-        if self._is_ending:
-            tree.end_descendants(self._rules.grace_s)
-        self._has_ended.set()
+        if self._is_terminating:
+            tree.terminate_descendants(self._options.grace_s)
+        self._has_exited.set()
         return 128 - status if status < 0 else status
 
     def _start_command(self) -> ProcessTree:
         self._is_starting = True
         environment = {**os.environ, **self._variables()}
-        tree = self._tree = ProcessTree(self._command, environment, is_tied=not self._rules.closes)
+        tree = self._tree = ProcessTree(
+            self._command, environment, track_background=not self._options.close
+        )
         self._has_started.set()
-        for number in self._early:
-            self._pass_on(number, None)
+        for number in self._early_signals:
+            self._forward(number, None)
         return tree
 
     def _wait_for_background(self, tree: ProcessTree) -> None:
         """Wait until the background processes have exited, or termination has been requested."""
-        silent_until = time.monotonic() + _SILENCE_S
-        while not self._is_ending and tree.is_kept_open(_LOOK_EVERY_S):
+        silent_until = time.monotonic() + _NOTICE_DELAY_S
+        while not self._is_terminating and tree.has_background_processes(_POLL_INTERVAL_S):
             self._check_clock()
             if time.monotonic() >= silent_until:
                 silent_until = math.inf
-                _say(
+                _report(
                     f"the command has ended; processes that it left running keep the lock {self._name}"
                 )
 
@@ -256,17 +258,17 @@ class Runner:
             self._lock.release()
         except LockNotOwnedError as error:
             if self._is_lost:
-                self._is_loss_reported.wait(_SILENCE_S)
+                self._is_loss_reported.wait(_NOTICE_DELAY_S)
             else:
-                _say(f"the lock {self._name} was lost: {error}")
+                _report(f"the lock {self._name} was lost: {error}")
             return True
         except (RedisError, OSError) as error:
-            _say(
+            _report(
                 f"could not release the lock {self._name}, which ends --grace after its TTL: {error}"
             )
         return False
 
-    def _end_command(self, lost: Lost) -> None:
+    def _terminate_after_loss(self, lost: Lost) -> None:
         """Terminate the command after the lock is lost, and report the loss. Runs on a client thread.
 
         The command gets SIGTERM first, because it may need its descendants to finish. They get SIGTERM
@@ -274,26 +276,26 @@ class Runner:
         """
         self._has_started.wait()
         assert self._tree is not None
-        self._is_lost = self._is_ending = True
-        grace_s, passed_s = self._rules.grace_s, lost.overdue_s
+        self._is_lost = self._is_terminating = True
+        grace_s, passed_s = self._options.grace_s, lost.overdue_s
         if passed_s < grace_s:
             self._tree.signal_command(signal.SIGTERM)
-        _say(f"the lock {self._name} was lost, ending the command: {lost.reason}")
+        _report(f"the lock {self._name} was lost, ending the command: {lost.reason}")
         self._is_loss_reported.set()
         until = _clock() + grace_s - passed_s
-        if not self._ends_before(until - grace_s / 2) and _clock() < until:
+        if not self._exits_before(until - grace_s / 2) and _clock() < until:
             self._tree.signal_descendants(signal.SIGTERM)
-        has_ended = self._ends_before(until)
-        while not has_ended:
+        has_exited = self._exits_before(until)
+        while not has_exited:
             self._tree.signal_all(signal.SIGKILL)
-            has_ended = self._has_ended.wait(_LOOK_EVERY_S)
+            has_exited = self._has_exited.wait(_POLL_INTERVAL_S)
 
-    def _ends_before(self, deadline: float) -> bool:
+    def _exits_before(self, deadline: float) -> bool:
         """Return whether all work stops before the deadline. Time in system suspend counts."""
         while (left_s := deadline - _clock()) > 0:
-            if self._has_ended.wait(min(left_s, _LOOK_EVERY_S)):
+            if self._has_exited.wait(min(left_s, _POLL_INTERVAL_S)):
                 return True
-        return self._has_ended.is_set()
+        return self._has_exited.is_set()
 
     # --- signals ----------------------------------------------------------------------------------
 
@@ -301,29 +303,29 @@ class Runner:
     def _signals(self) -> Iterator[None]:
         """Forward signals to the command. Before the command starts, a signal aborts the wait for the
         lock."""
-        numbers = set(_PASSED_ON)
+        numbers = set(_FORWARDED)
         if signal.getsignal(signal.SIGHUP) is signal.SIG_IGN:
             numbers.remove(signal.SIGHUP)  # ignored by nohup(1); the command inherits that
-        before = {number: signal.signal(number, self._pass_on) for number in numbers}
+        before = {number: signal.signal(number, self._forward) for number in numbers}
         try:
             yield
         finally:
             for number, handler in before.items():
                 signal.signal(number, handler)
 
-    def _pass_on(self, number: int, _: FrameType | None) -> None:
+    def _forward(self, number: int, _: FrameType | None) -> None:
         tree = self._tree
         if tree is None:
-            self._early.append(number)
-            if not self._is_starting and len(self._early) == 1:
-                raise Signalled(number)  # only once, so the release is not interrupted
-        elif number not in _ENDING:
+            self._early_signals.append(number)
+            if not self._is_starting and len(self._early_signals) == 1:
+                raise Interrupted(number)  # only once, so the release is not interrupted
+        elif number not in _TERMINATING:
             tree.signal_command(number)
         else:
-            self._is_ending = True
-            if number in _OF_THE_TERMINAL and _is_in_foreground():
+            self._is_terminating = True
+            if number in _KEYBOARD_SIGNALS and _is_in_foreground():
                 tree.note_terminal_signal()
-            elif self._rules.signals_all:
+            elif self._options.signal_all:
                 tree.signal_all(number)
             else:
                 tree.signal_command(number)
@@ -350,5 +352,5 @@ def _is_in_foreground() -> bool:
         os.close(terminal)
 
 
-def _say(text: str) -> None:
-    tell(f"resplock: {text}", is_error=True)
+def _report(text: str) -> None:
+    print_line(f"resplock: {text}", is_error=True)

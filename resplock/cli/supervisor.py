@@ -17,10 +17,10 @@ from typing import Any
 
 from resplock.addresses import ClusterNode
 from resplock.cli.certs import TrialCertificates
-from resplock.cli.child_signals import end_with_parent
 from resplock.cli.connecting import Target
-from resplock.cli.messages import finish, prepare, tell
+from resplock.cli.messages import flush_streams, open_streams, print_line
 from resplock.cli.node_query import ask_status
+from resplock.cli.prctl import set_parent_death_signal
 from resplock.cli.sources import ENVIRONMENT_PREFIX
 from resplock.cluster_status import NoAnswer
 
@@ -57,7 +57,7 @@ class Supervisor:
 
     async def run(self) -> int:
         """Run until a signal arrives or all nodes have exited. Return the exit status."""
-        prepare()
+        open_streams()
         loop = asyncio.get_running_loop()
         for number in (signal.SIGINT, signal.SIGTERM):
             loop.add_signal_handler(number, self._stop_or_kill)
@@ -73,7 +73,7 @@ class Supervisor:
             return 0 if self._stopping.is_set() else 1
         finally:
             await self._stop()
-            finish()
+            flush_streams()
 
     # --- starting ---------------------------------------------------------------------------------
 
@@ -96,7 +96,7 @@ class Supervisor:
             await asyncio.wait([child.listening, *ends], return_when="FIRST_COMPLETED")
             if any(end.done() for end in ends):
                 return False
-            tell(child.described)
+            print_line(child.described)
         leader = await self._find_leader()
         if leader is None:
             return False
@@ -104,7 +104,7 @@ class Supervisor:
         where = "" if first.host == "127.0.0.1" else f"-h {first.host} "
         password = " --askpass" if self._common.get("requirepass") else ""
         tls = f" {self._certificates.client_flags}" if self._certificates else ""
-        tell(
+        print_line(
             f"ready: {leader} leads; try: redis-cli {where}-p {first.port}{password}{tls} "
             "LOCK.ACQUIRE orders/42 me TTL 30000"
         )
@@ -200,7 +200,7 @@ class NodeProcess:
             stderr=asyncio.subprocess.PIPE,
             env=environment,
             start_new_session=True,
-            preexec_fn=end_with_parent,
+            preexec_fn=set_parent_death_signal,
             limit=_LINE_BYTES_MAX,
         )
         self.ended = asyncio.ensure_future(self._watch())
@@ -224,7 +224,7 @@ class NodeProcess:
         self.signal(signal.SIGTERM)
         done, _ = await asyncio.wait({self.ended}, timeout=_STOP_S)
         if not done:
-            tell(f"{self.member.id} does not stop: killed", is_error=True)
+            print_line(f"{self.member.id} does not stop: killed", is_error=True)
             self.signal(signal.SIGKILL)
             await self.ended
 
@@ -240,7 +240,7 @@ class NodeProcess:
         if not self.is_expected_to_end:
             how = f"was killed by signal {-status}" if status < 0 else f"ended with status {status}"
             again = shlex.join(["resplock", "serve", *self._words, *self._common])
-            tell(f"{self.member.id} {how}; to start it again: {again}", is_error=True)
+            print_line(f"{self.member.id} {how}; to start it again: {again}", is_error=True)
         return status
 
     async def _pass_on(self, stream: asyncio.StreamReader, *, to_errors: bool) -> None:
@@ -250,7 +250,7 @@ class NodeProcess:
             if not to_errors and " ready on " in text and not self.listening.done():
                 self.listening.set_result(None)
             else:
-                tell(f"{self.member.id} | {text}", is_error=to_errors)
+                print_line(f"{self.member.id} | {text}", is_error=to_errors)
 
 
 def _environment(common: Mapping[str, Any]) -> dict[str, str]:

@@ -14,7 +14,7 @@ from typing import Any
 import pytest
 import redis
 
-from resplock.cli.runner import Rules, Runner
+from resplock.cli.runner import Runner, RunOptions
 from resplock.client import Lock
 from tests.client.programs import suspend
 from tests.e2e.cluster import Cluster
@@ -84,11 +84,11 @@ SUSPENDED_AT_THE_END = """
 import time
 from resplock.cli.process_tree import ProcessTree
 from resplock.cli.run import run
-is_kept_open, clock_gettime = ProcessTree.is_kept_open, time.clock_gettime
+has_background_processes, clock_gettime = ProcessTree.has_background_processes, time.clock_gettime
 def sleep(*arguments):
     time.clock_gettime = lambda clock: clock_gettime(clock) + 1000
-    return is_kept_open(*arguments)
-ProcessTree.is_kept_open = sleep
+    return has_background_processes(*arguments)
+ProcessTree.has_background_processes = sleep
 run()
 """
 """A `resplock run` whose machine seems to have been suspended for 1000 seconds when the command has ended."""
@@ -382,7 +382,7 @@ class TestLock:
                 super().release()
 
         with redis.Redis(port=server.port) as client:
-            runner = Runner(SignalledLock(client, name), ["true"], Rules(grace_s=5.0))
+            runner = Runner(SignalledLock(client, name), ["true"], RunOptions(grace_s=5.0))
             assert runner.run() == 128 + signal.SIGTERM
         assert holder(server, name) is None
 
@@ -496,7 +496,7 @@ class TestLock:
 
         with redis.Redis(port=server.port) as client:
             lock = LateLock(client, name, ttl=300.0, thread_local=False)
-            runner = Runner(lock, ["no-such-command"], Rules(grace_s=5.0))
+            runner = Runner(lock, ["no-such-command"], RunOptions(grace_s=5.0))
             assert runner.run() == 123
 
     @pytest.mark.parametrize("command", [STEPS, IN_BACKGROUND], ids=["steps", "background"])

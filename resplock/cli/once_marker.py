@@ -14,31 +14,31 @@ from resplock.client.retries import ask
 from resplock.client.threads import ThreadRuntime
 
 
-class Successes:
+class OnceMarker:
     """The success marker for one job ID under one lock."""
 
     def __init__(
-        self, clients: Any, lock: str, work: str, kept_s: float, patience_s: float
+        self, clients: Any, lock: str, job_id: str, ttl_s: float, retry_timeout_s: float
     ) -> None:
-        """Create a handle for the marker of the job ID `work`.
+        """Create a handle for the marker of the job ID `job_id`.
 
         clients: the same as for a `Lock`.
-        kept_s: the marker's TTL.
-        patience_s: how long to retry while no server replies.
+        ttl_s: the marker's TTL.
+        retry_timeout_s: how long to retry while no server replies.
         """
         self._threads = ThreadRuntime(clients)
-        self._key = f"{lock}:once:{work}"
-        self._kept_ms = max(round(kept_s * 1000), 1)
-        self._patience_s = patience_s
+        self._key = f"{lock}:once:{job_id}"
+        self._ttl_ms = max(round(ttl_s * 1000), 1)
+        self._retry_timeout_s = retry_timeout_s
 
-    def are_known(self) -> bool:
+    def exists(self) -> bool:
         """Return whether the job has already succeeded. Raises redis-py's errors."""
-        return bool(self._ask("EXISTS", self._key))
+        return bool(self._execute("EXISTS", self._key))
 
-    def note(self, version: int | None) -> None:
+    def write(self, version: int | None) -> None:
         """Record the job's success, with the lock's fencing token as the value. Raises redis-py's errors."""
-        self._ask("SET", self._key, version or 0, "PX", self._kept_ms)
+        self._execute("SET", self._key, version or 0, "PX", self._ttl_ms)
 
-    def _ask(self, *words: Any) -> Any:
+    def _execute(self, *words: Any) -> Any:
         command: Words = words
-        return self._threads.run(ask(command, USUAL, self._patience_s))
+        return self._threads.run(ask(command, USUAL, self._retry_timeout_s))

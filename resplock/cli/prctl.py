@@ -11,13 +11,13 @@ _PR_SET_CHILD_SUBREAPER = 36
 _LIBC = ctypes.CDLL(None) if sys.platform == "linux" else None
 
 
-def end_with_parent() -> None:
+def set_parent_death_signal() -> None:
     """Request SIGTERM when the parent process dies. Call this in the child, between fork and exec."""
     if _LIBC is not None:
         _LIBC.prctl(_PR_SET_PDEATHSIG, signal.SIGTERM)
 
 
-def adopt_orphans() -> None:
+def become_subreaper() -> None:
     """Become a child subreaper, so that orphaned descendants are reparented to this process."""
     if _LIBC is not None:
         _LIBC.prctl(_PR_SET_CHILD_SUBREAPER, 1)
