@@ -144,7 +144,7 @@ class Seconds(click.FloatRange):
 @click.option(
     "-o",
     "--close",
-    "closes",
+    "close",
     is_flag=True,
     help="Release the lock when the command ends, even if it has left processes in the background, "
     "as with flock --close.",
