@@ -8,10 +8,10 @@ from __future__ import annotations
 
 from typing import Any
 
-from resplock.client.effects import Words
-from resplock.client.lock_base import USUAL
-from resplock.client.retries import ask
-from resplock.client.threads import ThreadRuntime
+from resplock.client.effects import Args
+from resplock.client.lock_base import DEFAULT_DEPENDENCIES
+from resplock.client.retries import send_with_retries
+from resplock.client.sync_runtime import SyncRuntime
 
 
 class OnceMarker:
@@ -26,7 +26,7 @@ class OnceMarker:
         ttl_s: the marker's TTL.
         retry_timeout_s: how long to retry while no server replies.
         """
-        self._threads = ThreadRuntime(clients)
+        self._threads = SyncRuntime(clients)
         self._key = f"{lock}:once:{job_id}"
         self._ttl_ms = max(round(ttl_s * 1000), 1)
         self._retry_timeout_s = retry_timeout_s
@@ -40,5 +40,7 @@ class OnceMarker:
         self._execute("SET", self._key, version or 0, "PX", self._ttl_ms)
 
     def _execute(self, *words: Any) -> Any:
-        command: Words = words
-        return self._threads.run(ask(command, USUAL, self._retry_timeout_s))
+        command: Args = words
+        return self._threads.run(
+            send_with_retries(command, DEFAULT_DEPENDENCIES, self._retry_timeout_s)
+        )

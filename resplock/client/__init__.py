@@ -11,8 +11,8 @@
     commands.py       building commands and parsing replies                               (pure)
     retries.py        error classification and backoff                                    (pure)
     effects.py        the I/O that a rule can request
-    threads.py        the blocking runtime
-    tasks.py          the asyncio runtime
+    sync_runtime.py   the blocking runtime
+    async_runtime.py  the asyncio runtime
     connectors.py     node selection and failover
 
 A hold is one owner's claim on a lock. A rule is a generator that yields effects (send a command, sleep) and
@@ -26,6 +26,7 @@ which import this package and redis-py on first use.
 from redis.exceptions import LockError, LockNotOwnedError
 
 from resplock.client.acquisition import DeadlockError
+from resplock.client.async_runtime import AsyncLost
 from resplock.client.elections import AsyncElection, Election, Leader
 from resplock.client.locks import (
     AsyncLock,
@@ -38,8 +39,7 @@ from resplock.client.locks import (
     Semaphore,
 )
 from resplock.client.options import LockOptions
-from resplock.client.tasks import AsyncLost
-from resplock.client.threads import Lost
+from resplock.client.sync_runtime import Lost
 
 __all__ = [
     "AsyncElection",

@@ -23,21 +23,21 @@ from resplock import limits
 from resplock.client.commands import AnyTarget, Fields, Name, fields, renew
 from resplock.client.effects import (
     REPLY_TIMEOUT_S,
+    Args,
     Dependencies,
     Send,
     Sleep,
     Steps,
-    Words,
 )
 from resplock.client.options import LockSettings
 from resplock.client.retries import (
     COMMAND_ERRORS,
-    AdvisedPauses,
+    AdvisedBackoff,
     ErrorKind,
-    RetryPauses,
-    ask,
-    cause_of,
-    kind_of,
+    RetryBackoff,
+    classify,
+    send_with_retries,
+    unwrap,
 )
 
 SLICE_S = 15.0
@@ -46,16 +46,16 @@ FIRST_SLICE_S = 2.0
 """The duration of the first slice; each later slice doubles it. A short first slice gives a quick failover
 from a server that does not reply even though the lock is free.
 """
-_WAIT_LEAST_S = 0.001
+_WAIT_MIN_S = 0.001
 """The WAIT to request if the deadline has passed but the last request got no reply."""
-_WAIT_MOST_S = limits.WAIT_MS_MAX / 1000
+_WAIT_MAX_S = limits.WAIT_MS_MAX / 1000
 _REPLY_SLACK_S = 1.0
 """How long after the end of its WAIT a reply may still arrive."""
-_CONFIRMED_AFTER_PART = 0.1
+_CONFIRM_AFTER_FRACTION = 0.1
 """A fraction of the TTL. A grant that may be older than this is renewed once before it is used, because only
 the server knows when during the wait it was made.
 """
-_CLEAN_UP_TIMEOUT_S = 1.0
+_CLEANUP_TIMEOUT_S = 1.0
 """The reply timeout of each command that cleans up an abandoned attempt."""
 
 
@@ -87,21 +87,19 @@ class Acquisition:
         settings: LockSettings,
         dependencies: Dependencies,
         *,
-        until: float,
+        deadline: float,
     ) -> None:
-        """Prepare to wait until the local time `until`. A nonblocking attempt waits for its reply regardless
-        of `until`.
-        """
+        """Prepare to wait until the local time `deadline`, which a nonblocking attempt ignores."""
         self._target = target
         self._token = token
         self._settings = settings
         self._ttl_ms = settings.ttl_ms
         self._dependencies = dependencies
         self._clock = dependencies.clock
-        self._until = until
-        self._blocks = settings.blocking and (until == math.inf or until > self._clock())
+        self._deadline = deadline
+        self._blocks = settings.blocking and (deadline == math.inf or deadline > self._clock())
         self._waits = self._blocks and settings.queues
-        self._advised: AdvisedPauses | None = None
+        self._poll_backoff: AdvisedBackoff | None = None
         self._slice_s = FIRST_SLICE_S
         self._new_request()
 
@@ -111,7 +109,7 @@ class Acquisition:
         `on_grant` receives the grant, and becomes responsible for releasing it.
 
         Raises DeadlockError if waiting would deadlock, LockError after CLIENT UNBLOCK, and redis-py's
-        exceptions if the command is rejected or no server replies for `patience_s`.
+        exceptions if the command is rejected or no server replies for `retry_timeout_s`.
         """
         try:
             grant = yield from self._run()
@@ -137,11 +135,11 @@ class Acquisition:
                     return grant
                 if confirmed := (yield from self._confirm(grant)):
                     return confirmed
-                yield from self._start_over()
+                yield from self._restart_after_loss()
             elif status == "lost":
-                yield from self._start_over()
+                yield from self._restart_after_loss()
             elif status == "held":
-                if not (yield from self._pause_before_retry(reply)):
+                if not (yield from self._backoff_before_poll(reply)):
                     return None
                 self._new_request()
             else:
@@ -157,7 +155,7 @@ class Acquisition:
         self._in_doubt = False
         """Whether the server may have a queue entry or a hold that this attempt must clean up."""
 
-    def _start_over(self) -> Steps[None]:
+    def _restart_after_loss(self) -> Steps[None]:
         """Start a new request because the grant was lost.
 
         With several locks, release them all first: the server does not grant the set again while this owner
@@ -170,33 +168,33 @@ class Acquisition:
         self._new_request()
 
     def _release(self, name: Name) -> Steps[None]:
-        words = ("LOCK.RELEASE", name, self._token)
+        args = ("LOCK.RELEASE", name, self._token)
         try:
-            yield from ask(words, self._dependencies, self._settings.patience_s)
+            yield from send_with_retries(args, self._dependencies, self._settings.retry_timeout_s)
         except COMMAND_ERRORS as error:
-            if kind_of(error) is not ErrorKind.HOLD_GONE:
+            if classify(error) is not ErrorKind.HOLD_GONE:
                 raise
 
     def _send(self) -> Steps[Fields]:
         """Send the request, retrying until the server replies."""
-        pauses: RetryPauses | None = None
+        backoff: RetryBackoff | None = None
         while True:
-            began = self._clock()
+            started_at = self._clock()
             try:
-                reply = yield (command := self._command(began))
+                reply = yield (command := self._command(started_at))
             except COMMAND_ERRORS as error:
-                pauses = pauses or self._retry_pauses()
-                if self._is_end_of_slice(error, command, began):
-                    pauses.reset()
+                backoff = backoff or self._new_backoff()
+                if self._is_end_of_slice(error, command, started_at):
+                    backoff.reset()
                     self._slice_s = min(2 * self._slice_s, SLICE_S)
                     continue
-                if self._clock() - began > REPLY_TIMEOUT_S:
-                    pauses.reset()  # the connection was healthy until this error
-                yield from self._pause_or_raise(error, pauses)
+                if self._clock() - started_at > REPLY_TIMEOUT_S:
+                    backoff.reset()  # the connection was healthy until this error
+                yield from self._backoff_or_raise(error, backoff)
             else:
-                answer = fields(reply)
-                self._in_doubt = answer["status"] == "granted"
-                return answer
+                parsed = fields(reply)
+                self._in_doubt = parsed["status"] == "granted"
+                return parsed
 
     def _command(self, now: float) -> Send:
         if self._first_sent_at == math.inf:
@@ -204,29 +202,29 @@ class Acquisition:
         wait_s, timeout_s = 0.0, REPLY_TIMEOUT_S
         if self._waits:
             # WAIT covers all remaining time, not just this slice: the queue entry outlives the slice.
-            wait_s = min(max(self._until - now, _WAIT_LEAST_S), _WAIT_MOST_S)
+            wait_s = min(max(self._deadline - now, _WAIT_MIN_S), _WAIT_MAX_S)
             timeout_s = min(wait_s + _REPLY_SLACK_S, self._slice_s)
-        self._asked_until = now + wait_s
+        self._wait_ends_at = now + wait_s
         self._in_doubt = True  # until a reply arrives, even if this thread is interrupted
-        waiting: Words = ("WAIT", math.ceil(wait_s * 1000)) if wait_s else ()
+        waiting: Args = ("WAIT", math.ceil(wait_s * 1000)) if wait_s else ()
         arguments = (self._token, "TTL", self._ttl_ms, *waiting, "REQUEST", self._request)
         return Send(self._target.acquire(arguments), timeout_s, self._waits)
 
-    def _is_end_of_slice(self, error: Exception, command: Send, began: float) -> bool:
+    def _is_end_of_slice(self, error: Exception, command: Send, started_at: float) -> bool:
         """Return whether the error only means that a slice ended without a reply, which is normal."""
         return (
             isinstance(error, TimeoutError)
             and command.waits
-            and began < self._until
-            and self._clock() - began > command.timeout_s * 0.9
+            and started_at < self._deadline
+            and self._clock() - started_at > command.timeout_s * 0.9
         )
 
-    def _retry_pauses(self) -> RetryPauses:
-        return RetryPauses(self._dependencies.rng, patience_s=self._settings.patience_s)
+    def _new_backoff(self) -> RetryBackoff:
+        return RetryBackoff(self._dependencies.rng, retry_timeout_s=self._settings.retry_timeout_s)
 
-    def _pause_or_raise(self, error: Exception, pauses: RetryPauses) -> Steps[None]:
+    def _backoff_or_raise(self, error: Exception, backoff: RetryBackoff) -> Steps[None]:
         """Back off before resending the request, or raise if the error is fatal or time is up."""
-        cause, kind = cause_of(error), kind_of(error)
+        cause, kind = unwrap(error), classify(error)
         if kind is ErrorKind.QUEUE_FULL:
             self._new_request()
         elif kind not in (ErrorKind.NOT_EXECUTED, ErrorKind.IN_DOUBT):
@@ -238,53 +236,55 @@ class Acquisition:
                 raise LockError(text, self._target.title) from cause
             raise cause
         now = self._clock()
-        pause_s = pauses.next_s(now)
-        if pause_s == math.inf or now + pause_s >= self._last_try_at:
+        delay_s = backoff.next_s(now)
+        if delay_s == math.inf or now + delay_s >= self._retry_deadline:
             raise cause
-        yield Sleep(pause_s)
+        yield Sleep(delay_s)
 
     @property
-    def _last_try_at(self) -> float:
-        """The local time at which retries stop. Only `patience_s` limits a nonblocking attempt."""
-        return self._until if self._blocks else math.inf
+    def _retry_deadline(self) -> float:
+        """The local time at which retries stop. Only `retry_timeout_s` limits a nonblocking attempt."""
+        return self._deadline if self._blocks else math.inf
 
     # --- replies ---------------------------------------------------------------------------------
 
     def _is_recent(self, grant: Grant) -> bool:
         """Return whether the grant is recent enough to use without a confirming renewal."""
         age_ms = (self._clock() - grant.sent_at) * 1000
-        return not grant.ttl_ms or age_ms <= grant.ttl_ms * _CONFIRMED_AFTER_PART
+        return not grant.ttl_ms or age_ms <= grant.ttl_ms * _CONFIRM_AFTER_FRACTION
 
     def _confirm(self, grant: Grant) -> Steps[Grant | None]:
         """Renew the grant so that its TTL has a known start. Return the updated grant, or None if the hold
         was lost.
         """
         version, ttl_ms = grant.version, grant.ttl_ms
-        pauses = self._retry_pauses()
+        backoff = self._new_backoff()
         while True:
             sent_at = self._clock()
             try:
                 for name in self._target.names:
                     yield Send(renew(name, self._token, version, ttl_ms), REPLY_TIMEOUT_S)
             except COMMAND_ERRORS as error:
-                if kind_of(error) is ErrorKind.HOLD_GONE:
+                if classify(error) is ErrorKind.HOLD_GONE:
                     return None
-                yield from self._pause_or_raise(error, pauses)
+                yield from self._backoff_or_raise(error, backoff)
             else:
                 return Grant(version, sent_at, ttl_ms, grant.slot)
 
-    def _pause_before_retry(self, refusal: Fields) -> Steps[bool]:
+    def _backoff_before_poll(self, rejection: Fields) -> Steps[bool]:
         """Back off as the server advises. Return False immediately if there is no time for another
         attempt."""
         if not self._blocks:
             return False
-        left_s = self._until - self._clock()
-        if self._advised is None:
-            self._advised = AdvisedPauses(self._dependencies.rng, self._settings.pause_most_s)
-        pause_s = self._advised.next_s(refusal)
-        if pause_s > left_s:
+        left_s = self._deadline - self._clock()
+        if self._poll_backoff is None:
+            self._poll_backoff = AdvisedBackoff(
+                self._dependencies.rng, self._settings.poll_interval_max_s
+            )
+        delay_s = self._poll_backoff.next_s(rejection)
+        if delay_s > left_s:
             return False
-        yield Sleep(pause_s)
+        yield Sleep(delay_s)
         return True
 
     @property
@@ -293,7 +293,7 @@ class Acquisition:
         passed or an operator sent CLIENT UNBLOCK.
         """
         now = self._clock()
-        return now < self._until and now >= self._asked_until
+        return now < self._deadline and now >= self._wait_ends_at
 
     # --- cancellation ----------------------------------------------------------------------------
 
@@ -304,11 +304,11 @@ class Acquisition:
         a hold at the end of its TTL.
         """
         first, *_ = self._target.names
-        commands: list[Words] = [("LOCK.CANCEL", first, self._token)] if self._waits else []
+        commands: list[Args] = [("LOCK.CANCEL", first, self._token)] if self._waits else []
         commands += [("LOCK.RELEASE", name, self._token) for name in self._target.names]
-        for words in commands:
+        for args in commands:
             try:
-                yield Send(words, _CLEAN_UP_TIMEOUT_S)
+                yield Send(args, _CLEANUP_TIMEOUT_S)
             except COMMAND_ERRORS as error:
-                if kind_of(error) in (ErrorKind.NOT_EXECUTED, ErrorKind.IN_DOUBT):
+                if classify(error) in (ErrorKind.NOT_EXECUTED, ErrorKind.IN_DOUBT):
                     return

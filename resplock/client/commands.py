@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any, NamedTuple, Union
 
-from resplock.client.effects import Words
+from resplock.client.effects import Args
 
 Name = Union[str, bytes]
 Fields = dict[str, Any]
@@ -18,7 +18,7 @@ class Target(NamedTuple):
     """
 
     name: Name
-    options: Words = ()
+    options: Args = ()
     is_shared: bool = False
 
     @property
@@ -31,16 +31,16 @@ class Target(NamedTuple):
         """The key as text, for messages."""
         return self.name if type(self.name) is str else text(self.name)
 
-    def acquire(self, arguments: Words) -> Words:
+    def acquire(self, arguments: Args) -> Args:
         """Return the LOCK.ACQUIRE command."""
         return ("LOCK.ACQUIRE", self.name, *arguments, *self.options)
 
 
-class Several(NamedTuple):
+class MultiTarget(NamedTuple):
     """Several keys to lock atomically, with one fencing token."""
 
     names: tuple[Name, ...]
-    options: Words = ()
+    options: Args = ()
     is_shared: bool = False
 
     @property
@@ -48,25 +48,25 @@ class Several(NamedTuple):
         """The keys as text, for messages."""
         return ", ".join(map(text, self.names))
 
-    def acquire(self, arguments: Words) -> Words:
+    def acquire(self, arguments: Args) -> Args:
         """Return the LOCK.MACQUIRE command."""
         return ("LOCK.MACQUIRE", len(self.names), *self.names, *arguments, *self.options)
 
 
-AnyTarget = Union[Target, Several]
+AnyTarget = Union[Target, MultiTarget]
 
 
-def with_options(target: AnyTarget, words: Words) -> AnyTarget:
-    """Return a copy of the target with `words` appended to its options."""
-    return target._replace(options=(*target.options, *words))
+def with_options(target: AnyTarget, args: Args) -> AnyTarget:
+    """Return a copy of the target with `args` appended to its options."""
+    return target._replace(options=(*target.options, *args))
 
 
-def renew(name: Name, token: bytes, version: int, ttl_ms: int) -> Words:
+def renew(name: Name, token: bytes, version: int, ttl_ms: int) -> Args:
     """Return the LOCK.RENEW command that sets the TTL of a hold on one key."""
     return ("LOCK.RENEW", name, token, "VERSION", version, "TTL", ttl_ms)
 
 
-def release(name: Name, token: bytes, version: int) -> Words:
+def release(name: Name, token: bytes, version: int) -> Args:
     """Return the LOCK.RELEASE command for one key."""
     return ("LOCK.RELEASE", name, token, "VERSION", version)
 
@@ -87,12 +87,12 @@ def fields(reply: Any) -> Fields:
     return found
 
 
-def described(reply: Any) -> Fields:
+def parse_lock_info(reply: Any) -> Fields:
     """Convert a LOCK.GET reply like `fields`, including its nested holders and metadata."""
     found = fields(reply)
     found["metadata"] = fields(found["metadata"])
     if "holders" in found:
-        found["holders"] = [described(holder) for holder in found["holders"]]
+        found["holders"] = [parse_lock_info(holder) for holder in found["holders"]]
     return found
 
 

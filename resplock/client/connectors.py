@@ -28,7 +28,7 @@ from redis.exceptions import ConnectionError, MovedError, RedisClusterException
 from redis.sentinel import SentinelConnectionPool
 
 from resplock.client.effects import Send, clock
-from resplock.client.retries import is_of_node, is_silence
+from resplock.client.retries import is_node_error, is_wait_timeout
 
 if sys.version_info >= (3, 11):  # used only in annotations, which are not evaluated
     from typing import Self
@@ -39,27 +39,27 @@ try:
 except ImportError:  # hiredis is optional
     pack_command = None
 
-SomeConnector = TypeVar("SomeConnector", bound="AnyConnector")
-Chosen = TypeVar("Chosen", bound="AnyConnector", covariant=True)
+ConnectorT = TypeVar("ConnectorT", bound="AnyConnector")
+ConnectorT_co = TypeVar("ConnectorT_co", bound="AnyConnector", covariant=True)
 Value = TypeVar("Value")
 Address = tuple[str, int]
 
-HEARD_LATELY_S = 0.1
+RECENT_REPLY_S = 0.1
 """A node that replied within this time is assumed to be up. Any other node gets a PING first."""
-_PING_TIMEOUT_LEAST_S = 0.2
-_PING_TIMEOUT_MOST_S = 2.0
+_PING_TIMEOUT_MIN_S = 0.2
+_PING_TIMEOUT_MAX_S = 2.0
 """The limits of the PING timeout, which includes the time to connect."""
 
 
 def ping_timeout_s(reply_timeout_s: float) -> float:
     """Return the timeout of the PING that precedes a command with the given reply timeout."""
-    return min(max(reply_timeout_s, _PING_TIMEOUT_LEAST_S), _PING_TIMEOUT_MOST_S)
+    return min(max(reply_timeout_s, _PING_TIMEOUT_MIN_S), _PING_TIMEOUT_MAX_S)
 
 
 class AnyConnector(Protocol):
     """The interface shared by sync and asyncio connectors."""
 
-    heard_at: float
+    last_reply_at: float
     """The local time of the last reply from a node."""
     last_failure: int
     """The sequence number of this client's last failure, counted across all clients; 0 if none."""
@@ -93,29 +93,29 @@ class AsyncConnector(AnyConnector, Protocol):
     async def take(self) -> Any:
         """Borrow a connection to the current node."""
 
-    async def give_back(self, connection: Any) -> None:
+    async def put_back(self, connection: Any) -> None:
         """Release a connection that was borrowed with `take`."""
 
     async def new_connection(self) -> Any:
         """Create a push-capable connection to the current node, outside the pool."""
 
 
-class Clients(Protocol[Chosen]):
+class Clients(Protocol[ConnectorT_co]):
     """The connectors of the client, or list of clients, that was passed to a lock."""
 
     @property
-    def current(self) -> Chosen:
+    def current(self) -> ConnectorT_co:
         """The connector to use for the entire next command."""
 
 
-def note_error(connector: AnyConnector, command: Send, error: Exception) -> bool:
+def record_error(connector: AnyConnector, command: Send, error: Exception) -> bool:
     """Report a command's error to the connector. Return whether the error was a server reply, which leaves
     the connection reusable.
     """
     is_reply = isinstance(error, ResponseError)
     if is_reply:
-        connector.heard_at = clock()
-    if is_of_node(error) if is_reply else not is_silence(error, command):
+        connector.last_reply_at = clock()
+    if is_node_error(error) if is_reply else not is_wait_timeout(error, command):
         connector.failed(error)
     return is_reply
 
@@ -125,28 +125,28 @@ class WaitSlots:
 
     def __init__(self, count: int) -> None:
         self._free = count
-        self._guard = threading.Lock()
+        self._mutex = threading.Lock()
 
     def take(self) -> bool:
         """Take a slot, and return whether one was free."""
-        with self._guard:
+        with self._mutex:
             is_free = self._free > 0
             self._free -= is_free
             return is_free
 
-    def give_back(self) -> None:
-        with self._guard:
+    def put_back(self) -> None:
+        with self._mutex:
             self._free += 1
 
 
 # --- one client ----------------------------------------------------------------------------------
 
 
-class _OneClient:
+class _ConnectorBase:
     """Chooses the node for the next command of one client."""
 
     def __init__(self) -> None:
-        self.heard_at = -math.inf
+        self.last_reply_at = -math.inf
         self.last_failure = 0
         self._address: Address | None = None
         """The fallback or redirect address in use, or None for the node that redis-py chooses."""
@@ -157,50 +157,50 @@ class _OneClient:
         """This connector, since there is only one client."""
         return self
 
-    def _other_nodes(self) -> list[Address]:
+    def _fallback_nodes(self) -> list[Address]:
         """Return the fallback nodes to try when the client's default node fails."""
         raise NotImplementedError
 
     def failed(self, error: Exception) -> None:
         """Follow a -MOVED redirect, or switch to the next fallback node, or else to the default node."""
-        self.heard_at = -math.inf
+        self.last_reply_at = -math.inf
         if isinstance(error, MovedError):
             self._address = (error.host, error.port)
             return
-        self.last_failure = next(_failures)
+        self.last_failure = next(_failure_sequence)
         if self._address is None:
-            self._untried = self._other_nodes()
+            self._untried = self._fallback_nodes()
         self._address = self._untried.pop(0) if self._untried else None
 
 
-class RedisConnector(_OneClient):
+class RedisConnector(_ConnectorBase):
     """The connector of a redis.Redis, with or without Sentinel."""
 
     def __init__(self, client: Any) -> None:
         super().__init__()
-        self._own_pool = client.connection_pool
-        self._other_pool: Any = None
+        self._client_pool = client.connection_pool
+        self._fallback_pool: Any = None
 
     def pool(self) -> Any:
         """Return the client's own pool, or a pool for the fallback node."""
         if self._address is None:
-            return self._own_pool
-        if self._other_pool is None:
-            self._other_pool = _pool_at(self._own_pool, *self._address)
-        return self._other_pool
+            return self._client_pool
+        if self._fallback_pool is None:
+            self._fallback_pool = _pool_at(self._client_pool, *self._address)
+        return self._fallback_pool
 
     def failed(self, error: Exception) -> None:
         """Close the fallback pool, if any, and choose the next node."""
-        former, self._other_pool = self._other_pool, None
-        if former is not None:
-            former.disconnect()
+        previous, self._fallback_pool = self._fallback_pool, None
+        if previous is not None:
+            previous.disconnect()
         super().failed(error)
 
-    def _other_nodes(self) -> list[Address]:
-        return _sentinels(self._own_pool)
+    def _fallback_nodes(self) -> list[Address]:
+        return _sentinels(self._client_pool)
 
 
-class AsyncRedisConnector(_OneClient):
+class AsyncRedisConnector(_ConnectorBase):
     """The connector of a redis.asyncio.Redis, with or without Sentinel.
 
     Each command to a fallback node opens a new connection, because nothing would ever close a pool.
@@ -208,44 +208,44 @@ class AsyncRedisConnector(_OneClient):
 
     def __init__(self, client: Any) -> None:
         super().__init__()
-        self._own_pool = client.connection_pool
-        self._to_close: set[Any] = set()
+        self._client_pool = client.connection_pool
+        self._unpooled: set[Any] = set()
 
     @property
     def wait_slots(self) -> WaitSlots:
         """The quota for waiting commands in the client's own pool."""
-        return wait_slots(self._own_pool)
+        return wait_slots(self._client_pool)
 
     async def take(self) -> Any:
         """Borrow a connection from the client's own pool, or open one to the fallback node."""
         if self._address is None:
-            return await self._own_pool.get_connection()
-        settings = _settings_at(self._own_pool, *self._address)
-        connection = _connection_class(self._own_pool)(**settings)
+            return await self._client_pool.get_connection()
+        settings = _settings_at(self._client_pool, *self._address)
+        connection = _connection_class(self._client_pool)(**settings)
         await connection.connect()
-        self._to_close.add(connection)
+        self._unpooled.add(connection)
         return connection
 
-    async def give_back(self, connection: Any) -> None:
+    async def put_back(self, connection: Any) -> None:
         """Return the connection to its pool, or close it if it is not pooled."""
-        if connection in self._to_close:
-            self._to_close.remove(connection)
+        if connection in self._unpooled:
+            self._unpooled.remove(connection)
             await connection.disconnect()
         else:
-            await self._own_pool.release(connection)
+            await self._client_pool.release(connection)
 
     async def new_connection(self) -> Any:
         """Create a push-capable connection to the current node, outside the pool."""
-        pool = self._own_pool
+        pool = self._client_pool
         if self._address is None:
             return extra_connection(pool)
-        return _connection_class(pool)(**_with_pushes(_settings_at(pool, *self._address)))
+        return _connection_class(pool)(**_push_settings(_settings_at(pool, *self._address)))
 
-    def _other_nodes(self) -> list[Address]:
-        return _sentinels(self._own_pool)
+    def _fallback_nodes(self) -> list[Address]:
+        return _sentinels(self._client_pool)
 
 
-class _OneCluster(_OneClient):
+class _ClusterConnectorBase(_ConnectorBase):
     """Chooses the node for a RedisCluster client. The leader owns all hash slots. The slot map is refreshed
     after all nodes have failed.
     """
@@ -260,7 +260,7 @@ class _OneCluster(_OneClient):
         self._is_map_stale = True
         super().failed(error)
 
-    def _other_nodes(self) -> list[Address]:
+    def _fallback_nodes(self) -> list[Address]:
         """Return all nodes that the client knows, except the presumed leader."""
         client = self._client
         try:
@@ -271,7 +271,7 @@ class _OneCluster(_OneClient):
         return [(node.host, node.port) for node in known if node != leader]
 
 
-class ClusterConnector(_OneCluster):
+class ClusterConnector(_ClusterConnectorBase):
     """The connector of a redis.RedisCluster."""
 
     def pool(self) -> Any:
@@ -289,7 +289,7 @@ class ClusterConnector(_OneCluster):
             raise ConnectionError(str(error)) from error
 
 
-class AsyncClusterConnector(_OneCluster):
+class AsyncClusterConnector(_ClusterConnectorBase):
     """The connector of a redis.asyncio.RedisCluster."""
 
     def __init__(self, client: Any) -> None:
@@ -311,7 +311,7 @@ class AsyncClusterConnector(_OneCluster):
         self._nodes[connection] = node
         return connection
 
-    async def give_back(self, connection: Any) -> None:
+    async def put_back(self, connection: Any) -> None:
         """Return the connection to its node."""
         self._nodes.pop(connection).release(connection)
 
@@ -341,16 +341,16 @@ class AsyncClusterConnector(_OneCluster):
 # --- several clients, one for each node ----------------------------------------------------------
 
 
-class SeveralClients(Generic[SomeConnector]):
+class ClientList(Generic[ConnectorT]):
     """Chooses from a list of clients, one per node."""
 
-    def __init__(self, connectors: Sequence[SomeConnector]) -> None:
+    def __init__(self, connectors: Sequence[ConnectorT]) -> None:
         if not connectors:
             raise ValueError("the list of clients is empty")
         self._connectors = connectors
 
     @property
-    def current(self) -> SomeConnector:
+    def current(self) -> ConnectorT:
         """The connector of the client that failed least recently."""
         return min(self._connectors, key=lambda each: each.last_failure)
 
@@ -359,17 +359,17 @@ class SeveralClients(Generic[SomeConnector]):
 
 
 def connector_for(client: Any) -> Clients[Connector]:
-    """Return the connector shared by all locks of a client, or a `SeveralClients` for a list of clients.
+    """Return the connector shared by all locks of a client, or a `ClientList` for a list of clients.
 
     Raises TypeError if `client` is not a sync client, and ValueError for an empty list.
     """
     if isinstance(client, (list, tuple)):
-        return SeveralClients([connector_for(each).current for each in client])
+        return ClientList([connector_for(each).current for each in client])
     _check_client(client)
-    return get_or_make(_connectors, client, _first_connector)
+    return get_or_create(_connectors, client, _make_shared_connector)
 
 
-def _first_connector(client: Any) -> Connector:
+def _make_shared_connector(client: Any) -> Connector:
     if isinstance(client, (redis.asyncio.Redis, redis.asyncio.RedisCluster)):
         raise TypeError(
             "this client is from redis.asyncio: use it with AsyncLock and the other Async classes"
@@ -382,25 +382,25 @@ def new_connector(client: Any) -> Clients[Connector]:
     the shared connector's last failure.
     """
     if isinstance(client, (list, tuple)):
-        return SeveralClients([_new_connector(each) for each in client])
+        return ClientList([_new_connector(each) for each in client])
     return _new_connector(client)
 
 
 def _new_connector(client: Any) -> Connector:
     is_cluster = isinstance(client, redis.RedisCluster)
-    made = ClusterConnector(client) if is_cluster else RedisConnector(client)
-    return _informed(made, _connectors.get(client))
+    connector = ClusterConnector(client) if is_cluster else RedisConnector(client)
+    return _inherit_last_failure(connector, _connectors.get(client))
 
 
 def async_connector_for(client: Any) -> Clients[AsyncConnector]:
     """Return the shared connector of an asyncio client. See `connector_for`."""
     if isinstance(client, (list, tuple)):
-        return SeveralClients([async_connector_for(each).current for each in client])
+        return ClientList([async_connector_for(each).current for each in client])
     _check_client(client)
-    return get_or_make(_async_connectors, client, _first_async_connector)
+    return get_or_create(_async_connectors, client, _make_shared_async_connector)
 
 
-def _first_async_connector(client: Any) -> AsyncConnector:
+def _make_shared_async_connector(client: Any) -> AsyncConnector:
     if isinstance(client, (redis.Redis, redis.RedisCluster)):
         raise TypeError(
             "this client is not from redis.asyncio: use it with Lock and the other classes without Async"
@@ -411,21 +411,21 @@ def _first_async_connector(client: Any) -> AsyncConnector:
 def new_async_connector(client: Any) -> Clients[AsyncConnector]:
     """Return a private connector for an asyncio client. See `new_connector`."""
     if isinstance(client, (list, tuple)):
-        return SeveralClients([_new_async_connector(each) for each in client])
+        return ClientList([_new_async_connector(each) for each in client])
     return _new_async_connector(client)
 
 
 def _new_async_connector(client: Any) -> AsyncConnector:
     is_cluster = isinstance(client, redis.asyncio.RedisCluster)
-    made = AsyncClusterConnector(client) if is_cluster else AsyncRedisConnector(client)
-    return _informed(made, _async_connectors.get(client))
+    connector = AsyncClusterConnector(client) if is_cluster else AsyncRedisConnector(client)
+    return _inherit_last_failure(connector, _async_connectors.get(client))
 
 
-def _informed(made: SomeConnector, known: AnyConnector | None) -> SomeConnector:
-    """Copy the last failure from `known` to the new connector `made`, and return `made`."""
+def _inherit_last_failure(connector: ConnectorT, known: AnyConnector | None) -> ConnectorT:
+    """Copy the last failure from `known` to the new connector `connector`, and return `connector`."""
     if known is not None:
-        made.last_failure = known.last_failure
-    return made
+        connector.last_failure = known.last_failure
+    return connector
 
 
 def _check_client(client: Any) -> None:
@@ -434,7 +434,7 @@ def _check_client(client: Any) -> None:
         raise TypeError(f"the first argument of a lock is {wanted}; this is {client!r}")
 
 
-def get_or_make(
+def get_or_create(
     values: weakref.WeakKeyDictionary[Any, Value], key: Any, make: Callable[[Any], Value]
 ) -> Value:
     """Return the value for `key`, creating it if it is missing. All threads get the same value."""
@@ -442,7 +442,7 @@ def get_or_make(
     return values.setdefault(key, make(key)) if value is None else value
 
 
-_failures = itertools.count(1)
+_failure_sequence = itertools.count(1)
 _connectors: weakref.WeakKeyDictionary[Any, Connector] = weakref.WeakKeyDictionary()
 _async_connectors: weakref.WeakKeyDictionary[Any, AsyncConnector] = weakref.WeakKeyDictionary()
 _wait_slots: weakref.WeakKeyDictionary[Any, WaitSlots] = weakref.WeakKeyDictionary()
@@ -455,15 +455,15 @@ def wait_slots(pool: Any) -> WaitSlots:
     """Return the pool's quota for waiting commands: half of its connections. The rest stay available so that
     holders can renew and release the locks that the waiters need.
     """
-    return get_or_make(_wait_slots, pool, lambda _: WaitSlots(pool.max_connections // 2))
+    return get_or_create(_wait_slots, pool, lambda _: WaitSlots(pool.max_connections // 2))
 
 
 def extra_connection(pool: Any) -> Any:
     """Create a push-capable connection with the pool's settings, without counting it against the pool."""
-    return pool.connection_class(**_with_pushes(pool.connection_kwargs))
+    return pool.connection_class(**_push_settings(pool.connection_kwargs))
 
 
-def packed(connection: Any, words: tuple[Any, ...]) -> Any:
+def encode_command(connection: Any, args: tuple[Any, ...]) -> Any:
     """Encode a command for `send_packed_command`.
 
     hiredis is about four times as fast as redis-py's encoder, which inspects each argument.
@@ -471,13 +471,13 @@ def packed(connection: Any, words: tuple[Any, ...]) -> Any:
     encoder = getattr(connection, "encoder", None)
     if pack_command is not None and encoder is not None and encoder.encoding == "utf-8":
         try:
-            return [pack_command(words)]
+            return [pack_command(args)]
         except TypeError:
             pass  # let redis-py raise its own error
-    return connection.pack_command(*words)
+    return connection.pack_command(*args)
 
 
-def _with_pushes(settings: dict[str, Any]) -> dict[str, Any]:
+def _push_settings(settings: dict[str, Any]) -> dict[str, Any]:
     """Return the settings for a connection that can receive pushes at any time."""
     return {**settings, "protocol": 3, "health_check_interval": 0}
 
@@ -487,8 +487,8 @@ def _sentinels(pool: Any) -> list[Address]:
     manager = getattr(pool, "sentinel_manager", None)
     if manager is None:
         return []
-    asked = [each.connection_pool.connection_kwargs for each in manager.sentinels]
-    nodes = [(each["host"], each["port"]) for each in asked]
+    settings = [each.connection_pool.connection_kwargs for each in manager.sentinels]
+    nodes = [(each["host"], each["port"]) for each in settings]
     return [node for node in nodes if node != pool.master_address]
 
 

@@ -1,9 +1,9 @@
 """Effects: the I/O that the client's pure logic can request.
 
 That logic is written as rules: generators that yield effects and are resumed with the results. A runtime
-executes the effects, `threads.py` by blocking and `tasks.py` by awaiting. The sync and asyncio classes
-therefore share all decisions, and tests drive the rules with a fake clock and scripted replies. A rule uses
-no socket, clock or thread directly, only its `Dependencies`.
+executes the effects, `sync_runtime.py` by blocking and `async_runtime.py` by awaiting. The sync and asyncio
+classes therefore share all decisions, and tests drive the rules with a fake clock and scripted replies. A
+rule uses no socket, clock or thread directly, only its `Dependencies`.
 """
 
 from __future__ import annotations
@@ -14,8 +14,8 @@ import time
 from collections.abc import Callable, Generator
 from typing import Any, NamedTuple, Protocol, TypeVar, Union
 
-Word = Union[bytes, str, int]
-Words = tuple[Word, ...]
+Arg = Union[bytes, str, int]
+Args = tuple[Arg, ...]
 """A command name and its arguments."""
 
 Result = TypeVar("Result")
@@ -37,7 +37,7 @@ class Mutex(Protocol):
 class PushConnection(Protocol):
     """A connection for server pushes. It is opened on demand, outside the client's pool."""
 
-    def receive(self, words: Words, timeout_s: float) -> Any: ...
+    def receive(self, args: Args, timeout_s: float) -> Any: ...
 
     def close(self, error: Exception | None) -> Any: ...
 
@@ -52,7 +52,7 @@ class Send(NamedTuple):
     waits: whether the command waits in the server's queue. If so, the client's socket timeout does not apply.
     """
 
-    words: Words
+    args: Args
     timeout_s: float
     waits: bool = False
 
@@ -76,13 +76,13 @@ class LockMutex(NamedTuple):
 
 
 class Receive(NamedTuple):
-    """Effect: send `words`, if any, on a push connection and return the next message.
+    """Effect: send `args`, if any, on a push connection and return the next message.
 
     The result is a reply, a push (as a list), or None on timeout. Raises the same exceptions as `Send`.
     """
 
     connection: PushConnection
-    words: Words
+    args: Args
     timeout_s: float
 
 

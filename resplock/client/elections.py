@@ -7,21 +7,21 @@ from collections.abc import AsyncIterator, Coroutine, Iterator
 from typing import Any, Generic, NamedTuple, TypeVar
 
 from resplock.client.commands import Fields, Name, Target, text
-from resplock.client.effects import Disconnect, PushConnection, Receive, Sleep, Steps, Words
+from resplock.client.effects import Args, Disconnect, PushConnection, Receive, Sleep, Steps
 from resplock.client.lock_base import LockBase
 from resplock.client.locks import AsyncLockBase, SyncLock
 from resplock.client.options import LockOptions
-from resplock.client.retries import COMMAND_ERRORS, RETRY_MOST_S
+from resplock.client.retries import BACKOFF_MAX_S, COMMAND_ERRORS
 
 if sys.version_info >= (3, 11):  # used only in annotations, which are not evaluated
     from typing import Unpack
 
 _CANDIDATE = "candidate"
 """The lock's metadata field that stores the leader's name."""
-_LOOK_EVERY_S = 5.0
+_POLL_INTERVAL_S = 5.0
 """How often an observer polls for the leader if no event arrives. A failover can drop events."""
 
-_NOT_ASKED = object()
+_UNKNOWN = object()
 """An observer's initial state, which differs from every leader and from None."""
 
 LostT = TypeVar("LostT")
@@ -37,7 +37,7 @@ class Leader(NamedTuple):
     version: int
 
 
-class _Candidacy(LockBase[LostT], Generic[LostT]):
+class _ElectionBase(LockBase[LostT], Generic[LostT]):
     """The base class of Election and AsyncElection."""
 
     candidate: str
@@ -55,21 +55,21 @@ class _Candidacy(LockBase[LostT], Generic[LostT]):
         """Wait until the leader differs from `known`, and return the new leader or None."""
         while True:
             try:
-                yield Receive(push_connection, (), _LOOK_EVERY_S)
+                yield Receive(push_connection, (), _POLL_INTERVAL_S)
             except COMMAND_ERRORS as error:
                 yield Disconnect(push_connection, error)
-                yield Sleep(RETRY_MOST_S)
+                yield Sleep(BACKOFF_MAX_S)
             leader = yield from self._leader()
             if leader != known:
                 return leader
 
     @property
-    def _subscription(self) -> Words:
+    def _subscription(self) -> Args:
         name = self.name
         return ("SUBSCRIBE", b"__lock__:" + (name.encode() if isinstance(name, str) else name))
 
 
-class Election(_Candidacy[Any], SyncLock):
+class Election(_ElectionBase[Any], SyncLock):
     """Leader election: at most one of the candidates that use the same name is the leader.
 
         while True:
@@ -117,24 +117,24 @@ class Election(_Candidacy[Any], SyncLock):
 
     def leader(self) -> Leader | None:
         """Ask the server for the current leader. Return None if there is no leader."""
-        return self._threads.run(self._leader())
+        return self._sync.run(self._leader())
 
     def observe(self) -> Iterator[Leader | None]:
         """Yield the current leader and then each change, indefinitely. None means that there is no leader.
 
         Changes in quick succession may be coalesced.
         """
-        known: Any = _NOT_ASKED
-        push_connection = self._threads.push_connection(self._subscription)
+        known: Any = _UNKNOWN
+        push_connection = self._sync.push_connection(self._subscription)
         try:
             while True:
-                known = self._threads.run(self._next_leader(push_connection, known))
+                known = self._sync.run(self._next_leader(push_connection, known))
                 yield known
         finally:
             push_connection.close()
 
 
-class AsyncElection(_Candidacy[Any], AsyncLockBase):
+class AsyncElection(_ElectionBase[Any], AsyncLockBase):
     """The asyncio version of Election. Await its methods, and use `async for` with `observe`."""
 
     def __init__(
@@ -160,15 +160,15 @@ class AsyncElection(_Candidacy[Any], AsyncLockBase):
 
     async def leader(self) -> Leader | None:
         """Ask the server for the current leader. Return None if there is no leader."""
-        return await self._tasks.run(self._leader())
+        return await self._async.run(self._leader())
 
     async def observe(self) -> AsyncIterator[Leader | None]:
         """Yield the current leader (or None) and then each change. See `Election.observe`."""
-        known: Any = _NOT_ASKED
-        push_connection = self._tasks.push_connection(self._subscription)
+        known: Any = _UNKNOWN
+        push_connection = self._async.push_connection(self._subscription)
         try:
             while True:
-                known = await self._tasks.run(self._next_leader(push_connection, known))
+                known = await self._async.run(self._next_leader(push_connection, known))
                 yield known
         finally:
             await push_connection.close()
@@ -176,8 +176,8 @@ class AsyncElection(_Candidacy[Any], AsyncLockBase):
 
 def _with_candidate(options: LockOptions, candidate: str) -> LockOptions:
     metadata = {**options.get("metadata", {}), _CANDIDATE: candidate}
-    usual: LockOptions = {"thread_local": False, "raise_on_release_error": False}
-    return {**usual, **options, "metadata": metadata}
+    defaults: LockOptions = {"thread_local": False, "raise_on_release_error": False}
+    return {**defaults, **options, "metadata": metadata}
 
 
 def _leader_of(info: Fields) -> Leader | None:

@@ -30,10 +30,10 @@ from typing import Any, Generic, TypeVar, Union
 
 from resplock.client.effects import Mutex
 
-MARGIN_PART = 0.02
+MARGIN_FRACTION = 0.02
 """The fraction of the TTL that is subtracted for clock drift. Clock rates under NTP differ by 0.1%."""
 MARGIN_S = 0.002
-RENEWED_AFTER_PART = 1 / 3
+RENEW_AFTER_FRACTION = 1 / 3
 """A hold is renewed after this fraction of its shortest possible TTL."""
 
 
@@ -73,14 +73,14 @@ class Hold:
         """Locked while a command that changes the TTL is in flight."""
         self.reason: str | None = None
         """Why the hold was lost."""
-        self.on_end: Callable[[], None] = _nothing
+        self.on_end: Callable[[], None] = _noop
         """Called once when the hold is lost or ended, in the thread that detects the change."""
-        self.on_shortened: Callable[[], None] = _nothing
+        self.on_shortened: Callable[[], None] = _noop
         """Called when the deadline moves earlier."""
         self._clock = clock
         self._state = HoldState.HELD
-        self._guard = threading.Lock()
-        self._least_ttl_in_doubt_s = math.inf
+        self._mutex = threading.Lock()
+        self._min_in_doubt_ttl_s = math.inf
         """The shortest TTL of any unacknowledged renewal, which the server may still execute at any time."""
         self._deadline_ttl_s = ttl_s or math.inf
         """The TTL that the deadline was computed from."""
@@ -92,7 +92,7 @@ class Hold:
     def renewed(self, sent_at: float, ttl_s: float) -> None:
         """Recompute the deadline after the server acknowledged a renewal that was sent at `sent_at`."""
         if ttl_s:
-            self._deadline_ttl_s = min(ttl_s, self._least_ttl_in_doubt_s)
+            self._deadline_ttl_s = min(ttl_s, self._min_in_doubt_ttl_s)
             self._move(_deadline(sent_at, self._deadline_ttl_s))
 
     def renewal_in_doubt(self, sent_at: float, ttl_s: float) -> Callable[[], None]:
@@ -100,16 +100,16 @@ class Hold:
 
         Until then, the server may execute the renewal at any time, even after a later one with a longer TTL.
         """
-        before = self._least_ttl_in_doubt_s, self._deadline_ttl_s, self.deadline
+        before = self._min_in_doubt_ttl_s, self._deadline_ttl_s, self.deadline
 
-        def answered() -> None:
-            self._least_ttl_in_doubt_s, self._deadline_ttl_s, self.deadline = before
+        def on_reply() -> None:
+            self._min_in_doubt_ttl_s, self._deadline_ttl_s, self.deadline = before
 
-        self._least_ttl_in_doubt_s = min(self._least_ttl_in_doubt_s, ttl_s)
+        self._min_in_doubt_ttl_s = min(self._min_in_doubt_ttl_s, ttl_s)
         if _deadline(sent_at, ttl_s) < self.deadline:
             self._deadline_ttl_s = ttl_s
             self._move(_deadline(sent_at, ttl_s))
-        return answered
+        return on_reply
 
     def _move(self, deadline: float) -> None:
         is_earlier, self.deadline = deadline < self.deadline, deadline
@@ -127,7 +127,7 @@ class Hold:
         if self.deadline == math.inf:
             return math.inf
         ttl_s = min(self.ttl_s, self._deadline_ttl_s)
-        return self.deadline - ttl_s * (1 - RENEWED_AFTER_PART) + margin_s(ttl_s)
+        return self.deadline - ttl_s * (1 - RENEW_AFTER_FRACTION) + margin_s(ttl_s)
 
     # --- release and loss ------------------------------------------------------------------------
 
@@ -157,25 +157,25 @@ class Hold:
         self._finish(HoldState.ENDED, None)
 
     def _finish(self, state: HoldState, reason: str | None) -> None:
-        with self._guard:
+        with self._mutex:
             if self._state is not HoldState.HELD:
                 return
             self._state = state
             self.reason = reason
-        on_end, self.on_end, self.on_shortened = self.on_end, _nothing, _nothing
+        on_end, self.on_end, self.on_shortened = self.on_end, _noop, _noop
         on_end()
 
 
 def margin_s(ttl_s: float) -> float:
     """Return the safety margin for clock drift, in seconds, to subtract from a TTL."""
-    return ttl_s * MARGIN_PART + MARGIN_S
+    return ttl_s * MARGIN_FRACTION + MARGIN_S
 
 
 def _deadline(sent_at: float, ttl_s: float) -> float:
     return sent_at + ttl_s - margin_s(ttl_s)
 
 
-def _nothing() -> None:
+def _noop() -> None:
     pass
 
 
@@ -224,45 +224,45 @@ class LostBase:
 LostT = TypeVar("LostT")
 Caller = Union[threading.Thread, "asyncio.Task[Any]"]
 
-_KEPT_MOST = 100
+_RECORDS_MAX = 100
 """The maximum number of unreleased holds that are kept for callers without a hold of their own."""
 
 
-_forks = 0
+_fork_generation = 0
 """The fork generation: the number of forks between the original process and this one."""
 
 
-def _note_fork() -> None:
-    global _forks
-    _forks += 1
+def _count_fork() -> None:
+    global _fork_generation
+    _fork_generation += 1
 
 
-os.register_at_fork(after_in_child=_note_fork)
+os.register_at_fork(after_in_child=_count_fork)
 
 
 class HoldRecord(Generic[LostT]):
     """One caller's hold, kept until its release, and the hold's `lost` flag, which outlives it."""
 
-    __slots__ = ("_caller", "_forks", "hold", "lost")
+    __slots__ = ("_caller", "_fork_generation", "hold", "lost")
 
     def __init__(self, caller: Caller | None, hold: Hold, lost: LostT) -> None:
         self._caller = None if caller is None else weakref.ref(caller)
         self.hold: Hold | None = hold
         self.lost = lost
-        self._forks = _forks
+        self._fork_generation = _fork_generation
 
     @property
-    def is_of_this_process(self) -> bool:
+    def is_from_this_process(self) -> bool:
         """Whether the hold was acquired in this process, and not inherited through a fork."""
-        return self._forks == _forks
+        return self._fork_generation == _fork_generation
 
     @property
     def is_open(self) -> bool:
         """Whether the hold was acquired in this process and has not been given up."""
-        return self.is_of_this_process and self.hold is not None and not self.hold.is_ended
+        return self.is_from_this_process and self.hold is not None and not self.hold.is_ended
 
     @property
-    def has_caller_ended(self) -> bool:
+    def has_caller_exited(self) -> bool:
         """Whether the thread or task that acquired the hold has finished."""
         caller = None if self._caller is None else self._caller()
         if isinstance(caller, threading.Thread):
@@ -282,7 +282,7 @@ class HoldRegistry(Generic[LostT]):
         self.caller = caller
         self._is_shared = is_shared
         self._by_caller: dict[weakref.ref[Any], HoldRecord[LostT]] = {}
-        self._swept_at = _KEPT_MOST
+        self._sweep_at_size = _RECORDS_MAX
         """The size of `_by_caller` at which garbage-collected callers are next removed."""
         self._all: list[HoldRecord[LostT]] = []
         """The unreleased records and the newest record, in grant order."""
@@ -298,25 +298,25 @@ class HoldRegistry(Generic[LostT]):
         if caller is not None:
             self._by_caller[weakref.ref(caller)] = record
         if len(self._all) > 1:
-            self._forget_ended()
+            self._prune()
 
-    def _forget_ended(self) -> None:
+    def _prune(self) -> None:
         """Drop the records of ended holds, except the newest, and of garbage-collected callers."""
         for record in self._all[:-1]:
             if not record.is_open:
                 with suppress(ValueError):  # another thread already removed it
                     self._all.remove(record)
-        del self._all[:-_KEPT_MOST]
-        if len(self._by_caller) >= self._swept_at:
+        del self._all[:-_RECORDS_MAX]
+        if len(self._by_caller) >= self._sweep_at_size:
             for caller in tuple(self._by_caller):
                 if caller() is None:
                     self._by_caller.pop(caller, None)
-            self._swept_at = max(_KEPT_MOST, 2 * len(self._by_caller))
+            self._sweep_at_size = max(_RECORDS_MAX, 2 * len(self._by_caller))
 
     def own(self, caller: Caller | None) -> HoldRecord[LostT] | None:
         """Return the record of the caller's own acquisition in this process, if any."""
-        record = self._of_caller(caller) if self._all else None
-        return _of_this_process(record) if _forks else record
+        record = self._lookup(caller) if self._all else None
+        return _unless_inherited(record) if _fork_generation else record
 
     def of(self, caller: Caller | None) -> HoldRecord[LostT] | None:
         """Return the record that the caller sees and may release.
@@ -328,22 +328,22 @@ class HoldRegistry(Generic[LostT]):
         if not self._is_shared or (own is not None and (own.hold is not None or own.lost)):
             return own
         for record in self._all:
-            if record.is_open and (own is None or record.has_caller_ended):
+            if record.is_open and (own is None or record.has_caller_exited):
                 return record
-        return own or _of_this_process(self._last)
+        return own or _unless_inherited(self._last)
 
     def is_forked_copy(self, caller: Caller | None) -> bool:
         """Return whether the caller's hold was inherited from the parent process through a fork."""
-        record = (self._of_caller(caller) or self._last) if _forks else None
-        return record is not None and not record.is_of_this_process
+        record = (self._lookup(caller) or self._last) if _fork_generation else None
+        return record is not None and not record.is_from_this_process
 
     @property
     def _last(self) -> HoldRecord[LostT] | None:
         return self._all[-1] if self._all else None
 
-    def _of_caller(self, caller: Caller | None) -> HoldRecord[LostT] | None:
+    def _lookup(self, caller: Caller | None) -> HoldRecord[LostT] | None:
         return None if caller is None else self._by_caller.get(weakref.ref(caller))
 
 
-def _of_this_process(record: HoldRecord[LostT] | None) -> HoldRecord[LostT] | None:
-    return record if record is not None and record.is_of_this_process else None
+def _unless_inherited(record: HoldRecord[LostT] | None) -> HoldRecord[LostT] | None:
+    return record if record is not None and record.is_from_this_process else None

@@ -19,13 +19,13 @@ from typing import Any, Generic, Literal, Protocol, TypeVar
 from redis.exceptions import LockError, LockNotOwnedError
 
 from resplock.client.acquisition import Acquisition, DeadlockError, Grant
-from resplock.client.commands import AnyTarget, Fields, described, fields, with_options
+from resplock.client.commands import AnyTarget, Fields, fields, parse_lock_info, with_options
 from resplock.client.effects import Dependencies, Mutex, PushConnection, Steps, clock
 from resplock.client.hold import Caller, Hold, HoldRegistry
 from resplock.client.loss_listener import LossListener
 from resplock.client.options import ParsedOptions
 from resplock.client.renewal import HoldRules, HoldTimer, Scheduler
-from resplock.client.retries import ask
+from resplock.client.retries import send_with_retries
 
 logger = logging.getLogger("resplock.client")
 
@@ -69,10 +69,10 @@ class LockBase(Generic[LostT]):
     ) -> None:
         """Initialize the lock. `dependencies` defaults to the real clock and randomness."""
         self._runtime = runtime
-        self._target = with_options(target, options.words) if options.words else target
+        self._target = with_options(target, options.args) if options.args else target
         self._settings = options.settings
         self._raise_on_release_error = options.raise_on_release_error
-        self._dependencies = dependencies or USUAL
+        self._dependencies = dependencies or DEFAULT_DEPENDENCIES
         self._rules = HoldRules(self._target, options.settings, self._dependencies)
         self._callbacks: list[Callable[[Any], object]] = []
         self._registry = runtime.hold_registry(thread_local=options.thread_local)
@@ -163,14 +163,14 @@ class LockBase(Generic[LostT]):
         settings = self._settings
         blocking = settings.blocking if blocking is None else blocking
         seconds = settings.blocking_timeout if blocking_timeout is None else blocking_timeout
-        until = self._dependencies.deadline(seconds) if blocking else 0.0
+        deadline = self._dependencies.deadline(seconds) if blocking else 0.0
         if (own := self._registry.own(caller)) is not None:
-            self._refuse_second_hold(own.hold, until)
+            self._reject_second_hold(own.hold, deadline)
         owner = new_token() if token is None else _encode(token)
-        attempt = Acquisition(self._target, owner, settings, self._dependencies, until=until)
-        return (yield from attempt.steps(partial(self._begin_hold, caller, owner)))
+        attempt = Acquisition(self._target, owner, settings, self._dependencies, deadline=deadline)
+        return (yield from attempt.steps(partial(self._register_hold, caller, owner)))
 
-    def _refuse_second_hold(self, own: Hold | None, until: float) -> None:
+    def _reject_second_hold(self, own: Hold | None, deadline: float) -> None:
         """Raise LockError if the caller already has the hold `own` and a second one cannot work: the lock is
         shared, or the caller would wait for itself forever.
         """
@@ -180,7 +180,7 @@ class LockBase(Generic[LostT]):
             raise LockError(
                 "This object already has a hold: make one object for each holder", self.title
             )
-        if until == math.inf and (self._settings.renews or not own.ttl_s):
+        if deadline == math.inf and (self._settings.renews or not own.ttl_s):
             raise DeadlockError("The caller holds this lock, and would wait for itself", self.title)
 
     def _release(self, caller: Caller | None) -> Steps[None]:
@@ -193,7 +193,7 @@ class LockBase(Generic[LostT]):
         except LockNotOwnedError:
             record.hold = None
             raise
-        self._runtime.loss_listener().note_release(record.hold)
+        self._runtime.loss_listener().record_release(record.hold)
         record.hold = None
 
     def _exit_block(self, caller: Caller | None) -> Steps[None]:
@@ -212,14 +212,14 @@ class LockBase(Generic[LostT]):
     def _extend(
         self, caller: Caller | None, additional_time: float, replace_ttl: bool
     ) -> Steps[Literal[True]]:
-        hold = self._required(caller, "Cannot extend an unlocked lock")
+        hold = self._require_hold(caller, "Cannot extend an unlocked lock")
         if not hold.ttl_s:
             raise LockError("Cannot extend a lock with no timeout", hold.title)
         yield from self._rules.extend(hold, additional_time, replaces=replace_ttl)
         return True
 
     def _reacquire(self, caller: Caller | None) -> Steps[Literal[True]]:
-        hold = self._required(caller, "Cannot reacquire an unlocked lock")
+        hold = self._require_hold(caller, "Cannot reacquire an unlocked lock")
         if not hold.ttl_s:
             raise LockError("Cannot reacquire a lock with no timeout", hold.title)
         yield from self._rules.extend(hold, hold.ttl_s, replaces=True)
@@ -234,7 +234,7 @@ class LockBase(Generic[LostT]):
 
     def _info(self) -> Steps[Fields | None]:
         reply = yield from self._query("LOCK.GET", self.name)
-        return None if reply is None else described(reply)
+        return None if reply is None else parse_lock_info(reply)
 
     def _owned(self, caller: Caller | None) -> Steps[bool]:
         hold = self._hold(caller)
@@ -245,12 +245,14 @@ class LockBase(Generic[LostT]):
                 return False
         return True
 
-    def _query(self, *words: Any) -> Steps[Any]:
-        return (yield from ask(words, self._dependencies, self._settings.patience_s))
+    def _query(self, *args: Any) -> Steps[Any]:
+        return (
+            yield from send_with_retries(args, self._dependencies, self._settings.retry_timeout_s)
+        )
 
     # --- hold lifecycle --------------------------------------------------------------------------
 
-    def _begin_hold(self, caller: Caller | None, owner: bytes, grant: Grant) -> None:
+    def _register_hold(self, caller: Caller | None, owner: bytes, grant: Grant) -> None:
         """Register the new hold for the caller. If interrupted, abandon the hold."""
         hold = Hold(
             title=self._target.title,
@@ -296,7 +298,7 @@ class LockBase(Generic[LostT]):
         hold = None if record is None else record.hold
         return None if hold is None or hold.is_ended else hold
 
-    def _required(self, caller: Caller | None, text: str) -> Hold:
+    def _require_hold(self, caller: Caller | None, text: str) -> Hold:
         hold = self._hold(caller)
         if hold is None:
             raise LockError(text, self.title)
@@ -305,33 +307,33 @@ class LockBase(Generic[LostT]):
 
 def new_id() -> str:
     """Return a globally unique id: a random per-process prefix and a counter."""
-    return f"{_random_bits()}{next(_numbers):08x}"
+    return f"{_id_prefix()}{next(_sequence):08x}"
 
 
 @cache
-def _random_bits() -> str:
+def _id_prefix() -> str:
     return os.urandom(8).hex()
 
 
-_numbers = itertools.count()
+_sequence = itertools.count()
 
 
-USUAL = Dependencies(clock, random.SystemRandom(), new_id)
+DEFAULT_DEPENDENCIES = Dependencies(clock, random.SystemRandom(), new_id)
 """The default dependencies. `SystemRandom` has no state that a fork would duplicate."""
 
 
 def new_token() -> bytes:
     """Return a unique owner ID that includes the host name and process ID, for operators."""
-    return b"%b:%b" % (_origin(), new_id().encode())
+    return b"%b:%b" % (_host_and_pid(), new_id().encode())
 
 
 @cache
-def _origin() -> bytes:
+def _host_and_pid() -> bytes:
     return f"{socket.gethostname()}:{os.getpid()}".encode()
 
 
-for _of_process in (_origin, _random_bits):
-    os.register_at_fork(after_in_child=_of_process.cache_clear)
+for _per_process_cache in (_host_and_pid, _id_prefix):
+    os.register_at_fork(after_in_child=_per_process_cache.cache_clear)
 
 
 def _encode(token: str | bytes) -> bytes:

@@ -10,16 +10,16 @@ from typing import Any, Generic, Literal, TypeVar
 
 from redis.exceptions import LockError
 
-from resplock.client.commands import AnyTarget, Name, Several, Target
+from resplock.client.async_runtime import AsyncLost, AsyncRuntime
+from resplock.client.commands import AnyTarget, MultiTarget, Name, Target
 from resplock.client.lock_base import LockBase
-from resplock.client.options import LockOptions, read_options
-from resplock.client.tasks import AsyncLost, TaskRuntime
-from resplock.client.threads import Lost, ThreadRuntime
+from resplock.client.options import LockOptions, parse_options
+from resplock.client.sync_runtime import Lost, SyncRuntime
 
 if sys.version_info >= (3, 11):  # used only in annotations, which are not evaluated
     from typing import Self, Unpack
 
-_NOT_IN_TIME = "Unable to acquire lock within the time specified"
+_TIMED_OUT = "Unable to acquire lock within the time specified"
 
 
 class SyncLock(LockBase[Lost]):
@@ -29,8 +29,8 @@ class SyncLock(LockBase[Lost]):
         self, redis: Any, target: AnyTarget, ttl: float | None, options: LockOptions
     ) -> None:
         """Initialize the lock. See Lock for the arguments."""
-        self._threads = ThreadRuntime(redis)
-        super().__init__(self._threads, target, read_options(ttl, options))
+        self._sync = SyncRuntime(redis)
+        super().__init__(self._sync, target, parse_options(ttl, options))
 
     def acquire(
         self,
@@ -51,7 +51,7 @@ class SyncLock(LockBase[Lost]):
                 semaphore or read lock through this object.
             redis.RedisError: The server rejected the command, or no server replied.
         """
-        return self._threads.run(self._acquire(self._caller, blocking, blocking_timeout, token))
+        return self._sync.run(self._acquire(self._caller, blocking, blocking_timeout, token))
 
     def release(self) -> None:
         """Release the lock.
@@ -60,7 +60,7 @@ class SyncLock(LockBase[Lost]):
             LockNotOwnedError: The lock was lost before the release.
             LockError: The lock was not acquired, or was already released.
         """
-        self._threads.run(self._release(self._caller))
+        self._sync.run(self._release(self._caller))
 
     def extend(self, additional_time: float, replace_ttl: bool = False) -> Literal[True]:
         """Add `additional_time` seconds to the lock's remaining time, and return True.
@@ -72,32 +72,32 @@ class SyncLock(LockBase[Lost]):
             LockNotOwnedError: The lock was lost.
             LockError: The lock is not acquired, or has no TTL.
         """
-        return self._threads.run(self._extend(self._caller, additional_time, replace_ttl))
+        return self._sync.run(self._extend(self._caller, additional_time, replace_ttl))
 
     def reacquire(self) -> Literal[True]:
         """Reset the remaining time to the full TTL, and return True. Raises the same exceptions as
         `extend`."""
-        return self._threads.run(self._reacquire(self._caller))
+        return self._sync.run(self._reacquire(self._caller))
 
     def locked(self) -> bool:
         """Ask the server whether any client holds the lock (for a MultiLock, any of the locks)."""
-        return self._threads.run(self._locked())
+        return self._sync.run(self._locked())
 
     def owned(self) -> bool:
         """Return whether the caller still holds the lock through this object, as confirmed by the server."""
-        return self._threads.run(self._owned(self._caller))
+        return self._sync.run(self._owned(self._caller))
 
     def info(self) -> dict[str, Any] | None:
         """Return the LOCK.GET reply as a dict: the owner, fencing token, remaining time and other fields.
 
         Return None if the lock has no holder and no waiter. For a MultiLock, describe the first lock.
         """
-        return self._threads.run(self._info())
+        return self._sync.run(self._info())
 
     def __enter__(self) -> Self:
         if self.acquire():
             return self
-        raise LockError(_NOT_IN_TIME, self.title)
+        raise LockError(_TIMED_OUT, self.title)
 
     def __exit__(
         self,
@@ -105,7 +105,7 @@ class SyncLock(LockBase[Lost]):
         error: BaseException | None,
         traceback: TracebackType | None,
     ) -> None:
-        self._threads.run(self._exit_block(self._caller))
+        self._sync.run(self._exit_block(self._caller))
 
 
 class AsyncLockBase(LockBase[AsyncLost]):
@@ -119,8 +119,8 @@ class AsyncLockBase(LockBase[AsyncLost]):
         self, redis: Any, target: AnyTarget, ttl: float | None, options: LockOptions
     ) -> None:
         """Initialize the lock with a redis.asyncio client. See Lock for the arguments."""
-        self._tasks = TaskRuntime(redis)
-        super().__init__(self._tasks, target, read_options(ttl, options))
+        self._async = AsyncRuntime(redis)
+        super().__init__(self._async, target, parse_options(ttl, options))
 
     def acquire(
         self,
@@ -132,38 +132,38 @@ class AsyncLockBase(LockBase[AsyncLost]):
 
         If the task is canceled while waiting, it leaves the server's queue first.
         """
-        return self._tasks.run(self._acquire(self._caller, blocking, blocking_timeout, token))
+        return self._async.run(self._acquire(self._caller, blocking, blocking_timeout, token))
 
     def release(self) -> Coroutine[Any, Any, None]:
         """Release the lock. Raises LockNotOwnedError if it was lost. See `Lock.release`."""
-        return self._tasks.run(self._release(self._caller))
+        return self._async.run(self._release(self._caller))
 
     def extend(
         self, additional_time: float, replace_ttl: bool = False
     ) -> Coroutine[Any, Any, Literal[True]]:
         """Add to the remaining time, in seconds, or replace it. See `Lock.extend`."""
-        return self._tasks.run(self._extend(self._caller, additional_time, replace_ttl))
+        return self._async.run(self._extend(self._caller, additional_time, replace_ttl))
 
     def reacquire(self) -> Coroutine[Any, Any, Literal[True]]:
         """Reset the remaining time to the full TTL. See `Lock.reacquire`."""
-        return self._tasks.run(self._reacquire(self._caller))
+        return self._async.run(self._reacquire(self._caller))
 
     async def locked(self) -> bool:
         """Ask the server whether any client holds the lock. See `Lock.locked`."""
-        return await self._tasks.run(self._locked())
+        return await self._async.run(self._locked())
 
     def owned(self) -> Coroutine[Any, Any, bool]:
         """Return whether the caller still holds the lock, as confirmed by the server."""
-        return self._tasks.run(self._owned(self._caller))
+        return self._async.run(self._owned(self._caller))
 
     async def info(self) -> dict[str, Any] | None:
         """Return the LOCK.GET reply as a dict, or None. See `Lock.info`."""
-        return await self._tasks.run(self._info())
+        return await self._async.run(self._info())
 
     async def __aenter__(self) -> Self:
         if await self.acquire():
             return self
-        raise LockError(_NOT_IN_TIME, self.title)
+        raise LockError(_TIMED_OUT, self.title)
 
     async def __aexit__(
         self,
@@ -171,7 +171,7 @@ class AsyncLockBase(LockBase[AsyncLost]):
         error: BaseException | None,
         traceback: TracebackType | None,
     ) -> None:
-        await self._tasks.run(self._exit_block(self._caller))
+        await self._async.run(self._exit_block(self._caller))
 
 
 class Lock(SyncLock):
@@ -278,30 +278,30 @@ class AsyncSemaphore(AsyncLockBase):
         super().__init__(redis, _semaphore(name, limit, permits, slot), ttl, options)
 
 
-class _ReadersAndWriters(Generic[AnyLock]):
+class _RWLockBase(Generic[AnyLock]):
     """The base class of RWLock and AsyncRWLock, which differ only in the lock class that they create."""
 
-    _lock: Callable[..., AnyLock]
+    _lock_class: Callable[..., AnyLock]
 
     def __init__(
         self, redis: Any, name: Name, ttl: float | None = 30.0, **options: Unpack[LockOptions]
     ) -> None:
         """Create a read-write lock. See Lock for the arguments, which apply to both readers and writers."""
         self._name = name
-        self._of: Callable[[Target], AnyLock] = partial(
-            type(self)._lock, redis, ttl=ttl, options=options
+        self._new_lock: Callable[[Target], AnyLock] = partial(
+            type(self)._lock_class, redis, ttl=ttl, options=options
         )
 
     def reader(self) -> AnyLock:
         """Return a new lock object for shared (read) access."""
-        return self._of(_shared(self._name))
+        return self._new_lock(_shared(self._name))
 
     def writer(self) -> AnyLock:
         """Return a new lock object for exclusive (write) access."""
-        return self._of(Target(self._name))
+        return self._new_lock(Target(self._name))
 
 
-class RWLock(_ReadersAndWriters[SyncLock]):
+class RWLock(_RWLockBase[SyncLock]):
     """A distributed read-write lock, held by any number of readers or by one writer.
 
         library = resplock.RWLock(client, "catalog")
@@ -313,13 +313,13 @@ class RWLock(_ReadersAndWriters[SyncLock]):
     New readers do not overtake a waiting writer, so writers are not starved.
     """
 
-    _lock = SyncLock
+    _lock_class = SyncLock
 
 
-class AsyncRWLock(_ReadersAndWriters[AsyncLockBase]):
+class AsyncRWLock(_RWLockBase[AsyncLockBase]):
     """The asyncio version of RWLock. Use `async with library.reader() as lock`."""
 
-    _lock = AsyncLockBase
+    _lock_class = AsyncLockBase
 
 
 class MultiLock(SyncLock):
@@ -345,7 +345,7 @@ class MultiLock(SyncLock):
             ValueError: `names` is empty, is a single string or has duplicates, or one of the unsupported
                 options `delay`, `at_least` and `metadata` is set.
         """
-        super().__init__(redis, _several(names, options), ttl, options)
+        super().__init__(redis, _multi_target(names, options), ttl, options)
 
 
 class AsyncMultiLock(AsyncLockBase):
@@ -359,7 +359,7 @@ class AsyncMultiLock(AsyncLockBase):
         **options: Unpack[LockOptions],
     ) -> None:
         """Create the lock object with a redis.asyncio client. See MultiLock for the arguments."""
-        super().__init__(redis, _several(names, options), ttl, options)
+        super().__init__(redis, _multi_target(names, options), ttl, options)
 
 
 def _shared(name: Name) -> Target:
@@ -376,13 +376,13 @@ def _semaphore(name: Name, limit: int, permits: int, slot: bool) -> Target:
     return Target(name, ("LIMIT", limit, "PERMITS", permits), is_shared=True)
 
 
-def _several(names: Sequence[Name] | Name, options: LockOptions) -> Several:
+def _multi_target(names: Sequence[Name] | Name, options: LockOptions) -> MultiTarget:
     """Validate a MultiLock's arguments. A bare string is rejected: it would iterate as characters."""
-    for single in ("delay", "at_least", "metadata"):
-        if options.get(single):
-            raise ValueError(f"{single} is for one lock, not for several at once")
+    for option in ("delay", "at_least", "metadata"):
+        if options.get(option):
+            raise ValueError(f"{option} is for one lock, not for several at once")
     if isinstance(names, (str, bytes)) or not names or len(set(names)) < len(names):
         raise ValueError(
             f"names must be a list of at least one name, without duplicates, got {names!r}"
         )
-    return Several(tuple(names))
+    return MultiTarget(tuple(names))

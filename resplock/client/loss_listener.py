@@ -17,21 +17,21 @@ from typing import Any
 from resplock.client.commands import Name, text
 from resplock.client.effects import (
     REPLY_TIMEOUT_S,
+    Arg,
+    Args,
     Dependencies,
     Disconnect,
     PushConnection,
     Receive,
     Sleep,
     Steps,
-    Word,
-    Words,
 )
 from resplock.client.hold import Hold
-from resplock.client.retries import ErrorKind, RetryPauses, cause_of, kind_of, no_reply
+from resplock.client.retries import ErrorKind, RetryBackoff, classify, reply_timeout_error, unwrap
 
 logger = logging.getLogger("resplock.client")
 
-CHECK_EVERY_S = 15.0
+HEALTH_CHECK_INTERVAL_S = 15.0
 """The interval of the connection's health check. A check that finds no holds closes the connection."""
 _PUSH_TIMEOUT_S = 0.5
 """How long to wait for a push before polling for new holds. Bounds the delay until a hold is watched."""
@@ -46,16 +46,16 @@ class LossListener:
         self._owners_max = owners_max
         self._names: dict[Hold, tuple[Name, ...]] = {}
         self._is_listening = False
-        self._guard = threading.Lock()
+        self._mutex = threading.Lock()
 
     def add(self, hold: Hold, names: tuple[Name, ...]) -> bool:
         """Watch the hold until it ends. Return whether the caller must start `listen`."""
-        with self._guard:
+        with self._mutex:
             self._names[hold] = names
-            begins, self._is_listening = not self._is_listening, True
-            return begins
+            must_start, self._is_listening = not self._is_listening, True
+            return must_start
 
-    def note_release(self, released: Hold) -> None:
+    def record_release(self, released: Hold) -> None:
         """Mark as lost any other hold of this client with the same owner and fencing token as `released`.
 
         The server sees them as one hold, and pushes no notification for a release by the owner.
@@ -71,43 +71,43 @@ class LossListener:
         except GeneratorExit:
             raise
         except BaseException:  # the task was canceled
-            self._forget_all()
+            self._clear()
             yield Disconnect(connection)
             raise
         yield Disconnect(connection)
 
     def _listen(self, connection: PushConnection, dependencies: Dependencies) -> Steps[None]:
-        pauses = RetryPauses(dependencies.rng, most_s=CHECK_EVERY_S)
+        backoff = RetryBackoff(dependencies.rng, max_s=HEALTH_CHECK_INTERVAL_S)
         while self._has_holds():
             try:
-                yield from self._listen_once(connection, dependencies.clock, pauses)
+                yield from self._listen_once(connection, dependencies.clock, backoff)
             except Exception as error:  # noqa: BLE001 - renewals continue after any error
-                logger.debug("listening for the loss of locks: %s", cause_of(error))
-                if kind_of(error) is ErrorKind.FINAL:
-                    self._forget_all()
+                logger.debug("listening for the loss of locks: %s", unwrap(error))
+                if classify(error) is ErrorKind.FINAL:
+                    self._clear()
                     return
                 yield Disconnect(connection, error)
-                yield Sleep(pauses.next_s(dependencies.clock()))
+                yield Sleep(backoff.next_s(dependencies.clock()))
 
     def _has_holds(self) -> bool:
         """Return whether any holds remain. If not, the next `add` requests a restart of `listen`."""
-        with self._guard:
+        with self._mutex:
             self._is_listening = bool(self._names)
             return self._is_listening
 
-    def _forget_all(self) -> None:
-        with self._guard:
+    def _clear(self) -> None:
+        with self._mutex:
             self._names.clear()
             self._is_listening = False
 
     # --- one connection --------------------------------------------------------------------------
 
     def _listen_once(
-        self, connection: PushConnection, clock: Callable[[], float], pauses: RetryPauses
+        self, connection: PushConnection, clock: Callable[[], float], backoff: RetryBackoff
     ) -> Steps[None]:
         """Listen on one connection until no holds remain. Connection errors propagate."""
         watched: set[Hold] = set()
-        check_at = clock() + CHECK_EVERY_S
+        check_at = clock() + HEALTH_CHECK_INTERVAL_S
         while True:
             held = self._current_holds()
             owners = {hold.token for hold in held}
@@ -122,12 +122,12 @@ class LossListener:
             for hold in new:
                 yield from self._check(connection, hold)
             watched.update(new)
-            pauses.reset()
+            backoff.reset()
             yield from self._receive(connection, (), _PUSH_TIMEOUT_S)
             if clock() >= check_at:
                 if not watched:
                     return
-                check_at = clock() + CHECK_EVERY_S
+                check_at = clock() + HEALTH_CHECK_INTERVAL_S
                 # Verify that this node can still reach a leader.
                 yield from self._check(connection, next(iter(watched)))
 
@@ -147,15 +147,15 @@ class LossListener:
             if not (yield from self._send(connection, "LOCK.CHECK", name, hold.version)):
                 hold.lose(f"{text(name)!r} was ended by the server")
 
-    def _send(self, connection: PushConnection, *words: Word) -> Steps[Any]:
-        reply = yield from self._receive(connection, words, REPLY_TIMEOUT_S)
+    def _send(self, connection: PushConnection, *args: Arg) -> Steps[Any]:
+        reply = yield from self._receive(connection, args, REPLY_TIMEOUT_S)
         if reply is None:
-            raise no_reply(words[0], REPLY_TIMEOUT_S)
+            raise reply_timeout_error(args[0], REPLY_TIMEOUT_S)
         return reply
 
-    def _receive(self, connection: PushConnection, words: Words, timeout_s: float) -> Steps[Any]:
+    def _receive(self, connection: PushConnection, args: Args, timeout_s: float) -> Steps[Any]:
         """Return the reply to a command, or None on timeout. Handle any pushes that arrive first."""
-        reply = yield Receive(connection, words, timeout_s)
+        reply = yield Receive(connection, args, timeout_s)
         while isinstance(reply, list):
             self._read_push(reply)
             reply = yield Receive(connection, (), timeout_s)

@@ -7,7 +7,7 @@ from collections.abc import Mapping
 from functools import lru_cache
 from typing import Any, NamedTuple, TypedDict
 
-from resplock.client.effects import Word, Words
+from resplock.client.effects import Arg, Args
 
 
 class LockOptions(TypedDict, total=False):
@@ -50,22 +50,22 @@ class LockOptions(TypedDict, total=False):
     sleep: float | None
 
 
-_SWITCH = ("bool", (bool,))
+_BOOL = ("bool", (bool,))
 _SECONDS = ("float", (int, float))
 _SECONDS_OR_NONE = ("float | None", (int, float, type(None)))
 _TYPES: dict[str, tuple[str, tuple[type, ...]]] = {
     "ttl": _SECONDS_OR_NONE,
-    "blocking": _SWITCH,
+    "blocking": _BOOL,
     "blocking_timeout": _SECONDS_OR_NONE,
-    "auto_renew": _SWITCH,
-    "queue": _SWITCH,
+    "auto_renew": _BOOL,
+    "queue": _BOOL,
     "priority": ("int", (int,)),
     "delay": _SECONDS,
     "at_least": _SECONDS,
     "metadata": ("Mapping[str, str | int]", (Mapping,)),
     "patience": _SECONDS,
-    "thread_local": _SWITCH,
-    "raise_on_release_error": _SWITCH,
+    "thread_local": _BOOL,
+    "raise_on_release_error": _BOOL,
     "timeout": _SECONDS_OR_NONE,
     "sleep": _SECONDS_OR_NONE,
 }
@@ -73,26 +73,28 @@ _TYPES: dict[str, tuple[str, tuple[type, ...]]] = {
 
 
 class ParsedOptions(NamedTuple):
-    """The validated arguments of a lock. `words` are the options to append to the acquire command."""
+    """The validated arguments of a lock. `args` are the options to append to the acquire command."""
 
     settings: LockSettings
-    words: Words
+    args: Args
     thread_local: bool
     raise_on_release_error: bool
 
 
-def read_options(ttl: float | None, options: LockOptions) -> ParsedOptions:
+def parse_options(ttl: float | None, options: LockOptions) -> ParsedOptions:
     """Validate a lock's arguments and fill in the defaults. Raises TypeError or ValueError."""
-    return _read(ttl, options) if options or type(ttl) not in (int, float) else _read_ttl(ttl)
+    return (
+        _parse(ttl, options) if options or type(ttl) not in (int, float) else _parse_ttl_only(ttl)
+    )
 
 
 @lru_cache
-def _read_ttl(ttl: float) -> ParsedOptions:
+def _parse_ttl_only(ttl: float) -> ParsedOptions:
     """Parse the common case of a TTL without options. Cached, because applications create many locks."""
-    return _read(ttl, {})
+    return _parse(ttl, {})
 
 
-def _read(ttl: float | None, options: LockOptions) -> ParsedOptions:
+def _parse(ttl: float | None, options: LockOptions) -> ParsedOptions:
     if unknown := options.keys() - LockOptions.__annotations__.keys():
         raise TypeError(f"a lock has no argument {min(unknown)!r}")
     for name, value in {"ttl": ttl, **options}.items():
@@ -106,12 +108,12 @@ def _read(ttl: float | None, options: LockOptions) -> ParsedOptions:
         blocking_timeout=options.get("blocking_timeout"),
         renews=options.get("auto_renew", True),
         queues=options.get("queue", True),
-        pause_most_s=options.get("sleep"),
-        patience_s=options.get("patience", PATIENCE_S),
+        poll_interval_max_s=options.get("sleep"),
+        retry_timeout_s=options.get("patience", RETRY_TIMEOUT_S),
     )
     return ParsedOptions(
         settings,
-        _words(options),
+        _option_args(options),
         options.get("thread_local", True),
         options.get("raise_on_release_error", True),
     )
@@ -119,13 +121,13 @@ def _read(ttl: float | None, options: LockOptions) -> ParsedOptions:
 
 def _check_type(name: str, value: Any) -> None:
     expected, types = _TYPES[name]
-    is_right = _is_one_of(value, types)
-    if is_right and name == "metadata":
-        is_right = all(
+    is_valid = _is_one_of(value, types)
+    if is_valid and name == "metadata":
+        is_valid = all(
             isinstance(field, str) and _is_one_of(content, (str, int))
             for field, content in value.items()
         )
-    if not is_right:
+    if not is_valid:
         raise TypeError(
             f"a lock has a wrong argument: Expected `{expected}`, got {value!r} - at `{name}`"
         )
@@ -136,21 +138,21 @@ def _is_one_of(value: Any, types: tuple[type, ...]) -> bool:
     return isinstance(value, types) and (bool in types or not isinstance(value, bool))
 
 
-def _words(options: LockOptions) -> Words:
-    words: list[Word] = []
+def _option_args(options: LockOptions) -> Args:
+    args: list[Arg] = []
     if priority := options.get("priority", 0):
-        words += ["PRIORITY", priority]
+        args += ["PRIORITY", priority]
     if delay := options.get("delay", 0.0):
-        words += ["DELAY", round(delay * 1000)]
+        args += ["DELAY", round(delay * 1000)]
     if at_least := options.get("at_least", 0.0):
-        words += ["ATLEAST", round(at_least * 1000)]
+        args += ["ATLEAST", round(at_least * 1000)]
     if metadata := options.get("metadata", {}):
-        words += ["META", len(metadata)]
-        words += [word for pair in metadata.items() for word in pair]
-    return tuple(words)
+        args += ["META", len(metadata)]
+        args += [word for pair in metadata.items() for word in pair]
+    return tuple(args)
 
 
-PATIENCE_S = 10.0
+RETRY_TIMEOUT_S = 10.0
 
 
 class LockSettings(NamedTuple):
@@ -158,8 +160,8 @@ class LockSettings(NamedTuple):
 
     ttl_s: 0 if the lock does not expire.
     blocking_timeout: None for no limit.
-    pause_most_s: the maximum delay between attempts when polling, or None to follow the server's advice.
-    patience_s: how long to retry without a connection or a leader before raising the error.
+    poll_interval_max_s: the maximum delay between polling attempts, or None to follow the server's advice.
+    retry_timeout_s: how long to retry without a connection or a leader before raising the error.
     """
 
     ttl_s: float
@@ -167,8 +169,8 @@ class LockSettings(NamedTuple):
     blocking_timeout: float | None
     renews: bool
     queues: bool
-    pause_most_s: float | None
-    patience_s: float
+    poll_interval_max_s: float | None
+    retry_timeout_s: float
 
     @property
     def ttl_ms(self) -> int:

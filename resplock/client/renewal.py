@@ -17,16 +17,16 @@ from resplock.client.commands import AnyTarget, release, renew
 from resplock.client.effects import REPLY_TIMEOUT_S, Dependencies, LockMutex, Send, Sleep, Steps
 from resplock.client.hold import Hold
 from resplock.client.options import LockSettings
-from resplock.client.retries import COMMAND_ERRORS, ErrorKind, RetryPauses, cause_of, kind_of
+from resplock.client.retries import COMMAND_ERRORS, ErrorKind, RetryBackoff, classify, unwrap
 
-_TRY_PART = 1 / 6
+_ATTEMPT_FRACTION = 1 / 6
 """The fraction of the TTL that one renewal attempt may take, which leaves time for retries."""
-_PAUSE_PART = 1 / 12
-_TRY_LEAST_S = 0.05
-_CLEAN_UP_TIMEOUT_S = 1.0
+_BACKOFF_FRACTION = 1 / 12
+_ATTEMPT_MIN_S = 0.05
+_CLEANUP_TIMEOUT_S = 1.0
 """The reply timeout for releasing a hold that is already lost."""
 
-_MOMENT_S = 0.5
+_WATCH_DELAY_S = 0.5
 """The delay before a hold is watched for loss. A shorter hold costs only its acquire and release."""
 
 
@@ -70,7 +70,7 @@ class HoldRules:
         is_final: Callable[[Exception], bool] = lambda _: False,
     ) -> Steps[Exception | None]:
         """Retry until the TTL is set, the hold is lost, or an error is final. Return the final error."""
-        pauses = RetryPauses(self._dependencies.rng, most_s=hold.ttl_s * _PAUSE_PART)
+        backoff = RetryBackoff(self._dependencies.rng, max_s=hold.ttl_s * _BACKOFF_FRACTION)
         while hold.is_held:
             yield LockMutex(hold.mutex)
             try:
@@ -79,11 +79,11 @@ class HoldRules:
                 hold.mutex.release()
             if error is None or is_final(error):
                 return error
-            pause_s = pauses.next_s(self._clock())
-            if pause_s >= hold.remaining_s:
+            delay_s = backoff.next_s(self._clock())
+            if delay_s >= hold.remaining_s:
                 hold.lose(f"it could not be renewed in time: {error}")
                 break
-            yield Sleep(pause_s)
+            yield Sleep(delay_s)
         return None
 
     def _try_to_set_ttl(self, hold: Hold, ttl_s: float) -> Steps[Exception | None]:
@@ -91,21 +91,21 @@ class HoldRules:
         if not hold.is_held:
             return None
         sent_at, ttl_ms = self._clock(), max(round(ttl_s * 1000), 1)
-        timeout_s = min(max(hold.ttl_s * _TRY_PART, _TRY_LEAST_S), REPLY_TIMEOUT_S)
-        answered = hold.renewal_in_doubt(sent_at, ttl_ms / 1000)  # persists if this is canceled
+        timeout_s = min(max(hold.ttl_s * _ATTEMPT_FRACTION, _ATTEMPT_MIN_S), REPLY_TIMEOUT_S)
+        on_reply = hold.renewal_in_doubt(sent_at, ttl_ms / 1000)  # persists if this is canceled
         first, *_ = self._target.names
         for name in self._target.names:
             try:
                 yield Send(renew(name, hold.token, hold.version, ttl_ms), timeout_s)
             except COMMAND_ERRORS as error:
-                kind = kind_of(error)
+                kind = classify(error)
                 if kind is ErrorKind.HOLD_GONE:
                     hold.lose(str(error))
                     return None
                 if kind is not ErrorKind.IN_DOUBT and name == first:
-                    answered()  # no key was renewed
-                return cause_of(error)
-        answered()
+                    on_reply()  # no key was renewed
+                return unwrap(error)
+        on_reply()
         hold.renewed(sent_at, ttl_ms / 1000)
         return None
 
@@ -120,13 +120,13 @@ class HoldRules:
         if hold.is_lost:
             yield from self._release_lost(hold)
             raise _not_owned(hold.title, hold.reason)
-        may_be_done = hold.is_ended
+        may_be_released = hold.is_ended
         hold.end()
         gone: Exception | None = None
         try:
             for name in self._target.names:
                 command = Send(release(name, hold.token, hold.version), REPLY_TIMEOUT_S)
-                gone = (yield from self._release_one(command, hold, may_be_done)) or gone
+                gone = (yield from self._release_one(command, hold, may_be_released)) or gone
         except (*COMMAND_ERRORS, GeneratorExit):
             raise
         except BaseException:
@@ -140,40 +140,40 @@ class HoldRules:
 
         With `in_doubt`, an earlier attempt may have released the key, so a missing hold counts as success.
         """
-        pauses: RetryPauses | None = None
+        backoff: RetryBackoff | None = None
         while True:
             try:
                 yield command
             except COMMAND_ERRORS as error:
-                kind = kind_of(error)
+                kind = classify(error)
                 if kind is ErrorKind.HOLD_GONE:
                     return None if in_doubt else error
                 if kind not in (ErrorKind.NOT_EXECUTED, ErrorKind.IN_DOUBT):
-                    raise cause_of(error) from None
+                    raise unwrap(error) from None
                 in_doubt = in_doubt or kind is ErrorKind.IN_DOUBT
-                pauses = pauses or self._retry_pauses()
-                pause_s = pauses.next_s(self._clock())
-                if pause_s >= hold.remaining_s:
-                    raise cause_of(error) from None
-                yield Sleep(pause_s)
+                backoff = backoff or self._new_backoff()
+                delay_s = backoff.next_s(self._clock())
+                if delay_s >= hold.remaining_s:
+                    raise unwrap(error) from None
+                yield Sleep(delay_s)
             else:
                 return None
 
-    def _retry_pauses(self) -> RetryPauses:
-        return RetryPauses(self._dependencies.rng, patience_s=self._settings.patience_s)
+    def _new_backoff(self) -> RetryBackoff:
+        return RetryBackoff(self._dependencies.rng, retry_timeout_s=self._settings.retry_timeout_s)
 
     def _release_lost(self, hold: Hold) -> Steps[None]:
         """Release a lost hold on a best-effort basis, because the server may still have it."""
         for name in self._target.names:
             try:
-                yield Send(release(name, hold.token, hold.version), _CLEAN_UP_TIMEOUT_S)
+                yield Send(release(name, hold.token, hold.version), _CLEANUP_TIMEOUT_S)
             except COMMAND_ERRORS as error:
-                if kind_of(error) is not ErrorKind.HOLD_GONE:
+                if classify(error) is not ErrorKind.HOLD_GONE:
                     return
 
 
 def _is_final(error: Exception) -> bool:
-    return kind_of(error) is ErrorKind.FINAL
+    return classify(error) is ErrorKind.FINAL
 
 
 def _not_owned(title: str, reason: str | None) -> LockNotOwnedError:
@@ -217,22 +217,22 @@ class HoldTimer:
         self._scheduler = scheduler
         self._renew = renew
         self._listen = listen
-        self._listen_at = scheduler.clock() + _MOMENT_S
-        self._guard = threading.RLock()
+        self._listen_at = scheduler.clock() + _WATCH_DELAY_S
+        self._mutex = threading.RLock()
         self._renewal: Cancellable | None = None
         self._timer: Cancellable | None = None
         first_at = hold.deadline if renew is None else hold.renew_at
-        with self._guard:
+        with self._mutex:
             self._timer = scheduler.call_at(min(first_at, self._listen_at), self._check)
 
     def reset(self) -> None:
         """Reschedule the timer after the deadline moved earlier."""
-        with self._guard:
+        with self._mutex:
             self._set_timer()
 
     def stop(self) -> None:
         """Cancel the timer and any renewal in progress."""
-        with self._guard:
+        with self._mutex:
             for each in (self._timer, self._renewal):
                 if each is not None:
                     each.cancel()
@@ -250,26 +250,26 @@ class HoldTimer:
 
     def _check(self) -> None:
         """Handle the timer: renew the hold, start listening for its loss, or detect a missed deadline."""
-        with self._guard:
+        with self._mutex:
             try:
-                self._begin_renewal()
-                self._begin_to_listen()
+                self._start_renewal_if_due()
+                self._start_listening_if_due()
             finally:
                 self._set_timer()
 
-    def _begin_renewal(self) -> None:
+    def _start_renewal_if_due(self) -> None:
         hold = self._hold
         if self._renew is None or self._renewal is not None or not hold.is_held:
             return
         if hold.renew_at <= self._scheduler.clock():
             self._renewal = self._scheduler.start(self._renew(hold), self._renewed)
 
-    def _begin_to_listen(self) -> None:
+    def _start_listening_if_due(self) -> None:
         if self._listen_at <= self._scheduler.clock() and self._hold.is_held:
             self._listen_at = math.inf
             self._listen(self._hold)
 
     def _renewed(self) -> None:
-        with self._guard:
+        with self._mutex:
             self._renewal = None
             self._set_timer()

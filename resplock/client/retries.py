@@ -14,7 +14,7 @@ from typing import Any
 
 from redis import exceptions
 
-from resplock.client.effects import REPLY_TIMEOUT_S, Dependencies, Send, Sleep, Steps, Words
+from resplock.client.effects import REPLY_TIMEOUT_S, Args, Dependencies, Send, Sleep, Steps
 
 # --- errors --------------------------------------------------------------------------------------
 
@@ -81,123 +81,123 @@ _BY_CLASS: tuple[tuple[tuple[type[Exception], ...], ErrorKind], ...] = (
 """The first match wins: the classes in the first two rows are subclasses of ConnectionError."""
 
 
-def kind_of(error: Exception) -> ErrorKind:
+def classify(error: Exception) -> ErrorKind:
     """Classify an error by what it implies about its command."""
     if isinstance(error, Unsent):
-        is_final = kind_of(error.error) is ErrorKind.FINAL
+        is_final = classify(error.error) is ErrorKind.FINAL
         return ErrorKind.FINAL if is_final else ErrorKind.NOT_EXECUTED
-    for kinds, meaning in _BY_CLASS:
-        if isinstance(error, kinds):
-            return meaning
+    for classes, kind in _BY_CLASS:
+        if isinstance(error, classes):
+            return kind
     if isinstance(error, exceptions.ResponseError):
-        return _BY_CODE.get(_code_of(error), ErrorKind.FINAL)
+        return _BY_CODE.get(_error_code(error), ErrorKind.FINAL)
     return ErrorKind.FINAL
 
 
-def _code_of(error: Exception) -> str:
+def _error_code(error: Exception) -> str:
     """Return the code (first word) of an error reply. redis-py keeps it if it has no class for the code."""
     return str(error).partition(" ")[0]
 
 
-def cause_of(error: Exception) -> Exception:
+def unwrap(error: Exception) -> Exception:
     """Return the exception to raise to the application, unwrapping `Unsent`."""
     return error.error if isinstance(error, Unsent) else error
 
 
-def is_of_node(error: Exception) -> bool:
+def is_node_error(error: Exception) -> bool:
     """Return whether the error reply is specific to the node, so that another node might succeed."""
-    return kind_of(error) in (ErrorKind.NOT_EXECUTED, ErrorKind.IN_DOUBT)
+    return classify(error) in (ErrorKind.NOT_EXECUTED, ErrorKind.IN_DOUBT)
 
 
-def is_silence(error: Exception, command: Send) -> bool:
+def is_wait_timeout(error: Exception, command: Send) -> bool:
     """Return whether the error is a read timeout of a waiting command, which is not a node failure."""
     return command.waits and isinstance(error, exceptions.TimeoutError)
 
 
-def no_reply(command: object, timeout_s: float) -> exceptions.TimeoutError:
+def reply_timeout_error(command: object, timeout_s: float) -> exceptions.TimeoutError:
     """Return the exception for a reply timeout."""
     return exceptions.TimeoutError(f"no reply to {command} within {timeout_s:g} s")
 
 
-# --- pauses --------------------------------------------------------------------------------------
+# --- backoff -------------------------------------------------------------------------------------
 
-RETRY_FIRST_S = 0.02
-RETRY_MOST_S = 1.0
+BACKOFF_INITIAL_S = 0.02
+BACKOFF_MAX_S = 1.0
 """The maximum backoff while there is no leader or no server. An election takes at most about 1 s."""
-_RETRY_FACTOR = 2.0
-_RETRY_JITTER = 0.5
+_BACKOFF_MULTIPLIER = 2.0
+_BACKOFF_JITTER = 0.5
 
 
-class RetryPauses:
+class RetryBackoff:
     """Exponential backoff with jitter, for retries while no server is available."""
 
     def __init__(
-        self, rng: random.Random, *, patience_s: float = math.inf, most_s: float = RETRY_MOST_S
+        self, rng: random.Random, *, retry_timeout_s: float = math.inf, max_s: float = BACKOFF_MAX_S
     ) -> None:
-        """Retry for `patience_s` after the first error, with pauses of at most `most_s`."""
+        """Retry for `retry_timeout_s` after the first error, with delays of at most `max_s`."""
         self._rng = rng
-        self._patience_s = patience_s
-        self._most_s = most_s
+        self._retry_timeout_s = retry_timeout_s
+        self._max_s = max_s
         self.reset()
 
     def reset(self) -> None:
-        """Reset the backoff and the patience period, after a server has responded."""
-        self._next_s = RETRY_FIRST_S
-        self._until = math.inf
+        """Reset the backoff and the retry timeout, after a server has responded."""
+        self._next_s = BACKOFF_INITIAL_S
+        self._deadline = math.inf
 
     def next_s(self, now: float) -> float:
-        """Return the pause after an error at `now`, or infinity if it would outlast `patience_s`."""
-        self._until = min(self._until, now + self._patience_s)
-        pause_s = min(self._next_s, self._most_s)
-        self._next_s = pause_s * _RETRY_FACTOR
-        pause_s *= 1 - _RETRY_JITTER * self._rng.random()
-        return pause_s if now + pause_s < self._until else math.inf
+        """Return the delay after an error at `now`, or infinity if it would outlast the retry timeout."""
+        self._deadline = min(self._deadline, now + self._retry_timeout_s)
+        delay_s = min(self._next_s, self._max_s)
+        self._next_s = delay_s * _BACKOFF_MULTIPLIER
+        delay_s *= 1 - _BACKOFF_JITTER * self._rng.random()
+        return delay_s if now + delay_s < self._deadline else math.inf
 
 
-class AdvisedPauses:
+class AdvisedBackoff:
     """The backoff for polling a held lock, as the server advises in each `held` reply.
 
     The first pause is `retry_after_ms`, and later pauses grow exponentially. Jitter keeps clients from
     retrying in lockstep.
     """
 
-    def __init__(self, rng: random.Random, most_s: float | None = None) -> None:
-        """Cap each pause at `most_s`, if given."""
+    def __init__(self, rng: random.Random, max_s: float | None = None) -> None:
+        """Cap each pause at `max_s`, if given."""
         self._rng = rng
-        self._most_s = most_s
+        self._max_s = max_s
         self._last_s = 0.0
 
-    def next_s(self, refusal: Mapping[str, Any]) -> float:
+    def next_s(self, rejection: Mapping[str, Any]) -> float:
         """Return the next pause, given the fields of a `held` reply."""
         if not self._last_s:
-            pause_s = max(int(refusal["retry_after_ms"]), 1) / 1000
-            self._last_s = int(refusal["backoff_initial_ms"]) / 1000
+            delay_s = max(int(rejection["retry_after_ms"]), 1) / 1000
+            self._last_s = int(rejection["backoff_initial_ms"]) / 1000
         else:
-            pause_s = self._last_s
-            longest_s = int(refusal["backoff_max_ms"]) / 1000
-            self._last_s = min(pause_s * float(refusal["backoff_multiplier"]), longest_s)
-        jitter = float(refusal["backoff_jitter"])
-        pause_s *= 1 + jitter * (2 * self._rng.random() - 1)
-        return pause_s if self._most_s is None else min(pause_s, self._most_s)
+            delay_s = self._last_s
+            longest_s = int(rejection["backoff_max_ms"]) / 1000
+            self._last_s = min(delay_s * float(rejection["backoff_multiplier"]), longest_s)
+        jitter = float(rejection["backoff_jitter"])
+        delay_s *= 1 + jitter * (2 * self._rng.random() - 1)
+        return delay_s if self._max_s is None else min(delay_s, self._max_s)
 
 
 # --- idempotent commands -------------------------------------------------------------------------
 
 
-def ask(words: Words, dependencies: Dependencies, patience_s: float) -> Steps[Any]:
+def send_with_retries(args: Args, dependencies: Dependencies, retry_timeout_s: float) -> Steps[Any]:
     """Send an idempotent command and return its reply.
 
-    Retries for `patience_s` while no server is available. Raises redis-py's exception after that, or if the
+    Retries for `retry_timeout_s` while no server is available. Raises redis-py's exception after that, or if the
     server rejects the command.
     """
-    pauses = RetryPauses(dependencies.rng, patience_s=patience_s)
+    backoff = RetryBackoff(dependencies.rng, retry_timeout_s=retry_timeout_s)
     while True:
         try:
-            return (yield Send(words, REPLY_TIMEOUT_S))
+            return (yield Send(args, REPLY_TIMEOUT_S))
         except COMMAND_ERRORS as error:
-            if kind_of(error) not in (ErrorKind.NOT_EXECUTED, ErrorKind.IN_DOUBT):
-                raise cause_of(error) from None
-            pause_s = pauses.next_s(dependencies.clock())
-            if pause_s == math.inf:
-                raise cause_of(error) from None
-            yield Sleep(pause_s)
+            if classify(error) not in (ErrorKind.NOT_EXECUTED, ErrorKind.IN_DOUBT):
+                raise unwrap(error) from None
+            delay_s = backoff.next_s(dependencies.clock())
+            if delay_s == math.inf:
+                raise unwrap(error) from None
+            yield Sleep(delay_s)

@@ -22,7 +22,7 @@ from redis.exceptions import (
     RedisError,
 )
 
-from resplock.client.retries import ErrorKind, kind_of
+from resplock.client.retries import ErrorKind, classify
 from resplock.console.history import CHANNELS
 from resplock.console.nodes import Node, Nodes
 
@@ -233,7 +233,7 @@ def _check(error: Exception, is_repeated: bool = False) -> ErrorKind:
     """Classify an error after which another node may be tried. Otherwise raise NotLoggedIn or Refused."""
     if isinstance(error, AuthenticationError | AuthorizationError):
         raise NotLoggedIn(str(error)) from error
-    kind = kind_of(error)
+    kind = classify(error)
     if kind not in (ErrorKind.NOT_EXECUTED, ErrorKind.IN_DOUBT):
         is_denied = isinstance(error, NoPermissionError)
         raise Refused(str(error), is_denied=is_denied, is_repeated=is_repeated) from error

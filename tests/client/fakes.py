@@ -20,11 +20,11 @@ from typing import Any
 from redis import exceptions
 
 from resplock.client.commands import AnyTarget, Target
-from resplock.client.effects import Dependencies, Disconnect, LockMutex, Receive, Send, Sleep, Words
+from resplock.client.effects import Args, Dependencies, Disconnect, LockMutex, Receive, Send, Sleep
 from resplock.client.hold import HoldRegistry, LostBase
 from resplock.client.lock_base import LockBase
 from resplock.client.loss_listener import LossListener
-from resplock.client.options import LockSettings, read_options
+from resplock.client.options import LockSettings, parse_options
 
 VERSION = 7
 
@@ -57,15 +57,15 @@ RELEASED = {"released": 1, "holds": 0, "promoted": None}
 TIMED_OUT = held("timeout")
 
 
-def refusal(text: str) -> exceptions.ResponseError:
+def error_reply(text: str) -> exceptions.ResponseError:
     return exceptions.ResponseError(text)
 
 
-NOT_HELD = refusal("NOTHELD the lock 'lock' is not held")
-NOT_OWNER = refusal("NOTOWNER the lock 'lock' is held by 'you' with version 9")
-IN_DOUBT = refusal("INDOUBT the outcome of the command is unknown")
+NOT_HELD = error_reply("NOTHELD the lock 'lock' is not held")
+NOT_OWNER = error_reply("NOTOWNER the lock 'lock' is held by 'you' with version 9")
+IN_DOUBT = error_reply("INDOUBT the outcome of the command is unknown")
 NO_LEADER = exceptions.ClusterDownError("there is no leader; the command was not proposed")
-CUT_OFF = exceptions.ConnectionError("connection closed by server")
+DISCONNECTED = exceptions.ConnectionError("connection closed by server")
 
 
 class After:
@@ -76,7 +76,7 @@ class After:
         self.answer = answer
 
 
-SILENCE = object()
+NO_REPLY = object()
 """No answer: the command times out."""
 
 
@@ -108,16 +108,16 @@ class FakePushConnection:
 
     def __init__(self) -> None:
         self.calls: list[str] = []
-        self.hung_up = 0
+        self.close_count = 0
         self.listener: Callable[[Any, BaseException | None], None] | None = None
 
-    def receive(self, words: Words, timeout_s: float) -> None:
+    def receive(self, args: Args, timeout_s: float) -> None:
         raise NotImplementedError("see FakeBackground")
 
     def close(self, error: Exception | None) -> None:
-        self.hung_up += 1
+        self.close_count += 1
 
-    def bring(self, message: Any) -> None:
+    def deliver(self, message: Any) -> None:
         """Deliver a message, an error, or None for a timeout."""
         listener, self.listener = self.listener, None
         assert listener is not None, "nobody heeds it"
@@ -139,14 +139,14 @@ class FakeRuntime:
         self.pushes = FakePushConnection()
         self.listener = LossListener()
         self._heap: list[tuple[float, int, FakeTimer]] = []
-        self._numbers = itertools.count()
+        self._sequence = itertools.count()
 
     # --- what tests look at ---
 
     @property
     def sent(self) -> list[str]:
         """The commands, as text."""
-        return [_in_words(call.words) for _, call in self.calls]
+        return [_format_command(call.args) for _, call in self.calls]
 
     @property
     def sent_at(self) -> list[float]:
@@ -163,7 +163,7 @@ class FakeRuntime:
         """How many timers are set."""
         return sum(timer.action is not None for _, _, timer in self._heap)
 
-    def pass_time(self, seconds: float) -> None:
+    def advance(self, seconds: float) -> None:
         """Let time pass, and run the timers that are due."""
         until = self.now + seconds
         while self._heap and self._heap[0][0] <= until:
@@ -192,7 +192,7 @@ class FakeRuntime:
             match effect:
                 case Sleep(seconds):
                     self.slept.append(round(seconds, 4))
-                    self.pass_time(seconds)
+                    self.advance(seconds)
                 case LockMutex(mutex):
                     mutex.acquire()
                 case Send():
@@ -205,12 +205,12 @@ class FakeRuntime:
         self.calls.append((self.now, call))
         answer = self.answers.pop(0) if self.answers else self.otherwise
         if isinstance(answer, After):
-            self.pass_time(answer.seconds)
+            self.advance(answer.seconds)
             answer = answer.answer
         if callable(answer):
-            answer = answer(call.words)
-        if answer is SILENCE:
-            self.pass_time(call.timeout_s)
+            answer = answer(call.args)
+        if answer is NO_REPLY:
+            self.advance(call.timeout_s)
             raise exceptions.TimeoutError("no reply")
         if isinstance(answer, BaseException):
             raise answer
@@ -226,7 +226,7 @@ class FakeRuntime:
 
     def call_at(self, when: float, action: Callable[[], None]) -> FakeTimer:
         timer = FakeTimer(action)
-        heapq.heappush(self._heap, (when, next(self._numbers), timer))
+        heapq.heappush(self._heap, (when, next(self._sequence), timer))
         return timer
 
     def from_any_thread(self, action: Callable[[], None]) -> Callable[[], None]:
@@ -261,12 +261,12 @@ class FakeBackground:
         self._steps = steps
         self._then = then
         self._is_cancelled = False
-        runtime.call_at(runtime.now, lambda: self._go_on(None, None))
+        runtime.call_at(runtime.now, lambda: self._resume(None, None))
 
     def cancel(self) -> None:
         self._is_cancelled = True
 
-    def _go_on(self, answer: Any, error: BaseException | None) -> None:
+    def _resume(self, answer: Any, error: BaseException | None) -> None:
         runtime = self._runtime
         while not self._is_cancelled:
             try:
@@ -278,13 +278,13 @@ class FakeBackground:
             answer, error = None, None
             match effect:
                 case Sleep(seconds):
-                    runtime.call_at(runtime.now + seconds, lambda: self._go_on(None, None))
+                    runtime.call_at(runtime.now + seconds, lambda: self._resume(None, None))
                     return
                 case LockMutex(mutex):
                     mutex.acquire()
-                case Receive(push_connection, words):
-                    push_connection.calls += [_in_words(words)] if words else []
-                    push_connection.listener = self._go_on
+                case Receive(push_connection, args):
+                    push_connection.calls += [_format_command(args)] if args else []
+                    push_connection.listener = self._resume
                     return
                 case Disconnect(push_connection, trouble):
                     push_connection.close(trouble)
@@ -305,7 +305,7 @@ class FakeLock(LockBase[LostBase]):
         ttl: float | None = 30.0,
         **options: Any,
     ) -> None:
-        options_read = read_options(ttl, options)
+        options_read = parse_options(ttl, options)
         super().__init__(runtime, target or Target("lock"), options_read, dependencies(runtime))
         self.runtime = runtime
 
@@ -335,17 +335,17 @@ def dependencies(runtime: FakeRuntime) -> Dependencies:
     """Return the runtime's clock, the ids r1, r2, ..., and randomness that makes all pauses as long as
     possible."""
     numbers = itertools.count(1)
-    return Dependencies(runtime.clock, NoChance(), lambda: f"r{next(numbers)}")
+    return Dependencies(runtime.clock, NoJitter(), lambda: f"r{next(numbers)}")
 
 
 def settings(ttl: float | None = 30.0, **options: Any) -> LockSettings:
-    return read_options(ttl, options).settings
+    return parse_options(ttl, options).settings
 
 
-class NoChance(random.Random):
+class NoJitter(random.Random):
     def random(self) -> float:
         return 0.0
 
 
-def _in_words(words: Words) -> str:
-    return " ".join(word.decode() if isinstance(word, bytes) else str(word) for word in words)
+def _format_command(args: Args) -> str:
+    return " ".join(word.decode() if isinstance(word, bytes) else str(word) for word in args)

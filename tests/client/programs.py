@@ -46,7 +46,7 @@ class Program:
             task.cancel()
         await asyncio.gather(*working, return_exceptions=True)
         for client in self._clients:
-            await here(client.aclose() if self.is_async else client.close())
+            await maybe_await(client.aclose() if self.is_async else client.close())
 
 
 class Adapter:
@@ -61,22 +61,22 @@ class Adapter:
 
     async def __aenter__(self) -> Adapter:
         enter = getattr(self.lock, "__aenter__", None) or self.lock.__enter__
-        await here(enter())
+        await maybe_await(enter())
         return self
 
     async def __aexit__(self, *error: Any) -> None:
         leave = getattr(self.lock, "__aexit__", None) or self.lock.__exit__
-        await here(leave(*error))
+        await maybe_await(leave(*error))
 
 
 def _awaited(method: Callable[..., Any]) -> Callable[..., Any]:
     async def call(*arguments: Any, **options: Any) -> Any:
-        return await here(method(*arguments, **options))
+        return await maybe_await(method(*arguments, **options))
 
     return call
 
 
-async def here(value: Any) -> Any:
+async def maybe_await(value: Any) -> Any:
     """Return the value, or await it when an asyncio client returned it."""
     return await value if inspect.isawaitable(value) else value
 

@@ -11,20 +11,20 @@ from redis import exceptions
 from resplock.client import DeadlockError
 from resplock.client.retries import Unsent
 from tests.client.fakes import (
-    CUT_OFF,
+    DISCONNECTED,
     IN_DOUBT,
     NO_LEADER,
+    NO_REPLY,
     NOT_HELD,
     RELEASED,
-    SILENCE,
     TIMED_OUT,
     VERSION,
     After,
     FakeLock,
     FakeRuntime,
+    error_reply,
     granted,
     held,
-    refusal,
     renewed,
 )
 
@@ -70,7 +70,9 @@ class TestTry:
         assert not got
         assert runtime.sent == [f"{TRY} r1"]
 
-    @pytest.mark.parametrize("trouble", [NO_LEADER, IN_DOUBT, CUT_OFF, SILENCE, Unsent(CUT_OFF)])
+    @pytest.mark.parametrize(
+        "trouble", [NO_LEADER, IN_DOUBT, DISCONNECTED, NO_REPLY, Unsent(DISCONNECTED)]
+    )
     def test_trouble_sends_the_same_request_again(self, trouble: Any) -> None:
         answers = (trouble, trouble, granted(), renewed())
         runtime, got = attempt(*answers, blocking=False, patience=20.0)
@@ -101,7 +103,7 @@ class TestTry:
     @pytest.mark.parametrize(
         "error",
         [
-            refusal("ERR LOCK.ACQUIRE: TTL must be an integer"),
+            error_reply("ERR LOCK.ACQUIRE: TTL must be an integer"),
             exceptions.AuthenticationError("invalid username-password pair"),
             Unsent(exceptions.AuthenticationError("invalid username-password pair")),
         ],
@@ -127,7 +129,7 @@ class TestQueue:
         """Each asks on another connection, with the same request and the rest of the wait. The first is
         short: a lock that is free is answered at once, or the server hangs."""
         runtime, got = attempt(
-            SILENCE, SILENCE, After(4.0, granted()), renewed(), blocking_timeout=60.0
+            NO_REPLY, NO_REPLY, After(4.0, granted()), renewed(), blocking_timeout=60.0
         )
         assert got
         assert runtime.sent[:3] == [
@@ -138,7 +140,7 @@ class TestQueue:
         assert runtime.slept == []
 
     def test_slices_without_end_are_no_trouble(self) -> None:
-        runtime, got = attempt(*[SILENCE] * 50, granted(), renewed())
+        runtime, got = attempt(*[NO_REPLY] * 50, granted(), renewed())
         assert got
         assert {words.split()[-1] for words in runtime.sent[:51]} == {"r1"}
 
@@ -158,7 +160,7 @@ class TestQueue:
         assert got
         assert runtime.sent == [f"{WAIT} 600000 REQUEST r1", f"{WAIT} 600000 REQUEST r2"]
 
-    @pytest.mark.parametrize("trouble", [CUT_OFF, IN_DOUBT, NO_LEADER])
+    @pytest.mark.parametrize("trouble", [DISCONNECTED, IN_DOUBT, NO_LEADER])
     def test_a_failover_takes_the_place_back(self, trouble: Exception) -> None:
         runtime, got = attempt(
             After(2.0, trouble),
@@ -177,32 +179,34 @@ class TestQueue:
 
     def test_silence_at_the_end_is_asked_about_once_more(self) -> None:
         """The answer to a wait may come late: a leader that is new gives time back."""
-        runtime, got = attempt(SILENCE, TIMED_OUT, blocking_timeout=1.0)
+        runtime, got = attempt(NO_REPLY, TIMED_OUT, blocking_timeout=1.0)
         assert not got
         assert runtime.sent == [f"{WAIT} 1000 REQUEST r1", f"{WAIT} 1 REQUEST r1"]
         assert runtime.timeouts == [2.0, 1.001]
 
     def test_trouble_after_a_long_wait_is_new_trouble(self) -> None:
         """Patience counts from the first trouble, not from when the waiting began."""
-        runtime, got = attempt(After(14.0, CUT_OFF), After(14.0, CUT_OFF), granted(), renewed())
+        runtime, got = attempt(
+            After(14.0, DISCONNECTED), After(14.0, DISCONNECTED), granted(), renewed()
+        )
         assert got
         assert runtime.slept == [0.02, 0.02]
 
     def test_silence_after_that_is_raised_and_the_place_given_up(self) -> None:
-        runtime = failed_attempt(exceptions.TimeoutError, SILENCE, SILENCE, blocking_timeout=1.0)
+        runtime = failed_attempt(exceptions.TimeoutError, NO_REPLY, NO_REPLY, blocking_timeout=1.0)
         assert runtime.sent[2:] == [CANCEL, LEAVE]
 
     def test_a_full_queue_is_asked_again_with_a_new_request(self) -> None:
-        runtime, got = attempt(refusal("QUEUEFULL the queue is full"), granted())
+        runtime, got = attempt(error_reply("QUEUEFULL the queue is full"), granted())
         assert got
         assert [words.split()[-1] for words in runtime.sent] == ["r1", "r2"]
 
     def test_unblocked(self) -> None:
-        runtime = failed_attempt(exceptions.LockError, refusal("UNBLOCKED the wait was ended"))
+        runtime = failed_attempt(exceptions.LockError, error_reply("UNBLOCKED the wait was ended"))
         assert len(runtime.sent) == 1
 
     def test_deadlock(self) -> None:
-        runtime = failed_attempt(DeadlockError, refusal("DEADLOCK 'a' waits for 'b'"))
+        runtime = failed_attempt(DeadlockError, error_reply("DEADLOCK 'a' waits for 'b'"))
         assert len(runtime.sent) == 1
 
     @pytest.mark.parametrize("interruption", [KeyboardInterrupt, SystemExit])
@@ -211,7 +215,7 @@ class TestQueue:
         assert runtime.sent == [f"{WAIT} 600000 REQUEST r1", CANCEL, LEAVE]
 
     def test_giving_up_does_not_take_long_without_a_server(self) -> None:
-        runtime = FakeRuntime(KeyboardInterrupt(), SILENCE, SILENCE)
+        runtime = FakeRuntime(KeyboardInterrupt(), NO_REPLY, NO_REPLY)
         with pytest.raises(KeyboardInterrupt):
             FakeLock(runtime).acquire()
         assert runtime.now - 1000 <= 1.0
@@ -256,12 +260,12 @@ class TestGrant:
         assert runtime.sent[2] == f"{WAIT} 600000 REQUEST r2"
 
     def test_a_replayed_grant_that_has_ended_is_asked_for_anew(self) -> None:
-        runtime, got = attempt(CUT_OFF, {"status": "lost", "version": 5}, granted(9))
+        runtime, got = attempt(DISCONNECTED, {"status": "lost", "version": 5}, granted(9))
         assert got
         assert [words.split()[-1] for words in runtime.sent] == ["r1", "r1", "r2"]
 
     def test_trouble_while_it_is_confirmed(self) -> None:
-        runtime, got = attempt(After(20.0, granted()), CUT_OFF, renewed())
+        runtime, got = attempt(After(20.0, granted()), DISCONNECTED, renewed())
         assert got
         assert runtime.sent[1:] == [RENEW, RENEW]
 

@@ -13,7 +13,7 @@ import redis.asyncio.sentinel
 import redis.cluster
 import redis.sentinel
 
-from tests.client.programs import Program, here
+from tests.client.programs import Program, maybe_await
 from tests.e2e.cluster import Cluster, ClusterNode, paused
 from tests.e2e.conftest import MakeCluster
 from tests.e2e.waiting import DEADLINE_S, eventually
@@ -110,9 +110,9 @@ async def test_the_leader_hangs_and_nobody_waits_for_it(
     assert await holder.acquire()
     leader, witness = cluster.leader(), cluster.followers()[0]
     with paused(leader):
-        began = time.monotonic()
+        started_at = time.monotonic()
         assert await in_background(program, late)
-        assert time.monotonic() - began < TTL_S
+        assert time.monotonic() - started_at < TTL_S
         await until_renewed(witness, name)
         assert not holder.lost
 
@@ -134,7 +134,7 @@ async def test_the_leader_dies_and_a_loss_is_told_at_once(
     await asyncio.to_thread(eventually, lambda: cluster.leader() is not leader)
     assert not lock.lost
     witness.call("LOCK.BREAK", name)
-    assert await here(lock.lost.wait(DEADLINE_S))
+    assert await maybe_await(lock.lost.wait(DEADLINE_S))
 
 
 @pytest.mark.parametrize("connect", [follower, every_node, cluster_client])
@@ -149,7 +149,7 @@ async def test_nodes_that_redirect_are_followed(
     lost = program.lock(client, name, None)
     await lost.acquire()
     cluster.leader().call("LOCK.BREAK", name)
-    assert await here(lost.lost.wait(DEADLINE_S))
+    assert await maybe_await(lost.lost.wait(DEADLINE_S))
     cluster.leader().call("RAFT.TRANSFER")
     async with program.lock(client, name) as lock:
         assert await lock.owned()

@@ -10,9 +10,17 @@ import redis.asyncio
 from redis.exceptions import ConnectionError, MovedError
 
 import resplock
-from resplock.client.connectors import connector_for, new_connector, packed
-from resplock.client.retries import AdvisedPauses, ErrorKind, RetryPauses, Unsent, kind_of
-from tests.client.fakes import CUT_OFF, IN_DOUBT, NO_LEADER, NOT_HELD, NoChance, held, refusal
+from resplock.client.connectors import connector_for, encode_command, new_connector
+from resplock.client.retries import AdvisedBackoff, ErrorKind, RetryBackoff, Unsent, classify
+from tests.client.fakes import (
+    DISCONNECTED,
+    IN_DOUBT,
+    NO_LEADER,
+    NOT_HELD,
+    NoJitter,
+    error_reply,
+    held,
+)
 
 MOVED = MovedError("1234 10.0.0.2:7380")
 
@@ -44,7 +52,7 @@ class TestConnectors:
         one = client()
         connector = connector_for(one).current
         connector.failed(MOVED)
-        connector.failed(CUT_OFF)
+        connector.failed(DISCONNECTED)
         assert connector.pool() is one.connection_pool
 
     def test_of_several_each_is_asked_in_turn(self) -> None:
@@ -53,20 +61,20 @@ class TestConnectors:
         asked = []
         for _ in range(4):
             asked.append(several.current.pool())
-            several.current.failed(CUT_OFF)
+            several.current.failed(DISCONNECTED)
         assert asked == [nodes[place].connection_pool for place in (0, 1, 2, 0)]
 
     def test_of_several_the_one_that_answers_is_kept(self) -> None:
         nodes = [client(f"10.0.0.{number}") for number in (1, 2)]
         several = connector_for(nodes)
-        several.current.failed(CUT_OFF)
+        several.current.failed(DISCONNECTED)
         assert {id(several.current.pool()) for _ in range(3)} == {id(nodes[1].connection_pool)}
 
     def test_all_locks_learn_which_of_several_has_failed(self) -> None:
         nodes = [client(f"10.0.0.{number}") for number in (1, 2, 3)]
         hung = [connector_for(nodes).current for _ in range(5)]
         for each in hung:  # commands that were sent before the failure was known
-            each.failed(CUT_OFF)
+            each.failed(DISCONNECTED)
         for later in (connector_for(nodes), new_connector(nodes)):
             assert later.current.pool() is nodes[1].connection_pool
 
@@ -87,39 +95,39 @@ class TestConnectors:
 def test_names_are_encoded_as_the_client_does(encoding: str) -> None:
     connection = redis.Connection(encoding=encoding)
     words = ("LOCK.RELEASE", "café", b"me", "VERSION", 7)
-    assert b"".join(packed(connection, words)) == b"".join(connection.pack_command(*words))
+    assert b"".join(encode_command(connection, words)) == b"".join(connection.pack_command(*words))
 
 
 def test_a_name_that_redis_py_refuses() -> None:
     with pytest.raises(redis.DataError, match="Invalid input of type: 'NoneType'"):
-        packed(redis.Connection(), ("LOCK.RELEASE", None, b"me"))
+        encode_command(redis.Connection(), ("LOCK.RELEASE", None, b"me"))
 
 
 class TestErrorKinds:
     @pytest.mark.parametrize(
         ("error", "kind"),
         [
-            (CUT_OFF, ErrorKind.IN_DOUBT),
+            (DISCONNECTED, ErrorKind.IN_DOUBT),
             (IN_DOUBT, ErrorKind.IN_DOUBT),
             (TimeoutError(), ErrorKind.IN_DOUBT),
             (redis.TimeoutError(), ErrorKind.IN_DOUBT),
-            (Unsent(CUT_OFF), ErrorKind.NOT_EXECUTED),
+            (Unsent(DISCONNECTED), ErrorKind.NOT_EXECUTED),
             (NO_LEADER, ErrorKind.NOT_EXECUTED),
             (MOVED, ErrorKind.NOT_EXECUTED),
             (redis.BusyLoadingError("starting"), ErrorKind.NOT_EXECUTED),
-            (refusal("BUSY too many proposals; nothing was done"), ErrorKind.NOT_EXECUTED),
+            (error_reply("BUSY too many proposals; nothing was done"), ErrorKind.NOT_EXECUTED),
             (NOT_HELD, ErrorKind.HOLD_GONE),
-            (refusal("STALE the lock is held with version 3"), ErrorKind.HOLD_GONE),
-            (refusal("QUEUEFULL the queue is full"), ErrorKind.QUEUE_FULL),
-            (refusal("UNBLOCKED by an operator"), ErrorKind.UNBLOCKED),
-            (refusal("DEADLOCK a waits for b"), ErrorKind.DEADLOCK),
-            (refusal("ERR unknown command"), ErrorKind.FINAL),
+            (error_reply("STALE the lock is held with version 3"), ErrorKind.HOLD_GONE),
+            (error_reply("QUEUEFULL the queue is full"), ErrorKind.QUEUE_FULL),
+            (error_reply("UNBLOCKED by an operator"), ErrorKind.UNBLOCKED),
+            (error_reply("DEADLOCK a waits for b"), ErrorKind.DEADLOCK),
+            (error_reply("ERR unknown command"), ErrorKind.FINAL),
             (redis.AuthenticationError("wrong"), ErrorKind.FINAL),
             (Unsent(redis.AuthenticationError("wrong")), ErrorKind.FINAL),
         ],
     )
     def test_what_is_known(self, error: Exception, kind: ErrorKind) -> None:
-        assert kind_of(error) is kind
+        assert classify(error) is kind
 
     def test_every_code_of_the_reference_is_known(self) -> None:
         """A code that nobody thought of would be raised at once, and lose what may be retried."""
@@ -129,34 +137,34 @@ class TestErrorKinds:
         about_the_hold = {"NOTHELD", "NOTOWNER", "STALE"}
         about_the_wait = {"QUEUEFULL", "DEADLOCK", "UNBLOCKED"}
         for code in ERRORS:
-            is_final = kind_of(refusal(f"{code} text")) is ErrorKind.FINAL
+            is_final = classify(error_reply(f"{code} text")) is ErrorKind.FINAL
             assert is_final == (code not in retried | about_the_hold | about_the_wait), code
 
 
 class TestPauses:
     def test_trouble_ends_with_patience(self) -> None:
-        pauses = RetryPauses(NoChance(), patience_s=1.0)
-        assert pauses.next_s(100.0) == 0.02
-        assert pauses.next_s(100.5) == 0.04
-        assert pauses.next_s(100.95) == float("inf"), "the pause would end after it"
+        backoff = RetryBackoff(NoJitter(), retry_timeout_s=1.0)
+        assert backoff.next_s(100.0) == 0.02
+        assert backoff.next_s(100.5) == 0.04
+        assert backoff.next_s(100.95) == float("inf"), "the pause would end after it"
 
     def test_a_server_that_works_ends_the_trouble(self) -> None:
-        pauses = RetryPauses(NoChance(), patience_s=1.0)
-        pauses.next_s(100.0)
-        pauses.reset()
-        assert pauses.next_s(200.0) == 0.02
+        backoff = RetryBackoff(NoJitter(), retry_timeout_s=1.0)
+        backoff.next_s(100.0)
+        backoff.reset()
+        assert backoff.next_s(200.0) == 0.02
 
     def test_jitter_is_both_ways(self) -> None:
-        class Chance(NoChance):
+        class Chance(NoJitter):
             values = iter([0.0, 1.0, 0.5])
 
             def random(self) -> float:
                 return next(self.values)
 
-        pauses = AdvisedPauses(Chance())
+        backoff = AdvisedBackoff(Chance())
         refused = held(backoff_jitter=0.2, retry_after_ms=100, backoff_initial_ms=100)
         refused["backoff_multiplier"] = 1.0
-        assert [round(pauses.next_s(refused), 3) for _ in range(3)] == [0.08, 0.12, 0.1]
+        assert [round(backoff.next_s(refused), 3) for _ in range(3)] == [0.08, 0.12, 0.1]
 
 
 def test_an_unsent_command_shows_its_cause() -> None:

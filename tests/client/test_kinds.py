@@ -12,7 +12,7 @@ from redis.exceptions import LockError, LockNotOwnedError
 
 import resplock
 from resplock.client import Leader
-from tests.client.programs import Adapter, Program, here
+from tests.client.programs import Adapter, Program, maybe_await
 from tests.e2e.process import ServerProcess
 from tests.e2e.waiting import DEADLINE_S, eventually
 from tests.e2e.wire import by_field
@@ -126,7 +126,7 @@ class TestReadersAndWriters:
         await reader.release()
         assert await waiting
         # With threads the hold is of the thread that took it.
-        await here(r.execute_command("LOCK.BREAK", name))
+        await maybe_await(r.execute_command("LOCK.BREAK", name))
 
 
 class TestSeveral:
@@ -137,11 +137,13 @@ class TestSeveral:
         async with both:
             assert both.version > 0
             assert not await other.acquire()
-            assert await here(r.execute_command("LOCK.GET", names[2])) is None
+            assert await maybe_await(r.execute_command("LOCK.GET", names[2])) is None
             assert await both.owned()
         async with other:
             assert await other.locked()
-        assert [await here(r.execute_command("LOCK.GET", each)) for each in names] == [None] * 3
+        assert [await maybe_await(r.execute_command("LOCK.GET", each)) for each in names] == [
+            None
+        ] * 3
 
     async def test_one_that_is_broken_is_the_loss_of_all(
         self, program: Program, r: Any, name: str
@@ -149,11 +151,11 @@ class TestSeveral:
         names = [f"{name}/{number}" for number in range(2)]
         locks = program.lock(r, names, 300.0, kind="MultiLock")
         await locks.acquire()
-        await here(r.execute_command("LOCK.BREAK", names[1]))
-        await here(locks.lost.wait())
+        await maybe_await(r.execute_command("LOCK.BREAK", names[1]))
+        await maybe_await(locks.lost.wait())
         with pytest.raises(LockNotOwnedError, match=re.escape(f"'{name}/1' was ended")):
             await locks.release()
-        assert await here(r.execute_command("LOCK.GET", names[0])) is None
+        assert await maybe_await(r.execute_command("LOCK.GET", names[0])) is None
 
     async def test_other_locks_of_their_owner_keep_their_ttl(
         self, program: Program, r: Any, name: str
@@ -199,8 +201,8 @@ class TestElection:
     ) -> None:
         leader = program.lock(r, name, "one", 0.3, kind="Election")
         await leader.campaign()
-        await here(r.execute_command("LOCK.BREAK", name))
-        await here(leader.lost.wait())
+        await maybe_await(r.execute_command("LOCK.BREAK", name))
+        await maybe_await(leader.lost.wait())
         assert not leader.is_leader
         with pytest.raises(LockNotOwnedError):
             await leader.resign()
@@ -208,7 +210,7 @@ class TestElection:
     async def test_one_without_a_name_is_its_owner(
         self, program: Program, r: Any, name: str
     ) -> None:
-        await here(r.execute_command("LOCK.ACQUIRE", name, "somebody"))
+        await maybe_await(r.execute_command("LOCK.ACQUIRE", name, "somebody"))
         leader = await program.lock(r, name, "one", kind="Election").leader()
         assert leader.candidate == "somebody"
 

@@ -10,7 +10,7 @@ import pytest
 from redis.exceptions import LockError, LockNotOwnedError
 
 import resplock
-from tests.client.programs import Program, here
+from tests.client.programs import Program, maybe_await
 from tests.e2e.waiting import now_ms
 from tests.e2e.wire import by_field
 
@@ -21,12 +21,12 @@ AS_THERE = {"ttl": None, "auto_renew": False, "queue": False, "sleep": 0.01}
 
 
 async def ttl_ms(r: Any, name: str) -> int:
-    return by_field(await here(r.execute_command("LOCK.GET", name)))["ttl_ms"]
+    return by_field(await maybe_await(r.execute_command("LOCK.GET", name)))["ttl_ms"]
 
 
 async def gone(r: Any, name: str) -> None:
     for _ in range(1000):
-        if await here(r.execute_command("LOCK.GET", name)) is None:
+        if await maybe_await(r.execute_command("LOCK.GET", name)) is None:
             return
         await asyncio.sleep(0.005)
     raise AssertionError(f"{name} does not end")
@@ -35,18 +35,18 @@ async def gone(r: Any, name: str) -> None:
 async def test_lock(program: Program, r: Any, name: str) -> None:
     lock = program.lock(r, name, **AS_THERE)
     assert await lock.acquire(blocking=False)
-    info = by_field(await here(r.execute_command("LOCK.GET", name)))
+    info = by_field(await maybe_await(r.execute_command("LOCK.GET", name)))
     assert info["owner"] == lock.token
     assert info["ttl_ms"] == 0
     await lock.release()
-    assert await here(r.execute_command("LOCK.GET", name)) is None
+    assert await maybe_await(r.execute_command("LOCK.GET", name)) is None
 
 
 async def test_lock_token(program: Program, r: Any, name: str) -> None:
     lock = program.lock(r, name, **AS_THERE)
     for token in (b"test", "test"):
         assert await lock.acquire(blocking=False, token=token)
-        assert by_field(await here(r.execute_command("LOCK.GET", name)))["owner"] == b"test"
+        assert by_field(await maybe_await(r.execute_command("LOCK.GET", name)))["owner"] == b"test"
         assert lock.token == b"test"
         await lock.release()
     assert lock.token is None
@@ -97,16 +97,18 @@ async def test_blocking_timeout(program: Program, r: Any, name: str) -> None:
     lock1 = program.lock(r, name, **AS_THERE)
     assert await lock1.acquire(blocking=False)
     lock2 = program.lock(r, name, **AS_THERE, blocking_timeout=0.2)
-    began = now_ms()
+    started_at = now_ms()
     assert not await lock2.acquire()
-    assert 100 < now_ms() - began < 2_000
+    assert 100 < now_ms() - started_at < 2_000
     await lock1.release()
 
 
 async def test_context_manager(program: Program, r: Any, name: str) -> None:
     async with program.lock(r, name, **AS_THERE) as lock:
-        assert by_field(await here(r.execute_command("LOCK.GET", name)))["owner"] == lock.token
-    assert await here(r.execute_command("LOCK.GET", name)) is None
+        assert (
+            by_field(await maybe_await(r.execute_command("LOCK.GET", name)))["owner"] == lock.token
+        )
+    assert await maybe_await(r.execute_command("LOCK.GET", name)) is None
 
 
 async def test_context_manager_reraises_the_bodys_error(
@@ -143,9 +145,9 @@ async def test_high_sleep_small_blocking_timeout(program: Program, r: Any, name:
     lock1 = program.lock(r, name, **AS_THERE)
     assert await lock1.acquire(blocking=False)
     lock2 = program.lock(r, name, ttl=None, queue=False, sleep=60, blocking_timeout=0.3)
-    began = now_ms()
+    started_at = now_ms()
     assert not await lock2.acquire()
-    assert now_ms() - began < 2_000
+    assert now_ms() - started_at < 2_000
     await lock1.release()
 
 
@@ -159,8 +161,8 @@ async def test_releasing_lock_no_longer_owned_raises_error(
 ) -> None:
     lock = program.lock(r, name, **AS_THERE)
     await lock.acquire(blocking=False)
-    await here(r.execute_command("LOCK.BREAK", name))
-    await here(r.execute_command("LOCK.ACQUIRE", name, "somebody else"))
+    await maybe_await(r.execute_command("LOCK.BREAK", name))
+    await maybe_await(r.execute_command("LOCK.ACQUIRE", name, "somebody else"))
     with pytest.raises(LockNotOwnedError):
         await lock.release()
     assert lock.token is None, "even if the hold was lost, the lock is free of it"
@@ -211,7 +213,7 @@ async def test_extending_lock_no_longer_owned_raises_error(
 ) -> None:
     lock = program.lock(r, name, 10, queue=False)
     assert await lock.acquire(blocking=False)
-    await here(r.execute_command("LOCK.BREAK", name))
+    await maybe_await(r.execute_command("LOCK.BREAK", name))
     with pytest.raises(LockNotOwnedError):
         await lock.extend(10)
 
@@ -219,7 +221,7 @@ async def test_extending_lock_no_longer_owned_raises_error(
 async def test_reacquire_lock(program: Program, r: Any, name: str) -> None:
     lock = program.lock(r, name, 10, queue=False)
     assert await lock.acquire(blocking=False)
-    await here(r.execute_command("LOCK.RENEW", name, lock.token, "TTL", 5_000))
+    await maybe_await(r.execute_command("LOCK.RENEW", name, lock.token, "TTL", 5_000))
     assert await lock.reacquire()
     assert 8_000 < await ttl_ms(r, name) <= 10_000
     await lock.release()
@@ -230,7 +232,7 @@ async def test_reacquiring_unlocked_and_lost_locks(program: Program, r: Any, nam
     with pytest.raises(LockError):
         await lock.reacquire()
     assert await lock.acquire(blocking=False)
-    await here(r.execute_command("LOCK.BREAK", name))
+    await maybe_await(r.execute_command("LOCK.BREAK", name))
     with pytest.raises(LockNotOwnedError):
         await lock.reacquire()
 
@@ -239,22 +241,22 @@ async def test_the_lock_of_the_client_itself(program: Program, r: Any, name: str
     """`client.lock(..., lock_class=...)` passes what redis-py's Lock takes."""
     kind = resplock.AsyncLock if program.is_async else resplock.Lock
     lock = r.lock(name, timeout=10, blocking=False, blocking_timeout=3, lock_class=kind)
-    assert await here(lock.acquire())
+    assert await maybe_await(lock.acquire())
     assert lock.version > 0
     assert 8_000 < await ttl_ms(r, name) <= 10_000
-    assert not await here(r.lock(name, blocking=False, lock_class=kind).acquire())
-    await here(lock.release())
+    assert not await maybe_await(r.lock(name, blocking=False, lock_class=kind).acquire())
+    await maybe_await(lock.release())
     forever = r.lock(name, blocking=False, lock_class=kind)
-    assert await here(forever.acquire())
+    assert await maybe_await(forever.acquire())
     assert await ttl_ms(r, name) == 0, "without a timeout it does not expire, as there"
-    await here(forever.release())
+    await maybe_await(forever.release())
 
 
 async def test_a_wait_for_a_loss_may_have_an_end(program: Program, r: Any, name: str) -> None:
     lock = program.lock(r, name, queue=False)
     assert await lock.acquire()
-    assert not await here(lock.lost.wait(0.01))
-    await here(r.execute_command("LOCK.BREAK", name))
+    assert not await maybe_await(lock.lost.wait(0.01))
+    await maybe_await(r.execute_command("LOCK.BREAK", name))
     with pytest.raises(LockNotOwnedError):
         await lock.extend(10)
-    assert await here(lock.lost.wait(10.0))
+    assert await maybe_await(lock.lost.wait(10.0))

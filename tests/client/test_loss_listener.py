@@ -12,18 +12,18 @@ import redis
 
 import resplock
 from resplock.client import loss_listener
-from resplock.client.commands import Several
+from resplock.client.commands import MultiTarget
 from tests.client.fakes import (
-    CUT_OFF,
+    DISCONNECTED,
     NO_LEADER,
     RELEASED,
     VERSION,
     FakeLock,
     FakeRuntime,
+    error_reply,
     granted,
-    refusal,
 )
-from tests.client.programs import Program, here
+from tests.client.programs import Program, maybe_await
 from tests.e2e.process import ServerProcess
 from tests.e2e.waiting import DEADLINE_S, eventually
 
@@ -42,8 +42,8 @@ def listening_lock(*answers: Any, **options: Any) -> FakeLock:
     """Return a lock that was held long enough to be listened for. Its owner is watched already."""
     lock = FakeLock(FakeRuntime(granted(), *answers), ttl=300.0, **options)
     lock.acquire()
-    lock.runtime.pass_time(MOMENT_S)
-    lock.runtime.pushes.bring(1)
+    lock.runtime.advance(MOMENT_S)
+    lock.runtime.pushes.deliver(1)
     return lock
 
 
@@ -51,26 +51,26 @@ class TestRules:
     def test_a_short_hold_needs_no_connection(self) -> None:
         lock = FakeLock(FakeRuntime(granted(), RELEASED), ttl=300.0)
         lock.acquire()
-        lock.runtime.pass_time(MOMENT_S - 0.01)
+        lock.runtime.advance(MOMENT_S - 0.01)
         lock.release()
-        lock.runtime.pass_time(1000.0)
+        lock.runtime.advance(1000.0)
         assert lock.runtime.pushes.calls == []
 
     def test_first_the_owner_is_watched_and_then_the_hold_looked_at(self) -> None:
         lock = listening_lock()
         assert lock.runtime.pushes.calls == [WATCH, CHECK]
-        lock.runtime.pushes.bring(0)
+        lock.runtime.pushes.deliver(0)
         assert lock.lost.reason == "'lock' was ended by the server"
 
     def test_what_the_server_tells(self) -> None:
         lock = listening_lock()
-        lock.runtime.pushes.bring(1)
-        lock.runtime.pushes.bring(told(reason=b"the host is gone"))
+        lock.runtime.pushes.deliver(1)
+        lock.runtime.pushes.deliver(told(reason=b"the host is gone"))
         assert lock.lost.reason == "'lock' was broken: the host is gone"
 
     def test_a_loss_is_told_while_a_reply_is_awaited(self) -> None:
         lock = listening_lock()
-        lock.runtime.pushes.bring(told())
+        lock.runtime.pushes.deliver(told())
         assert lock.lost
 
     @pytest.mark.parametrize(
@@ -78,8 +78,8 @@ class TestRules:
     )
     def test_what_is_not_about_this_hold(self, other: list[Any]) -> None:
         lock = listening_lock()
-        lock.runtime.pushes.bring(1)
-        lock.runtime.pushes.bring(other)
+        lock.runtime.pushes.deliver(1)
+        lock.runtime.pushes.deliver(other)
         assert not lock.lost
 
     def test_a_release_through_another_object_of_the_same_owner(self) -> None:
@@ -92,61 +92,61 @@ class TestRules:
         assert not inner.lost
 
     def test_each_of_several_is_looked_at(self) -> None:
-        lock = listening_lock(target=Several(("a", "b")))
-        lock.runtime.pushes.bring(1)
-        lock.runtime.pushes.bring(0)
+        lock = listening_lock(target=MultiTarget(("a", "b")))
+        lock.runtime.pushes.deliver(1)
+        lock.runtime.pushes.deliver(0)
         assert lock.runtime.pushes.calls[1:] == [f"LOCK.CHECK {name} {VERSION}" for name in "ab"]
         assert lock.lost.reason == "'b' was ended by the server"
 
-    @pytest.mark.parametrize("trouble", [CUT_OFF, NO_LEADER, None])
+    @pytest.mark.parametrize("trouble", [DISCONNECTED, NO_LEADER, None])
     def test_after_trouble_it_begins_anew(self, trouble: Any) -> None:
         """None: a reply does not come in time."""
         lock = listening_lock()
         pushes = lock.runtime.pushes
-        pushes.bring(trouble)
-        assert pushes.hung_up == 1
-        lock.runtime.pass_time(1.0)
-        pushes.bring(1)
+        pushes.deliver(trouble)
+        assert pushes.close_count == 1
+        lock.runtime.advance(1.0)
+        pushes.deliver(1)
         assert pushes.calls == [WATCH, CHECK] * 2
         assert not lock.lost
 
     def test_a_server_that_refuses_is_left_alone(self) -> None:
         lock = listening_lock()
         pushes = lock.runtime.pushes
-        pushes.bring(refusal("NOPERM this user has no permissions to run 'lock.check'"))
-        lock.runtime.pass_time(90.0)
-        assert (pushes.hung_up, pushes.listener) == (1, None)
+        pushes.deliver(error_reply("NOPERM this user has no permissions to run 'lock.check'"))
+        lock.runtime.advance(90.0)
+        assert (pushes.close_count, pushes.listener) == (1, None)
         assert not lock.lost
 
     def test_a_connection_that_is_quiet_is_doubted(self) -> None:
         lock = listening_lock()
         pushes = lock.runtime.pushes
-        pushes.bring(1)
-        lock.runtime.pass_time(loss_listener.CHECK_EVERY_S)
-        pushes.bring(None)
+        pushes.deliver(1)
+        lock.runtime.advance(loss_listener.HEALTH_CHECK_INTERVAL_S)
+        pushes.deliver(None)
         assert pushes.calls == [WATCH, CHECK, CHECK]
 
     def test_it_ends_some_time_after_the_last_hold(self) -> None:
         lock = listening_lock(RELEASED)
         pushes = lock.runtime.pushes
-        pushes.bring(1)
+        pushes.deliver(1)
         lock.release()
-        pushes.bring(None)
+        pushes.deliver(None)
         assert pushes.calls == [WATCH, CHECK, "LOCK.UNWATCH me"]
-        pushes.bring(0)
-        assert pushes.hung_up == 0
-        lock.runtime.pass_time(loss_listener.CHECK_EVERY_S)
-        pushes.bring(None)
-        assert (pushes.hung_up, pushes.listener) == (1, None)
+        pushes.deliver(0)
+        assert pushes.close_count == 0
+        lock.runtime.advance(loss_listener.HEALTH_CHECK_INTERVAL_S)
+        pushes.deliver(None)
+        assert (pushes.close_count, pushes.listener) == (1, None)
 
     def test_no_more_owners_than_the_server_watches(self) -> None:
         runtime = FakeRuntime(otherwise=granted())
         runtime.listener = loss_listener.LossListener(owners_max=1)
         for _ in range(2):
             FakeLock(runtime, ttl=300.0).acquire()
-        runtime.pass_time(MOMENT_S)
+        runtime.advance(MOMENT_S)
         for reply in (1, 1, None):
-            runtime.pushes.bring(reply)
+            runtime.pushes.deliver(reply)
         assert runtime.pushes.calls == [WATCH, CHECK]
 
 
@@ -215,7 +215,7 @@ class TestLoss:
         lock = program.lock(client, "told/at/once", **{"ttl": 300.0, **options})
         await lock.acquire()
         server.call("LOCK.BREAK", "told/at/once")
-        assert await here(lock.lost.wait(DEADLINE_S))
+        assert await maybe_await(lock.lost.wait(DEADLINE_S))
 
     @pytest.mark.parametrize(
         ("end", "reason"),
@@ -240,7 +240,7 @@ class TestLoss:
         await lock.acquire()
         await until_heard(connections)
         server.call(*(word.format(name) for word in end))
-        assert await here(lock.lost.wait(DEADLINE_S))
+        assert await maybe_await(lock.lost.wait(DEADLINE_S))
         assert lock.lost.reason == f"{name!r} {reason}"
         server.call("DEL", name)
 
@@ -251,10 +251,10 @@ class TestLoss:
         client = program.client(server.port, max_connections=1)
         lock = program.lock(client, name, 300.0)
         await lock.acquire()
-        busy = await here(client.connection_pool.get_connection())
+        busy = await maybe_await(client.connection_pool.get_connection())
         server.call("LOCK.BREAK", name)
-        assert await here(lock.lost.wait(DEADLINE_S))
-        await here(client.connection_pool.release(busy))
+        assert await maybe_await(lock.lost.wait(DEADLINE_S))
+        await maybe_await(client.connection_pool.release(busy))
 
     async def test_one_connection_for_all_holds(
         self,
@@ -269,7 +269,7 @@ class TestLoss:
             await lock.acquire()
         for number, lock in enumerate(locks):
             server.call("LOCK.BREAK", f"{name}/{number}")
-            assert await here(lock.lost.wait(DEADLINE_S))
+            assert await maybe_await(lock.lost.wait(DEADLINE_S))
             assert len(connections()) == 1
 
     async def test_another_holders_release_is_no_loss(
@@ -287,7 +287,7 @@ class TestLoss:
         await other.release()
         assert await ours.owned()
         server.call("LOCK.BREAK", name)
-        assert await here(ours.lost.wait(DEADLINE_S))
+        assert await maybe_await(ours.lost.wait(DEADLINE_S))
         assert ours.lost.reason == f"{name!r} was broken"
 
     async def test_a_connection_that_breaks_is_made_anew(
@@ -306,7 +306,7 @@ class TestLoss:
         await until(lambda: connections().keys() - {first})
         assert not lock.lost
         server.call("LOCK.BREAK", name)
-        assert await here(lock.lost.wait(DEADLINE_S))
+        assert await maybe_await(lock.lost.wait(DEADLINE_S))
 
     async def test_it_is_closed_after_the_last_hold(
         self,

@@ -8,7 +8,7 @@ import pytest
 import redis
 
 import resplock
-from resplock.client.options import read_options
+from resplock.client.options import parse_options
 from tests.client.fakes import FakeLock, FakeRuntime, granted
 
 
@@ -41,12 +41,12 @@ def test_a_ttl_is_never_rounded_to_none() -> None:
 @pytest.mark.parametrize("ttl", [0, -1, float("inf"), float("nan")])
 def test_a_ttl_that_is_none(ttl: float) -> None:
     with pytest.raises(ValueError, match="ttl must be a positive number of seconds, or None"):
-        read_options(ttl, {})
+        parse_options(ttl, {})
 
 
 def test_an_argument_that_there_is_not() -> None:
     with pytest.raises(TypeError, match="a lock has no argument 'blocking_time'"):
-        read_options(30.0, {"blocking_time": 3})
+        parse_options(30.0, {"blocking_time": 3})
 
 
 @pytest.mark.parametrize(

@@ -9,23 +9,23 @@ from typing import Any
 import pytest
 from redis import exceptions
 
-from resplock.client.commands import Several
+from resplock.client.commands import MultiTarget
 from resplock.client.hold import margin_s
 from resplock.client.retries import Unsent
 from tests.client.fakes import (
-    CUT_OFF,
+    DISCONNECTED,
     IN_DOUBT,
     NO_LEADER,
+    NO_REPLY,
     NOT_HELD,
     NOT_OWNER,
     RELEASED,
-    SILENCE,
     VERSION,
     After,
     FakeLock,
     FakeRuntime,
+    error_reply,
     granted,
-    refusal,
     renewed,
 )
 
@@ -48,16 +48,16 @@ def holding(*answers: Any, otherwise: Any = None, **options: Any) -> FakeLock:
 class TestRenewal:
     def test_a_third_of_the_ttl_after_each(self) -> None:
         lock = holding(otherwise=renewed())
-        lock.runtime.pass_time(45.0)
+        lock.runtime.advance(45.0)
         assert lock.runtime.sent == [renew()] * 4
         assert lock.runtime.sent_at == [10.0, 20.0, 30.0, 40.0]
         assert not lock.lost
 
     def test_it_stops_with_the_lock(self) -> None:
         lock = holding(RELEASED, otherwise=renewed())
-        lock.runtime.pass_time(5.0)
+        lock.runtime.advance(5.0)
         lock.release()
-        lock.runtime.pass_time(1000.0)
+        lock.runtime.advance(1000.0)
         assert lock.runtime.sent == [RELEASE]
         assert not lock.lost
 
@@ -71,26 +71,26 @@ class TestRenewal:
         lock = holding(granted(9), otherwise=renewed(version=9))
         lock.acquire(blocking=False)
         lock.runtime.calls.clear()
-        lock.runtime.pass_time(35.0)
+        lock.runtime.advance(35.0)
         assert lock.runtime.sent == ["LOCK.RENEW lock me VERSION 9 TTL 30000"] * 3
 
     def test_one_under_way_does_not_outlive_the_release(self) -> None:
         """It meets trouble, pauses, and finds that there is nothing to renew."""
-        lock = holding(CUT_OFF, RELEASED, otherwise=renewed())
-        lock.runtime.pass_time(10.01)
+        lock = holding(DISCONNECTED, RELEASED, otherwise=renewed())
+        lock.runtime.advance(10.01)
         lock.release()
-        lock.runtime.pass_time(1000.0)
+        lock.runtime.advance(1000.0)
         assert lock.runtime.sent == [renew(), RELEASE]
 
     def test_none_without_auto_renew(self) -> None:
         lock = holding(auto_renew=False)
-        lock.runtime.pass_time(1000.0)
+        lock.runtime.advance(1000.0)
         assert lock.runtime.sent == []
         assert lock.lost
 
     def test_none_without_expiry(self) -> None:
         lock = holding(ttl=None)
-        lock.runtime.pass_time(10**6)
+        lock.runtime.advance(10**6)
         assert lock.runtime.sent == []
         assert not lock.lost
         assert lock.remaining == float("inf")
@@ -98,7 +98,7 @@ class TestRenewal:
     def test_a_longer_time_is_not_made_shorter(self) -> None:
         lock = holding(otherwise=renewed())
         lock.extend(100.0)
-        lock.runtime.pass_time(150.0)
+        lock.runtime.advance(150.0)
         extension, *renewals = lock.runtime.sent_at
         assert extension == 0.0
         assert renewals[0] == pytest.approx(130 - 20 - margin_s(30), abs=3)
@@ -106,52 +106,54 @@ class TestRenewal:
 
     def test_a_longer_time_stays_when_a_renewal_meets_trouble(self) -> None:
         lock = holding(NO_LEADER, otherwise=renewed())
-        lock.runtime.pass_time(10.0)
+        lock.runtime.advance(10.0)
         lock.extend(100.0, replace_ttl=True)
-        lock.runtime.pass_time(1.0)
+        lock.runtime.advance(1.0)
         *_, last = lock.runtime.sent
         assert lock.runtime.sent[:2] == [renew(), renew(100_000)]
         assert int(last.split()[-1]) > 90_000
 
-    @pytest.mark.parametrize("trouble", [CUT_OFF, IN_DOUBT, NO_LEADER, SILENCE, Unsent(CUT_OFF)])
+    @pytest.mark.parametrize(
+        "trouble", [DISCONNECTED, IN_DOUBT, NO_LEADER, NO_REPLY, Unsent(DISCONNECTED)]
+    )
     def test_trouble_is_tried_again(self, trouble: Any) -> None:
         lock = holding(trouble, trouble, otherwise=renewed())
-        lock.runtime.pass_time(100.0)
+        lock.runtime.advance(100.0)
         assert not lock.lost
 
     def test_one_try_leaves_time_for_others(self) -> None:
-        lock = holding(otherwise=SILENCE, ttl=12.0)
-        lock.runtime.pass_time(100.0)
+        lock = holding(otherwise=NO_REPLY, ttl=12.0)
+        lock.runtime.advance(100.0)
         assert set(lock.runtime.timeouts) == {2.0}
         assert len(lock.runtime.sent) >= 3
 
     def test_an_error_that_would_be_final_for_a_caller_is_tried_again(self) -> None:
-        lock = holding(refusal("NOAUTH authentication required"), otherwise=renewed())
-        lock.runtime.pass_time(100.0)
+        lock = holding(error_reply("NOAUTH authentication required"), otherwise=renewed())
+        lock.runtime.advance(100.0)
         assert not lock.lost
 
 
 class TestLoss:
-    @pytest.mark.parametrize("word", [NOT_HELD, NOT_OWNER, refusal("STALE another version")])
+    @pytest.mark.parametrize("word", [NOT_HELD, NOT_OWNER, error_reply("STALE another version")])
     def test_the_server_says_so(self, word: Exception) -> None:
         lock = holding(otherwise=word)
         seen: list[Any] = []
         lock.on_lost(seen.append)
-        lock.runtime.pass_time(10.0)
+        lock.runtime.advance(10.0)
         assert lock.lost
         assert seen == [lock.lost]
         assert lock.lost.reason == str(word)
         assert lock.lost.version == VERSION
-        lock.runtime.pass_time(100.0)
+        lock.runtime.advance(100.0)
         assert len(seen) == 1, "once"
         assert len(lock.runtime.sent) == 1, "no renewal after that"
 
-    @pytest.mark.parametrize("trouble", [CUT_OFF, IN_DOUBT, NO_LEADER, SILENCE])
+    @pytest.mark.parametrize("trouble", [DISCONNECTED, IN_DOUBT, NO_LEADER, NO_REPLY])
     def test_the_local_deadline_passes_without_a_renewal(self, trouble: Any) -> None:
         lock = holding(otherwise=trouble)
         when: list[float] = []
         lock.on_lost(lambda _: when.append(lock.runtime.now - 1000))
-        lock.runtime.pass_time(60.0)
+        lock.runtime.advance(60.0)
         assert lock.lost
         assert len(when) == 1
         assert 25.0 < when[0] <= 30.0 - margin_s(30.0)
@@ -167,20 +169,20 @@ class TestLoss:
     def test_it_stays_lost(self) -> None:
         """Also when a renewal that was under way comes back with good news."""
         lock = holding(After(25.0, renewed()))
-        lock.runtime.pass_time(100.0)
+        lock.runtime.advance(100.0)
         assert lock.lost
         assert lock.lost.reason == "it was not renewed in time"
 
     def test_the_deadline_counts_from_the_sending(self) -> None:
         lock = holding(After(4.0, renewed()), auto_renew=False)
-        lock.runtime.pass_time(10.0)
+        lock.runtime.advance(10.0)
         lock.reacquire()
         assert lock.remaining == pytest.approx(30.0 - 4.0 - margin_s(30.0))
 
     def test_the_version_stays_until_the_release(self) -> None:
         """Writes with it are refused by whoever checks versions, as they should be."""
         lock = holding(otherwise=NOT_HELD)
-        lock.runtime.pass_time(10.0)
+        lock.runtime.advance(10.0)
         assert lock.version == VERSION
         with pytest.raises(exceptions.LockNotOwnedError):
             lock.release()
@@ -190,14 +192,14 @@ class TestLoss:
         lock = holding(NOT_HELD, NOT_HELD, granted(9), NOT_OWNER)
         seen: list[Any] = []
         lock.on_lost(lambda lost: seen.append(lost.version))
-        lock.runtime.pass_time(10.0)
+        lock.runtime.advance(10.0)
         first = lock.lost
         with pytest.raises(exceptions.LockNotOwnedError):
             lock.release()
         lock.acquire()
         assert first
         assert not lock.lost
-        lock.runtime.pass_time(10.0)
+        lock.runtime.advance(10.0)
         assert lock.lost
         assert seen == [VERSION, 9]
 
@@ -227,21 +229,21 @@ class TestRelease:
             lock.release()
 
     @pytest.mark.parametrize("word", [NOT_HELD, NOT_OWNER])
-    @pytest.mark.parametrize("trouble", [CUT_OFF, IN_DOUBT, SILENCE])
+    @pytest.mark.parametrize("trouble", [DISCONNECTED, IN_DOUBT, NO_REPLY])
     def test_again_after_a_lost_reply(self, trouble: Any, word: Exception) -> None:
         """The first one has done it."""
         lock = holding(trouble, word)
         lock.release()
         assert lock.runtime.sent == [RELEASE, RELEASE]
 
-    @pytest.mark.parametrize("trouble", [NO_LEADER, Unsent(CUT_OFF)])
+    @pytest.mark.parametrize("trouble", [NO_LEADER, Unsent(DISCONNECTED)])
     def test_again_after_one_that_was_not_carried_out(self, trouble: Exception) -> None:
         lock = holding(trouble, NOT_HELD)
         with pytest.raises(exceptions.LockNotOwnedError):
             lock.release()
 
     def test_trouble_that_lasts_is_raised(self) -> None:
-        lock = holding(otherwise=CUT_OFF)
+        lock = holding(otherwise=DISCONNECTED)
         with pytest.raises(exceptions.ConnectionError):
             lock.release()
         assert (lock.version, lock.remaining) == (None, 0.0)
@@ -250,7 +252,7 @@ class TestRelease:
     @pytest.mark.parametrize("answer", [RELEASED, NOT_HELD, NOT_OWNER])
     def test_after_that_it_may_be_called_again(self, answer: Any) -> None:
         """Also when the first call has done it."""
-        lock = holding(otherwise=CUT_OFF, ttl=None)
+        lock = holding(otherwise=DISCONNECTED, ttl=None)
         with pytest.raises(exceptions.ConnectionError):
             lock.release()
         lock.runtime.calls.clear()
@@ -278,7 +280,7 @@ class TestRelease:
         assert lock.runtime.sent == [RELEASE], "the server may have it for another moment"
 
     def test_after_the_loss_it_does_not_take_long(self) -> None:
-        lock = holding(otherwise=SILENCE, auto_renew=False)
+        lock = holding(otherwise=NO_REPLY, auto_renew=False)
         lock.runtime.freeze(29.5)
         before = lock.runtime.now
         with pytest.raises(exceptions.LockNotOwnedError):
@@ -300,7 +302,7 @@ class TestRelease:
 class TestExtend:
     def test_it_adds_to_what_is_left(self) -> None:
         lock = holding(renewed(), auto_renew=False)
-        lock.runtime.pass_time(10.0)
+        lock.runtime.advance(10.0)
         assert lock.extend(5.0) is True
         assert lock.runtime.sent == [renew(round((30 - 10 + 5 - margin_s(30)) * 1000))]
 
@@ -312,7 +314,7 @@ class TestExtend:
 
     def test_reacquire_sets_the_whole_ttl(self) -> None:
         lock = holding(renewed(), auto_renew=False)
-        lock.runtime.pass_time(10.0)
+        lock.runtime.advance(10.0)
         assert lock.reacquire() is True
         assert lock.runtime.sent == [renew(30_000)]
 
@@ -330,14 +332,14 @@ class TestExtend:
                 lock.extend(1.0) if method == "extend" else lock.reacquire()
 
     def test_a_wrong_command_is_raised_and_loses_nothing(self) -> None:
-        lock = holding(refusal("ERR LOCK.RENEW: TTL must be at most 86400000"))
+        lock = holding(error_reply("ERR LOCK.RENEW: TTL must be at most 86400000"))
         with pytest.raises(exceptions.ResponseError, match="TTL must be"):
             lock.extend(10**6)
         assert not lock.lost
 
     def test_a_shorter_ttl_in_doubt_counts_until_the_end(self) -> None:
         """A command that was sent and never answered may be carried out after a later one."""
-        lock = holding(SILENCE, renewed(), renewed(), auto_renew=False)
+        lock = holding(NO_REPLY, renewed(), renewed(), auto_renew=False)
         lock.reacquire()
         lock.extend(100.0)
         assert lock.remaining <= 30.0
@@ -351,7 +353,7 @@ class TestExtend:
         with pytest.raises(interruption):
             lock.extend(3.0, replace_ttl=True)
         assert lock.remaining == pytest.approx(3.0 - 0.5 - margin_s(3.0))
-        lock.runtime.pass_time(10.0)
+        lock.runtime.advance(10.0)
         assert not lock.lost
         assert lock.remaining <= 3.0
         assert len(lock.runtime.sent) <= 12, "renewed in time, and no more"
@@ -364,7 +366,7 @@ class TestExtend:
             lock.extend(3.0, replace_ttl=True)
         assert when == [pytest.approx(3.0 - margin_s(3.0))]
 
-    @pytest.mark.parametrize("word", [NO_LEADER, refusal("ERR LOCK.RENEW: no")])
+    @pytest.mark.parametrize("word", [NO_LEADER, error_reply("ERR LOCK.RENEW: no")])
     def test_a_shorter_time_that_was_refused_does_not_count(self, word: Exception) -> None:
         lock = holding(word, NOT_OWNER, auto_renew=False)
         before = lock.remaining
@@ -374,9 +376,9 @@ class TestExtend:
 
     def test_what_is_made_shorter_is_renewed_in_time(self) -> None:
         lock = holding(otherwise=renewed())
-        lock.runtime.pass_time(5.0)
+        lock.runtime.advance(5.0)
         lock.extend(3.0, replace_ttl=True)
-        lock.runtime.pass_time(100.0)
+        lock.runtime.advance(100.0)
         assert not lock.lost
 
 
@@ -400,11 +402,11 @@ class TestLooking:
         assert lock.runtime.sent == []
 
     def test_trouble_is_tried_again(self) -> None:
-        assert holding(CUT_OFF, NO_LEADER, 1).owned()
+        assert holding(DISCONNECTED, NO_LEADER, 1).owned()
 
 
 class TestSeveral:
-    TARGET = Several(("a", "b"))
+    TARGET = MultiTarget(("a", "b"))
 
     def test_all_in_one_command(self) -> None:
         lock = FakeLock(FakeRuntime(granted(), RELEASED, RELEASED), self.TARGET)
@@ -419,7 +421,7 @@ class TestSeveral:
     @pytest.mark.parametrize(
         "answers",
         [
-            (CUT_OFF, {"status": "lost", "version": 5}),
+            (DISCONNECTED, {"status": "lost", "version": 5}),
             (After(20.0, granted()), renewed(), NOT_HELD),
         ],
         ids=["asked again", "confirmed"],
@@ -439,12 +441,12 @@ class TestSeveral:
     def test_one_that_is_gone_is_the_loss_of_all(self) -> None:
         lock = FakeLock(FakeRuntime(granted(), *[renewed()] * 3, NOT_HELD), self.TARGET)
         lock.acquire()
-        lock.runtime.pass_time(10.0)
+        lock.runtime.advance(10.0)
         assert not lock.lost
         assert lock.runtime.sent[1:] == [
             f"LOCK.RENEW {name} me VERSION {VERSION} TTL 30000" for name in "ab"
         ]
-        lock.runtime.pass_time(10.0)
+        lock.runtime.advance(10.0)
         assert lock.lost.reason == str(NOT_HELD)
 
     def test_a_shorter_time_counts_when_one_of_them_has_it(self) -> None:

@@ -12,10 +12,10 @@ import pytest
 import redis
 
 import resplock
-from resplock.client import threads
+from resplock.client import sync_runtime
 from resplock.client.effects import clock as now
 from resplock.client.lock_base import new_id
-from resplock.client.threads import TimerThread, Workers, timer_thread
+from resplock.client.sync_runtime import TimerThread, WorkerPool, timer_thread
 from tests.e2e.process import ServerProcess
 from tests.e2e.waiting import DEADLINE_S, eventually
 
@@ -69,9 +69,9 @@ class TestTimers:
     def test_they_run_in_their_order(self) -> None:
         done: list[int] = []
         timers = TimerThread()
-        began = now()
+        started_at = now()
         for number in (3, 1, 2):
-            timers.add(began + number / 100, lambda number=number: done.append(number))
+            timers.add(started_at + number / 100, lambda number=number: done.append(number))
         eventually(lambda: len(done) == 3)
         assert done == [1, 2, 3]
 
@@ -85,9 +85,9 @@ class TestTimers:
     def test_a_cancelled_one_does_not_run(self) -> None:
         done: list[str] = []
         timers = TimerThread()
-        began = now()
-        timers.add(began + 0.01, lambda: done.append("cancelled")).cancel()
-        timers.add(began + 0.02, lambda: done.append("kept"))
+        started_at = now()
+        timers.add(started_at + 0.01, lambda: done.append("cancelled")).cancel()
+        timers.add(started_at + 0.02, lambda: done.append("kept"))
         eventually(lambda: done)
         assert done == ["kept"]
 
@@ -113,7 +113,7 @@ class TestTimers:
 
 class TestWorkers:
     def test_a_thread_that_is_free_does_more(self) -> None:
-        workers, done = Workers(), []
+        workers, done = WorkerPool(), []
         for count in (1, 2, 3):
             workers.start(lambda: done.append(threading.get_ident()))
             eventually(lambda: len(workers) == 1)
@@ -121,14 +121,14 @@ class TestWorkers:
         assert len(set(done)) == 1
 
     def test_nobody_waits_for_one_that_is_busy(self) -> None:
-        workers, go_on, done = Workers(), threading.Event(), threading.Event()
+        workers, go_on, done = WorkerPool(), threading.Event(), threading.Event()
         workers.start(go_on.wait)
         workers.start(done.set)
         assert done.wait(DEADLINE_S)
         go_on.set()
 
     def test_without_work_it_ends(self) -> None:
-        workers = Workers(idle_s=0.001)
+        workers = WorkerPool(idle_s=0.001)
         threads: list[threading.Thread] = []
         for count in (1, 2):
             workers.start(lambda: threads.append(threading.current_thread()))
@@ -213,7 +213,7 @@ class TestLocks:
 
     def test_an_older_redis_py(self, client: Any, monkeypatch: pytest.MonkeyPatch) -> None:
         """Before version 8 it takes no timeout for a single reply."""
-        monkeypatch.setattr(threads, "READS_WITH_TIMEOUT", False)
+        monkeypatch.setattr(sync_runtime, "SUPPORTS_READ_TIMEOUT", False)
         with resplock.Lock(client, "threads/older"):
             other = resplock.Lock(client, "threads/older", thread_local=False)
             assert not in_a_thread(lambda: other.acquire(blocking_timeout=0.01))

@@ -15,7 +15,7 @@ from redis.exceptions import LockError
 
 import resplock
 from resplock.client import acquisition
-from tests.client.programs import Program, here
+from tests.client.programs import Program, maybe_await
 from tests.e2e.conftest import MakeServer
 from tests.e2e.process import ServerProcess
 from tests.e2e.waiting import DEADLINE_S, eventually, now_ms
@@ -106,7 +106,7 @@ async def test_as_many_as_the_pool_has_connections(
     await until_waiting(server, name)
     second = asyncio.create_task(background(program, two))
     await until_waiting(server, name, 2)
-    assert await here(r.ping())
+    assert await maybe_await(r.ping())
     await holder.release()
     assert await first
     await one.release()
@@ -117,9 +117,9 @@ async def test_as_many_as_the_pool_has_connections(
 async def test_time_runs_out(server: ServerProcess, program: Program, name: str) -> None:
     server.call("LOCK.ACQUIRE", name, "somebody", "TTL", 0)
     lock = program.lock(program.client(server.port), name, blocking_timeout=0.3)
-    began = now_ms()
+    started_at = now_ms()
     assert not await lock.acquire()
-    assert 300 <= now_ms() - began < 3_000
+    assert 300 <= now_ms() - started_at < 3_000
     assert waiter_count(server, name) == 0
     with pytest.raises(LockError, match="within the time specified"):
         async with lock:

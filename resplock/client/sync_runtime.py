@@ -30,32 +30,32 @@ from redis import Connection, RedisError
 from redis.exceptions import TimeoutError
 
 from resplock.client.connectors import (
-    HEARD_LATELY_S,
+    RECENT_REPLY_S,
     Clients,
     Connector,
     WaitSlots,
     connector_for,
+    encode_command,
     extra_connection,
-    get_or_make,
+    get_or_create,
     new_connector,
-    note_error,
-    packed,
     ping_timeout_s,
+    record_error,
     wait_slots,
 )
 from resplock.client.effects import (
+    Args,
     Disconnect,
     LockMutex,
     Receive,
     Send,
     Sleep,
     Steps,
-    Words,
     clock,
 )
 from resplock.client.hold import HoldRegistry, LostBase
 from resplock.client.loss_listener import LossListener
-from resplock.client.retries import Unsent, no_reply
+from resplock.client.retries import Unsent, reply_timeout_error
 
 Result = TypeVar("Result")
 logger = logging.getLogger("resplock.client")
@@ -72,24 +72,24 @@ class Lost(LostBase):
 
     def wait(self, timeout: float | None = None) -> bool:
         """Block until the lock is lost or `timeout` seconds have passed. Return whether the lock was lost."""
-        with _event_guard:
+        with _event_mutex:
             event = self._event = self._event or threading.Event()
         # Create the event before checking the hold, which is marked as lost before `set` reads `_event`.
         return bool(self) or event.wait(timeout) or bool(self)
 
     def set(self) -> None:
         """Wake all threads that are blocked in `wait`. The client calls this when the lock is lost."""
-        with _event_guard:
+        with _event_mutex:
             event = self._event
         if event is not None:
             event.set()
 
 
-_event_guard = threading.Lock()
+_event_mutex = threading.Lock()
 """Protects the lazy creation of `Lost._event`."""
 
 
-class ThreadRuntime:
+class SyncRuntime:
     """Runs the rules of a sync client's locks. Implements `lock_base.Runtime`."""
 
     def __init__(self, client: Any) -> None:
@@ -112,24 +112,24 @@ class ThreadRuntime:
             while True:
                 try:
                     if isinstance(effect, Send):
-                        answer = execute(self._connector.current, effect)
+                        outcome = execute(self._connector.current, effect)
                     else:
-                        answer = self._do(effect)
+                        outcome = self._perform(effect)
                 except BaseException as raised:  # noqa: BLE001 - the rule handles or re-raises it
                     effect = steps.throw(raised)
                 else:
-                    effect = steps.send(answer)
+                    effect = steps.send(outcome)
         except StopIteration as end:
             result: Result = end.value
             return result
 
-    def _do(self, effect: Sleep | LockMutex | Receive | Disconnect) -> Any:
+    def _perform(self, effect: Sleep | LockMutex | Receive | Disconnect) -> Any:
         if isinstance(effect, Sleep):
             time.sleep(effect.seconds)
         elif isinstance(effect, LockMutex):
             effect.mutex.acquire()
         elif isinstance(effect, Receive):
-            return effect.connection.receive(effect.words, effect.timeout_s)
+            return effect.connection.receive(effect.args, effect.timeout_s)
         else:
             effect.connection.close(effect.error)
         return None
@@ -148,9 +148,9 @@ class ThreadRuntime:
         """Return `action` unchanged, because it may run in any thread."""
         return action
 
-    def start(self, steps: Steps[Any], then: Callable[[], None]) -> Background:
+    def start(self, steps: Steps[Any], then: Callable[[], None]) -> BackgroundJob:
         """Run a rule in a worker thread, and then call `then`."""
-        return Background(self, steps, then)
+        return BackgroundJob(self, steps, then)
 
     def hold_registry(self, *, thread_local: bool) -> HoldRegistry[Lost]:
         """Return a registry keyed by thread. Without `thread_local`, threads see each other's holds."""
@@ -158,13 +158,13 @@ class ThreadRuntime:
 
     new_lost = Lost
 
-    def push_connection(self, greeting: Words = ()) -> PushConnection:
-        """Return a new push connection. `greeting` is the command to send first on each connect."""
-        return PushConnection(new_connector(self._client), greeting)
+    def push_connection(self, on_connect: Args = ()) -> PushConnection:
+        """Return a new push connection. `on_connect` is the command to send first on each connect."""
+        return PushConnection(new_connector(self._client), on_connect)
 
     def loss_listener(self) -> LossListener:
         """Return the loss listener shared by all locks of this client."""
-        return get_or_make(_loss_listeners, self._connector, lambda _: LossListener())
+        return get_or_create(_loss_listeners, self._connector, lambda _: LossListener())
 
     def notify(self, lost: Lost, callbacks: list[Callable[[Lost], object]]) -> None:
         """Wake all waiters on `lost`, and run each callback in its own thread."""
@@ -178,28 +178,28 @@ class ThreadRuntime:
 
 def execute(connector: Connector, command: Send) -> Any:
     """Send a command once and return its reply. See `Send` for the exceptions."""
-    is_answered = False
+    has_reply = False
     try:
-        give_back, connection = _connect(connector, command)
+        put_back, connection = _connect(connector, command)
     except (RedisError, OSError) as error:
         connector.failed(error)
         raise Unsent(error) from error
     try:
-        connection.send_packed_command(packed(connection, command.words))
+        connection.send_packed_command(encode_command(connection, command.args))
         reply = _read_reply(connection, command)
-        is_answered = True
-        connector.heard_at = clock()
+        has_reply = True
+        connector.last_reply_at = clock()
         return reply
     except (RedisError, OSError) as error:
-        is_answered = note_error(connector, command, error)
+        has_reply = record_error(connector, command, error)
         raise
     finally:
-        if not is_answered:
+        if not has_reply:
             connection.disconnect()
-        give_back(connection)
+        put_back(connection)
 
 
-READS_WITH_TIMEOUT = "timeout" in signature(Connection.read_response).parameters
+SUPPORTS_READ_TIMEOUT = "timeout" in signature(Connection.read_response).parameters
 """Whether redis-py accepts a timeout for a single reply, as it does since version 8."""
 
 
@@ -209,20 +209,20 @@ def _read_reply(connection: Any, command: Send) -> Any:
     try:
         if timeout_s == own_timeout_s:
             return connection.read_response()
-        if READS_WITH_TIMEOUT:
+        if SUPPORTS_READ_TIMEOUT:
             return connection.read_response(timeout=timeout_s)
     except TimeoutError:
-        raise no_reply(command.words[0], timeout_s) from None
+        raise reply_timeout_error(command.args[0], timeout_s) from None
     if not connection.can_read(timeout=timeout_s):
-        raise no_reply(command.words[0], timeout_s)
+        raise reply_timeout_error(command.args[0], timeout_s)
     return connection.read_response()
 
 
-Taken = tuple[Callable[[Any], object], Any]
+Borrowed = tuple[Callable[[Any], object], Any]
 """A borrowed connection, as (release function, connection)."""
 
 
-def _take(connector: Connector, command: Send) -> Taken:
+def _take(connector: Connector, command: Send) -> Borrowed:
     """Borrow a pooled connection. A waiting command opens an extra one if no wait slot is free."""
     pool = connector.pool()
     if not command.waits:
@@ -233,87 +233,87 @@ def _take(connector: Connector, command: Send) -> Taken:
         connection.connect()
         return _disconnect, connection
     try:
-        return partial(_give_back, pool, slots), pool.get_connection()
+        return partial(_put_back, pool, slots), pool.get_connection()
     except BaseException:
-        slots.give_back()
+        slots.put_back()
         raise
 
 
-def _give_back(pool: Any, slots: WaitSlots, connection: Any) -> None:
+def _put_back(pool: Any, slots: WaitSlots, connection: Any) -> None:
     pool.release(connection)
-    slots.give_back()
+    slots.put_back()
 
 
 def _disconnect(connection: Any) -> None:
     connection.disconnect()
 
 
-def _connect(connector: Connector, command: Send) -> Taken:
+def _connect(connector: Connector, command: Send) -> Borrowed:
     """Borrow a connection to a responsive node.
 
     redis-py can take many seconds to detect a hung node, and cannot be interrupted. If the node has not
     replied recently, a separate thread, which can be abandoned, connects and sends a PING.
     """
-    if clock() - connector.heard_at < HEARD_LATELY_S:
+    if clock() - connector.last_reply_at < RECENT_REPLY_S:
         return _take(connector, command)
     timeout_s = ping_timeout_s(command.timeout_s)
-    found: Future[Taken] = Future()
+    future: Future[Borrowed] = Future()
 
     def find() -> None:
         try:
-            give_back, connection = _take(connector, command)
-            _ping(give_back, connection, timeout_s)
+            put_back, connection = _take(connector, command)
+            _ping(put_back, connection, timeout_s)
         except BaseException as error:  # noqa: BLE001 - the waiting thread re-raises it
-            if found.set_running_or_notify_cancel():
-                found.set_exception(error)
+            if future.set_running_or_notify_cancel():
+                future.set_exception(error)
             return
-        if found.set_running_or_notify_cancel():
-            found.set_result((give_back, connection))
+        if future.set_running_or_notify_cancel():
+            future.set_result((put_back, connection))
         else:
-            give_back(connection)
+            put_back(connection)
 
     _start_daemon("resplock-connect", find)
     try:
-        return found.result(timeout_s)
+        return future.result(timeout_s)
     except FutureTimeoutError:
-        if found.cancel():
-            raise no_reply("PING", timeout_s) from None
-        return found.result()
+        if future.cancel():
+            raise reply_timeout_error("PING", timeout_s) from None
+        return future.result()
 
 
-def _ping(give_back: Callable[[Any], object], connection: Any, timeout_s: float) -> None:
+def _ping(put_back: Callable[[Any], object], connection: Any, timeout_s: float) -> None:
     """Send a PING and wait for the reply. On failure, close and release the connection."""
-    is_answered = False
+    has_reply = False
     try:
         connection.send_command("PING")
         if not connection.can_read(timeout=timeout_s):
-            raise no_reply("PING", timeout_s)
+            raise reply_timeout_error("PING", timeout_s)
         connection.read_response()
-        is_answered = True
+        has_reply = True
     finally:
-        if not is_answered:
+        if not has_reply:
             connection.disconnect()
-            give_back(connection)
+            put_back(connection)
 
 
 class PushConnection:
     """The sync implementation of `effects.PushConnection`."""
 
-    def __init__(self, clients: Clients[Connector], greeting: Words) -> None:
+    def __init__(self, clients: Clients[Connector], on_connect: Args) -> None:
         self._clients = clients
         self._connector = clients.current
-        self._greeting = greeting
+        self._on_connect = on_connect
         self._connection: Any = None
 
-    def receive(self, words: Words, timeout_s: float) -> Any:
-        """Send `words`, if any, and return the next reply or push, or None on timeout."""
+    def receive(self, args: Args, timeout_s: float) -> Any:
+        """Send `args`, if any, and return the next reply or push, or None on timeout."""
         if self._connection is None:
             self._connector = self._clients.current
             self._connection = extra_connection(self._connector.pool())
             self._connection.connect()
-            words = words or self._greeting
-        if words:
-            self._connection.send_command(*words)
+            args = args or self._on_connect
+        if args:
+            self._connection.send_command(*args)
         if not self._connection.can_read(timeout=timeout_s):
             return None
         return self._connection.read_response(disable_decoding=True, push_request=True)
@@ -330,10 +330,10 @@ class PushConnection:
 # --- threads -------------------------------------------------------------------------------------
 
 
-class Background:
+class BackgroundJob:
     """A rule that runs in a worker thread."""
 
-    def __init__(self, runtime: ThreadRuntime, steps: Steps[Any], then: Callable[[], None]) -> None:
+    def __init__(self, runtime: SyncRuntime, steps: Steps[Any], then: Callable[[], None]) -> None:
         self._is_cancelled = False
 
         def work() -> None:
@@ -348,13 +348,13 @@ class Background:
         self._is_cancelled = True
 
 
-class Workers:
+class WorkerPool:
     """A pool of background threads. Idle threads are reused, so many renewals need few threads."""
 
     def __init__(self, idle_s: float = 10.0) -> None:
         """Create an empty pool whose threads exit after `idle_s` seconds without work."""
         self._idle_s = idle_s
-        self._guard = threading.Lock()
+        self._mutex = threading.Lock()
         self._idle: list[SimpleQueue[Callable[[], object]]] = []
         """The work queues of the idle threads, used as a stack."""
 
@@ -364,30 +364,30 @@ class Workers:
 
     def start(self, work: Callable[[], object]) -> None:
         """Run `work` in an idle thread, or in a new thread if none is idle."""
-        with self._guard:
+        with self._mutex:
             if self._idle:
                 self._idle.pop().put(work)
                 return
         _start_daemon("resplock-background", partial(self._run, work))
 
     def _run(self, work: Callable[[], object]) -> None:
-        more: SimpleQueue[Callable[[], object]] = SimpleQueue()
+        inbox: SimpleQueue[Callable[[], object]] = SimpleQueue()
         while True:
             work()
             del work  # drop the reference to the renewed hold
-            with self._guard:
-                self._idle.append(more)
+            with self._mutex:
+                self._idle.append(inbox)
             try:
-                work = more.get(timeout=self._idle_s)
+                work = inbox.get(timeout=self._idle_s)
             except Empty:
-                with self._guard:
-                    if more in self._idle:
-                        self._idle.remove(more)
+                with self._mutex:
+                    if inbox in self._idle:
+                        self._idle.remove(inbox)
                         return
-                work = more.get()  # work was assigned just as the wait timed out
+                work = inbox.get()  # work was assigned just as the wait timed out
 
 
-_workers = Workers()
+_workers = WorkerPool()
 
 
 def _start_daemon(name: str, work: Callable[[], object]) -> None:
@@ -411,17 +411,17 @@ class Timer:
 class TimerThread:
     """A single thread that runs the actions of all timers when they are due."""
 
-    _SWEPT_FROM = 256
+    _SWEEP_SIZE_MIN = 256
     """The minimum heap size at which `add` removes canceled timers. It repeats when the size doubles."""
 
     def __init__(self) -> None:
         self._heap: list[tuple[float, int, Timer]] = []
-        self._numbers = itertools.count()
-        self._guard = threading.RLock()
+        self._sequence = itertools.count()
+        self._mutex = threading.RLock()
         """Acquired directly: Ctrl-C inside the Condition's `__enter__` or `__exit__` could leave it
         locked."""
-        self._changed = threading.Condition(self._guard)
-        self._swept_at = self._SWEPT_FROM
+        self._changed = threading.Condition(self._mutex)
+        self._sweep_at_size = self._SWEEP_SIZE_MIN
         _start_daemon("resplock-timers", self._run)
 
     def __len__(self) -> int:
@@ -431,10 +431,10 @@ class TimerThread:
     def add(self, when: float, action: Callable[[], None]) -> Timer:
         """Schedule `action` for the clock time `when`."""
         timer = Timer(action)
-        with self._guard:
-            if len(self._heap) >= self._swept_at:
+        with self._mutex:
+            if len(self._heap) >= self._sweep_at_size:
                 self._sweep()
-            heapq.heappush(self._heap, (when, next(self._numbers), timer))
+            heapq.heappush(self._heap, (when, next(self._sequence), timer))
             if self._heap[0][2] is timer:
                 self._changed.notify()
         return timer
@@ -443,7 +443,7 @@ class TimerThread:
         """Remove the canceled timers."""
         self._heap = [each for each in self._heap if each[2].action is not None]
         heapq.heapify(self._heap)
-        self._swept_at = max(self._SWEPT_FROM, 2 * len(self._heap))
+        self._sweep_at_size = max(self._SWEEP_SIZE_MIN, 2 * len(self._heap))
 
     def _run(self) -> None:
         while True:
@@ -454,7 +454,7 @@ class TimerThread:
 
     def _next_action(self) -> Callable[[], None]:
         """Wait until a timer is due, and return its action."""
-        with self._guard:
+        with self._mutex:
             while True:
                 now = clock()
                 if self._heap and self._heap[0][0] <= now:
@@ -468,15 +468,15 @@ class TimerThread:
 
 
 _timer_thread: TimerThread | None = None
-_timer_thread_guard = threading.Lock()
+_timer_thread_mutex = threading.Lock()
 
 
 def timer_thread() -> TimerThread:
     """Return this process's timer thread, starting it on first use."""
     global _timer_thread
-    if (found := _timer_thread) is not None:
-        return found
-    with _timer_thread_guard:
+    if (future := _timer_thread) is not None:
+        return future
+    with _timer_thread_mutex:
         if _timer_thread is None:
             _timer_thread = TimerThread()
         return _timer_thread
@@ -487,14 +487,14 @@ _loss_listeners: weakref.WeakKeyDictionary[Clients[Connector], LossListener] = (
 )
 
 
-def _forget_threads() -> None:
+def _reset_after_fork() -> None:
     """Reset the module's state in a forked child, which inherits no threads or holds."""
-    global _timer_thread, _timer_thread_guard, _event_guard, _loss_listeners, _workers
+    global _timer_thread, _timer_thread_mutex, _event_mutex, _loss_listeners, _workers
     _timer_thread = None
-    _timer_thread_guard = threading.Lock()
-    _event_guard = threading.Lock()
-    _workers = Workers()
+    _timer_thread_mutex = threading.Lock()
+    _event_mutex = threading.Lock()
+    _workers = WorkerPool()
     _loss_listeners = weakref.WeakKeyDictionary()
 
 
-os.register_at_fork(after_in_child=_forget_threads)
+os.register_at_fork(after_in_child=_reset_after_fork)

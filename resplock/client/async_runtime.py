@@ -1,6 +1,6 @@
 """The asyncio runtime: runs rules (see `effects`) in tasks, over redis.asyncio.
 
-It mirrors `threads.py`, with tasks and event loop timers instead of threads. That module describes how
+It mirrors `sync_runtime.py`, with tasks and event loop timers instead of threads. That module describes how
 connections are used.
 """
 
@@ -17,17 +17,18 @@ from typing import Any, TypeVar
 from redis import RedisError, exceptions
 
 from resplock.client.connectors import (
-    HEARD_LATELY_S,
+    RECENT_REPLY_S,
     AsyncConnector,
     Clients,
     async_connector_for,
-    get_or_make,
+    encode_command,
+    get_or_create,
     new_async_connector,
-    note_error,
-    packed,
     ping_timeout_s,
+    record_error,
 )
 from resplock.client.effects import (
+    Args,
     Disconnect,
     LockMutex,
     Mutex,
@@ -35,12 +36,11 @@ from resplock.client.effects import (
     Send,
     Sleep,
     Steps,
-    Words,
     clock,
 )
 from resplock.client.hold import Hold, HoldRegistry, LostBase
 from resplock.client.loss_listener import LossListener
-from resplock.client.retries import Unsent, no_reply
+from resplock.client.retries import Unsent, reply_timeout_error
 
 if sys.version_info >= (3, 11):
     from asyncio import timeout as timeout_after
@@ -49,7 +49,7 @@ else:  # async_timeout is a dependency of redis-py
 
 Result = TypeVar("Result")
 
-_NEVER_S = 3600.0
+_UNUSED_TIMEOUT_S = 3600.0
 """The read timeout passed to redis-py. Our own timeout always expires first."""
 
 
@@ -76,7 +76,7 @@ class AsyncLost(LostBase):
         self._event.set()
 
 
-class TaskRuntime:
+class AsyncRuntime:
     """Runs the rules of an asyncio client's locks. Implements `lock_base.Runtime`."""
 
     def __init__(self, client: Any) -> None:
@@ -98,16 +98,16 @@ class TaskRuntime:
             while True:
                 try:
                     if isinstance(effect, Send):
-                        answer = await execute(self._connector.current, effect)
+                        outcome = await execute(self._connector.current, effect)
                     else:
-                        answer = await self._do(effect)
+                        outcome = await self._perform(effect)
                 except asyncio.CancelledError as cancelled:
                     await asyncio.shield(_start_task(self._clean_up(steps, cancelled)))
                     raise
                 except BaseException as raised:  # noqa: BLE001 - the rule handles or re-raises it
                     effect = steps.throw(raised)
                 else:
-                    effect = steps.send(answer)
+                    effect = steps.send(outcome)
         except StopIteration as end:
             result: Result = end.value
             return result
@@ -117,13 +117,13 @@ class TaskRuntime:
         with suppress(asyncio.CancelledError):
             await self._drive(steps, cancelled)
 
-    async def _do(self, effect: Sleep | LockMutex | Receive | Disconnect) -> Any:
+    async def _perform(self, effect: Sleep | LockMutex | Receive | Disconnect) -> Any:
         if isinstance(effect, Sleep):
             await asyncio.sleep(effect.seconds)
         elif isinstance(effect, LockMutex):
             await effect.mutex.acquire()
         elif isinstance(effect, Receive):
-            return await effect.connection.receive(effect.words, effect.timeout_s)
+            return await effect.connection.receive(effect.args, effect.timeout_s)
         else:
             await effect.connection.close(effect.error)
         return None
@@ -174,21 +174,21 @@ class TaskRuntime:
         """Return the value of `lock.lost` for a hold."""
         return AsyncLost(hold)
 
-    def push_connection(self, greeting: Words = ()) -> PushConnection:
-        """Return a new push connection. `greeting` is the command to send first on each connect."""
-        return PushConnection(new_async_connector(self._client), greeting)
+    def push_connection(self, on_connect: Args = ()) -> PushConnection:
+        """Return a new push connection. `on_connect` is the command to send first on each connect."""
+        return PushConnection(new_async_connector(self._client), on_connect)
 
     def loss_listener(self) -> LossListener:
         """Return the loss listener shared by all locks of this client in this event loop."""
         loop = asyncio.get_running_loop()
-        listeners = get_or_make(_loss_listeners, loop, lambda _: weakref.WeakKeyDictionary())
-        return get_or_make(listeners, self._connector, lambda _: LossListener())
+        listeners = get_or_create(_loss_listeners, loop, lambda _: weakref.WeakKeyDictionary())
+        return get_or_create(listeners, self._connector, lambda _: LossListener())
 
     def notify(self, lost: AsyncLost, callbacks: list[Callable[[AsyncLost], object]]) -> None:
         """Wake all waiters on `lost`, and run each callback in its own task."""
         lost.set()
         for callback in callbacks:
-            _start_task(_call_back(callback, lost))
+            _start_task(_run_callback(callback, lost))
 
 
 # --- commands ------------------------------------------------------------------------------------
@@ -196,7 +196,7 @@ class TaskRuntime:
 
 async def execute(connector: AsyncConnector, command: Send) -> Any:
     """Send a command once and return its reply. See `Send` for the exceptions."""
-    is_answered = False
+    has_reply = False
     try:
         source = WaitingConnector(connector) if command.waits else connector
         connection = await _connect(connector, source, command.timeout_s)
@@ -204,18 +204,18 @@ async def execute(connector: AsyncConnector, command: Send) -> Any:
         connector.failed(error)
         raise Unsent(error) from error
     try:
-        await connection.send_packed_command(packed(connection, command.words))
+        await connection.send_packed_command(encode_command(connection, command.args))
         reply = await _read_reply(connection, command)
-        is_answered = True
-        connector.heard_at = clock()
+        has_reply = True
+        connector.last_reply_at = clock()
         return reply
     except (RedisError, OSError) as error:
-        is_answered = note_error(connector, command, error)
+        has_reply = record_error(connector, command, error)
         raise
     finally:
-        if not is_answered:
+        if not has_reply:
             await connection.disconnect(nowait=True)
-        await source.give_back(connection)
+        await source.put_back(connection)
 
 
 async def _read_reply(connection: Any, command: Send) -> Any:
@@ -225,9 +225,9 @@ async def _read_reply(connection: Any, command: Send) -> Any:
         if timeout_s == own_timeout_s:
             return await connection.read_response()
         async with timeout_after(timeout_s):
-            return await connection.read_response(timeout=_NEVER_S)
+            return await connection.read_response(timeout=_UNUSED_TIMEOUT_S)
     except (asyncio.TimeoutError, exceptions.TimeoutError):
-        raise no_reply(command.words[0], timeout_s) from None
+        raise reply_timeout_error(command.args[0], timeout_s) from None
 
 
 class WaitingConnector:
@@ -250,14 +250,14 @@ class WaitingConnector:
         try:
             return await self._connector.take()
         except BaseException:
-            self._slots.give_back()
+            self._slots.put_back()
             raise
 
-    async def give_back(self, connection: Any) -> None:
+    async def put_back(self, connection: Any) -> None:
         """Return a pooled connection to its pool, or close an extra one."""
         if self._has_slot:
-            self._slots.give_back()
-            await self._connector.give_back(connection)
+            self._slots.put_back()
+            await self._connector.put_back(connection)
         else:
             await connection.disconnect()
 
@@ -266,7 +266,7 @@ async def _connect(
     connector: AsyncConnector, source: AsyncConnector | WaitingConnector, timeout_s: float
 ) -> Any:
     """Return a connection to a responsive node. Send a PING first if it has not replied recently."""
-    if clock() - connector.heard_at < HEARD_LATELY_S:
+    if clock() - connector.last_reply_at < RECENT_REPLY_S:
         return await source.take()
     timeout_s = ping_timeout_s(timeout_s)
     try:
@@ -274,34 +274,34 @@ async def _connect(
             connection = await source.take()
             try:
                 await connection.send_command("PING")
-                await connection.read_response(timeout=_NEVER_S)
+                await connection.read_response(timeout=_UNUSED_TIMEOUT_S)
             except BaseException:
                 await connection.disconnect(nowait=True)
-                await source.give_back(connection)
+                await source.put_back(connection)
                 raise
     except asyncio.TimeoutError:
-        raise no_reply("PING", timeout_s) from None
+        raise reply_timeout_error("PING", timeout_s) from None
     return connection
 
 
 class PushConnection:
     """The asyncio implementation of `effects.PushConnection`."""
 
-    def __init__(self, clients: Clients[AsyncConnector], greeting: Words) -> None:
+    def __init__(self, clients: Clients[AsyncConnector], on_connect: Args) -> None:
         self._clients = clients
         self._connector = clients.current
-        self._greeting = greeting
+        self._on_connect = on_connect
         self._connection: Any = None
 
-    async def receive(self, words: Words, timeout_s: float) -> Any:
-        """Send `words`, if any, and return the next reply or push, or None on timeout."""
+    async def receive(self, args: Args, timeout_s: float) -> Any:
+        """Send `args`, if any, and return the next reply or push, or None on timeout."""
         if self._connection is None:
             self._connector = self._clients.current
             self._connection = await self._connector.new_connection()
             await self._connection.connect()
-            words = words or self._greeting
-        if words:
-            await self._connection.send_command(*words)
+            args = args or self._on_connect
+        if args:
+            await self._connection.send_command(*args)
         return await self._connection.read_response(
             disable_decoding=True, timeout=timeout_s, disconnect_on_error=False, push_request=True
         )
@@ -335,7 +335,7 @@ def _current_task() -> asyncio.Task[Any] | None:
     return None if _running_loop() is None else asyncio.current_task()
 
 
-async def _call_back(callback: Callable[[AsyncLost], object], lost: AsyncLost) -> None:
+async def _run_callback(callback: Callable[[AsyncLost], object], lost: AsyncLost) -> None:
     result = callback(lost)
     if inspect.isawaitable(result):
         await result
