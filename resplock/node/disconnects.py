@@ -15,20 +15,8 @@ from collections.abc import Sequence
 from typing import Final, final
 
 from resplock import limits
+from resplock import operations as ops
 from resplock.node.item_reports import ItemReports
-from resplock.operations import (
-    Busy,
-    ClientId,
-    Disconnect,
-    InDoubt,
-    Loading,
-    Moved,
-    NoLeader,
-    Operation,
-    ReportItems,
-    Result,
-    Undelivered,
-)
 
 
 @final
@@ -49,16 +37,16 @@ class Disconnects:
     sender: Final = b""
 
     def __init__(self) -> None:
-        self._disconnected: dict[ClientId, None] = {}
+        self._disconnected: dict[ops.ClientId, None] = {}
         """The disconnected clients whose earlier commands may still be applied."""
-        self._logged: deque[tuple[int, ClientId]] = deque()
+        self._logged: deque[tuple[int, ops.ClientId]] = deque()
         """(expiry time, client) for each logged disconnect. Until that time, this node may still apply the
         client's earlier commands.
         """
-        self._unlogged: deque[ClientId] = deque()
-        self._undelivered: deque[Undelivered] = deque()
+        self._unlogged: deque[ops.ClientId] = deque()
+        self._undelivered: deque[ops.Undelivered] = deque()
         self.items = ItemReports()
-        self.submitted: list[Operation] = []
+        self.submitted: list[ops.Operation] = []
         self._now_ms = 0
         self.is_due = False
         """Whether `take` has something to submit."""
@@ -68,20 +56,20 @@ class Disconnects:
         return (
             len(self._unlogged)
             + len(self.items)
-            + sum(len(each.clients) for each in self.submitted if isinstance(each, Disconnect))
+            + sum(len(each.clients) for each in self.submitted if isinstance(each, ops.Disconnect))
         )
 
-    def __contains__(self, id: ClientId | None) -> bool:
+    def __contains__(self, id: ops.ClientId | None) -> bool:
         """Return whether a client has disconnected. It is remembered while its commands may be applied."""
         return id in self._disconnected
 
-    def add(self, id: ClientId) -> None:
+    def add(self, id: ops.ClientId) -> None:
         """Record that a client has disconnected."""
         self._disconnected[id] = None
         self._unlogged.append(id)
         self.is_due = not self.submitted
 
-    def add_undelivered(self, operation: Undelivered) -> None:
+    def add_undelivered(self, operation: ops.Undelivered) -> None:
         """Queue the release of a grant whose client disconnected before it got the reply."""
         self._undelivered.append(operation)
         self.is_due = not self.submitted
@@ -96,14 +84,14 @@ class Disconnects:
         self.items.give_back(ticket)
         self.is_due = not self.submitted
 
-    def take(self) -> list[Operation]:
+    def take(self) -> list[ops.Operation]:
         """Return the operations to submit now. Nothing more is due until `deliver` has their results."""
         assert not self.submitted
         self.is_due = False
         count = min(len(self._unlogged), limits.DISCONNECTS_PER_COMMAND)
         if count:
             clients = tuple(self._unlogged.popleft() for _ in range(count))
-            self.submitted.append(Disconnect(clients))
+            self.submitted.append(ops.Disconnect(clients))
         if self.items:
             self.submitted.append(self.items.take())
         room = limits.UNDELIVERED_BYTES_AT_ONCE
@@ -123,25 +111,27 @@ class Disconnects:
 
     # --- as a Client -----------------------------------------------------------------------------
 
-    def deliver(self, results: Sequence[Result]) -> None:
+    def deliver(self, results: Sequence[ops.Result]) -> None:
         """Accept the results of the submitted operations. Operations that may not have been applied are
         retried after the next `tick`.
         """
         submitted, self.submitted = self.submitted, []
         have_failed = False
         for operation, result in zip(submitted, results, strict=True):
-            is_applied = not isinstance(result, InDoubt | NoLeader | Busy | Moved | Loading)
+            is_applied = not isinstance(
+                result, ops.InDoubt | ops.NoLeader | ops.Busy | ops.Moved | ops.Loading
+            )
             have_failed = have_failed or not is_applied
-            if isinstance(operation, Undelivered):
+            if isinstance(operation, ops.Undelivered):
                 if not is_applied:
                     self._undelivered.append(operation)
-            elif isinstance(operation, Disconnect):
+            elif isinstance(operation, ops.Disconnect):
                 if is_applied:
                     until_ms = self._now_ms + limits.ANSWER_MS_MAX
                     self._logged.extend([(until_ms, id) for id in operation.clients])
                 else:
                     self._unlogged.extendleft(reversed(operation.clients))
-            elif isinstance(operation, ReportItems):
+            elif isinstance(operation, ops.ReportItems):
                 self.items.resolve(operation, is_applied=is_applied)
         self.is_due = not have_failed and self._has_more
 

@@ -32,6 +32,9 @@ fields only at the end, with a default that preserves the old behavior; a test c
 release. Operations and queries have separate tag spaces (`Acquire` and `GetLock` are both 1), so a query
 enters the log wrapped in a `Look`.
 
+Import the package as `ops` if a module needs more than a few names. Hot paths import their names directly,
+which saves an attribute lookup per use.
+
 Common fields: `ttl_ms` is a duration in milliseconds, where 0 means no expiry and `KEEP_TTL` (-1) leaves the
 TTL unchanged. `version` is a fencing token, where 0 means that none was given. `metadata` holds (field,
 value) pairs as the client sent them. A *hold* is one owner's claim on a lock.

@@ -6,67 +6,7 @@ Pure. Collections (hashes, sets, sorted sets and lists) and PUBLISH were added i
 from typing import Any, Final
 
 from resplock import levels
-from resplock.operations import (
-    AcquireHold,
-    AddMembers,
-    AddScores,
-    CombineMembers,
-    CombineScores,
-    CountCommon,
-    CountElements,
-    CountNames,
-    CountScores,
-    DeleteUsers,
-    DrawElements,
-    FindItems,
-    GetByName,
-    GetByRank,
-    GetByScore,
-    GetElements,
-    GetFieldLength,
-    GetFields,
-    GetItem,
-    GetItems,
-    GetRank,
-    GetRankedScore,
-    GetScores,
-    GetSorted,
-    HasElements,
-    IncrementField,
-    IncrementFieldDecimal,
-    InsertItem,
-    Look,
-    MoveItem,
-    MoveMember,
-    NameOrigins,
-    Operation,
-    PopFirstItems,
-    PopFirstScores,
-    PopItems,
-    PopMembers,
-    PopScores,
-    Publish,
-    PushItems,
-    PutUser,
-    Query,
-    RemoveByName,
-    RemoveByRank,
-    RemoveByScore,
-    RemoveElements,
-    RemoveItems,
-    ReportItems,
-    RestoreElements,
-    ScanElements,
-    SetFields,
-    SetIf,
-    SetItem,
-    SortElements,
-    StoreMembers,
-    StoreRange,
-    StoreScores,
-    TakeItem,
-    TrimList,
-)
+from resplock import operations as ops
 from resplock.redis import blocking_pops, hashes, lists, messages, sets, sorted_sets, sorting
 from resplock.redis.strings import Grammar
 
@@ -85,27 +25,85 @@ _LEVELS_OF_TYPES: Final[dict[type[Any], int]] = {
     kind: level
     for level, kinds in {
         levels.RELEASE_0_3: (
-            *(SetFields, IncrementField, IncrementFieldDecimal, RemoveElements, AddMembers),
-            *(AddScores, RemoveByScore, RemoveByRank, RemoveByName, PopScores, PushItems, PopItems),
-            *(SetItem, InsertItem, RemoveItems, TrimList, MoveItem, MoveMember, PopMembers),
-            *(StoreMembers, StoreScores, StoreRange, PopFirstItems, PopFirstScores),
-            *(RestoreElements, SortElements, SetIf, Publish, TakeItem, ReportItems, PutUser),
-            *(DeleteUsers, NameOrigins),
-            *(CountElements, HasElements, GetFields, GetElements, GetFieldLength, GetScores),
-            *(GetRank, CountScores, GetByRank, GetByScore, GetItem, GetItems, CombineMembers),
-            *(CombineScores, CountCommon, CountNames, DrawElements, FindItems, GetByName),
-            *(GetRankedScore, ScanElements, GetSorted),
+            *(
+                ops.SetFields,
+                ops.IncrementField,
+                ops.IncrementFieldDecimal,
+                ops.RemoveElements,
+                ops.AddMembers,
+            ),
+            *(
+                ops.AddScores,
+                ops.RemoveByScore,
+                ops.RemoveByRank,
+                ops.RemoveByName,
+                ops.PopScores,
+                ops.PushItems,
+                ops.PopItems,
+            ),
+            *(
+                ops.SetItem,
+                ops.InsertItem,
+                ops.RemoveItems,
+                ops.TrimList,
+                ops.MoveItem,
+                ops.MoveMember,
+                ops.PopMembers,
+            ),
+            *(
+                ops.StoreMembers,
+                ops.StoreScores,
+                ops.StoreRange,
+                ops.PopFirstItems,
+                ops.PopFirstScores,
+            ),
+            *(
+                ops.RestoreElements,
+                ops.SortElements,
+                ops.SetIf,
+                ops.Publish,
+                ops.TakeItem,
+                ops.ReportItems,
+                ops.PutUser,
+            ),
+            *(ops.DeleteUsers, ops.NameOrigins),
+            *(
+                ops.CountElements,
+                ops.HasElements,
+                ops.GetFields,
+                ops.GetElements,
+                ops.GetFieldLength,
+                ops.GetScores,
+            ),
+            *(
+                ops.GetRank,
+                ops.CountScores,
+                ops.GetByRank,
+                ops.GetByScore,
+                ops.GetItem,
+                ops.GetItems,
+                ops.CombineMembers,
+            ),
+            *(
+                ops.CombineScores,
+                ops.CountCommon,
+                ops.CountNames,
+                ops.DrawElements,
+                ops.FindItems,
+                ops.GetByName,
+            ),
+            *(ops.GetRankedScore, ops.ScanElements, ops.GetSorted),
         ),
-        levels.RELEASE_0_4: (AcquireHold,),
+        levels.RELEASE_0_4: (ops.AcquireHold,),
     }.items()
     for kind in kinds
 }
 """The feature level that introduced each operation and query type. Unlisted types exist since 0.1.0."""
 
 
-def level_of(asked: Operation | Query) -> int:
+def level_of(asked: ops.Operation | ops.Query) -> int:
     """Return the minimum feature level for an operation or query."""
-    what = asked.query if isinstance(asked, Look) else asked
+    what = asked.query if isinstance(asked, ops.Look) else asked
     return _LEVELS_OF_TYPES.get(type(what), levels.FIRST)
 
 

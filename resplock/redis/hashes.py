@@ -9,24 +9,9 @@ from __future__ import annotations
 
 from typing import Final, Literal
 
+from resplock import operations as ops
 from resplock.errors import CommandError
 from resplock.limits import INTEGER_MAX
-from resplock.operations import (
-    AddMembers,
-    CollectionType,
-    CountElements,
-    DrawElements,
-    GetElements,
-    GetFieldLength,
-    GetFields,
-    HasElements,
-    IncrementField,
-    IncrementFieldDecimal,
-    PopMembers,
-    RemoveElements,
-    ScanElements,
-    SetFields,
-)
 from resplock.redis.keyspace import cursor_of, scan_options
 from resplock.redis.strings import (
     INFINITE,
@@ -42,23 +27,23 @@ from resplock.redis.strings import (
 
 
 def _set(*, counts: bool) -> Parse:
-    def parse(argv: list[bytes], db: int) -> SetFields:
+    def parse(argv: list[bytes], db: int) -> ops.SetFields:
         if len(argv) % 2:
             raise wrong_arity(argv[0].decode())
-        return SetFields(lock_of(argv[1], db), tuple(argv[2:]), counts=counts)
+        return ops.SetFields(lock_of(argv[1], db), tuple(argv[2:]), counts=counts)
 
     return parse
 
 
-def _setnx(argv: list[bytes], db: int) -> SetFields:
-    return SetFields(lock_of(argv[1], db), tuple(argv[2:]), if_absent=True)
+def _setnx(argv: list[bytes], db: int) -> ops.SetFields:
+    return ops.SetFields(lock_of(argv[1], db), tuple(argv[2:]), if_absent=True)
 
 
-def _incrby(argv: list[bytes], db: int) -> IncrementField:
-    return IncrementField(lock_of(argv[1], db), argv[2], integer(argv[3]))
+def _incrby(argv: list[bytes], db: int) -> ops.IncrementField:
+    return ops.IncrementField(lock_of(argv[1], db), argv[2], integer(argv[3]))
 
 
-def _incrbyfloat(argv: list[bytes], db: int) -> IncrementFieldDecimal:
+def _incrbyfloat(argv: list[bytes], db: int) -> ops.IncrementFieldDecimal:
     name = lock_of(argv[1], db)
     try:
         decimal(argv[3])
@@ -66,73 +51,73 @@ def _incrbyfloat(argv: list[bytes], db: int) -> IncrementFieldDecimal:
         raise CommandError(
             "value is NaN or Infinity" if error.text == INFINITE else error.text
         ) from None
-    return IncrementFieldDecimal(name, argv[2], argv[3])
+    return ops.IncrementFieldDecimal(name, argv[2], argv[3])
 
 
-def _remove(kind: CollectionType) -> Parse:
-    return lambda argv, db: RemoveElements(lock_of(argv[1], db), kind, tuple(argv[2:]))
+def _remove(kind: ops.CollectionType) -> Parse:
+    return lambda argv, db: ops.RemoveElements(lock_of(argv[1], db), kind, tuple(argv[2:]))
 
 
-def _add(argv: list[bytes], db: int) -> AddMembers:
-    return AddMembers(lock_of(argv[1], db), tuple(argv[2:]))
+def _add(argv: list[bytes], db: int) -> ops.AddMembers:
+    return ops.AddMembers(lock_of(argv[1], db), tuple(argv[2:]))
 
 
 def _get(*, many: bool) -> Parse:
-    return lambda argv, db: GetFields(lock_of(argv[1], db), tuple(argv[2:]), many)
+    return lambda argv, db: ops.GetFields(lock_of(argv[1], db), tuple(argv[2:]), many)
 
 
 def _all(shows: Literal["fields", "values", "pairs", "members"]) -> Parse:
-    return lambda argv, db: GetElements(lock_of(argv[1], db), shows)
+    return lambda argv, db: ops.GetElements(lock_of(argv[1], db), shows)
 
 
-def count(kind: CollectionType) -> Parse:
+def count(kind: ops.CollectionType) -> Parse:
     """Return the parser for HLEN or SCARD."""
-    return lambda argv, db: CountElements(lock_of(argv[1], db), kind)
+    return lambda argv, db: ops.CountElements(lock_of(argv[1], db), kind)
 
 
-def _has(kind: CollectionType, *, many: bool = False) -> Parse:
-    return lambda argv, db: HasElements(lock_of(argv[1], db), kind, tuple(argv[2:]), many)
+def _has(kind: ops.CollectionType, *, many: bool = False) -> Parse:
+    return lambda argv, db: ops.HasElements(lock_of(argv[1], db), kind, tuple(argv[2:]), many)
 
 
-def _strlen(argv: list[bytes], db: int) -> GetFieldLength:
-    return GetFieldLength(lock_of(argv[1], db), argv[2])
+def _strlen(argv: list[bytes], db: int) -> ops.GetFieldLength:
+    return ops.GetFieldLength(lock_of(argv[1], db), argv[2])
 
 
-def scan(kind: CollectionType) -> Parse:
+def scan(kind: ops.CollectionType) -> Parse:
     """Return the parser for HSCAN, SSCAN or ZSCAN."""
 
-    def parse(argv: list[bytes], db: int) -> ScanElements:
+    def parse(argv: list[bytes], db: int) -> ops.ScanElements:
         pattern, count, _ = scan_options(argv[3:])
-        return ScanElements(lock_of(argv[1], db), kind, cursor_of(argv[2]), pattern, count)
+        return ops.ScanElements(lock_of(argv[1], db), kind, cursor_of(argv[2]), pattern, count)
 
     return parse
 
 
-def draw(kind: CollectionType, with_values: bytes = b"") -> Parse:
+def draw(kind: ops.CollectionType, with_values: bytes = b"") -> Parse:
     """Return the parser for HRANDFIELD, SRANDMEMBER or ZRANDMEMBER.
 
     with_values: the command's optional keyword, WITHVALUES or WITHSCORES; empty if it has none.
     """
 
-    def parse(argv: list[bytes], db: int) -> DrawElements:
+    def parse(argv: list[bytes], db: int) -> ops.DrawElements:
         name = lock_of(argv[1], db)
         if len(argv) == 2:
-            return DrawElements(name, kind)
+            return ops.DrawElements(name, kind)
         count = integer_from(argv[2], -INTEGER_MAX)
         if len(argv) > 4 or (len(argv) == 4 and argv[3].upper() != (with_values or None)):
             raise syntax_error()
         if len(argv) == 4 and abs(count) > INTEGER_MAX // 2:
             raise CommandError("value is out of range")
-        return DrawElements(name, kind, count, len(argv) == 4)
+        return ops.DrawElements(name, kind, count, len(argv) == 4)
 
     return parse
 
 
-def _pop(argv: list[bytes], db: int) -> PopMembers:
+def _pop(argv: list[bytes], db: int) -> ops.PopMembers:
     if len(argv) > 3:
         raise syntax_error()
     name = lock_of(argv[1], db)
-    return PopMembers(name, integer_from(argv[2], 0, _NOT_POSITIVE) if len(argv) == 3 else None)
+    return ops.PopMembers(name, integer_from(argv[2], 0, _NOT_POSITIVE) if len(argv) == 3 else None)
 
 
 _NOT_POSITIVE: Final = "value is out of range, must be positive"

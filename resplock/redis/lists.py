@@ -9,22 +9,9 @@ from __future__ import annotations
 
 from typing import Final
 
+from resplock import operations as ops
 from resplock.errors import CommandError
 from resplock.limits import INTEGER_MAX
-from resplock.operations import (
-    CountElements,
-    FindItems,
-    GetItem,
-    GetItems,
-    InsertItem,
-    MoveItem,
-    PopFirstItems,
-    PopItems,
-    PushItems,
-    RemoveItems,
-    SetItem,
-    TrimList,
-)
 from resplock.redis.strings import (
     Grammar,
     Parse,
@@ -37,13 +24,15 @@ from resplock.types import LockName
 
 
 def _push(*, to_front: bool, if_present: bool = False) -> Parse:
-    return lambda argv, db: PushItems(lock_of(argv[1], db), tuple(argv[2:]), to_front, if_present)
+    return lambda argv, db: ops.PushItems(
+        lock_of(argv[1], db), tuple(argv[2:]), to_front, if_present
+    )
 
 
 def _pop(*, from_front: bool) -> Parse:
-    def parse(argv: list[bytes], db: int) -> PopItems:
+    def parse(argv: list[bytes], db: int) -> ops.PopItems:
         if len(argv) == 2:
-            return PopItems(lock_of(argv[1], db), from_front)
+            return ops.PopItems(lock_of(argv[1], db), from_front)
         if len(argv) > 3:
             raise CommandError(
                 f"wrong number of arguments for '{argv[0].decode().lower()}' command"
@@ -54,7 +43,7 @@ def _pop(*, from_front: bool) -> Parse:
             count = -1
         if count < 0:
             raise CommandError("value is out of range, must be positive")
-        return PopItems(lock_of(argv[1], db), from_front, count)
+        return ops.PopItems(lock_of(argv[1], db), from_front, count)
 
     return parse
 
@@ -75,12 +64,12 @@ def pop_options(
     return tuple([lock_of(key, db) for key in argv[2 : 2 + keys]]), words[0].upper(), count
 
 
-def _pop_first(argv: list[bytes], db: int) -> PopFirstItems:
+def _pop_first(argv: list[bytes], db: int) -> ops.PopFirstItems:
     names, end, count = pop_options(argv, db, (b"LEFT", b"RIGHT"))
-    return PopFirstItems(names, count, end == b"LEFT")
+    return ops.PopFirstItems(names, count, end == b"LEFT")
 
 
-def _find(argv: list[bytes], db: int) -> FindItems:
+def _find(argv: list[bytes], db: int) -> ops.FindItems:
     rank, most = 1, 0
     count: int | None = None
     words = iter(argv[3:])
@@ -99,7 +88,7 @@ def _find(argv: list[bytes], db: int) -> FindItems:
                 most = integer_from(amount, 0, "MAXLEN can't be negative")
             case _:
                 raise syntax_error()
-    return FindItems(lock_of(argv[1], db), argv[2], rank, count, most)
+    return ops.FindItems(lock_of(argv[1], db), argv[2], rank, count, most)
 
 
 _NO_RANK: Final = (
@@ -108,11 +97,11 @@ _NO_RANK: Final = (
 )
 
 
-def _insert(argv: list[bytes], db: int) -> InsertItem:
+def _insert(argv: list[bytes], db: int) -> ops.InsertItem:
     where = argv[2].upper()
     if where not in (b"BEFORE", b"AFTER"):
         raise syntax_error()
-    return InsertItem(lock_of(argv[1], db), argv[3], argv[4], where == b"BEFORE")
+    return ops.InsertItem(lock_of(argv[1], db), argv[3], argv[4], where == b"BEFORE")
 
 
 def ends_of(argv: list[bytes]) -> tuple[bool, bool]:
@@ -123,13 +112,13 @@ def ends_of(argv: list[bytes]) -> tuple[bool, bool]:
     return ends[0] == b"LEFT", ends[1] == b"LEFT"
 
 
-def _move(argv: list[bytes], db: int) -> MoveItem:
+def _move(argv: list[bytes], db: int) -> ops.MoveItem:
     from_front, to_front = ends_of(argv)
-    return MoveItem((lock_of(argv[1], db), lock_of(argv[2], db)), from_front, to_front)
+    return ops.MoveItem((lock_of(argv[1], db), lock_of(argv[2], db)), from_front, to_front)
 
 
-def _rpoplpush(argv: list[bytes], db: int) -> MoveItem:
-    return MoveItem((lock_of(argv[1], db), lock_of(argv[2], db)))
+def _rpoplpush(argv: list[bytes], db: int) -> ops.MoveItem:
+    return ops.MoveItem((lock_of(argv[1], db), lock_of(argv[2], db)))
 
 
 GRAMMARS: Final[dict[bytes, Grammar]] = {
@@ -142,25 +131,27 @@ GRAMMARS: Final[dict[bytes, Grammar]] = {
         Grammar("LPOP", -2, _pop(from_front=True)),
         Grammar("RPOP", -2, _pop(from_front=False)),
         Grammar(
-            "LSET", 4, lambda argv, db: SetItem(lock_of(argv[1], db), integer(argv[2]), argv[3])
+            "LSET", 4, lambda argv, db: ops.SetItem(lock_of(argv[1], db), integer(argv[2]), argv[3])
         ),
         Grammar("LINSERT", 5, _insert),
         Grammar(
-            "LREM", 4, lambda argv, db: RemoveItems(lock_of(argv[1], db), integer(argv[2]), argv[3])
+            "LREM",
+            4,
+            lambda argv, db: ops.RemoveItems(lock_of(argv[1], db), integer(argv[2]), argv[3]),
         ),
         Grammar(
             "LTRIM",
             4,
-            lambda argv, db: TrimList(lock_of(argv[1], db), integer(argv[2]), integer(argv[3])),
+            lambda argv, db: ops.TrimList(lock_of(argv[1], db), integer(argv[2]), integer(argv[3])),
         ),
         Grammar("LMOVE", 5, _move),
         Grammar("RPOPLPUSH", 3, _rpoplpush),
-        Grammar("LLEN", 2, lambda argv, db: CountElements(lock_of(argv[1], db), "list")),
-        Grammar("LINDEX", 3, lambda argv, db: GetItem(lock_of(argv[1], db), integer(argv[2]))),
+        Grammar("LLEN", 2, lambda argv, db: ops.CountElements(lock_of(argv[1], db), "list")),
+        Grammar("LINDEX", 3, lambda argv, db: ops.GetItem(lock_of(argv[1], db), integer(argv[2]))),
         Grammar(
             "LRANGE",
             4,
-            lambda argv, db: GetItems(lock_of(argv[1], db), integer(argv[2]), integer(argv[3])),
+            lambda argv, db: ops.GetItems(lock_of(argv[1], db), integer(argv[2]), integer(argv[3])),
         ),
         Grammar("LMPOP", -4, _pop_first),
         Grammar("LPOS", -3, _find),

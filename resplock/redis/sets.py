@@ -9,17 +9,8 @@ from __future__ import annotations
 
 from typing import Final, Literal, cast
 
+from resplock import operations as ops
 from resplock.errors import CommandError
-from resplock.operations import (
-    Combination,
-    CombineMembers,
-    CombineScores,
-    CountCommon,
-    MoveMember,
-    StoreMembers,
-    StoreScores,
-    Weighing,
-)
 from resplock.redis.sorted_sets import score_of
 from resplock.redis.strings import Grammar, Parse, integer, integer_from, lock_of, syntax_error
 from resplock.types import LockName
@@ -27,23 +18,23 @@ from resplock.types import LockName
 _LIMIT: Final = "LIMIT can't be negative"
 
 
-def _move(argv: list[bytes], db: int) -> MoveMember:
-    return MoveMember((lock_of(argv[1], db), lock_of(argv[2], db)), argv[3])
+def _move(argv: list[bytes], db: int) -> ops.MoveMember:
+    return ops.MoveMember((lock_of(argv[1], db), lock_of(argv[2], db)), argv[3])
 
 
 def _names(keys: list[bytes], db: int) -> tuple[LockName, ...]:
     return tuple([lock_of(key, db) for key in keys])
 
 
-def _combine(how: Combination) -> Parse:
-    return lambda argv, db: CombineMembers(_names(argv[1:], db), how)
+def _combine(how: ops.Combination) -> Parse:
+    return lambda argv, db: ops.CombineMembers(_names(argv[1:], db), how)
 
 
-def _store(how: Combination) -> Parse:
-    return lambda argv, db: StoreMembers(_names(argv[1:], db), how)
+def _store(how: ops.Combination) -> Parse:
+    return lambda argv, db: ops.StoreMembers(_names(argv[1:], db), how)
 
 
-def _count_members(argv: list[bytes], db: int) -> CountCommon:
+def _count_members(argv: list[bytes], db: int) -> ops.CountCommon:
     count = integer_from(argv[1], 1, "numkeys should be greater than 0")
     if count > len(argv) - 2:
         raise CommandError("Number of keys can't be greater than number of args")
@@ -54,7 +45,7 @@ def _count_members(argv: list[bytes], db: int) -> CountCommon:
         if word.upper() != b"LIMIT" or amount is None:
             raise syntax_error()
         most = integer_from(amount, 0, _LIMIT)
-    return CountCommon(names, "set", most)
+    return ops.CountCommon(names, "set", most)
 
 
 # --- sorted sets ---------------------------------------------------------------------------------
@@ -72,7 +63,7 @@ def _counted(argv: list[bytes], at: int, db: int) -> tuple[tuple[LockName, ...],
     return _names(argv[at + 1 : end], db), argv[end:]
 
 
-def _weighing(words: list[bytes], keys: int, allowed: bytes) -> tuple[Weighing, bool]:
+def _weighing(words: list[bytes], keys: int, allowed: bytes) -> tuple[ops.Weighing, bool]:
     """Parse WEIGHTS, AGGREGATE and WITHSCORES, and reject options that are not in `allowed`."""
     weights: tuple[float, ...] = ()
     aggregate, with_scores = "SUM", False
@@ -96,7 +87,7 @@ def _weighing(words: list[bytes], keys: int, allowed: bytes) -> tuple[Weighing, 
             raise syntax_error()
     if weights == (1.0,) * len(weights):
         weights = ()
-    return Weighing(weights, cast(Literal["SUM", "MIN", "MAX"], aggregate)), with_scores
+    return ops.Weighing(weights, cast(Literal["SUM", "MIN", "MAX"], aggregate)), with_scores
 
 
 def _weight(raw: bytes) -> float:
@@ -106,36 +97,36 @@ def _weight(raw: bytes) -> float:
         raise CommandError("weight value is not a float") from None
 
 
-def _combine_scores(how: Combination) -> Parse:
+def _combine_scores(how: ops.Combination) -> Parse:
     allowed = b"WITHSCORES" if how == "diff" else b"WEIGHTS AGGREGATE WITHSCORES"
 
-    def parse(argv: list[bytes], db: int) -> CombineScores:
+    def parse(argv: list[bytes], db: int) -> ops.CombineScores:
         names, words = _counted(argv, 1, db)
-        return CombineScores(names, how, *_weighing(words, len(names), allowed))
+        return ops.CombineScores(names, how, *_weighing(words, len(names), allowed))
 
     return parse
 
 
-def _store_scores(how: Combination) -> Parse:
+def _store_scores(how: ops.Combination) -> Parse:
     allowed = b"" if how == "diff" else b"WEIGHTS AGGREGATE"
 
-    def parse(argv: list[bytes], db: int) -> StoreScores:
+    def parse(argv: list[bytes], db: int) -> ops.StoreScores:
         target = lock_of(argv[1], db)
         names, words = _counted(argv, 2, db)
         weighing, _ = _weighing(words, len(names), allowed)
-        return StoreScores((target, *names), how, weighing)
+        return ops.StoreScores((target, *names), how, weighing)
 
     return parse
 
 
-def _count_scored(argv: list[bytes], db: int) -> CountCommon:
+def _count_scored(argv: list[bytes], db: int) -> ops.CountCommon:
     names, words = _counted(argv, 1, db)
     most = 0
     if len(words) % 2 or any(word.upper() != b"LIMIT" for word in words[::2]):
         raise syntax_error()
     for amount in words[1::2]:
         most = integer_from(amount, 0, _LIMIT)
-    return CountCommon(names, "zset", most)
+    return ops.CountCommon(names, "zset", most)
 
 
 GRAMMARS: Final[dict[bytes, Grammar]] = {

@@ -12,28 +12,8 @@ import re
 from collections.abc import Callable
 from typing import Final, Literal
 
+from resplock import operations as ops
 from resplock.errors import CommandError
-from resplock.operations import (
-    AddScores,
-    Bound,
-    CountElements,
-    CountNames,
-    CountScores,
-    GetByName,
-    GetByRank,
-    GetByScore,
-    GetRank,
-    GetRankedScore,
-    GetScores,
-    NameBound,
-    PopFirstScores,
-    PopScores,
-    RemoveByName,
-    RemoveByRank,
-    RemoveByScore,
-    RemoveElements,
-    StoreRange,
-)
 from resplock.redis.hashes import draw, scan
 from resplock.redis.lists import pop_options
 from resplock.redis.strings import (
@@ -95,28 +75,28 @@ def decimal_score_of(raw: bytes) -> float:
     raise CommandError(_NOT_A_SCORE)
 
 
-def _bound(raw: bytes) -> Bound:
+def _bound(raw: bytes) -> ops.Bound:
     is_open = raw.startswith(b"(")
     try:
-        return Bound(_bound_of(raw[is_open:]), is_open)
+        return ops.Bound(_bound_of(raw[is_open:]), is_open)
     except CommandError:
         raise CommandError(_NOT_A_BOUND) from None
 
 
-def _name_bound(raw: bytes, *, is_first: bool) -> NameBound:
+def _name_bound(raw: bytes, *, is_first: bool) -> ops.NameBound:
     """Parse a lexicographic range bound: `[member`, `(member`, `-` or `+`."""
     if raw in (b"-", b"+"):
-        return NameBound(None, is_open=(raw == b"+") is is_first)
+        return ops.NameBound(None, is_open=(raw == b"+") is is_first)
     if raw[:1] not in (b"[", b"("):
         raise CommandError("min or max not valid string range item")
-    return NameBound(raw[1:], is_open=raw[:1] == b"(")
+    return ops.NameBound(raw[1:], is_open=raw[:1] == b"(")
 
 
-def _names_between(low: bytes, high: bytes) -> tuple[NameBound, NameBound]:
+def _names_between(low: bytes, high: bytes) -> tuple[ops.NameBound, ops.NameBound]:
     return _name_bound(low, is_first=True), _name_bound(high, is_first=False)
 
 
-def _add(argv: list[bytes], db: int) -> AddScores:
+def _add(argv: list[bytes], db: int) -> ops.AddScores:
     name, given, at = lock_of(argv[1], db), set[bytes](), 2
     while at < len(argv) and (option := argv[at].upper()) in _OPTIONS:
         given.add(option)
@@ -139,7 +119,7 @@ def _add(argv: list[bytes], db: int) -> AddScores:
     if given:
         condition = "NX" if b"NX" in given else "XX" if b"XX" in given else ""
         comparison = "GT" if b"GT" in given else "LT" if b"LT" in given else ""
-    return AddScores(
+    return ops.AddScores(
         name,
         pairs,
         condition,
@@ -152,69 +132,69 @@ def _add(argv: list[bytes], db: int) -> AddScores:
 _OPTIONS: Final = frozenset({b"NX", b"XX", b"GT", b"LT", b"CH", b"INCR"})
 
 
-def _incrby(argv: list[bytes], db: int) -> AddScores:
-    return AddScores(lock_of(argv[1], db), ((score_of(argv[2]), argv[3]),), increments=True)
+def _incrby(argv: list[bytes], db: int) -> ops.AddScores:
+    return ops.AddScores(lock_of(argv[1], db), ((score_of(argv[2]), argv[3]),), increments=True)
 
 
-def _remove(argv: list[bytes], db: int) -> RemoveElements:
-    return RemoveElements(lock_of(argv[1], db), "zset", tuple(argv[2:]))
+def _remove(argv: list[bytes], db: int) -> ops.RemoveElements:
+    return ops.RemoveElements(lock_of(argv[1], db), "zset", tuple(argv[2:]))
 
 
-def _remove_by_score(argv: list[bytes], db: int) -> RemoveByScore:
+def _remove_by_score(argv: list[bytes], db: int) -> ops.RemoveByScore:
     first, last = _bound(argv[2]), _bound(argv[3])
-    return RemoveByScore(lock_of(argv[1], db), first, last)
+    return ops.RemoveByScore(lock_of(argv[1], db), first, last)
 
 
-def _remove_by_rank(argv: list[bytes], db: int) -> RemoveByRank:
-    return RemoveByRank(lock_of(argv[1], db), integer(argv[2]), integer(argv[3]))
+def _remove_by_rank(argv: list[bytes], db: int) -> ops.RemoveByRank:
+    return ops.RemoveByRank(lock_of(argv[1], db), integer(argv[2]), integer(argv[3]))
 
 
-def _remove_by_name(argv: list[bytes], db: int) -> RemoveByName:
-    return RemoveByName(lock_of(argv[1], db), *_names_between(argv[2], argv[3]))
+def _remove_by_name(argv: list[bytes], db: int) -> ops.RemoveByName:
+    return ops.RemoveByName(lock_of(argv[1], db), *_names_between(argv[2], argv[3]))
 
 
-def _pop_first(argv: list[bytes], db: int) -> PopFirstScores:
+def _pop_first(argv: list[bytes], db: int) -> ops.PopFirstScores:
     names, end, count = pop_options(argv, db, (b"MIN", b"MAX"))
-    return PopFirstScores(names, count, end == b"MAX")
+    return ops.PopFirstScores(names, count, end == b"MAX")
 
 
 def _pop(*, from_end: bool) -> Parse:
-    def parse(argv: list[bytes], db: int) -> PopScores:
+    def parse(argv: list[bytes], db: int) -> ops.PopScores:
         if len(argv) > 3:
             raise syntax_error()
         count = integer(argv[2]) if len(argv) == 3 else 1
         if count < 0:
             raise CommandError("value is out of range, must be positive")
-        return PopScores(lock_of(argv[1], db), count, from_end, is_single=len(argv) == 2)
+        return ops.PopScores(lock_of(argv[1], db), count, from_end, is_single=len(argv) == 2)
 
     return parse
 
 
 def _score(*, many: bool) -> Parse:
-    return lambda argv, db: GetScores(lock_of(argv[1], db), tuple(argv[2:]), many)
+    return lambda argv, db: ops.GetScores(lock_of(argv[1], db), tuple(argv[2:]), many)
 
 
 def _rank(*, from_end: bool) -> Parse:
-    def parse(argv: list[bytes], db: int) -> GetRank | GetRankedScore:
+    def parse(argv: list[bytes], db: int) -> ops.GetRank | ops.GetRankedScore:
         if len(argv) > 4:
             raise wrong_arity(argv[0].decode())
         name = lock_of(argv[1], db)
         if len(argv) == 3:
-            return GetRank(name, argv[2], from_end)
+            return ops.GetRank(name, argv[2], from_end)
         if argv[3].upper() != b"WITHSCORE":
             raise syntax_error()
-        return GetRankedScore(name, argv[2], from_end)
+        return ops.GetRankedScore(name, argv[2], from_end)
 
     return parse
 
 
-def _count_names(argv: list[bytes], db: int) -> CountNames:
-    return CountNames(lock_of(argv[1], db), *_names_between(argv[2], argv[3]))
+def _count_names(argv: list[bytes], db: int) -> ops.CountNames:
+    return ops.CountNames(lock_of(argv[1], db), *_names_between(argv[2], argv[3]))
 
 
-def _count(argv: list[bytes], db: int) -> CountScores:
+def _count(argv: list[bytes], db: int) -> ops.CountScores:
     first, last = _bound(argv[2]), _bound(argv[3])
-    return CountScores(lock_of(argv[1], db), first, last)
+    return ops.CountScores(lock_of(argv[1], db), first, last)
 
 
 def _range(
@@ -223,10 +203,10 @@ def _range(
     by: Literal[b"", b"BYSCORE", b"BYLEX"] = b"",
     takes_all: bool = False,
     takes_scores: bool = True,
-) -> Callable[[list[bytes], int], GetByRank | GetByScore | GetByName]:
+) -> Callable[[list[bytes], int], ops.GetByRank | ops.GetByScore | ops.GetByName]:
     """Return the parser for ZRANGE (`takes_all`), or for an older variant such as ZRANGEBYSCORE."""
 
-    def parse(argv: list[bytes], db: int) -> GetByRank | GetByScore | GetByName:
+    def parse(argv: list[bytes], db: int) -> ops.GetByRank | ops.GetByScore | ops.GetByName:
         name, first, last = lock_of(argv[1], db), argv[2], argv[3]
         order, backwards, with_scores = by, is_reversed, False
         limit: tuple[int, int] | None = None
@@ -248,15 +228,15 @@ def _range(
                 "syntax error, LIMIT is only supported in combination with either BYSCORE or BYLEX"
             )
         if not order:
-            return GetByRank(name, integer(first), integer(last), backwards, with_scores)
+            return ops.GetByRank(name, integer(first), integer(last), backwards, with_scores)
         low, high = (last, first) if backwards else (first, last)
         if order == b"BYLEX":
             if with_scores:
                 raise CommandError(
                     "syntax error, WITHSCORES not supported in combination with BYLEX"
                 )
-            return GetByName(name, *_names_between(low, high), backwards, *(limit or (0, -1)))
-        return GetByScore(
+            return ops.GetByName(name, *_names_between(low, high), backwards, *(limit or (0, -1)))
+        return ops.GetByScore(
             name,
             _bound(low),
             _bound(high),
@@ -268,8 +248,8 @@ def _range(
     return parse
 
 
-def _store_range(argv: list[bytes], db: int) -> StoreRange:
-    return StoreRange(lock_of(argv[1], db), _stored_range(argv[1:], db))
+def _store_range(argv: list[bytes], db: int) -> ops.StoreRange:
+    return ops.StoreRange(lock_of(argv[1], db), _stored_range(argv[1:], db))
 
 
 _stored_range: Final = _range(takes_all=True, takes_scores=False)
@@ -290,7 +270,7 @@ GRAMMARS: Final[dict[bytes, Grammar]] = {
         Grammar("ZREMRANGEBYRANK", 4, _remove_by_rank),
         Grammar("ZPOPMIN", -2, _pop(from_end=False)),
         Grammar("ZPOPMAX", -2, _pop(from_end=True)),
-        Grammar("ZCARD", 2, lambda argv, db: CountElements(lock_of(argv[1], db), "zset")),
+        Grammar("ZCARD", 2, lambda argv, db: ops.CountElements(lock_of(argv[1], db), "zset")),
         Grammar("ZSCORE", 3, _score(many=False)),
         Grammar("ZMSCORE", -3, _score(many=True)),
         Grammar("ZRANK", -3, _rank(from_end=False)),

@@ -13,45 +13,15 @@ from decimal import ROUND_HALF_EVEN, Context, Decimal, DecimalException
 from functools import lru_cache
 from typing import Final, TypeAlias
 
+from resplock import operations as ops
 from resplock.errors import CommandError, LimitReached
 from resplock.limits import ARGUMENT_BYTES_MAX, DATABASES, EXPIRY_MS_MAX, INTEGER_MAX, KEY_BYTES_MAX
-from resplock.operations import (
-    KEEP_TTL,
-    Append,
-    CompareStrings,
-    Copy,
-    CountKeys,
-    Delete,
-    DeleteAll,
-    DeleteIf,
-    DumpString,
-    Expire,
-    GetDelete,
-    GetExpire,
-    GetLength,
-    GetRange,
-    GetString,
-    GetStrings,
-    GetTtl,
-    GetType,
-    Increment,
-    IncrementDecimal,
-    Operation,
-    Overwrite,
-    Persist,
-    Query,
-    Rename,
-    Restore,
-    RestoreElements,
-    SetAll,
-    SetIf,
-    SetString,
-)
+from resplock.operations import Delete, SetString
 from resplock.redis.payloads import TOO_LONG
 from resplock.redis.values import value_in
 from resplock.types import DB_PREFIXES, LockName
 
-Parse: TypeAlias = Callable[[list[bytes], int], Operation | Query]
+Parse: TypeAlias = Callable[[list[bytes], int], ops.Operation | ops.Query]
 
 
 class Grammar:
@@ -64,7 +34,7 @@ class Grammar:
         self.arity = arity
         self._parse = parse
 
-    def bind(self, argv: list[bytes], db: int) -> Operation | Query:
+    def bind(self, argv: list[bytes], db: int) -> ops.Operation | ops.Query:
         """Parse a command into an operation or query. `db` is 0 to 15. Raises CommandError."""
         count, arity = len(argv), self.arity
         if count != arity if arity > 0 else count < -arity:
@@ -204,7 +174,7 @@ class _Options:
     def times(self, argv: list[bytes]) -> tuple[int, int]:
         """Return the operation's (`ttl_ms`, `at_ms`), or (0, 0) for no expiry."""
         if not self.end or self.end in _ENDS:
-            return (KEEP_TTL if self.end == b"KEEPTTL" else 0), 0
+            return (ops.KEEP_TTL if self.end == b"KEEPTTL" else 0), 0
         ms = _lifetime(argv, self.amount, _MS_BY_UNIT[self.end])
         return (0, ms) if self.end.endswith(b"AT") else (ms, 0)
 
@@ -222,7 +192,7 @@ def _lifetime(argv: list[bytes], amount: bytes, unit_ms: int) -> int:
     return ms
 
 
-def _set(argv: list[bytes], db: int) -> SetString | SetIf:
+def _set(argv: list[bytes], db: int) -> SetString | ops.SetIf:
     name, value = lock_of(argv[1], db), _value(argv[2])
     if len(argv) == 3:
         return SetString(name, value)
@@ -233,7 +203,7 @@ def _set(argv: list[bytes], db: int) -> SetString | SetIf:
         return _set_if(name, value, argv[3:], error)
 
 
-def _set_if(name: LockName, value: bytes, words: list[bytes], error: CommandError) -> SetIf:
+def _set_if(name: LockName, value: bytes, words: list[bytes], error: CommandError) -> ops.SetIf:
     """Parse a SET with IFEQ or IFNE. If it has neither, raise `error`, the failure to parse a plain SET."""
     for position, word in enumerate(words[:-1]):
         if (comparison := word.upper()) in (b"IFEQ", b"IFNE"):
@@ -242,7 +212,7 @@ def _set_if(name: LockName, value: bytes, words: list[bytes], error: CommandErro
             if condition:
                 raise syntax_error()
             is_equal = comparison == b"IFEQ"
-            return SetIf(name, value, words[position + 1], is_equal, ttl_ms, at_ms, gives_old)
+            return ops.SetIf(name, value, words[position + 1], is_equal, ttl_ms, at_ms, gives_old)
     raise error
 
 
@@ -277,27 +247,27 @@ def _getset(argv: list[bytes], db: int) -> SetString:
     return SetString(lock_of(argv[1], db), _value(argv[2]), gives_old=True)
 
 
-def _getdel(argv: list[bytes], db: int) -> GetDelete:
-    return GetDelete(lock_of(argv[1], db))
+def _getdel(argv: list[bytes], db: int) -> ops.GetDelete:
+    return ops.GetDelete(lock_of(argv[1], db))
 
 
-def _getex(argv: list[bytes], db: int) -> GetExpire:
+def _getex(argv: list[bytes], db: int) -> ops.GetExpire:
     """Parse GETEX. As in Redis, an invalid expiry is an error only if the key exists."""
     name, options = lock_of(argv[1], db), _Options(argv[2:], _OF_GETEX)
     if not options.end:
-        return GetExpire(name)
+        return ops.GetExpire(name)
     try:
-        return GetExpire(name, *options.times(argv))
+        return ops.GetExpire(name, *options.times(argv))
     except CommandError as error:
-        return GetExpire(name, error=error.text)
+        return ops.GetExpire(name, error=error.text)
 
 
 def _mset(if_absent: bool) -> Parse:
-    def parse(argv: list[bytes], db: int) -> SetAll:
+    def parse(argv: list[bytes], db: int) -> ops.SetAll:
         if len(argv) % 2 == 0:
             raise wrong_arity(argv[0].decode())
         names = tuple([lock_of(key, db) for key in argv[1::2]])
-        return SetAll(names, tuple(map(_value, argv[2::2])), if_absent)
+        return ops.SetAll(names, tuple(map(_value, argv[2::2])), if_absent)
 
     return parse
 
@@ -306,66 +276,66 @@ def _mset(if_absent: bool) -> Parse:
 
 
 def _count(by: int) -> Parse:
-    return lambda argv, db: Increment(lock_of(argv[1], db), by)
+    return lambda argv, db: ops.Increment(lock_of(argv[1], db), by)
 
 
-def _incrby(argv: list[bytes], db: int) -> Increment:
-    return Increment(lock_of(argv[1], db), integer(argv[2]))
+def _incrby(argv: list[bytes], db: int) -> ops.Increment:
+    return ops.Increment(lock_of(argv[1], db), integer(argv[2]))
 
 
-def _decrby(argv: list[bytes], db: int) -> Increment:
+def _decrby(argv: list[bytes], db: int) -> ops.Increment:
     by = -integer(argv[2])
     if by > INTEGER_MAX:
         raise CommandError("decrement would overflow")
-    return Increment(lock_of(argv[1], db), by)
+    return ops.Increment(lock_of(argv[1], db), by)
 
 
-def _incrbyfloat(argv: list[bytes], db: int) -> IncrementDecimal:
+def _incrbyfloat(argv: list[bytes], db: int) -> ops.IncrementDecimal:
     name = lock_of(argv[1], db)
     decimal(argv[2])
-    return IncrementDecimal(name, argv[2])
+    return ops.IncrementDecimal(name, argv[2])
 
 
-def _append(argv: list[bytes], db: int) -> Append:
-    return Append(lock_of(argv[1], db), argv[2])
+def _append(argv: list[bytes], db: int) -> ops.Append:
+    return ops.Append(lock_of(argv[1], db), argv[2])
 
 
-def _setrange(argv: list[bytes], db: int) -> Overwrite:
+def _setrange(argv: list[bytes], db: int) -> ops.Overwrite:
     name, offset = lock_of(argv[1], db), integer(argv[2])
     if offset < 0:
         raise CommandError("offset is out of range")
-    return Overwrite(name, offset, argv[3])
+    return ops.Overwrite(name, offset, argv[3])
 
 
 # --- deleting ------------------------------------------------------------------------------------
 
 
-def _delete(argv: list[bytes], db: int) -> Delete | DeleteAll:
-    return Delete(lock_of(argv[1], db)) if len(argv) == 2 else DeleteAll(_names(argv, db))
+def _delete(argv: list[bytes], db: int) -> Delete | ops.DeleteAll:
+    return Delete(lock_of(argv[1], db)) if len(argv) == 2 else ops.DeleteAll(_names(argv, db))
 
 
-def _delifeq(argv: list[bytes], db: int) -> DeleteIf:
-    return DeleteIf(lock_of(argv[1], db), argv[2])
+def _delifeq(argv: list[bytes], db: int) -> ops.DeleteIf:
+    return ops.DeleteIf(lock_of(argv[1], db), argv[2])
 
 
-def _delex(argv: list[bytes], db: int) -> Delete | DeleteIf:
+def _delex(argv: list[bytes], db: int) -> Delete | ops.DeleteIf:
     name = lock_of(argv[1], db)
     if len(argv) == 2:
         return Delete(name)
     condition = argv[2].upper()
     if len(argv) != 4 or condition not in (b"IFEQ", b"IFNE"):
         raise syntax_error()
-    return DeleteIf(name, argv[3], condition == b"IFEQ")
+    return ops.DeleteIf(name, argv[3], condition == b"IFEQ")
 
 
 # --- RENAME, COPY and MOVE -----------------------------------------------------------------------
 
 
 def _rename(if_absent: bool) -> Parse:
-    return lambda argv, db: Rename((lock_of(argv[1], db), lock_of(argv[2], db)), if_absent)
+    return lambda argv, db: ops.Rename((lock_of(argv[1], db), lock_of(argv[2], db)), if_absent)
 
 
-def _copy(argv: list[bytes], db: int) -> Copy:
+def _copy(argv: list[bytes], db: int) -> ops.Copy:
     to_db, replaces = db, False
     options = iter(argv[3:])
     for word in options:
@@ -376,12 +346,12 @@ def _copy(argv: list[bytes], db: int) -> Copy:
                 to_db = _database(number)
             case _:
                 raise syntax_error()
-    return Copy(_two(lock_of(argv[1], db), lock_of(argv[2], to_db)), replaces)
+    return ops.Copy(_two(lock_of(argv[1], db), lock_of(argv[2], to_db)), replaces)
 
 
-def _move(argv: list[bytes], db: int) -> Copy:
+def _move(argv: list[bytes], db: int) -> ops.Copy:
     name = lock_of(argv[1], db)
-    return Copy(_two(name, lock_of(argv[1], _database(argv[2]))), moves=True)
+    return ops.Copy(_two(name, lock_of(argv[1], _database(argv[2]))), moves=True)
 
 
 def _database(raw: bytes) -> int:
@@ -400,11 +370,11 @@ def _two(name: LockName, other: LockName) -> tuple[LockName, LockName]:
 # --- DUMP and RESTORE ----------------------------------------------------------------------------
 
 
-def _dump(argv: list[bytes], db: int) -> DumpString:
-    return DumpString(lock_of(argv[1], db))
+def _dump(argv: list[bytes], db: int) -> ops.DumpString:
+    return ops.DumpString(lock_of(argv[1], db))
 
 
-def _restore(argv: list[bytes], db: int) -> Restore | RestoreElements:
+def _restore(argv: list[bytes], db: int) -> ops.Restore | ops.RestoreElements:
     name, options = lock_of(argv[1], db), iter(argv[4:])
     given: set[bytes] = set()
     for word in options:
@@ -422,8 +392,8 @@ def _restore(argv: list[bytes], db: int) -> Restore | RestoreElements:
     kind, words, scores = value_in(argv[3])
     times = (0, ms) if b"ABSTTL" in given else (ms, 0)
     if kind == "string":
-        return Restore(name, words[0], *times, b"REPLACE" in given)
-    return RestoreElements(name, kind, words, scores, *times, b"REPLACE" in given)
+        return ops.Restore(name, words[0], *times, b"REPLACE" in given)
+    return ops.RestoreElements(name, kind, words, scores, *times, b"REPLACE" in given)
 
 
 _USES: Final = {b"IDLETIME": INTEGER_MAX, b"FREQ": 255}
@@ -436,13 +406,13 @@ _CONDITIONS: Final = {b"NX": "NX", b"XX": "XX", b"GT": "GT", b"LT": "LT"}
 
 
 def _expire(unit_ms: int, is_unix: bool) -> Parse:
-    def parse(argv: list[bytes], db: int) -> Expire:
+    def parse(argv: list[bytes], db: int) -> ops.Expire:
         name = lock_of(argv[1], db)
         conditions = _conditions(argv[3:]) if len(argv) > 3 else ()
         ms = integer(argv[2]) * unit_ms
         if not -INTEGER_MAX - 1 <= ms <= (INTEGER_MAX if is_unix else EXPIRY_MS_MAX):
             raise _invalid_expiry(argv)
-        return Expire(name, max(ms, -INTEGER_MAX), is_unix, conditions)
+        return ops.Expire(name, max(ms, -INTEGER_MAX), is_unix, conditions)
 
     return parse
 
@@ -462,34 +432,34 @@ def _conditions(words: list[bytes]) -> tuple[str, ...]:
     return conditions
 
 
-def _persist(argv: list[bytes], db: int) -> Persist:
-    return Persist(lock_of(argv[1], db))
+def _persist(argv: list[bytes], db: int) -> ops.Persist:
+    return ops.Persist(lock_of(argv[1], db))
 
 
 def _ttl(unit_ms: int, is_unix: bool) -> Parse:
-    return lambda argv, db: GetTtl(lock_of(argv[1], db), unit_ms, is_unix)
+    return lambda argv, db: ops.GetTtl(lock_of(argv[1], db), unit_ms, is_unix)
 
 
 # --- reading -------------------------------------------------------------------------------------
 
 
-def _get(argv: list[bytes], db: int) -> GetString:
-    return GetString(lock_of(argv[1], db))
+def _get(argv: list[bytes], db: int) -> ops.GetString:
+    return ops.GetString(lock_of(argv[1], db))
 
 
-def _strlen(argv: list[bytes], db: int) -> GetLength:
-    return GetLength(lock_of(argv[1], db))
+def _strlen(argv: list[bytes], db: int) -> ops.GetLength:
+    return ops.GetLength(lock_of(argv[1], db))
 
 
-def _mget(argv: list[bytes], db: int) -> GetStrings:
-    return GetStrings(_names(argv, db))
+def _mget(argv: list[bytes], db: int) -> ops.GetStrings:
+    return ops.GetStrings(_names(argv, db))
 
 
-def _getrange(argv: list[bytes], db: int) -> GetRange:
-    return GetRange(lock_of(argv[1], db), integer(argv[2]), integer(argv[3]))
+def _getrange(argv: list[bytes], db: int) -> ops.GetRange:
+    return ops.GetRange(lock_of(argv[1], db), integer(argv[2]), integer(argv[3]))
 
 
-def _lcs(argv: list[bytes], db: int) -> CompareStrings:
+def _lcs(argv: list[bytes], db: int) -> ops.CompareStrings:
     names = (lock_of(argv[1], db), lock_of(argv[2], db))
     shows, length_min = set[str](), 0
     words = iter(argv[3:])
@@ -504,15 +474,15 @@ def _lcs(argv: list[bytes], db: int) -> CompareStrings:
     if shows >= {"LEN", "IDX"}:
         raise CommandError("If you want both the length and indexes, please just use IDX.")
     what = "LEN" if "LEN" in shows else "IDX" if "IDX" in shows else ""
-    return CompareStrings(names, what, length_min, "WITHMATCHLEN" in shows)
+    return ops.CompareStrings(names, what, length_min, "WITHMATCHLEN" in shows)
 
 
-def _type(argv: list[bytes], db: int) -> GetType:
-    return GetType(lock_of(argv[1], db))
+def _type(argv: list[bytes], db: int) -> ops.GetType:
+    return ops.GetType(lock_of(argv[1], db))
 
 
-def _exists(argv: list[bytes], db: int) -> CountKeys:
-    return CountKeys(_names(argv, db))
+def _exists(argv: list[bytes], db: int) -> ops.CountKeys:
+    return ops.CountKeys(_names(argv, db))
 
 
 GRAMMARS: Final[dict[bytes, Grammar]] = {

@@ -15,22 +15,7 @@ from collections.abc import Sequence
 from msgspec.structs import replace
 
 from resplock import limits
-from resplock.operations import (
-    Answer,
-    Blocked,
-    Busy,
-    Cancel,
-    Cancelled,
-    Deadlock,
-    Held,
-    NotWaiting,
-    Options,
-    Queued,
-    QueueFull,
-    Refused,
-    Unblock,
-    Unblocked,
-)
+from resplock import operations as ops
 from resplock.state import deadlocks, releases
 from resplock.state.grants import (
     NO_OPTIONS,
@@ -58,7 +43,7 @@ from resplock.types import LockName
 # --- acquiring ------------------------------------------------------------------------------------
 
 
-def acquire_or_queue(ledger: Ledger, operation: Acquisition, index: int) -> Answer:
+def acquire_or_queue(ledger: Ledger, operation: Acquisition, index: int) -> ops.Answer:
     """Apply LOCK.ACQUIRE, LOCK.MACQUIRE or LOCK.ENQUEUE. `LockTable` has fast paths for simple cases."""
     names, options = names_of(operation), operation.options or NO_OPTIONS
     place = settled_place(ledger, names, operation.owner, index)
@@ -76,7 +61,7 @@ def acquire_or_queue(ledger: Ledger, operation: Acquisition, index: int) -> Answ
     if options.on_close and options.client is not None:
         ties = ledger.tied.count(options.client) + ledger.queues.by_client.count(options.client)
         if ties + len(names) > limits.HOLDS_TIED_PER_CLIENT:
-            return Busy(f"the connection has {ties} holds or places ONCLOSE already")
+            return ops.Busy(f"the connection has {ties} holds or places ONCLOSE already")
     if held:
         return _extend_all(ledger, names, held, operation)
     if all(is_free_for(ledger, name, options) for name in names):
@@ -112,12 +97,12 @@ def _hold_of(ledger: Ledger, name: LockName, lock: Lock | None, owner: bytes) ->
     return lock.hold_of(owner)
 
 
-def _may_block(options: Options) -> bool:
+def _may_block(options: ops.Options) -> bool:
     """Return whether the command may block, so that its client may disconnect before the reply."""
     return options.blocking and options.wait_ms > 0
 
 
-def _waits(options: Options) -> bool:
+def _waits(options: ops.Options) -> bool:
     return options.wait_ms > 0 or not options.blocking
 
 
@@ -126,20 +111,20 @@ def _extend_all(
     names: Sequence[LockName],
     held: list[tuple[LockName, Lock, Hold]],
     operation: Acquisition,
-) -> Answer:
+) -> ops.Answer:
     """Extend the holds of an owner that acquires locks it already holds.
 
     The owner must hold all of the locks, from a single grant. The reply has the shortest remaining TTL.
     """
     versions = {hold.version for _, _, hold in held}
     if len(held) < len(names) or len(versions) > 1:
-        return Refused("the owner holds some of these locks already, not all by one grant")
+        return ops.Refused("the owner holds some of these locks already, not all by one grant")
     outcomes = [extend(ledger, *each, operation, counts=True) for each in held]
     ttl_ms = min((outcome.ttl_ms for outcome in outcomes if outcome.ttl_ms), default=0)
     return replace(outcomes[0], ttl_ms=ttl_ms, waiters=waiters_of(ledger, names))
 
 
-def _refuse(ledger: Ledger, names: Sequence[LockName], options: Options) -> Held:
+def _refuse(ledger: Ledger, names: Sequence[LockName], options: ops.Options) -> ops.Held:
     ledger.totals.refusals += 1
     return obstacle(ledger, names, options)
 
@@ -149,18 +134,18 @@ def _refuse(ledger: Ledger, names: Sequence[LockName], options: Options) -> Held
 
 def _enqueue(
     ledger: Ledger, names: tuple[LockName, ...], operation: Acquisition, index: int
-) -> Answer:
+) -> ops.Answer:
     if len(ledger.queues) >= limits.WAITERS_MAX:
-        return Busy(f"{limits.WAITERS_MAX} places are taken in all queues together")
+        return ops.Busy(f"{limits.WAITERS_MAX} places are taken in all queues together")
     for name in names:
         waiters = ledger.queues.count(name)
         if waiters >= limits.WAITERS_PER_LOCK:
-            return QueueFull(name, waiters)
+            return ops.QueueFull(name, waiters)
     place = _place(ledger, names, operation, index)
     ledger.add_place(place)
     if (cycle := deadlocks.cycle(ledger, place)) is not None:
         ledger.remove_place(place)
-        return Deadlock(cycle)
+        return ops.Deadlock(cycle)
     for name in names:
         ledger.add_event("queued", name, place.owner, 0)
     return _answer(ledger, place)
@@ -186,12 +171,12 @@ def _place(
     )
 
 
-def _answer(ledger: Ledger, place: Place) -> Blocked | Queued:
+def _answer(ledger: Ledger, place: Place) -> ops.Blocked | ops.Queued:
     """Return the initial reply for a new waiter: `Blocked`, or `Queued` if it does not block."""
     if place.ticket:
-        return Blocked(place.ticket)
+        return ops.Blocked(place.ticket)
     position = max(ledger.queues.position(name, place) for name in place.names)
-    return Queued(position, _estimated_wait_ms(ledger, place))
+    return ops.Queued(position, _estimated_wait_ms(ledger, place))
 
 
 def _estimated_wait_ms(ledger: Ledger, place: Place) -> int:
@@ -205,19 +190,19 @@ def _estimated_wait_ms(ledger: Ledger, place: Place) -> int:
     return max(waits)
 
 
-def _acquire_again(ledger: Ledger, place: Place, operation: Acquisition, index: int) -> Answer:
+def _acquire_again(ledger: Ledger, place: Place, operation: Acquisition, index: int) -> ops.Answer:
     """Handle an acquire by an owner that is already in the queue.
 
     A waiting acquire takes over the existing waiter. A non-waiting acquire leaves it unchanged.
     """
     options = operation.options or NO_OPTIONS
     if names_of(operation) != place.names:
-        return Refused("the owner waits for this lock already, together with other locks")
+        return ops.Refused("the owner waits for this lock already, together with other locks")
     if not _waits(options):
         ledger.totals.refusals += 1
         return obstacle(ledger, place.names, place.options, place)
     if _differs(options, place.options):
-        return Refused("the owner waits for this lock already, in another mode")
+        return ops.Refused("the owner waits for this lock already, in another mode")
     newer = replace(
         _place(ledger, place.names, operation, index),
         index=place.index,
@@ -229,14 +214,14 @@ def _acquire_again(ledger: Ledger, place: Place, operation: Acquisition, index: 
     answer_former(ledger, place, newer, index)
     if not place.ticket and (cycle := deadlocks.cycle(ledger, newer)) is not None:
         refuse(ledger, newer, b"deadlock", index)
-        return Deadlock(cycle)
+        return ops.Deadlock(cycle)
     answer = _answer(ledger, newer)
     if newer.options.limit > place.options.limit:  # a slot may be free now
         promote(ledger, newer.names, index, ledger.clock_ms + 1)
     return answer
 
 
-def _differs(options: Options, others: Options) -> bool:
+def _differs(options: ops.Options, others: ops.Options) -> bool:
     """Return whether two sets of options request different kinds of hold. With SLOT, LIMIT may differ."""
     if mode_of(options) is not mode_of(others) or options.numbered is not others.numbered:
         return True
@@ -252,9 +237,9 @@ def answer_former(ledger: Ledger, place: Place, newer: Place, index: int) -> Non
     command is a delayed duplicate from its old connection. A client that is still blocked is told to retry.
     """
     if place.request and place.request == newer.request:
-        ledger.end_ticket(place, Unblocked("disconnected"))
+        ledger.end_ticket(place, ops.Unblocked("disconnected"))
         return
-    outcome = Unblocked("replaced")
+    outcome = ops.Unblocked("replaced")
     ledger.end_ticket(place, outcome)
     remember(ledger, place, outcome, index)
 
@@ -262,16 +247,16 @@ def answer_former(ledger: Ledger, place: Place, newer: Place, index: int) -> Non
 # --- operations on waiters ------------------------------------------------------------------------
 
 
-def cancel(ledger: Ledger, operation: Cancel, index: int) -> Cancelled | NotWaiting:
+def cancel(ledger: Ledger, operation: ops.Cancel, index: int) -> ops.Cancelled | ops.NotWaiting:
     """Apply LOCK.CANCEL: remove the owner's waiter from all of its queues."""
     place = settled_place(ledger, (operation.name,), operation.owner, index)
     if place is None:
-        return NotWaiting(operation.name)
+        return ops.NotWaiting(operation.name)
     leave(ledger, place, "cancelled", index)
-    return Cancelled(1)
+    return ops.Cancelled(1)
 
 
-def unblock(ledger: Ledger, operation: Unblock, index: int) -> Cancelled:
+def unblock(ledger: Ledger, operation: ops.Unblock, index: int) -> ops.Cancelled:
     """Apply CLIENT UNBLOCK: end the lock wait that a connection is blocked on."""
     for number in ledger.queues.by_client.members_of(operation.client):
         place = ledger.queues.places[number]
@@ -282,5 +267,5 @@ def unblock(ledger: Ledger, operation: Unblock, index: int) -> Cancelled:
         else:
             time_out(ledger, place, index)
             promote(ledger, place.names, index, ledger.clock_ms + 1)
-        return Cancelled(1)
-    return Cancelled(0)
+        return ops.Cancelled(1)
+    return ops.Cancelled(0)

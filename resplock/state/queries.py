@@ -8,38 +8,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, assert_never
 
-from resplock.operations import (
-    Advice,
-    Advised,
-    Answer,
-    CheckVersion,
-    CollectionQuery,
-    CompareStrings,
-    CountKeys,
-    CountLibraries,
-    CountLocks,
-    DescribeKey,
-    DumpLibraries,
-    DumpString,
-    GetBackoff,
-    GetLength,
-    GetLock,
-    GetRange,
-    GetStats,
-    GetString,
-    GetStrings,
-    GetTtl,
-    GetType,
-    ListKeys,
-    ListLibraries,
-    ListLocks,
-    Query,
-    RandomKey,
-    RedisQuery,
-    ScanKeys,
-    ScriptsExist,
-    Stats,
-)
+from resplock import operations as ops
 from resplock.state import backoff
 from resplock.state.hold_index import find_version
 from resplock.state.records import Mode
@@ -52,10 +21,10 @@ if TYPE_CHECKING:
     from resplock.state.table import LockTable
 
 
-def answer(table: LockTable, query: Query, now_ms: int) -> Answer:
+def answer(table: LockTable, query: ops.Query, now_ms: int) -> ops.Answer:
     """Evaluate one query. Raises CommandError if a cursor is invalid or the reply is too large."""
     match query:
-        case GetLock():
+        case ops.GetLock():
             lock = table.locks.get(query.name)
             if lock is None or not (lock.holds or lock.is_waited_for):
                 return None
@@ -67,53 +36,53 @@ def answer(table: LockTable, query: Query, now_ms: int) -> Answer:
                 waiters=query.waiters,
                 hides_addresses=query.hides_addresses,
             )
-        case CheckVersion():
+        case ops.CheckVersion():
             return int(_is_current(table, query))
-        case GetBackoff():
-            return Advised(_advice(table, query.name, now_ms))
-        case ListLocks():
+        case ops.GetBackoff():
+            return ops.Advised(_advice(table, query.name, now_ms))
+        case ops.ListLocks():
             return lock_list.page(table, query, now_ms)
-        case GetStats():
+        case ops.GetStats():
             return _stats(table)
-        case CountLocks():
+        case ops.CountLocks():
             return table.locks_by_db[query.db]
         case _:
             return _answer_redis(table, query, now_ms)
 
 
-def _answer_redis(table: LockTable, query: RedisQuery, now_ms: int) -> Answer:
+def _answer_redis(table: LockTable, query: ops.RedisQuery, now_ms: int) -> ops.Answer:
     """Evaluate a standard Redis read command."""
-    if isinstance(query, CollectionQuery):
+    if isinstance(query, ops.CollectionQuery):
         return data_types.READERS[type(query)](table, query)
     match query:
         case (
-            GetString()
-            | GetLength()
-            | GetType()
-            | GetTtl()
-            | CountKeys()
-            | GetRange()
-            | GetStrings()
-            | DumpString()
+            ops.GetString()
+            | ops.GetLength()
+            | ops.GetType()
+            | ops.GetTtl()
+            | ops.CountKeys()
+            | ops.GetRange()
+            | ops.GetStrings()
+            | ops.DumpString()
         ):
             return strings.read(table, query, now_ms)
-        case ListKeys():
+        case ops.ListKeys():
             return keyspace.list_keys(table, query)
-        case ScanKeys():
+        case ops.ScanKeys():
             return keyspace.scan(table, query)
-        case RandomKey():
+        case ops.RandomKey():
             return keyspace.random_key(table, query)
-        case DescribeKey():
+        case ops.DescribeKey():
             return keyspace.describe(table, query, now_ms)
-        case CompareStrings():
+        case ops.CompareStrings():
             return lcs.compare(table, query)
-        case ScriptsExist() | ListLibraries() | CountLibraries() | DumpLibraries():
+        case ops.ScriptsExist() | ops.ListLibraries() | ops.CountLibraries() | ops.DumpLibraries():
             return scripts.answer(table, query)
         case _:
             assert_never(query)
 
 
-def _is_current(table: LockTable, query: CheckVersion) -> bool:
+def _is_current(table: LockTable, query: ops.CheckVersion) -> bool:
     """Evaluate LOCK.CHECK: return whether a hold or element of the key has this fencing token."""
     lock = table.locks.get(query.name)
     if lock is not None and lock.mode >= Mode.HASH:
@@ -123,17 +92,17 @@ def _is_current(table: LockTable, query: CheckVersion) -> bool:
     return lock is not None and find_version(lock.holds, query.version) is not None
 
 
-def _advice(table: LockTable, name: LockName, now_ms: int) -> Advice:
+def _advice(table: LockTable, name: LockName, now_ms: int) -> ops.Advice:
     lock = table.locks.get(name)
     if lock is None:
         return backoff.FREE
     return table.means.advice(name, lock, table.queues.ahead_of(name, 0), now_ms)
 
 
-def _stats(table: LockTable) -> Stats:
+def _stats(table: LockTable) -> ops.Stats:
     counters = table.totals.counters()
     acquisitions_per_s, releases_per_s = table.rates.per_second(table.clock_ms)
-    return Stats(
+    return ops.Stats(
         active_locks=sum(table.locks_by_db),
         waiters=len(table.queues),
         contested_locks=table.queues.locks,
@@ -142,5 +111,5 @@ def _stats(table: LockTable) -> Stats:
         releases_per_s=releases_per_s,
         last_version=table.last_version,
         clock_ms=table.clock_ms,
-        **{name: count for name, count in counters.items() if name in Stats.__struct_fields__},
+        **{name: count for name, count in counters.items() if name in ops.Stats.__struct_fields__},
     )

@@ -17,65 +17,8 @@ from typing import Any
 from msgspec.structs import replace
 
 from resplock import levels, limits
-from resplock.operations import (
-    KEEP_TTL,
-    Acquire,
-    AcquireAll,
-    AcquireHold,
-    AddRefusals,
-    Answer,
-    Blocked,
-    Break,
-    Bulk,
-    Busy,
-    CallFunction,
-    Cancel,
-    Delete,
-    Disconnect,
-    Done,
-    Ended,
-    Evaluate,
-    Event,
-    Execute,
-    Executed,
-    GetDelete,
-    GetExpire,
-    Granted,
-    Held,
-    KeepAlive,
-    Kept,
-    Look,
-    Lost,
-    NameOrigins,
-    NodeGone,
-    NotHeld,
-    NotOwner,
-    Number,
-    Offered,
-    Operation,
-    Publish,
-    Published,
-    Queued,
-    QueueFull,
-    Refused,
-    Release,
-    Released,
-    Renew,
-    Renewed,
-    Scripted,
-    Senders,
-    SetIf,
-    SetString,
-    Settle,
-    SetUnixOffset,
-    Stale,
-    TakeItem,
-    Taken,
-    Unblock,
-    Undelivered,
-    Watch,
-    WrongType,
-)
+from resplock import operations as ops
+from resplock.operations import KEEP_TTL, Acquire, Granted, Held, KeepAlive, Look, Release
 from resplock.state import acquire, disconnects, releases, users
 from resplock.state.collections import MODES
 from resplock.state.grants import NO_OPTIONS, can_be_granted, claim, extend, names_of
@@ -94,7 +37,7 @@ from resplock.state.sorted_slots import Scans, Sorting, Sortings
 from resplock.types import LockName, NodeId, key_of
 
 
-def _change_nothing(_: Operation, __: int) -> Done:
+def _change_nothing(_: ops.Operation, __: int) -> ops.Done:
     return _DONE
 
 
@@ -106,36 +49,38 @@ class LockTable(Ledger):
 
     def __init__(self) -> None:
         super().__init__()
-        self.handlers: dict[type, Callable[[Any, int], Answer]] = {
+        self.handlers: dict[type, Callable[[Any, int], ops.Answer]] = {
             Acquire: self.acquire,
-            AcquireHold: self.acquire,
+            ops.AcquireHold: self.acquire,
             Release: self.release,
-            Renew: self.renew,
+            ops.Renew: self.renew,
             KeepAlive: self.keep_alive,
-            Break: self.break_lock,
-            Settle: self.settle_all,
-            SetUnixOffset: self.set_unix_offset,
-            AcquireAll: self.acquire_all,
-            Cancel: self.cancel,
-            Disconnect: self.disconnect,
-            NodeGone: self.node_gone,
-            Unblock: self.unblock,
-            Undelivered: self.undelivered,
-            AddRefusals: self.add_refusals,
-            NameOrigins: _change_nothing,
+            ops.Break: self.break_lock,
+            ops.Settle: self.settle_all,
+            ops.SetUnixOffset: self.set_unix_offset,
+            ops.AcquireAll: self.acquire_all,
+            ops.Cancel: self.cancel,
+            ops.Disconnect: self.disconnect,
+            ops.NodeGone: self.node_gone,
+            ops.Unblock: self.unblock,
+            ops.Undelivered: self.undelivered,
+            ops.AddRefusals: self.add_refusals,
+            ops.NameOrigins: _change_nothing,
             **{kind: partial(handler, self) for kind, handler in strings.HANDLERS.items()},
             **{kind: partial(handler, self) for kind, handler in data_types.HANDLERS.items()},
             **{kind: partial(handler, self) for kind, handler in keyspace.HANDLERS.items()},
             **{kind: partial(handler, self) for kind, handler in scripts.HANDLERS.items()},
             **{kind: partial(handler, self) for kind, handler in users.HANDLERS.items()},
             **{kind: partial(self.answer_long, handler) for kind, handler in LONG.items()},
-            SetString: self.set_string,
-            Delete: self.delete,
-            Watch: partial(transactions.watch, self),
-            Execute: self.execute,
-            Publish: self._publish,
+            ops.SetString: self.set_string,
+            ops.Delete: self.delete,
+            ops.Watch: partial(transactions.watch, self),
+            ops.Execute: self.execute,
+            ops.Publish: self._publish,
         }
-        self.on_applied: Callable[[int, int, Sequence[Operation], list[Answer]], None] | None = None
+        self.on_applied: (
+            Callable[[int, int, Sequence[ops.Operation], list[ops.Answer]], None] | None
+        ) = None
         """Called after each entry with its first index, stamp, operations and answers. The simulator checks
         its invariants here, because it cannot wrap `apply` in the compiled build."""
 
@@ -145,16 +90,16 @@ class LockTable(Ledger):
         self,
         first: int,
         stamp_ms: int,
-        operations: Sequence[Operation],
-        senders: Senders | None = None,
-    ) -> list[Answer]:
+        operations: Sequence[ops.Operation],
+        senders: ops.Senders | None = None,
+    ) -> list[ops.Answer]:
         """Apply one log entry, and return one answer per operation.
 
         `operations[i]` has log index `first + i`. An empty entry only advances the replicated clock to
         `stamp_ms`. `senders` lists the clients of the leading operations, and is None if all are unknown.
         """
         self._begin(first, stamp_ms)
-        outcomes: list[Answer] = []
+        outcomes: list[ops.Answer] = []
         each: Sequence[bytes] = ()
         if senders is not None:
             each = senders.each() if senders.counts else senders.clients
@@ -168,7 +113,7 @@ class LockTable(Ledger):
             self.on_applied(first, stamp_ms, operations, outcomes)
         return outcomes
 
-    def may_take_long(self, operations: Sequence[Operation]) -> bool:
+    def may_take_long(self, operations: Sequence[ops.Operation]) -> bool:
         """Return whether an entry is expensive enough to need `apply_in_pieces`."""
         if len(operations) == 1:
             only = operations[0]
@@ -183,15 +128,15 @@ class LockTable(Ledger):
         self,
         first: int,
         stamp_ms: int,
-        operations: Sequence[Operation],
-        senders: Senders | None = None,
-    ) -> Generator[None, None, list[Answer]]:
+        operations: Sequence[ops.Operation],
+        senders: ops.Senders | None = None,
+    ) -> Generator[None, None, list[ops.Answer]]:
         """Apply one entry like `apply`, but yield periodically so that the caller can do other work.
 
         Until the generator finishes, the caller must not apply another entry or rely on a consistent state.
         """
         self._begin(first, stamp_ms)
-        outcomes: list[Answer] = []
+        outcomes: list[ops.Answer] = []
         sent_by = map(self.shared.one, () if senders is None else senders.each())
         script_steps = self.script_steps_left - limits.SCRIPT_STEPS_PIECE
         for index, operation in enumerate(operations, first):
@@ -201,7 +146,7 @@ class LockTable(Ledger):
                 outcomes.append((yield from self._keep_alive_in_pieces(operation, index)))
             else:
                 outcomes.append(self._carry_out(operation, index))
-            if type(operation) is Evaluate:
+            if type(operation) is ops.Evaluate:
                 if self.script_steps_left < script_steps:
                     script_steps = self.script_steps_left - limits.SCRIPT_STEPS_PIECE
                     yield
@@ -234,7 +179,7 @@ class LockTable(Ledger):
             disconnects.end_departing(self, first)
         self.rates.sample(stamp_ms)
 
-    def take_ended(self) -> list[Ended | Offered]:
+    def take_ended(self) -> list[ops.Ended | ops.Offered]:
         """Return and clear the waits that the last entry ended and the items that it offered, in log order.
 
         Call this after each entry.
@@ -242,19 +187,19 @@ class LockTable(Ledger):
         ended, self.ended = self.ended, []
         return ended
 
-    def take_events(self) -> list[Event | Published]:
+    def take_events(self) -> list[ops.Event | ops.Published]:
         """Return and clear the last entry's events, in log order. Requires `keeps_events`."""
         events, self.events = self.events, []
         return events
 
-    def is_waiting(self, wanted: Acquire | AcquireAll | TakeItem, ticket: int) -> bool:
+    def is_waiting(self, wanted: Acquire | ops.AcquireAll | ops.TakeItem, ticket: int) -> bool:
         """Return whether the command that was answered `Blocked` with this ticket is still waiting."""
-        if isinstance(wanted, TakeItem):
+        if isinstance(wanted, ops.TakeItem):
             return ticket in self.item_waits.waits or ticket in self.item_waits.deliveries
         place = self.queues.place_of(names_of(wanted), wanted.owner)
         return place is not None and place.ticket == ticket
 
-    def unconfirmed_version(self, wanted: Acquire | AcquireAll, ticket: int) -> int:
+    def unconfirmed_version(self, wanted: Acquire | ops.AcquireAll, ticket: int) -> int:
         """Return the fencing token of the unconfirmed grant that ended this wait, or 0.
 
         Once the owner has sent another command, return 0: its current hold may belong to that command.
@@ -323,7 +268,7 @@ class LockTable(Ledger):
 
     # --- operations ------------------------------------------------------------------------------
 
-    def _carry_out(self, operation: Operation, index: int) -> Answer:
+    def _carry_out(self, operation: ops.Operation, index: int) -> ops.Answer:
         """Execute one operation. For speed, the most frequent types bypass the `handlers` lookup."""
         self.applying = index
         if type(operation) is Acquire:
@@ -337,7 +282,7 @@ class LockTable(Ledger):
             blocking_pops.serve(self, index)
         return outcome
 
-    def acquire(self, operation: Acquire, index: int) -> Answer:
+    def acquire(self, operation: Acquire, index: int) -> ops.Answer:
         """Apply LOCK.ACQUIRE or LOCK.ENQUEUE, with fast paths for free and plain locks."""
         if operation.request:
             return self.acquire_once(operation, index)
@@ -357,13 +302,13 @@ class LockTable(Ledger):
             return self.refuse(name, lock)
         return extend(self, name, lock, lock.holds[0], operation, counts=True)
 
-    def acquire_all(self, operation: AcquireAll, index: int) -> Answer:
+    def acquire_all(self, operation: ops.AcquireAll, index: int) -> ops.Answer:
         """Apply LOCK.MACQUIRE: acquire all of the locks or none of them."""
         if operation.request:
             return self.acquire_once(operation, index)
         return acquire.acquire_or_queue(self, operation, index)
 
-    def acquire_once(self, operation: Acquire | AcquireAll, index: int) -> Answer:
+    def acquire_once(self, operation: Acquire | ops.AcquireAll, index: int) -> ops.Answer:
         """Acquire idempotently: a repeated REQUEST ID gets the same reply and takes effect only once.
 
         Overdue waits end first, because one of them may belong to this ID and determine its reply. An ID that
@@ -374,15 +319,17 @@ class LockTable(Ledger):
         acquire.settled_place(self, names, owner, index)
         earlier = self.requests.get(owner, request)
         if earlier is not None and earlier.names != names:
-            return Refused("this REQUEST was for another lock: each attempt needs an id of its own")
+            return ops.Refused(
+                "this REQUEST was for another lock: each attempt needs an id of its own"
+            )
         if earlier is not None:
             return self.same_answer(earlier, operation, index)
         if operation.options is None and isinstance(operation, Acquire):
             outcome = self.acquire(replace(operation, request=b""), index)  # cannot queue
         else:
             outcome = acquire.acquire_or_queue(self, operation, index)
-        if isinstance(outcome, Blocked | Queued | Busy | QueueFull):
-            return outcome  # not final, so not cached
+        if isinstance(outcome, NOT_FINAL):
+            return outcome
         # Removing a waiter may have granted the owner another lock under the same REQUEST ID.
         if self.requests.get(owner, request) is None:
             self.requests.remember(
@@ -391,8 +338,8 @@ class LockTable(Ledger):
         return outcome
 
     def same_answer(
-        self, earlier: Remembered, operation: Acquire | AcquireAll, index: int
-    ) -> Answer:
+        self, earlier: Remembered, operation: Acquire | ops.AcquireAll, index: int
+    ) -> ops.Answer:
         """Return the cached reply to a repeated REQUEST ID.
 
         If the reply was a grant, claim the hold, or return `Lost` if the hold has ended.
@@ -404,7 +351,7 @@ class LockTable(Ledger):
         for name in earlier.names:
             hold = self._held(name, operation.owner, outcome.version, index)
             if hold is None:
-                return Lost(outcome.version)
+                return ops.Lost(outcome.version)
             held.append((name, hold))
         for name, hold in held:
             claim(self, name, hold, operation.options or NO_OPTIONS)
@@ -445,23 +392,23 @@ class LockTable(Ledger):
             hold.shown_owner, hold.version, self.remaining_ms(hold, self.clock_ms), 0, advice
         )
 
-    def release(self, operation: Release, index: int) -> Answer:
+    def release(self, operation: Release, index: int) -> ops.Answer:
         """Apply LOCK.RELEASE, with a fast path for a plain lock."""
         name = operation.name
         slot = self.locks.writable(name)
         lock = slot.get(name)
         if lock is None:
-            return NotHeld(name)
+            return ops.NotHeld(name)
         if lock.extra is not None:
             return self._release_special(operation, index)
         if 0 < lock.next_deadline_ms <= self.clock_ms:
             releases.expire_plain(self, slot, name, lock)
-            return NotHeld(name)
+            return ops.NotHeld(name)
         hold = lock.holds[0]
         if hold.owner != operation.owner:
-            return NotOwner(name, hold.quoted_owner, hold.version)
+            return ops.NotOwner(name, hold.quoted_owner, hold.version)
         if operation.version and operation.version != hold.version:
-            return Stale(name, operation.version, hold.version)
+            return ops.Stale(name, operation.version, hold.version)
         self.means.observe(name, self.clock_ms - hold.acquired_ms)
         self.drop_plain(slot, name, lock)
         self.totals.releases += 1
@@ -469,7 +416,7 @@ class LockTable(Ledger):
             self.add_event("released", name, hold.owner, hold.version)
         return _RELEASED
 
-    def _release_special(self, operation: Release, index: int) -> Answer:
+    def _release_special(self, operation: Release, index: int) -> ops.Answer:
         """Release a hold of a lock that is not plain."""
         found = self._hold_for(operation, index)
         if not isinstance(found, tuple):
@@ -477,7 +424,7 @@ class LockTable(Ledger):
         lock, hold = found
         return releases.release(self, operation.name, lock, hold, index)
 
-    def renew(self, operation: Renew, index: int) -> Answer:
+    def renew(self, operation: ops.Renew, index: int) -> ops.Answer:
         """Apply LOCK.RENEW, with a fast path for a plain lock."""
         name = operation.name
         slot = self.locks.writable(name)
@@ -488,37 +435,37 @@ class LockTable(Ledger):
             releases.expire_plain(self, slot, name, lock)
             lock = None
         if lock is None:
-            return NotHeld(name)
+            return ops.NotHeld(name)
         hold = lock.holds[0]
         if hold.owner != operation.owner:
-            return NotOwner(name, hold.quoted_owner, hold.version)
+            return ops.NotOwner(name, hold.quoted_owner, hold.version)
         if operation.version and operation.version != hold.version:
-            return Stale(name, operation.version, hold.version)
+            return ops.Stale(name, operation.version, hold.version)
         ttl_ms = self.renew_plain(slot, name, lock, operation.ttl_ms)
-        return Renewed(hold.version, ttl_ms)
+        return ops.Renewed(hold.version, ttl_ms)
 
-    def _renew_special(self, operation: Renew, index: int) -> Answer:
+    def _renew_special(self, operation: ops.Renew, index: int) -> ops.Answer:
         """Renew a hold of a lock that is not plain."""
         found = self._hold_for(operation, index)
         if not isinstance(found, tuple):
             return found
         lock, hold = found
         ttl_ms = self.set_ttl(operation.name, lock, hold, operation.ttl_ms)
-        return Renewed(hold.version, ttl_ms)
+        return ops.Renewed(hold.version, ttl_ms)
 
-    def keep_alive(self, operation: KeepAlive, index: int) -> Kept | Refused:
+    def keep_alive(self, operation: KeepAlive, index: int) -> ops.Kept | ops.Refused:
         """Apply LOCK.KEEPALIVE without yielding."""
         pieces = self._keep_alive_in_pieces(operation, index)
         while True:
             try:
                 next(pieces)
             except StopIteration as done:
-                outcome: Kept | Refused = done.value
+                outcome: ops.Kept | ops.Refused = done.value
                 return outcome
 
     def _keep_alive_in_pieces(
         self, operation: KeepAlive, index: int
-    ) -> Generator[None, None, Kept | Refused]:
+    ) -> Generator[None, None, ops.Kept | ops.Refused]:
         if refused := self._has_too_many(operation, self.feature_level):
             return refused
         sorting = Sorting(list(self.owners.any_of(operation.owner)))
@@ -534,25 +481,25 @@ class LockTable(Ledger):
                 yield
         return self._kept(operation, renewed, index)
 
-    def _has_too_many(self, operation: KeepAlive, level: int) -> Refused | None:
+    def _has_too_many(self, operation: KeepAlive, level: int) -> ops.Refused | None:
         """Reject a LOCK.KEEPALIVE if the owner has more holds than this feature level can renew."""
         holds = self.owners.count(operation.owner)
         if level >= levels.RELEASE_0_3 or holds <= limits.KEEPALIVE_HOLDS_MAX:
             return None
-        return Refused(
+        return ops.Refused(
             f"the owner holds {holds} locks, and KEEPALIVE renews {limits.KEEPALIVE_HOLDS_MAX} at most"
         )
 
-    def _kept(self, operation: KeepAlive, renewed: int, index: int) -> Kept:
+    def _kept(self, operation: KeepAlive, renewed: int, index: int) -> ops.Kept:
         """Build the LOCK.KEEPALIVE reply: the renewal count, and the listed holds that were lost."""
         if not operation.versions:
-            return Kept(renewed)
+            return ops.Kept(renewed)
         lost = tuple(
             name
             for name, version in operation.versions
             if self._held(name, operation.owner, version, index) is None
         )
-        return Kept(renewed, lost)
+        return ops.Kept(renewed, lost)
 
     def _keep(self, name: LockName, operation: KeepAlive, index: int) -> bool:
         """Renew one of an owner's holds. Return False if it has already expired."""
@@ -569,59 +516,59 @@ class LockTable(Ledger):
         self.set_ttl(name, left, hold, operation.ttl_ms)
         return True
 
-    def break_lock(self, operation: Break, index: int) -> Answer:
+    def break_lock(self, operation: ops.Break, index: int) -> ops.Answer:
         return releases.break_lock(self, operation, index)
 
-    def settle_all(self, operation: Settle, index: int) -> Done:
+    def settle_all(self, operation: ops.Settle, index: int) -> ops.Done:
         """Process overdue expiries on the locks that a read has found expired."""
         for name in operation.names:
             releases.settle(self, name, index)
         return _DONE
 
-    def set_unix_offset(self, operation: SetUnixOffset, index: int) -> Done:
+    def set_unix_offset(self, operation: ops.SetUnixOffset, index: int) -> ops.Done:
         self.adjust_unix_time(operation.offset_ms)
         return _DONE
 
-    def add_refusals(self, operation: AddRefusals, index: int) -> Done:
+    def add_refusals(self, operation: ops.AddRefusals, index: int) -> ops.Done:
         self.totals.refusals += operation.count
         return _DONE
 
-    def cancel(self, operation: Cancel, index: int) -> Answer:
+    def cancel(self, operation: ops.Cancel, index: int) -> ops.Answer:
         return acquire.cancel(self, operation, index)
 
-    def unblock(self, operation: Unblock, index: int) -> Answer:
+    def unblock(self, operation: ops.Unblock, index: int) -> ops.Answer:
         """Apply CLIENT UNBLOCK to a lock wait, or else to a blocking pop."""
         unblocked = acquire.unblock(self, operation, index)
         return unblocked if unblocked.count else blocking_pops.unblock(self, operation)
 
-    def disconnect(self, operation: Disconnect, index: int) -> Done:
+    def disconnect(self, operation: ops.Disconnect, index: int) -> ops.Done:
         disconnects.disconnect(self, operation.clients, index)
         blocking_pops.disconnect(self, operation.clients, index)
         return _DONE
 
-    def node_gone(self, operation: NodeGone, index: int) -> Done:
+    def node_gone(self, operation: ops.NodeGone, index: int) -> ops.Done:
         disconnects.node_gone(self, operation, index)
         gone = disconnects.gone_of(self.item_waits.by_client.keyed, operation)
         blocking_pops.forget_claimed(self, gone)
         blocking_pops.disconnect(self, gone, index)
         return _DONE
 
-    def undelivered(self, operation: Undelivered, index: int) -> Done:
+    def undelivered(self, operation: ops.Undelivered, index: int) -> ops.Done:
         disconnects.undelivered(self, operation, index)
         return _DONE
 
-    def _publish(self, operation: Publish, index: int) -> Number:
+    def _publish(self, operation: ops.Publish, index: int) -> ops.Number:
         """Apply PUBLISH or SPUBLISH."""
         messages.publish(self, operation)
         return strings.NO
 
     # --- transactions ----------------------------------------------------------------------------
 
-    def execute(self, operation: Execute, index: int) -> Executed | Busy | Refused:
+    def execute(self, operation: ops.Execute, index: int) -> ops.Executed | ops.Busy | ops.Refused:
         """Apply EXEC."""
         return transactions.execute(self, operation, index, self.carry_out_step)
 
-    def carry_out_step(self, step: Operation, index: int) -> Answer:
+    def carry_out_step(self, step: ops.Operation, index: int) -> ops.Answer:
         """Execute one command of a transaction."""
         if isinstance(step, Look):
             return transactions.look(self, step.query, index)
@@ -634,7 +581,7 @@ class LockTable(Ledger):
 
     # --- string keys -----------------------------------------------------------------------------
 
-    def set_string(self, operation: SetString, index: int) -> Answer:
+    def set_string(self, operation: ops.SetString, index: int) -> ops.Answer:
         """Apply SET, SETNX, SETEX, PSETEX or GETSET.
 
         The fast path serves lock libraries: the key is absent, or it exists and NX is given.
@@ -655,7 +602,7 @@ class LockTable(Ledger):
         self.totals.refusals += 1
         return strings.NO if operation.counts else strings.NOTHING
 
-    def delete(self, operation: Delete, index: int) -> Number:
+    def delete(self, operation: ops.Delete, index: int) -> ops.Number:
         """Apply DEL or UNLINK of one key, with a fast path for a plain lock."""
         name = operation.name
         slot = self.locks.writable(name)
@@ -668,39 +615,39 @@ class LockTable(Ledger):
         return strings.YES
 
     def answer_long(
-        self, handler: Callable[[Ledger, Any, int], Answer], operation: Any, index: int
-    ) -> Answer:
+        self, handler: Callable[[Ledger, Any, int], ops.Answer], operation: Any, index: int
+    ) -> ops.Answer:
         """Execute an operation that may return a large value, and charge it to the entry's reply budget."""
         if self.answer_bytes_left <= 0:
             return _TOO_MUCH
         outcome = handler(self, operation, index)
-        if isinstance(outcome, Bulk):
+        if isinstance(outcome, ops.Bulk):
             self.answer_bytes_left -= len(outcome.value or b"")
-        elif isinstance(outcome, Taken):
+        elif isinstance(outcome, ops.Taken):
             self.answer_bytes_left -= outcome.size
-        elif isinstance(outcome, Scripted):
+        elif isinstance(outcome, ops.Scripted):
             self.answer_bytes_left -= len(outcome.resp2) + len(outcome.resp3)
         return outcome
 
     # --- helpers ----------------------------------------------------------------------------------
 
     def _hold_for(
-        self, operation: Release | Renew, index: int
-    ) -> tuple[Lock, Hold] | NotHeld | NotOwner | Stale | WrongType:
+        self, operation: Release | ops.Renew, index: int
+    ) -> tuple[Lock, Hold] | ops.NotHeld | ops.NotOwner | ops.Stale | ops.WrongType:
         """Return the lock and hold that a release or renewal targets, or the error reply if there is none."""
         name = operation.name
         releases.settle(self, name, index)
         lock = self.locks.get(name)
         if lock is None or not lock.holds:
-            return NotHeld(name)
+            return ops.NotHeld(name)
         if lock.mode >= Mode.HASH:
             return strings.WRONG_TYPE
         hold = lock.hold_of(operation.owner)
         if hold is None:
             holder = lock.holds[0]
-            return NotOwner(name, holder.quoted_owner, holder.version)
+            return ops.NotOwner(name, holder.quoted_owner, holder.version)
         if operation.version and operation.version != hold.version:
-            return Stale(name, operation.version, hold.version)
+            return ops.Stale(name, operation.version, hold.version)
         return lock, hold
 
     def set_ttl(self, name: LockName, lock: Lock, hold: Hold, ttl_ms: int) -> int:
@@ -761,19 +708,31 @@ class LockTable(Ledger):
                 )
 
 
-LONG: dict[type, Callable[[Ledger, Any, int], Answer]] = {
-    GetDelete: strings.HANDLERS[GetDelete],
-    GetExpire: strings.HANDLERS[GetExpire],
-    SetIf: strings.HANDLERS[SetIf],
-    Evaluate: scripts.HANDLERS[Evaluate],
-    CallFunction: scripts.HANDLERS[CallFunction],
-    TakeItem: blocking_pops.take,
+LONG: dict[type, Callable[[Ledger, Any, int], ops.Answer]] = {
+    ops.GetDelete: strings.HANDLERS[ops.GetDelete],
+    ops.GetExpire: strings.HANDLERS[ops.GetExpire],
+    ops.SetIf: strings.HANDLERS[ops.SetIf],
+    ops.Evaluate: scripts.HANDLERS[ops.Evaluate],
+    ops.CallFunction: scripts.HANDLERS[ops.CallFunction],
+    ops.TakeItem: blocking_pops.take,
 }
 """Operations whose reply may contain a large value. `set_string` handles SET with GET the same way."""
-_TOO_MUCH = Busy(f"more than {limits.ANSWER_BYTES_PER_ENTRY} bytes of values are asked for at once")
-_RELEASED = Released()
-_DONE = Done()
+_TOO_MUCH = ops.Busy(
+    f"more than {limits.ANSWER_BYTES_PER_ENTRY} bytes of values are asked for at once"
+)
+_RELEASED = ops.Released()
+_DONE = ops.Done()
+NOT_FINAL = (ops.Blocked, ops.Queued, ops.Busy, ops.QueueFull)
+"""The answers to an acquire that are not cached for its REQUEST ID."""
 _LARGE = frozenset(
-    {KeepAlive, Execute, Look, *LONG, *data_types.HANDLERS, *strings.ON_MANY, *keyspace.HANDLERS}
+    {
+        KeepAlive,
+        ops.Execute,
+        Look,
+        *LONG,
+        *data_types.HANDLERS,
+        *strings.ON_MANY,
+        *keyspace.HANDLERS,
+    }
 )
 """Operations that can take milliseconds each, because they touch many keys or elements."""

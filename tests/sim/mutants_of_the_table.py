@@ -12,7 +12,7 @@ import pytest
 from msgspec.structs import replace
 
 from resplock import limits
-from resplock.operations import Granted
+from resplock.operations import Blocked, Granted
 from resplock.state import (
     acquire,
     deadlocks,
@@ -247,11 +247,7 @@ def a_granted_place_has_no_end(patch: Patch) -> None:
 @mutant_in(**DISTURBED)
 def a_blocked_answer_is_remembered_as_final(patch: Patch) -> None:
     """I9: a repeated REQUEST is told that it waits, which it does no more."""
-
-    class Never:
-        pass
-
-    patch.setattr(table, "Blocked", Never)
+    patch.setattr(table, "NOT_FINAL", tuple(set(table.NOT_FINAL) - {Blocked}))
 
 
 @mutant_in(**DISTURBED)

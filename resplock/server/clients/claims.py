@@ -9,25 +9,19 @@ from __future__ import annotations
 
 from typing import Any, Final, NamedTuple
 
+from resplock import operations as ops
 from resplock.node import Node
-from resplock.operations import (
-    Acquire,
-    AcquireAll,
-    Cancel,
-    Delete,
-    DeleteAll,
-    DeleteIf,
-    GetDelete,
-    Operation,
-    Release,
-    SetIf,
-    SetString,
-    names_in,
-)
 from resplock.state.table import LockTable
 from resplock.types import LockName
 
-_GIVING_UP: Final = (Release, Cancel, Delete, DeleteAll, DeleteIf, GetDelete)
+_GIVING_UP: Final = (
+    ops.Release,
+    ops.Cancel,
+    ops.Delete,
+    ops.DeleteAll,
+    ops.DeleteIf,
+    ops.GetDelete,
+)
 """Operations that never increase a user's quota usage."""
 
 
@@ -70,12 +64,12 @@ class Claims:
         self._locks_checked_at: _Progress | None = None
         self._places_checked_at: _Progress | None = None
 
-    def add(self, node: Node, operation: Operation) -> str:
+    def add(self, node: Node, operation: ops.Operation) -> str:
         """Record an operation's claims. Return a description of the exceeded quota, or an empty string."""
         if isinstance(operation, _GIVING_UP):
             return ""
         what: Any = operation
-        names, table = names_in(what), node.table
+        names, table = ops.names_in(what), node.table
         claim = _Claim(
             _owner_of(operation), node.proposals.added + len(node.backlog.batch.operations)
         )
@@ -113,14 +107,14 @@ class Claims:
                 del self._places[name]
 
 
-def _owner_of(operation: Operation) -> bytes:
+def _owner_of(operation: ops.Operation) -> bytes:
     """Return the lock's owner if the operation succeeds; empty if unknown."""
-    if isinstance(operation, SetString | SetIf):
+    if isinstance(operation, ops.SetString | ops.SetIf):
         return operation.value
-    return operation.owner if isinstance(operation, Acquire | AcquireAll) else b""
+    return operation.owner if isinstance(operation, ops.Acquire | ops.AcquireAll) else b""
 
 
-def _waits(operation: Operation) -> bool:
-    if not isinstance(operation, Acquire | AcquireAll) or operation.options is None:
+def _waits(operation: ops.Operation) -> bool:
+    if not isinstance(operation, ops.Acquire | ops.AcquireAll) or operation.options is None:
         return False
     return operation.options.wait_ms > 0 or not operation.options.blocking

@@ -9,28 +9,14 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from typing import Final
 
+from resplock import operations as ops
 from resplock.limits import SCAN_COUNT_MAX
 from resplock.node.backlog import RULES_CHANGED
 from resplock.node.batches import Client
-from resplock.operations import (
-    Busy,
-    DeleteAll,
-    Done,
-    Flush,
-    InDoubt,
-    KeyPage,
-    Loading,
-    Moved,
-    NoLeader,
-    Number,
-    Operation,
-    Result,
-    ScanKeys,
-)
 from resplock.server.engine import Engine
 from resplock.types import LockName
 
-_DONE: Final = Done()
+_DONE: Final = ops.Done()
 
 
 class FlushJob:
@@ -42,7 +28,7 @@ class FlushJob:
         self,
         engine: Engine,
         connection: Client,
-        operation: Flush,
+        operation: ops.Flush,
         is_allowed: Callable[[], bool],
     ) -> None:
         """is_allowed: returns whether the client still has permission to flush; checked before each step."""
@@ -50,7 +36,7 @@ class FlushJob:
         self.connection = connection
         self._is_allowed = is_allowed
         self._db = operation.db
-        self._piece: Operation = operation
+        self._piece: ops.Operation = operation
         self._cursor = 0
         self._is_in_pieces = False
         self._has_deleted = False
@@ -59,23 +45,23 @@ class FlushJob:
         """Try to delete everything with one entry."""
         self._submit()
 
-    def deliver(self, results: Sequence[Result]) -> None:
+    def deliver(self, results: Sequence[ops.Result]) -> None:
         """Continue with the next step, or reply to the client with success or the error."""
         (result,) = results
         match result:
-            case Busy() if self._is_in_pieces:
+            case ops.Busy() if self._is_in_pieces:
                 self._submit()  # the entry's work limit was reached: retry
-            case Busy():
+            case ops.Busy():
                 self._is_in_pieces = True
                 self._scan()
-            case KeyPage(cursor, names):
+            case ops.KeyPage(cursor, names):
                 self._cursor = cursor
                 self._delete(names) if names else self._next()
-            case Number():
+            case ops.Number():
                 self._has_deleted = True
                 self._next()
-            case NoLeader() | Loading() | Moved() if self._has_deleted:
-                self.connection.deliver([InDoubt()])  # some keys are deleted already
+            case ops.NoLeader() | ops.Loading() | ops.Moved() if self._has_deleted:
+                self.connection.deliver([ops.InDoubt()])  # some keys are deleted already
             case _:
                 self.connection.deliver([result])
 
@@ -91,11 +77,11 @@ class FlushJob:
         """Return whether the client still has permission to flush. If not, reply with an error."""
         if self._is_allowed():
             return True
-        self.connection.deliver([InDoubt() if self._has_deleted else RULES_CHANGED])
+        self.connection.deliver([ops.InDoubt() if self._has_deleted else RULES_CHANGED])
         return False
 
     def _delete(self, names: tuple[LockName, ...]) -> None:
-        self._piece = DeleteAll(names)
+        self._piece = ops.DeleteAll(names)
         self._submit()
 
     def _next(self) -> None:
@@ -106,4 +92,4 @@ class FlushJob:
 
     def _scan(self) -> None:
         if self._goes_on():
-            self._engine.ask(self, ScanKeys(self._db, self._cursor, count=SCAN_COUNT_MAX))
+            self._engine.ask(self, ops.ScanKeys(self._db, self._cursor, count=SCAN_COUNT_MAX))

@@ -29,28 +29,7 @@ from typing import Any, Final
 from msgspec.structs import replace
 
 from resplock import limits
-from resplock.operations import (
-    Answer,
-    Blocked,
-    Busy,
-    Cancelled,
-    ClientId,
-    CollectionType,
-    Done,
-    Ended,
-    Expire,
-    MoveItem,
-    Offered,
-    PoppedItems,
-    PoppedMember,
-    QueueFull,
-    ReportItems,
-    TakeItem,
-    Taken,
-    Unblock,
-    Unblocked,
-    WrongType,
-)
+from resplock import operations as ops
 from resplock.state.collections import Collection
 from resplock.state.item_waits import Delivery, ItemWait
 from resplock.state.ledger import Ledger, deadline_at
@@ -59,16 +38,16 @@ from resplock.state.redis import elements, lists, pops, strings
 from resplock.state.redis.strings import DONE, NO_ITEM, NOTHING
 from resplock.types import LockName
 
-_DISCONNECTED: Final = Unblocked("disconnected")
+_DISCONNECTED: Final = ops.Unblocked("disconnected")
 
 
-def take(ledger: Ledger, operation: TakeItem, index: int) -> Answer:
+def take(ledger: Ledger, operation: ops.TakeItem, index: int) -> ops.Answer:
     """Apply BLPOP, BRPOP, BLMPOP, BZPOPMIN, BZPOPMAX, BZMPOP, BLMOVE or BRPOPLPUSH.
 
     If no key has an item, block only if `operation.client` is set.
     """
     client, found = operation.client, _found(ledger, operation, index)
-    if isinstance(found, WrongType):
+    if isinstance(found, ops.WrongType):
         return found
     if found is None:
         if client is not None:
@@ -86,34 +65,34 @@ def take(ledger: Ledger, operation: TakeItem, index: int) -> Answer:
 
 
 def _found(
-    ledger: Ledger, wanted: TakeItem, index: int
-) -> tuple[LockName, Collection] | WrongType | None:
+    ledger: Ledger, wanted: ops.TakeItem, index: int
+) -> tuple[LockName, Collection] | ops.WrongType | None:
     """Return the first nonempty source key, or None. Return WrongType if an earlier key has another type."""
     return elements.first_to_change(ledger, wanted.sources, wanted.kind, index)
 
 
 def _pop(
-    ledger: Ledger, name: LockName, found: Collection, wanted: TakeItem, index: int
-) -> tuple[Taken, int]:
+    ledger: Ledger, name: LockName, found: Collection, wanted: ops.TakeItem, index: int
+) -> tuple[ops.Taken, int]:
     """Pop from a nonempty key. Return the popped items and the key's expiry time (0 for none)."""
     lock = ledger.locks.get(name)
     assert lock is not None, "items without their key"
     count = 1 if wanted.count is None else wanted.count
     popped = pops.popped(ledger, name, found, count, wanted.from_front, index)
     if wanted.count is not None:
-        taken = Taken(name, popped=popped)
-    elif isinstance(popped, PoppedItems):
-        taken = Taken(name, popped.items[0])
+        taken = ops.Taken(name, popped=popped)
+    elif isinstance(popped, ops.PoppedItems):
+        taken = ops.Taken(name, popped.items[0])
     else:
-        taken = Taken(name, popped=PoppedMember(name, *popped.pairs[0]))
+        taken = ops.Taken(name, popped=ops.PoppedMember(name, *popped.pairs[0]))
     return taken, lock.next_deadline_ms
 
 
 def _delivery(
     ticket: int,
-    client: ClientId,
-    taken: Taken,
-    wanted: TakeItem,
+    client: ops.ClientId,
+    taken: ops.Taken,
+    wanted: ops.TakeItem,
     expires_ms: int,
     *,
     is_claimed: bool,
@@ -123,31 +102,31 @@ def _delivery(
     return Delivery(ticket, client, name, item, from_front, expires_ms, is_claimed, popped)
 
 
-def _move(ledger: Ledger, wanted: TakeItem, index: int) -> Answer:
+def _move(ledger: Ledger, wanted: ops.TakeItem, index: int) -> ops.Answer:
     source, target = wanted.names
-    move = MoveItem((source, target), wanted.from_front, wanted.to_front)
-    return lists.HANDLERS[MoveItem](ledger, move, index)
+    move = ops.MoveItem((source, target), wanted.from_front, wanted.to_front)
+    return lists.HANDLERS[ops.MoveItem](ledger, move, index)
 
 
 # --- waiting -------------------------------------------------------------------------------------
 
 
-def _wait(ledger: Ledger, wanted: TakeItem, client: ClientId, index: int) -> Answer:
+def _wait(ledger: Ledger, wanted: ops.TakeItem, client: ops.ClientId, index: int) -> ops.Answer:
     waits = ledger.item_waits
     if waits.places >= limits.WAITERS_MAX:
-        return Busy(f"{limits.WAITERS_MAX} places are taken in the queues of all keys together")
+        return ops.Busy(f"{limits.WAITERS_MAX} places are taken in the queues of all keys together")
     for name in wanted.sources:
         if (waiters := waits.count(wanted.kind, name)) >= limits.WAITERS_PER_LOCK:
-            return QueueFull(name, waiters)
+            return ops.QueueFull(name, waiters)
     deadline_ms = deadline_at(ledger.clock_ms + wanted.wait_ms) if wanted.wait_ms else 0
     waits.add(ItemWait(index, client, wanted, deadline_ms))
-    return Blocked(index)
+    return ops.Blocked(index)
 
 
-def _end(ledger: Ledger, wait: ItemWait, outcome: Answer) -> None:
+def _end(ledger: Ledger, wait: ItemWait, outcome: ops.Answer) -> None:
     """Unblock a waiter with the answer `outcome`."""
     ledger.item_waits.remove(wait)
-    ledger.ended.append(Ended(wait.ticket, wait.client, outcome, wait.wanted.names, b"", b""))
+    ledger.ended.append(ops.Ended(wait.ticket, wait.client, outcome, wait.wanted.names, b"", b""))
 
 
 def end_due(ledger: Ledger) -> None:
@@ -179,13 +158,13 @@ def serve(ledger: Ledger, index: int) -> None:
             heappush(fronts, (ticket, name))
 
 
-def _kind_to_wake(ledger: Ledger, name: LockName) -> CollectionType | None:
+def _kind_to_wake(ledger: Ledger, name: LockName) -> ops.CollectionType | None:
     """Return the key's current type if clients can block on it. The type may have changed since creation."""
     lock = ledger.locks.get(name)
     return _KINDS.get(lock.mode) if lock is not None else None
 
 
-_KINDS: Final[dict[Mode, CollectionType]] = {Mode.LIST: "list", Mode.SORTED_SET: "zset"}
+_KINDS: Final[dict[Mode, ops.CollectionType]] = {Mode.LIST: "list", Mode.SORTED_SET: "zset"}
 
 
 def _serve_one(ledger: Ledger, wait: ItemWait, index: int) -> bool:
@@ -197,7 +176,7 @@ def _serve_one(ledger: Ledger, wait: ItemWait, index: int) -> bool:
     found = _found(ledger, wanted, index)
     if found is None:
         return False
-    if isinstance(found, WrongType):
+    if isinstance(found, ops.WrongType):
         _end(ledger, wait, found)
     elif wanted.moves:
         _end(ledger, wait, _move(ledger, wanted, index))
@@ -207,38 +186,38 @@ def _serve_one(ledger: Ledger, wait: ItemWait, index: int) -> bool:
         ledger.item_waits.put_delivery(
             _delivery(wait.ticket, wait.client, taken, wanted, expires_ms, is_claimed=False)
         )
-        ledger.ended.append(Offered(wait.ticket, wait.client))
+        ledger.ended.append(ops.Offered(wait.ticket, wait.client))
     return True
 
 
-def unblock(ledger: Ledger, operation: Unblock) -> Cancelled:
+def unblock(ledger: Ledger, operation: ops.Unblock) -> ops.Cancelled:
     """Apply CLIENT UNBLOCK. If INDOUBT errors left the connection with several waits, end the newest."""
     waits = ledger.item_waits
     for ticket in reversed(waits.by_client.members_of(operation.client)):
         wait = waits.waits.get(ticket)
         if wait is not None:
-            _end(ledger, wait, Unblocked() if operation.error else NO_ITEM)
-            return Cancelled(1)
-    return Cancelled(0)
+            _end(ledger, wait, ops.Unblocked() if operation.error else NO_ITEM)
+            return ops.Cancelled(1)
+    return ops.Cancelled(0)
 
 
 # --- deliveries ----------------------------------------------------------------------------------
 
 
-def end_of(delivery: Delivery) -> Ended:
+def end_of(delivery: Delivery) -> ops.Ended:
     """Return the notification that tells the client's node to send the item."""
-    return Ended(delivery.ticket, delivery.client, delivery.taken, (delivery.name,), b"", b"")
+    return ops.Ended(delivery.ticket, delivery.client, delivery.taken, (delivery.name,), b"", b"")
 
 
-def under_way(ledger: Ledger) -> list[Ended | Offered]:
+def under_way(ledger: Ledger) -> list[ops.Ended | ops.Offered]:
     """Rebuild the notifications for all in-flight deliveries, for a node that has loaded a snapshot."""
     return [
-        end_of(each) if each.is_claimed else Offered(each.ticket, each.client)
+        end_of(each) if each.is_claimed else ops.Offered(each.ticket, each.client)
         for each in ledger.item_waits.deliveries.values()
     ]
 
 
-def report(ledger: Ledger, operation: ReportItems, index: int) -> Done:
+def report(ledger: Ledger, operation: ops.ReportItems, index: int) -> ops.Done:
     """Apply a node's report of delivered, returned and claimed items. Idempotent."""
     waits = ledger.item_waits
     for ticket in operation.delivered:
@@ -253,7 +232,7 @@ def report(ledger: Ledger, operation: ReportItems, index: int) -> Done:
     return DONE
 
 
-def disconnect(ledger: Ledger, clients: Iterable[ClientId], index: int) -> None:
+def disconnect(ledger: Ledger, clients: Iterable[ops.ClientId], index: int) -> None:
     """Remove the waiters of disconnected clients, and return their unclaimed items to their keys."""
     waits = ledger.item_waits
     tickets = [ticket for client in clients for ticket in waits.by_client.members_of(client)]
@@ -265,11 +244,11 @@ def disconnect(ledger: Ledger, clients: Iterable[ClientId], index: int) -> None:
         delivery = waits.deliveries.get(ticket)
         if delivery is not None and not delivery.is_claimed:
             names = (delivery.name,)
-            ledger.ended.append(Ended(ticket, delivery.client, _DISCONNECTED, names, b"", b""))
+            ledger.ended.append(ops.Ended(ticket, delivery.client, _DISCONNECTED, names, b"", b""))
             _give_back(ledger, ticket, index)
 
 
-def forget_claimed(ledger: Ledger, clients: Iterable[ClientId]) -> None:
+def forget_claimed(ledger: Ledger, clients: Iterable[ops.ClientId]) -> None:
     """Discard the claimed deliveries of an exited process's clients, which may have received the items."""
     waits = ledger.item_waits
     for client in clients:
@@ -283,13 +262,16 @@ def _give_back(ledger: Ledger, ticket: int, index: int) -> None:
     delivery = ledger.item_waits.take_delivery(ticket)
     if delivery is None or 0 < delivery.expires_ms <= ledger.clock_ms:
         return
-    name, popped = delivery.name, delivery.popped or PoppedItems(delivery.name, (delivery.item,))
-    is_list = isinstance(popped, PoppedItems)
+    name, popped = (
+        delivery.name,
+        delivery.popped or ops.PoppedItems(delivery.name, (delivery.item,)),
+    )
+    is_list = isinstance(popped, ops.PoppedItems)
     found = elements.to_change(ledger, name, "list" if is_list else "zset", index)
-    if isinstance(found, WrongType):
+    if isinstance(found, ops.WrongType):
         return
     size = len(found)
-    if isinstance(popped, PoppedItems):
+    if isinstance(popped, ops.PoppedItems):
         _return_items(found, popped.items, to_front=delivery.from_front)
     else:
         _return_members(ledger, name, found, popped.pairs, index)
@@ -297,7 +279,7 @@ def _give_back(ledger: Ledger, ticket: int, index: int) -> None:
         return
     elements.finish(ledger, name, found, index)
     if not size and delivery.expires_ms:
-        strings.expire(ledger, Expire(name, delivery.expires_ms - ledger.clock_ms), index)
+        strings.expire(ledger, ops.Expire(name, delivery.expires_ms - ledger.clock_ms), index)
 
 
 def _return_items(found: Collection, items: Sequence[bytes], *, to_front: bool) -> None:
@@ -328,8 +310,8 @@ def _return_members(
         elements.put(ledger, name, found, member, score, index)
 
 
-HANDLERS: Final[dict[type[Any], Callable[[Ledger, Any, int], Answer]]] = {
-    TakeItem: take,
-    ReportItems: report,
+HANDLERS: Final[dict[type[Any], Callable[[Ledger, Any, int], ops.Answer]]] = {
+    ops.TakeItem: take,
+    ops.ReportItems: report,
 }
 """Handlers by operation type: (ledger, operation, log index) -> answer."""

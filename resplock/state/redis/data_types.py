@@ -6,21 +6,7 @@ Pure and deterministic.
 from collections.abc import Callable
 from typing import Any, Final
 
-from resplock.operations import (
-    Answer,
-    CollectionQuery,
-    CombineMembers,
-    CombineScores,
-    CountCommon,
-    DrawElements,
-    FindItems,
-    GetSorted,
-    InsertItem,
-    PopMembers,
-    RemoveItems,
-    ScanElements,
-    TrimList,
-)
+from resplock import operations as ops
 from resplock.state import releases
 from resplock.state.ledger import Ledger
 from resplock.state.redis import (
@@ -36,7 +22,7 @@ from resplock.state.redis import (
     sorting,
 )
 
-HANDLERS: Final[dict[type[Any], Callable[[Ledger, Any, int], Answer]]] = {
+HANDLERS: Final[dict[type[Any], Callable[[Ledger, Any, int], ops.Answer]]] = {
     **hashes.HANDLERS,
     **sets.HANDLERS,
     **draws.HANDLERS,
@@ -48,7 +34,7 @@ HANDLERS: Final[dict[type[Any], Callable[[Ledger, Any, int], Answer]]] = {
 }
 """Handlers by operation type: (ledger, operation, log index) -> answer."""
 
-READERS: Final[dict[type[Any], Callable[[Ledger, Any], Answer]]] = {
+READERS: Final[dict[type[Any], Callable[[Ledger, Any], ops.Answer]]] = {
     **hashes.READERS,
     **sets.READERS,
     **draws.READERS,
@@ -59,23 +45,31 @@ READERS: Final[dict[type[Any], Callable[[Ledger, Any], Answer]]] = {
 }
 """Handlers by query type: (ledger, query) -> answer."""
 
-_COMBINING: Final = (CombineMembers, CombineScores, CountCommon)
+_COMBINING: Final = (ops.CombineMembers, ops.CombineScores, ops.CountCommon)
 SEARCHING: Final = frozenset(
-    {RemoveItems, InsertItem, TrimList, FindItems, ScanElements, DrawElements, PopMembers}
+    {
+        ops.RemoveItems,
+        ops.InsertItem,
+        ops.TrimList,
+        ops.FindItems,
+        ops.ScanElements,
+        ops.DrawElements,
+        ops.PopMembers,
+    }
 )
 """Commands that may scan their whole collection, however short the reply is."""
 
 
-def read_within(ledger: Ledger, query: CollectionQuery, index: int) -> Answer:
+def read_within(ledger: Ledger, query: ops.CollectionQuery, index: int) -> ops.Answer:
     """Evaluate a query during `apply`: deterministically, and within the log entry's budgets."""
     if isinstance(query, _COMBINING):
         if not elements.may_go_through(ledger, query.names, index):
             return elements.BUSY
-    elif isinstance(query, GetSorted):
+    elif isinstance(query, ops.GetSorted):
         if not sorting.may_sort(ledger, query, index):
             return elements.BUSY
     else:
         releases.settle(ledger, query.name, index)
-    if isinstance(query, DrawElements):
+    if isinstance(query, ops.DrawElements):
         query = draws.seeded(ledger, query, index)
     return READERS[type(query)](ledger, query)

@@ -13,19 +13,8 @@ from typing import Any, Final
 
 from msgspec.structs import replace
 
+from resplock import operations as ops
 from resplock.limits import ELEMENTS_MAX, INTEGER_MAX
-from resplock.operations import (
-    Answer,
-    Bulk,
-    DrawElements,
-    FieldValues,
-    Members,
-    PopMembers,
-    Refused,
-    Scored,
-    Values,
-    WrongType,
-)
 from resplock.state.collections import Collection
 from resplock.state.ledger import Ledger
 from resplock.state.redis import elements
@@ -34,12 +23,12 @@ from resplock.state.redis.strings import NOTHING
 _DRAWS_PER_INDEX: Final = 1 << 24
 _COPIED_PER_DRAW: Final = 32
 """Copying this many names takes about as long as recording one swap."""
-_TOO_MANY: Final = Refused(f"a command returns {ELEMENTS_MAX} random elements at most")
-LIMITS: Final[tuple[Refused, ...]] = (_TOO_MANY,)
+_TOO_MANY: Final = ops.Refused(f"a command returns {ELEMENTS_MAX} random elements at most")
+LIMITS: Final[tuple[ops.Refused, ...]] = (_TOO_MANY,)
 """Errors for limits that Redis does not have."""
 
 
-def seeded(ledger: Ledger, query: DrawElements, index: int) -> DrawElements:
+def seeded(ledger: Ledger, query: ops.DrawElements, index: int) -> ops.DrawElements:
     """Return the query with a fresh seed that is the same on every replica, for use during `apply`."""
     return replace(query, seed=_seed(ledger, index))
 
@@ -49,37 +38,37 @@ def _seed(ledger: Ledger, index: int) -> int:
     return (index * _DRAWS_PER_INDEX + ledger.drawn) % INTEGER_MAX + 1
 
 
-def _pop(ledger: Ledger, operation: PopMembers, index: int) -> Answer:
+def _pop(ledger: Ledger, operation: ops.PopMembers, index: int) -> ops.Answer:
     """Apply SPOP."""
     name, count = operation.name, operation.count
     found = elements.to_change(ledger, name, "set", index)
-    if isinstance(found, WrongType):
+    if isinstance(found, ops.WrongType):
         return found
     if not len(found) or count == 0:
-        return NOTHING if count is None else Members(())
+        return NOTHING if count is None else ops.Members(())
     popped = _some(found, Random(_seed(ledger, index)), 1 if count is None else count)
     for member in popped:
         elements.remove(ledger, name, found, member)
     elements.finish(ledger, name, found, index)
-    return Bulk(popped[0]) if count is None else Members(tuple(popped))
+    return ops.Bulk(popped[0]) if count is None else ops.Members(tuple(popped))
 
 
-HANDLERS: Final[dict[type[Any], Callable[[Ledger, Any, int], Answer]]] = {PopMembers: _pop}
+HANDLERS: Final[dict[type[Any], Callable[[Ledger, Any, int], ops.Answer]]] = {ops.PopMembers: _pop}
 """Handlers by operation type: (ledger, operation, log index) -> answer."""
 
 
-def _draw(ledger: Ledger, query: DrawElements) -> Answer:
+def _draw(ledger: Ledger, query: ops.DrawElements) -> ops.Answer:
     """Evaluate SRANDMEMBER, HRANDFIELD or ZRANDMEMBER."""
     found = elements.to_read(ledger, query.name, query.kind)
-    if isinstance(found, WrongType):
+    if isinstance(found, ops.WrongType):
         return found
     if found is None:
-        return NOTHING if query.count is None else Values(())
+        return NOTHING if query.count is None else ops.Values(())
     if not query.seed:
         ledger.draws += 1
     rng = Random(query.seed or ledger.draws)
     if query.count is None:
-        return Bulk(_some(found, rng, 1)[0])
+        return ops.Bulk(_some(found, rng, 1)[0])
     if query.count < -ELEMENTS_MAX:
         return _TOO_MANY
     names = _some(found, rng, query.count)
@@ -88,15 +77,15 @@ def _draw(ledger: Ledger, query: DrawElements) -> Answer:
         words = [
             word for name, value in pairs if isinstance(value, bytes) for word in (name, value)
         ]
-        return elements.refusal_to_return(words) or FieldValues(tuple(words))
+        return elements.refusal_to_return(words) or ops.FieldValues(tuple(words))
     if refused := elements.refusal_to_return(names):
         return refused
     if not query.with_values:
-        return Values(tuple(names))
-    return Scored(tuple([(name, value) for name, value in pairs if isinstance(value, float)]))
+        return ops.Values(tuple(names))
+    return ops.Scored(tuple([(name, value) for name, value in pairs if isinstance(value, float)]))
 
 
-READERS: Final[dict[type[Any], Callable[[Ledger, Any], Answer]]] = {DrawElements: _draw}
+READERS: Final[dict[type[Any], Callable[[Ledger, Any], ops.Answer]]] = {ops.DrawElements: _draw}
 """Handlers by query type: (ledger, query) -> answer."""
 
 

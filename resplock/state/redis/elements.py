@@ -10,23 +10,13 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from typing import Final
 
+from resplock import operations as ops
 from resplock.limits import (
     KEYS_PER_ENTRY,
     SCRIPT_CHANGE_STEPS,
     SCRIPT_RANKED_PER_STEP,
     SCRIPT_REMOVAL_STEPS,
     VALUES_BYTES_MAX,
-)
-from resplock.operations import (
-    Busy,
-    CollectionType,
-    CountElements,
-    HasElements,
-    Number,
-    Numbers,
-    Refused,
-    RemoveElements,
-    WrongType,
 )
 from resplock.state import releases
 from resplock.state.collections import ELEMENT_BYTES, MODES, Collection, refusal_of_size
@@ -36,7 +26,9 @@ from resplock.state.redis.strings import ELEMENTS_PER_KEY, NO, WRONG_TYPE, YES, 
 from resplock.types import LockName
 
 
-def to_read(ledger: Ledger, name: LockName, kind: CollectionType) -> Collection | WrongType | None:
+def to_read(
+    ledger: Ledger, name: LockName, kind: ops.CollectionType
+) -> Collection | ops.WrongType | None:
     """Return a key's collection for reading, or None if the key does not exist."""
     lock = ledger.locks.get(name)
     if lock is None or not lock.holds:
@@ -45,8 +37,8 @@ def to_read(ledger: Ledger, name: LockName, kind: CollectionType) -> Collection 
 
 
 def to_change(
-    ledger: Ledger, name: LockName, kind: CollectionType, index: int
-) -> Collection | WrongType:
+    ledger: Ledger, name: LockName, kind: ops.CollectionType, index: int
+) -> Collection | ops.WrongType:
     """Return a key's collection for writing, or a new empty one if the key does not exist.
 
     A free lock that is in its lock-delay or has waiters cannot become a collection, and yields WrongType.
@@ -59,34 +51,34 @@ def to_change(
 
 
 def first_to_change(
-    ledger: Ledger, names: Sequence[LockName], kind: CollectionType, index: int
-) -> tuple[LockName, Collection] | WrongType | None:
+    ledger: Ledger, names: Sequence[LockName], kind: ops.CollectionType, index: int
+) -> tuple[LockName, Collection] | ops.WrongType | None:
     """Return the first existing key and its writable collection, or None if none of the keys exists.
 
     Return WrongType if the first existing key has another type.
     """
     for name in names:
         found = to_change(ledger, name, kind, index)
-        if isinstance(found, WrongType):
+        if isinstance(found, ops.WrongType):
             return found
         if len(found):
             return name, found
     return None
 
 
-def refusal_to_grow(collection: Collection, more: int, more_bytes: int) -> Refused | None:
+def refusal_to_grow(collection: Collection, more: int, more_bytes: int) -> ops.Refused | None:
     """Return an error if adding `more` elements and `more_bytes` bytes would exceed a limit, else None."""
     size = collection.size + more_bytes + ELEMENT_BYTES * more
     return refusal_of_size(len(collection) + more, size)
 
 
-def refusal_to_return(words: Iterable[bytes]) -> Refused | None:
+def refusal_to_return(words: Iterable[bytes]) -> ops.Refused | None:
     """Return an error if a reply with these strings would be too large, else None."""
     return _TOO_LONG if sum(map(len, words)) > VALUES_BYTES_MAX else None
 
 
-_TOO_LONG: Final = Refused(f"the reply would have more than {VALUES_BYTES_MAX} bytes")
-LIMITS: Final[tuple[Refused, ...]] = (_TOO_LONG,)
+_TOO_LONG: Final = ops.Refused(f"the reply would have more than {VALUES_BYTES_MAX} bytes")
+LIMITS: Final[tuple[ops.Refused, ...]] = (_TOO_LONG,)
 """Errors for limits that Redis does not have."""
 
 
@@ -109,7 +101,7 @@ def keys_worth(ledger: Ledger, names: Sequence[LockName]) -> int:
     return len(names) + sum([len(each) for each in found if each is not None]) // ELEMENTS_PER_KEY
 
 
-BUSY: Final = Busy(
+BUSY: Final = ops.Busy(
     f"commands name more than {KEYS_PER_ENTRY} keys at once, {ELEMENTS_PER_KEY} elements counting as one"
 )
 
@@ -198,34 +190,36 @@ def positions(size: int, first: int, last: int) -> tuple[int, int]:
 
 
 def remove_elements(
-    ledger: Ledger, operation: RemoveElements, index: int
-) -> Number | WrongType | Refused:
+    ledger: Ledger, operation: ops.RemoveElements, index: int
+) -> ops.Number | ops.WrongType | ops.Refused:
     """Apply HDEL, SREM or ZREM."""
     collection = to_change(ledger, operation.name, operation.kind, index)
-    if isinstance(collection, WrongType):
+    if isinstance(collection, ops.WrongType):
         return collection
     removed = sum(
         [remove(ledger, operation.name, collection, element) for element in operation.elements]
     )
     if removed:
         finish(ledger, operation.name, collection, index)
-    return Number(removed)
+    return ops.Number(removed)
 
 
-def count_elements(ledger: Ledger, query: CountElements) -> Number | WrongType:
+def count_elements(ledger: Ledger, query: ops.CountElements) -> ops.Number | ops.WrongType:
     """Evaluate HLEN, SCARD, ZCARD or LLEN."""
     collection = to_read(ledger, query.name, query.kind)
-    if isinstance(collection, WrongType):
+    if isinstance(collection, ops.WrongType):
         return collection
-    return Number(len(collection) if collection is not None else 0)
+    return ops.Number(len(collection) if collection is not None else 0)
 
 
-def has_elements(ledger: Ledger, query: HasElements) -> Number | Numbers | WrongType:
+def has_elements(
+    ledger: Ledger, query: ops.HasElements
+) -> ops.Number | ops.Numbers | ops.WrongType:
     """Evaluate HEXISTS, SISMEMBER or SMISMEMBER."""
     collection = to_read(ledger, query.name, query.kind)
-    if isinstance(collection, WrongType):
+    if isinstance(collection, ops.WrongType):
         return collection
     known = collection.elements if collection is not None else {}
     if query.many:
-        return Numbers(tuple([int(element in known) for element in query.elements]))
+        return ops.Numbers(tuple([int(element in known) for element in query.elements]))
     return YES if query.elements[0] in known else NO

@@ -9,28 +9,9 @@ from collections.abc import Callable
 from decimal import DecimalException
 from typing import Any, Final
 
+from resplock import operations as ops
 from resplock.errors import CommandError
 from resplock.limits import INTEGER_MAX
-from resplock.operations import (
-    AddMembers,
-    Answer,
-    Bulk,
-    CountElements,
-    GetElements,
-    GetFieldLength,
-    GetFields,
-    HasElements,
-    IncrementField,
-    IncrementFieldDecimal,
-    Members,
-    Number,
-    Pairs,
-    Refused,
-    RemoveElements,
-    SetFields,
-    Values,
-    WrongType,
-)
 from resplock.redis.strings import DECIMALS, INFINITE, decimal, integer
 from resplock.state.collections import Collection
 from resplock.state.ledger import Ledger
@@ -38,16 +19,16 @@ from resplock.state.redis import elements
 from resplock.state.redis.strings import DONE, NO, NOTHING, written
 from resplock.types import LockName
 
-_NOT_AN_INTEGER: Final = Refused("hash value is not an integer")
-_NOT_A_DECIMAL: Final = Refused("hash value is not a float")
-_OVERFLOW: Final = Refused("increment or decrement would overflow")
+_NOT_AN_INTEGER: Final = ops.Refused("hash value is not an integer")
+_NOT_A_DECIMAL: Final = ops.Refused("hash value is not a float")
+_OVERFLOW: Final = ops.Refused("increment or decrement would overflow")
 
 
-def _set_fields(ledger: Ledger, operation: SetFields, index: int) -> Answer:
+def _set_fields(ledger: Ledger, operation: ops.SetFields, index: int) -> ops.Answer:
     """Apply HSET, HMSET or HSETNX."""
     name, pairs = operation.name, operation.pairs
     found = elements.to_change(ledger, name, "hash", index)
-    if isinstance(found, WrongType):
+    if isinstance(found, ops.WrongType):
         return found
     if operation.if_absent and pairs[0] in found.elements:
         return NO
@@ -57,13 +38,13 @@ def _set_fields(ledger: Ledger, operation: SetFields, index: int) -> Answer:
     for field, value in zip(pairs[::2], pairs[1::2], strict=False):
         elements.put(ledger, name, found, field, value, index)
     elements.finish(ledger, name, found, index)
-    return Number(new) if operation.counts else DONE
+    return ops.Number(new) if operation.counts else DONE
 
 
-def increment(ledger: Ledger, operation: IncrementField, index: int) -> Answer:
+def increment(ledger: Ledger, operation: ops.IncrementField, index: int) -> ops.Answer:
     """Apply HINCRBY."""
     found = elements.to_change(ledger, operation.name, "hash", index)
-    if isinstance(found, WrongType):
+    if isinstance(found, ops.WrongType):
         return found
     try:
         total = integer(_value(found, operation.field) or b"0") + operation.by
@@ -72,13 +53,15 @@ def increment(ledger: Ledger, operation: IncrementField, index: int) -> Answer:
     if not -INTEGER_MAX - 1 <= total <= INTEGER_MAX:
         return _OVERFLOW
     refused = _set_field(ledger, operation.name, found, operation.field, b"%d" % total, index)
-    return refused or Number(total)
+    return refused or ops.Number(total)
 
 
-def _increment_decimal(ledger: Ledger, operation: IncrementFieldDecimal, index: int) -> Answer:
+def _increment_decimal(
+    ledger: Ledger, operation: ops.IncrementFieldDecimal, index: int
+) -> ops.Answer:
     """Apply HINCRBYFLOAT."""
     found = elements.to_change(ledger, operation.name, "hash", index)
-    if isinstance(found, WrongType):
+    if isinstance(found, ops.WrongType):
         return found
     try:
         by, before = decimal(operation.by), decimal(_value(found, operation.field) or b"0")
@@ -86,14 +69,14 @@ def _increment_decimal(ledger: Ledger, operation: IncrementFieldDecimal, index: 
     except CommandError:
         return _NOT_A_DECIMAL
     except DecimalException:
-        return Refused(INFINITE)
+        return ops.Refused(INFINITE)
     refused = _set_field(ledger, operation.name, found, operation.field, value, index)
-    return refused or Bulk(value)
+    return refused or ops.Bulk(value)
 
 
 def _set_field(
     ledger: Ledger, name: LockName, found: Collection, field: bytes, value: bytes, index: int
-) -> Refused | None:
+) -> ops.Refused | None:
     """Set one field, or return an error if the hash would exceed its size limits."""
     more = field not in found.elements
     if refused := elements.refusal_to_grow(found, more, len(field) + len(value)):
@@ -111,11 +94,11 @@ def _value(collection: Collection | None, field: bytes) -> bytes | None:
     return element.value
 
 
-def _add_members(ledger: Ledger, operation: AddMembers, index: int) -> Answer:
+def _add_members(ledger: Ledger, operation: ops.AddMembers, index: int) -> ops.Answer:
     """Apply SADD."""
     name = operation.name
     found = elements.to_change(ledger, name, "set", index)
-    if isinstance(found, WrongType):
+    if isinstance(found, ops.WrongType):
         return found
     new = [each for each in dict.fromkeys(operation.members) if each not in found.elements]
     if refused := elements.refusal_to_grow(found, len(new), sum(map(len, new))):
@@ -124,15 +107,15 @@ def _add_members(ledger: Ledger, operation: AddMembers, index: int) -> Answer:
         elements.put(ledger, name, found, member, b"", index)
     if new:
         elements.finish(ledger, name, found, index)
-    return Number(len(new))
+    return ops.Number(len(new))
 
 
-HANDLERS: Final[dict[type[Any], Callable[[Ledger, Any, int], Answer]]] = {
-    SetFields: _set_fields,
-    IncrementField: increment,
-    IncrementFieldDecimal: _increment_decimal,
-    AddMembers: _add_members,
-    RemoveElements: elements.remove_elements,
+HANDLERS: Final[dict[type[Any], Callable[[Ledger, Any, int], ops.Answer]]] = {
+    ops.SetFields: _set_fields,
+    ops.IncrementField: increment,
+    ops.IncrementFieldDecimal: _increment_decimal,
+    ops.AddMembers: _add_members,
+    ops.RemoveElements: elements.remove_elements,
 }
 """Handlers by operation type: (ledger, operation, log index) -> answer."""
 
@@ -140,50 +123,50 @@ HANDLERS: Final[dict[type[Any], Callable[[Ledger, Any, int], Answer]]] = {
 # --- reading -------------------------------------------------------------------------------------
 
 
-def _get_fields(ledger: Ledger, query: GetFields) -> Answer:
+def _get_fields(ledger: Ledger, query: ops.GetFields) -> ops.Answer:
     """Evaluate HGET or HMGET."""
     found = elements.to_read(ledger, query.name, "hash")
-    if isinstance(found, WrongType):
+    if isinstance(found, ops.WrongType):
         return found
     if query.many:
-        return Values(tuple([_value(found, field) for field in query.fields]))
+        return ops.Values(tuple([_value(found, field) for field in query.fields]))
     value = _value(found, query.fields[0])
-    return NOTHING if value is None else Bulk(value)
+    return NOTHING if value is None else ops.Bulk(value)
 
 
-def _get_elements(ledger: Ledger, query: GetElements) -> Answer:
+def _get_elements(ledger: Ledger, query: ops.GetElements) -> ops.Answer:
     """Evaluate HGETALL, HKEYS, HVALS or SMEMBERS."""
     shows = query.shows
     found = elements.to_read(ledger, query.name, "set" if shows == "members" else "hash")
-    if isinstance(found, WrongType):
+    if isinstance(found, ops.WrongType):
         return found
     every = found.elements if found is not None else {}
     if shows == "members":
-        return Members(tuple(every))
+        return ops.Members(tuple(every))
     if shows == "fields":
-        return Values(tuple(every))
+        return ops.Values(tuple(every))
     pairs = [(field, element.value) for field, element in every.items()]
     values: list[Any] = [value for _, value in pairs]
     if shows == "values":
-        return Values(tuple(values))
-    return Pairs(
+        return ops.Values(tuple(values))
+    return ops.Pairs(
         tuple([word for field, value in zip(every, values, strict=True) for word in (field, value)])
     )
 
 
-def _get_field_length(ledger: Ledger, query: GetFieldLength) -> Answer:
+def _get_field_length(ledger: Ledger, query: ops.GetFieldLength) -> ops.Answer:
     """Evaluate HSTRLEN."""
     found = elements.to_read(ledger, query.name, "hash")
-    if isinstance(found, WrongType):
+    if isinstance(found, ops.WrongType):
         return found
-    return Number(len(_value(found, query.field) or b""))
+    return ops.Number(len(_value(found, query.field) or b""))
 
 
-READERS: Final[dict[type[Any], Callable[[Ledger, Any], Answer]]] = {
-    CountElements: elements.count_elements,
-    HasElements: elements.has_elements,
-    GetFields: _get_fields,
-    GetElements: _get_elements,
-    GetFieldLength: _get_field_length,
+READERS: Final[dict[type[Any], Callable[[Ledger, Any], ops.Answer]]] = {
+    ops.CountElements: elements.count_elements,
+    ops.HasElements: elements.has_elements,
+    ops.GetFields: _get_fields,
+    ops.GetElements: _get_elements,
+    ops.GetFieldLength: _get_field_length,
 }
 """Handlers by query type: (ledger, query) -> answer."""

@@ -19,23 +19,8 @@ from typing import Final
 import msgspec
 
 from resplock import glob, limits
+from resplock import operations as ops
 from resplock.errors import CommandError
-from resplock.operations import (
-    ALL_DATABASES,
-    Answer,
-    Bulk,
-    Busy,
-    DescribeKey,
-    Done,
-    Flush,
-    KeyPage,
-    ListKeys,
-    Number,
-    RandomKey,
-    ScanKeys,
-    Values,
-    WrongType,
-)
 from resplock.redis.strings import integer
 from resplock.state.collections import Collection
 from resplock.state.ledger import Ledger
@@ -53,19 +38,19 @@ _FLUSH_COST: Final = 1_000
 """The cost of iterating over all hash slots, in units of the key budget."""
 _HOLD_BYTES: Final = 400
 """The approximate memory usage of a hold, excluding its key and owner."""
-_DONE: Final = Done()
-_BUSY: Final = Busy(f"more than {limits.KEYS_PER_ENTRY} keys are there to be flushed at once")
+_DONE: Final = ops.Done()
+_BUSY: Final = ops.Busy(f"more than {limits.KEYS_PER_ENTRY} keys are there to be flushed at once")
 
 
 # --- flushing ------------------------------------------------------------------------------------
 
 
-def flush(ledger: Ledger, operation: Flush, index: int) -> Done | Busy:
+def flush(ledger: Ledger, operation: ops.Flush, index: int) -> ops.Done | ops.Busy:
     """Apply FLUSHDB or FLUSHALL: delete each key as DEL does, or return Busy if there are too many."""
     flushed = _held(ledger, operation.db)
     if not flushed:
         return _DONE
-    if _held(ledger, ALL_DATABASES) > ledger.keys_left:
+    if _held(ledger, ops.ALL_DATABASES) > ledger.keys_left:
         return _BUSY
     ledger.keys_left -= flushed + _FLUSH_COST
     wanted = _Wanted(operation.db)
@@ -75,10 +60,10 @@ def flush(ledger: Ledger, operation: Flush, index: int) -> Done | Busy:
 
 
 def _held(ledger: Ledger, db: int) -> int:
-    return sum(ledger.locks_by_db) if db == ALL_DATABASES else ledger.locks_by_db[db]
+    return sum(ledger.locks_by_db) if db == ops.ALL_DATABASES else ledger.locks_by_db[db]
 
 
-HANDLERS: Final = {Flush: flush}
+HANDLERS: Final = {ops.Flush: flush}
 
 
 # --- KEYS and RANDOMKEY --------------------------------------------------------------------------
@@ -110,7 +95,7 @@ class _Wanted:
     ) -> None:
         self._may_read = may_read
         self.steps = 0
-        self._prefix = b"" if db == ALL_DATABASES else DB_PREFIXES[db]
+        self._prefix = b"" if db == ops.ALL_DATABASES else DB_PREFIXES[db]
         self._matches = glob.compile(pattern) if pattern else None
         self._steps_per_byte = glob.steps_per_byte(pattern)
         self._is_of_one = bool(kind)
@@ -128,9 +113,9 @@ class _Wanted:
         return self._matches(key) and (self._may_read is None or self._may_read(key))
 
 
-def list_keys(ledger: Ledger, query: ListKeys) -> Values:
+def list_keys(ledger: Ledger, query: ops.ListKeys) -> ops.Values:
     """Evaluate KEYS. Raises CommandError if there are too many keys to examine or to return."""
-    held = _held(ledger, ALL_DATABASES)
+    held = _held(ledger, ops.ALL_DATABASES)
     if held > limits.KEYS_LOOKED_AT_MAX:
         raise _use_scan(f"there are more than {limits.KEYS_LOOKED_AT_MAX} keys")
     wanted = _Wanted(query.db, query.pattern, may_read=ledger.users.readable(query.user))
@@ -146,17 +131,17 @@ def list_keys(ledger: Ledger, query: ListKeys) -> Values:
                 raise _use_scan(f"they are together longer than {limits.VALUES_BYTES_MAX} bytes")
             if wanted.steps > limits.KEYS_STEPS_MAX:
                 raise _use_scan("the pattern takes too long to match")
-    return Values(tuple(found))
+    return ops.Values(tuple(found))
 
 
 def _use_scan(why: str) -> CommandError:
     return CommandError(f"{why}: use SCAN")
 
 
-def random_key(ledger: Ledger, query: RandomKey) -> Bulk:
+def random_key(ledger: Ledger, query: ops.RandomKey) -> ops.Bulk:
     """Evaluate RANDOMKEY. Raises CommandError if a bounded search finds no key in the database."""
     if not _held(ledger, query.db):
-        return Bulk(None)
+        return ops.Bulk(None)
     ledger.draws += 1
     rng, wanted = random.Random(ledger.draws), _Wanted(query.db)
     left = limits.SCAN_LOOKED_AT_MAX
@@ -168,7 +153,7 @@ def random_key(ledger: Ledger, query: RandomKey) -> Bulk:
             left -= len(some)
             keys = [name for name in some if wanted(name, _lock(ledger, name))]
             if keys:
-                return Bulk(key_of(rng.choice(keys)))
+                return ops.Bulk(key_of(rng.choice(keys)))
     raise CommandError("no key of this database is among those that were looked at: use SCAN")
 
 
@@ -201,7 +186,7 @@ class _Place(msgspec.Struct):
         return (((self.slot << _NUMBER_BITS) + self.number) << _SORTING_BITS) + self.sorting
 
 
-def scan(ledger: Ledger, query: ScanKeys) -> KeyPage:
+def scan(ledger: Ledger, query: ops.ScanKeys) -> ops.KeyPage:
     """Evaluate SCAN: return the next page, which may be empty.
 
     A page ends after COUNT keys, after examining limits.SCAN_LOOKED_AT_MAX locks, or after
@@ -216,7 +201,7 @@ def scan(ledger: Ledger, query: ScanKeys) -> KeyPage:
             place = _Place(slot)
         names = _names_from(ledger, place)
         if names is None:
-            return KeyPage(place.cursor, tuple(found))
+            return ops.KeyPage(place.cursor, tuple(found))
         for number, name in names:
             if number != place.number:
                 place.number = number
@@ -225,14 +210,14 @@ def scan(ledger: Ledger, query: ScanKeys) -> KeyPage:
                     or looked_at >= limits.SCAN_LOOKED_AT_MAX
                     or wanted.steps >= limits.LIST_STEPS_MAX
                 ):
-                    return KeyPage(place.cursor, tuple(found))
+                    return ops.KeyPage(place.cursor, tuple(found))
             looked_at += 1
             lock = ledger.locks.get(name)
             if lock is not None and wanted(name, lock):
                 found.append(name)
         ledger.scans.end(place.sorting)
         place = _Place(slot + 1)
-    return KeyPage(0, tuple(found))
+    return ops.KeyPage(0, tuple(found))
 
 
 def position_of(name: LockName) -> int:
@@ -263,45 +248,47 @@ def _names_from(ledger: Ledger, place: _Place) -> Iterator[tuple[int, LockName]]
 # --- OBJECT and MEMORY USAGE ---------------------------------------------------------------------
 
 
-def describe(ledger: Ledger, query: DescribeKey, now_ms: int) -> Answer:
+def describe(ledger: Ledger, query: ops.DescribeKey, now_ms: int) -> ops.Answer:
     """Evaluate OBJECT or MEMORY USAGE. Raises CommandError for OBJECT FREQ, which is not tracked."""
     lock = ledger.locks.get(query.name)
     hold = strings.hold_of(lock)
     if lock is None or hold is None:
-        return Bulk(None)
+        return ops.Bulk(None)
     collection = ledger.collections.get(query.name)
     if collection is not None:
         return _describe_collection(ledger, query, collection, lock.holds[0], now_ms)
     if query.aspect == "memory":
-        return Number(len(query.name) + sum(_HOLD_BYTES + len(each.owner) for each in lock.holds))
-    if isinstance(hold, WrongType):
+        return ops.Number(
+            len(query.name) + sum(_HOLD_BYTES + len(each.owner) for each in lock.holds)
+        )
+    if isinstance(hold, ops.WrongType):
         return hold
     match query.aspect:
         case "encoding":
-            return Bulk(_encoding(hold.owner))
+            return ops.Bulk(_encoding(hold.owner))
         case "idletime":
             modified_ms = hold.modified_at - ledger.unix_offset_ms
-            return Number(max(now_ms - modified_ms, 0) // 1000)
+            return ops.Number(max(now_ms - modified_ms, 0) // 1000)
         case "refcount":
-            return Number(1)
+            return ops.Number(1)
         case _:
             raise CommandError(_NO_FREQUENCY)
 
 
 def _describe_collection(
-    ledger: Ledger, query: DescribeKey, collection: Collection, hold: Hold, now_ms: int
-) -> Answer:
+    ledger: Ledger, query: ops.DescribeKey, collection: Collection, hold: Hold, now_ms: int
+) -> ops.Answer:
     match query.aspect:
         case "memory":
             elements = _ELEMENT_BYTES * len(collection) + collection.size
-            return Number(len(query.name) + _HOLD_BYTES + elements)
+            return ops.Number(len(query.name) + _HOLD_BYTES + elements)
         case "encoding":
-            return Bulk(collection.encoding)
+            return ops.Bulk(collection.encoding)
         case "idletime":
             modified_ms = hold.modified_at - ledger.unix_offset_ms
-            return Number(max(now_ms - modified_ms, 0) // 1000)
+            return ops.Number(max(now_ms - modified_ms, 0) // 1000)
         case "refcount":
-            return Number(1)
+            return ops.Number(1)
         case _:
             raise CommandError(_NO_FREQUENCY)
 

@@ -8,40 +8,22 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any, Final
 
+from resplock import operations as ops
 from resplock.limits import SCRIPT_CHANGE_STEPS
-from resplock.operations import (
-    Answer,
-    Bulk,
-    FindItems,
-    GetItem,
-    GetItems,
-    InsertItem,
-    MoveItem,
-    Number,
-    Numbers,
-    PopItems,
-    PushItems,
-    Refused,
-    RemoveItems,
-    SetItem,
-    TrimList,
-    Values,
-    WrongType,
-)
 from resplock.state.collections import Collection
 from resplock.state.ledger import Ledger
 from resplock.state.redis import elements
 from resplock.state.redis.strings import DONE, NO, NO_ITEM, NOTHING
 from resplock.types import LockName
 
-_NO_SUCH_KEY: Final = Refused("no such key")
-_OUT_OF_RANGE: Final = Refused("index out of range")
+_NO_SUCH_KEY: Final = ops.Refused("no such key")
+_OUT_OF_RANGE: Final = ops.Refused("index out of range")
 
 
-def _push(ledger: Ledger, operation: PushItems, index: int) -> Answer:
+def _push(ledger: Ledger, operation: ops.PushItems, index: int) -> ops.Answer:
     """Apply LPUSH, RPUSH, LPUSHX or RPUSHX."""
     found = elements.to_change(ledger, operation.name, "list", index)
-    if isinstance(found, WrongType):
+    if isinstance(found, ops.WrongType):
         return found
     if operation.if_present and not len(found):
         return NO
@@ -50,19 +32,19 @@ def _push(ledger: Ledger, operation: PushItems, index: int) -> Answer:
         return refused
     found.push(items, to_front=operation.to_front)
     elements.finish(ledger, operation.name, found, index)
-    return Number(len(found))
+    return ops.Number(len(found))
 
 
-def _pop(ledger: Ledger, operation: PopItems, index: int) -> Answer:
+def _pop(ledger: Ledger, operation: ops.PopItems, index: int) -> ops.Answer:
     """Apply LPOP or RPOP."""
     found = elements.to_change(ledger, operation.name, "list", index)
-    if isinstance(found, WrongType):
+    if isinstance(found, ops.WrongType):
         return found
     if not len(found):
         return NOTHING if operation.count is None else NO_ITEM
     count = 1 if operation.count is None else operation.count
     items = popped(ledger, operation.name, found, count, operation.from_front, index)
-    return Bulk(items[0]) if operation.count is None else Values(items)
+    return ops.Bulk(items[0]) if operation.count is None else ops.Values(items)
 
 
 def popped(
@@ -76,10 +58,10 @@ def popped(
     return tuple(items)
 
 
-def _set(ledger: Ledger, operation: SetItem, index: int) -> Answer:
+def _set(ledger: Ledger, operation: ops.SetItem, index: int) -> ops.Answer:
     """Apply LSET."""
     found = elements.to_change(ledger, operation.name, "list", index)
-    if isinstance(found, WrongType):
+    if isinstance(found, ops.WrongType):
         return found
     if not len(found):
         return _NO_SUCH_KEY
@@ -92,26 +74,26 @@ def _set(ledger: Ledger, operation: SetItem, index: int) -> Answer:
     return DONE
 
 
-def _insert(ledger: Ledger, operation: InsertItem, index: int) -> Answer:
+def _insert(ledger: Ledger, operation: ops.InsertItem, index: int) -> ops.Answer:
     """Apply LINSERT."""
     found = elements.to_change(ledger, operation.name, "list", index)
-    if isinstance(found, WrongType):
+    if isinstance(found, ops.WrongType):
         return found
     if not len(found):
         return NO
     if operation.pivot not in found.items:
-        return Number(-1)
+        return ops.Number(-1)
     if refused := elements.refusal_to_grow(found, 1, len(operation.item)):
         return refused
     found.insert(found.items.index(operation.pivot) + (not operation.is_before), operation.item)
     elements.finish(ledger, operation.name, found, index)
-    return Number(len(found))
+    return ops.Number(len(found))
 
 
-def _remove(ledger: Ledger, operation: RemoveItems, index: int) -> Answer:
+def _remove(ledger: Ledger, operation: ops.RemoveItems, index: int) -> ops.Answer:
     """Apply LREM."""
     found = elements.to_change(ledger, operation.name, "list", index)
-    if isinstance(found, WrongType):
+    if isinstance(found, ops.WrongType):
         return found
     size, count = len(found), operation.count
     places = _search(found.items, operation.item, size, abs(count) or size, from_front=count >= 0)
@@ -119,13 +101,13 @@ def _remove(ledger: Ledger, operation: RemoveItems, index: int) -> Answer:
         found.take(place)
     if places:
         elements.finish(ledger, operation.name, found, index)
-    return Number(len(places))
+    return ops.Number(len(places))
 
 
-def _trim(ledger: Ledger, operation: TrimList, index: int) -> Answer:
+def _trim(ledger: Ledger, operation: ops.TrimList, index: int) -> ops.Answer:
     """Apply LTRIM."""
     found = elements.to_change(ledger, operation.name, "list", index)
-    if isinstance(found, WrongType):
+    if isinstance(found, ops.WrongType):
         return found
     begin, end = elements.positions(len(found), operation.first, operation.last)
     if end - begin < len(found):
@@ -135,16 +117,16 @@ def _trim(ledger: Ledger, operation: TrimList, index: int) -> Answer:
     return DONE
 
 
-def _move(ledger: Ledger, operation: MoveItem, index: int) -> Answer:
+def _move(ledger: Ledger, operation: ops.MoveItem, index: int) -> ops.Answer:
     """Apply LMOVE or RPOPLPUSH."""
     source, target = operation.names
     found = elements.to_change(ledger, source, "list", index)
-    if isinstance(found, WrongType):
+    if isinstance(found, ops.WrongType):
         return found
     if not len(found):
         return NOTHING
     other = found if source == target else elements.to_change(ledger, target, "list", index)
-    if isinstance(other, WrongType):
+    if isinstance(other, ops.WrongType):
         return other
     item = found.items[0 if operation.from_front else -1]
     if other is not found and (refused := elements.refusal_to_grow(other, 1, len(item))):
@@ -154,54 +136,54 @@ def _move(ledger: Ledger, operation: MoveItem, index: int) -> Answer:
     elements.finish(ledger, target, other, index)
     if other is not found:
         elements.finish(ledger, source, found, index)
-    return Bulk(item)
+    return ops.Bulk(item)
 
 
-HANDLERS: Final[dict[type[Any], Callable[[Ledger, Any, int], Answer]]] = {
-    PushItems: _push,
-    PopItems: _pop,
-    SetItem: _set,
-    InsertItem: _insert,
-    RemoveItems: _remove,
-    TrimList: _trim,
-    MoveItem: _move,
+HANDLERS: Final[dict[type[Any], Callable[[Ledger, Any, int], ops.Answer]]] = {
+    ops.PushItems: _push,
+    ops.PopItems: _pop,
+    ops.SetItem: _set,
+    ops.InsertItem: _insert,
+    ops.RemoveItems: _remove,
+    ops.TrimList: _trim,
+    ops.MoveItem: _move,
 }
 """Handlers by operation type: (ledger, operation, log index) -> answer."""
 
 
-def _get_item(ledger: Ledger, query: GetItem) -> Answer:
+def _get_item(ledger: Ledger, query: ops.GetItem) -> ops.Answer:
     """Evaluate LINDEX."""
     found = elements.to_read(ledger, query.name, "list")
-    if isinstance(found, WrongType):
+    if isinstance(found, ops.WrongType):
         return found
     if found is None or not -len(found) <= query.position < len(found):
         return NOTHING
-    return Bulk(found.items[query.position])
+    return ops.Bulk(found.items[query.position])
 
 
-def _get_items(ledger: Ledger, query: GetItems) -> Answer:
+def _get_items(ledger: Ledger, query: ops.GetItems) -> ops.Answer:
     """Evaluate LRANGE."""
     found = elements.to_read(ledger, query.name, "list")
-    if isinstance(found, WrongType):
+    if isinstance(found, ops.WrongType):
         return found
     items = found.items if found is not None else []
     begin, end = elements.positions(len(items), query.first, query.last)
-    return Values(tuple(items[begin:end]))
+    return ops.Values(tuple(items[begin:end]))
 
 
-def _find_items(ledger: Ledger, query: FindItems) -> Answer:
+def _find_items(ledger: Ledger, query: ops.FindItems) -> ops.Answer:
     """Evaluate LPOS."""
     found = elements.to_read(ledger, query.name, "list")
-    if isinstance(found, WrongType):
+    if isinstance(found, ops.WrongType):
         return found
     items = found.items if found is not None else []
     places = _places(items, query)
     if query.count is not None:
-        return Numbers(tuple(places))
-    return Number(places[0]) if places else NOTHING
+        return ops.Numbers(tuple(places))
+    return ops.Number(places[0]) if places else NOTHING
 
 
-def _places(items: list[bytes], query: FindItems) -> list[int]:
+def _places(items: list[bytes], query: ops.FindItems) -> list[int]:
     """Return the matching indexes for LPOS, in search order."""
     size = len(items)
     compared = min(query.most or size, size)
@@ -226,9 +208,9 @@ def _search(
     return places
 
 
-READERS: Final[dict[type[Any], Callable[[Ledger, Any], Answer]]] = {
-    GetItem: _get_item,
-    GetItems: _get_items,
-    FindItems: _find_items,
+READERS: Final[dict[type[Any], Callable[[Ledger, Any], ops.Answer]]] = {
+    ops.GetItem: _get_item,
+    ops.GetItems: _get_items,
+    ops.FindItems: _find_items,
 }
 """Handlers by query type: (ledger, query) -> answer."""

@@ -11,18 +11,8 @@ from collections.abc import Iterable
 from typing import Final
 
 from resplock import levels, limits
+from resplock import operations as ops
 from resplock.errors import CommandError
-from resplock.operations import (
-    Delete,
-    Evaluate,
-    Expire,
-    GetTtl,
-    IncrementField,
-    Number,
-    Publish,
-    RemoveElements,
-    Scripted,
-)
 from resplock.redis.messages import GRAMMARS as PUBLISHING
 from resplock.redis.strings import GRAMMARS
 from resplock.state import releases
@@ -31,13 +21,13 @@ from resplock.state.records import Mode
 from resplock.state.redis import elements, hashes, messages, strings
 from resplock.types import LockName, key_of
 
-_ZERO: Final = Scripted(b":0\r\n")
-_ONE: Final = Scripted(b":1\r\n")
+_ZERO: Final = ops.Scripted(b":0\r\n")
+_ONE: Final = ops.Scripted(b":1\r\n")
 _TIME_STEPS: Final = 6
 """The cost, in script steps, of checking one timeout key."""
 
 
-def release(ledger: Ledger, operation: Evaluate, index: int) -> Scripted | None:
+def release(ledger: Ledger, operation: ops.Evaluate, index: int) -> ops.Scripted | None:
     """Decrement the reader's count. After the last reader, delete the lock and publish the unlock message."""
     if len(operation.names) < 5 or len(operation.arguments) < 4:
         return None
@@ -62,18 +52,18 @@ def release(ledger: Ledger, operation: Evaluate, index: int) -> Scripted | None:
         ]
     except CommandError:
         return None
-    assert isinstance(told, Publish)
+    assert isinstance(told, ops.Publish)
     ledger.script_steps_left -= _TIME_STEPS * sum(left.values())
-    hashes.increment(ledger, IncrementField(name, reader, -1), index)
+    hashes.increment(ledger, ops.IncrementField(name, reader, -1), index)
     if not left[reader]:
-        elements.remove_elements(ledger, RemoveElements(name, "hash", (reader,)), index)
-    strings.execute(ledger, Delete(released), index)
+        elements.remove_elements(ledger, ops.RemoveElements(name, "hash", (reader,)), index)
+    strings.execute(ledger, ops.Delete(released), index)
     ttl_ms = _longest_ttl_ms(ledger, times, left, index)
     if ttl_ms > 0:
-        strings.execute(ledger, Expire(name, ttl_ms), index)
+        strings.execute(ledger, ops.Expire(name, ttl_ms), index)
         strings.execute(ledger, zero, index)
         return _ZERO
-    strings.execute(ledger, Delete(name), index)
+    strings.execute(ledger, ops.Delete(name), index)
     messages.publish(ledger, told)
     strings.execute(ledger, one, index)
     return _ONE
@@ -115,8 +105,8 @@ def _longest_ttl_ms(ledger: Ledger, times: LockName, left: dict[bytes, int], ind
     for reader, count in left.items():
         for number in range(count, 0, -1):
             key = LockName(b"%b:%b:rwlock_timeout:%d" % (times, reader, number))
-            answer = strings.execute(ledger, GetTtl(key, 1), index)
-            assert isinstance(answer, Number)
+            answer = strings.execute(ledger, ops.GetTtl(key, 1), index)
+            assert isinstance(answer, ops.Number)
             longest_ms = max(longest_ms, answer.value)
     return longest_ms
 

@@ -13,24 +13,10 @@ from collections.abc import Sequence
 from typing import Any, Final
 
 from resplock import levels, limits
+from resplock import operations as ops
 from resplock.acl.catalogue import KEYLESS_IN_SCRIPTS
 from resplock.acl.permissions import ChannelUse, Denial, KeyUse
 from resplock.errors import CommandError, LimitReached
-from resplock.operations import (
-    Answer,
-    Append,
-    Busy,
-    CallFunction,
-    CompareStrings,
-    Evaluate,
-    GetSorted,
-    Number,
-    Overwrite,
-    Publish,
-    Refused,
-    SortElements,
-    User,
-)
 from resplock.redis import sorting
 from resplock.redis.data_types import GRAMMARS as OF_DATA_TYPES
 from resplock.redis.data_types import level_of, level_of_command
@@ -79,11 +65,11 @@ _COMMANDS_AT: Final = {
 }
 """The commands that scripts can call, by feature level. As in Redis 7.2, they never block in a script."""
 _WRITES: Final = frozenset({*strings.HANDLERS, *data_types.HANDLERS})
-_REWRITING: Final = (Append, Overwrite)
+_REWRITING: Final = (ops.Append, ops.Overwrite)
 """Commands that copy a possibly long value, but reply only with its length."""
 _LIMITS: Final = frozenset(
     (
-        Refused(TOO_LONG),
+        ops.Refused(TOO_LONG),
         *collections.LIMITS,
         *elements.LIMITS,
         *sets.LIMITS,
@@ -105,7 +91,7 @@ class Caller:
     def __init__(
         self,
         ledger: Ledger,
-        operation: Evaluate | CallFunction,
+        operation: ops.Evaluate | ops.CallFunction,
         read_only: bool,
         index: int,
         steps_max: int = 0,
@@ -214,7 +200,7 @@ class Caller:
             self._count_searched(bound.name)
         if self._read_only and type(bound) in _WRITES:
             return _READ_ONLY
-        if isinstance(bound, Publish):
+        if isinstance(bound, ops.Publish):
             return self._denied(words[0], channels=[ChannelUse(words[1])]) or self._publish(bound)
         names: tuple[LockName, ...] = bound.names if hasattr(bound, "names") else (bound.name,)
         if not self._declared.issuperset(names) and not self._may_use(names):
@@ -223,32 +209,32 @@ class Caller:
             return denied
         outcome = self._carried_out(bound)
         if self._run is not None:
-            if type(outcome) is Busy:
+            if type(outcome) is ops.Busy:
                 return self._limit_met(outcome.what)
-            if type(outcome) is Refused and outcome in _LIMITS:
+            if type(outcome) is ops.Refused and outcome in _LIMITS:
                 return self._limit_met(outcome.text)
         return reply_of(outcome)
 
-    def _carried_out(self, bound: Any) -> Answer:
+    def _carried_out(self, bound: Any) -> ops.Answer:
         """Apply an operation, or evaluate a query."""
         handler = data_types.HANDLERS.get(type(bound))
         if handler is not None:
             return handler(self.ledger, bound, self._index)
         if type(bound) in data_types.READERS:
             return data_types.read_within(self.ledger, bound, self._index)
-        if type(bound) is CompareStrings:
+        if type(bound) is ops.CompareStrings:
             return self._lcs(bound)
         try:
             outcome = strings.execute(self.ledger, bound, self._index)
         except LimitReached as reached:
             if self._run is not None:
                 raise
-            return Refused(reached.text)
-        if type(bound) in _REWRITING and type(outcome) is Number:
+            return ops.Refused(reached.text)
+        if type(bound) in _REWRITING and type(outcome) is ops.Number:
             self._count_rewritten(outcome.value)
         return outcome
 
-    def _lcs(self, query: CompareStrings) -> Answer:
+    def _lcs(self, query: ops.CompareStrings) -> ops.Answer:
         """Evaluate LCS. Raises BudgetExceeded or LimitReached."""
         assert self._run is not None, "LCS needs a feature level that counts steps"
         for name in query.names:
@@ -263,7 +249,7 @@ class Caller:
         keys = [KeyUse(key_of(name), *uses_of_keys(words)) for name in names]
         if denied := self._denied(words[0], keys=keys):
             return denied
-        if isinstance(bound, SortElements | GetSorted) and (error := sorting.denial(bound)):
+        if isinstance(bound, ops.SortElements | ops.GetSorted) and (error := sorting.denial(bound)):
             if self._permissions and not self._permissions.may_read_all(words[0].upper()):
                 return ErrorReply(b"ERR " + error.encode())
         return None
@@ -297,7 +283,7 @@ class Caller:
             self._run.allow_steps(more, limits.SCRIPT_STEPS_IN_ALL_MAX)
         return True
 
-    def _publish(self, operation: Publish) -> Reply:
+    def _publish(self, operation: ops.Publish) -> Reply:
         if self._read_only:
             return _READ_ONLY
         self._messages += 1
@@ -374,7 +360,7 @@ class Caller:
         return [b"%d" % seconds, b"%d" % (ms * 1000)]
 
 
-def _acl_error(denial: Denial, user: User) -> ErrorReply:
+def _acl_error(denial: Denial, user: ops.User) -> ErrorReply:
     text = denial.error(user).text
     return ErrorReply(b"ERR ACL failure in script: " + text.encode(errors="surrogateescape"))
 

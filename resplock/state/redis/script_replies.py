@@ -7,33 +7,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from resplock.operations import (
-    Answer,
-    Bulk,
-    Busy,
-    Done,
-    ElementPage,
-    FieldValues,
-    Matches,
-    Members,
-    NoItem,
-    Number,
-    Numbers,
-    Pairs,
-    PoppedItems,
-    PoppedMember,
-    PoppedScores,
-    RankedScore,
-    Refused,
-    Score,
-    Scored,
-    ScoredMember,
-    Scores,
-    Status,
-    Taken,
-    Values,
-    WrongType,
-)
+from resplock import operations as ops
 from resplock.script import ErrorReply, Reply, StatusReply
 from resplock.script.values import shortest_number
 from resplock.types import key_of
@@ -44,68 +18,68 @@ _WRONG_TYPE: Final = ErrorReply(
 )
 
 
-def reply_of(outcome: Answer) -> Reply:
+def reply_of(outcome: ops.Answer) -> Reply:
     """Convert a command's answer to a RESP2-style reply for a script."""
     match outcome:
-        case Done():
+        case ops.Done():
             return _OK
-        case Bulk():
+        case ops.Bulk():
             return outcome.value
-        case Number():
+        case ops.Number():
             return outcome.value
-        case Status():
+        case ops.Status():
             return StatusReply(outcome.text.encode())
-        case Values() | Numbers():
+        case ops.Values() | ops.Numbers():
             return list(outcome.values)
-        case Pairs() | FieldValues():
+        case ops.Pairs() | ops.FieldValues():
             return list(outcome.items)
-        case Members():
+        case ops.Members():
             return list(outcome.members)
-        case WrongType():
+        case ops.WrongType():
             return _WRONG_TYPE
-        case Busy():
+        case ops.Busy():
             return ErrorReply(b"BUSY " + outcome.what.encode())
-        case Refused():
+        case ops.Refused():
             return ErrorReply(f"{outcome.code} {outcome.text}".encode())
         case _:
             return _nested(outcome)
 
 
-def _nested(outcome: Answer) -> Reply:
+def _nested(outcome: ops.Answer) -> Reply:
     """Convert an answer that contains scores or nested arrays."""
     match outcome:
-        case Score():
+        case ops.Score():
             return _score(outcome.value)
-        case Scores():
+        case ops.Scores():
             return [_score(each) for each in outcome.values]
-        case Scored():
+        case ops.Scored():
             return [word for name, score in outcome.pairs for word in (name, _score(score))]
-        case ElementPage():
+        case ops.ElementPage():
             return [b"%d" % outcome.cursor, list(outcome.items)]
-        case PoppedItems():
+        case ops.PoppedItems():
             return [key_of(outcome.name), list(outcome.items)]
-        case PoppedScores():
+        case ops.PoppedScores():
             pairs: list[Reply] = [[member, _score(score)] for member, score in outcome.pairs]
             return [key_of(outcome.name), pairs]
-        case RankedScore():
+        case ops.RankedScore():
             return [outcome.rank, _score(outcome.score)]
-        case ScoredMember():
+        case ops.ScoredMember():
             return [outcome.member, _score(outcome.score)]
-        case PoppedMember():
+        case ops.PoppedMember():
             return [key_of(outcome.name), outcome.member, _score(outcome.score)]
-        case Taken(popped=None):
+        case ops.Taken(popped=None):
             return [key_of(outcome.name), outcome.item]
-        case Taken():
+        case ops.Taken():
             return _nested(outcome.popped)
-        case Matches():
+        case ops.Matches():
             return [b"matches", _ranges(outcome), b"len", outcome.length]
-        case NoItem():
+        case ops.NoItem():
             return None
         case _:
             raise AssertionError(f"no command of scripts answers {outcome!r}")
 
 
-def _ranges(matches: Matches) -> Reply:
+def _ranges(matches: ops.Matches) -> Reply:
     """Return the matching ranges of LCS with IDX."""
     ranges: list[Reply] = []
     for first, last, other_first, other_last in matches.ranges:

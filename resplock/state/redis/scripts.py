@@ -11,31 +11,8 @@ from functools import partial
 from typing import Any, Final, TypeAlias, assert_never
 
 from resplock import glob, levels, limits
+from resplock import operations as ops
 from resplock.errors import CommandError
-from resplock.operations import (
-    Bulk,
-    Busy,
-    CallFunction,
-    CountLibraries,
-    DeleteLibrary,
-    Done,
-    DumpLibraries,
-    Evaluate,
-    FlushLibraries,
-    FlushScripts,
-    FunctionInfo,
-    LibraryCounts,
-    LibraryInfo,
-    LibraryPage,
-    ListLibraries,
-    LoadLibrary,
-    LoadScript,
-    Refused,
-    RestoreLibraries,
-    Scripted,
-    ScriptQuery,
-    ScriptsExist,
-)
 from resplock.redis.payloads import FUNCTIONS, seal
 from resplock.script import (
     Dialect,
@@ -59,17 +36,17 @@ from resplock.types import key_of
 
 _NIL_2: Final = b"$-1\r\n"
 _NIL_3: Final = b"_\r\n"
-_MAY_WRITE: Final = Scripted(
+_MAY_WRITE: Final = ops.Scripted(
     b"-ERR Can not execute a script with write flag using *_ro command.\r\n"
 )
-_NO_SCRIPT: Final = Scripted(b"-NOSCRIPT No matching script. Please use EVAL.\r\n")
-_NO_FUNCTION: Final = Scripted(b"-ERR Function not found\r\n")
-_DONE: Final = Done()
+_NO_SCRIPT: Final = ops.Scripted(b"-NOSCRIPT No matching script. Please use EVAL.\r\n")
+_NO_FUNCTION: Final = ops.Scripted(b"-ERR Function not found\r\n")
+_DONE: Final = ops.Done()
 _REFUSED_STEPS: Final = limits.SCRIPT_TOKEN_STEPS * limits.SCRIPT_TOKENS_MAX
-_BUSY: Final = Busy(f"scripts take more than {limits.SCRIPT_STEPS_PER_ENTRY} steps at once")
+_BUSY: Final = ops.Busy(f"scripts take more than {limits.SCRIPT_STEPS_PER_ENTRY} steps at once")
 
 
-def evaluate(ledger: Ledger, operation: Evaluate, index: int) -> Scripted | Busy:
+def evaluate(ledger: Ledger, operation: ops.Evaluate, index: int) -> ops.Scripted | ops.Busy:
     """Apply EVAL, EVALSHA or their _RO variants. A new script is added to the script cache."""
     if ledger.script_steps_left <= 0:
         return _BUSY
@@ -111,11 +88,11 @@ def evaluate(ledger: Ledger, operation: Evaluate, index: int) -> Scripted | Busy
 
 def _run(
     ledger: Ledger,
-    operation: Evaluate | CallFunction,
+    operation: ops.Evaluate | ops.CallFunction,
     is_reader: bool,
     index: int,
     run: Callable[..., tuple[Reply, int]],
-) -> Scripted | Busy:
+) -> ops.Scripted | ops.Busy:
     """Run a script or function, and roll back its changes if a limit aborts it."""
     if ledger.keys_left <= 0:
         return elements.BUSY
@@ -141,7 +118,7 @@ def _run(
     return scripted(reply)
 
 
-def load(ledger: Ledger, operation: LoadScript, index: int) -> Scripted | Busy:
+def load(ledger: Ledger, operation: ops.LoadScript, index: int) -> ops.Scripted | ops.Busy:
     """Apply SCRIPT LOAD."""
     if ledger.script_steps_left <= 0:
         return _BUSY
@@ -153,7 +130,7 @@ def load(ledger: Ledger, operation: LoadScript, index: int) -> Scripted | Busy:
     return scripted(sha)
 
 
-def flush(ledger: Ledger, operation: FlushScripts, index: int) -> Done:
+def flush(ledger: Ledger, operation: ops.FlushScripts, index: int) -> ops.Done:
     """Apply SCRIPT FLUSH."""
     if ledger.undo is not None and ledger.undo.flushed is None:
         ledger.undo.flushed = ledger.scripts.sources()
@@ -161,7 +138,7 @@ def flush(ledger: Ledger, operation: FlushScripts, index: int) -> Done:
     return _DONE
 
 
-def exist(ledger: Ledger, query: ScriptsExist) -> Scripted:
+def exist(ledger: Ledger, query: ops.ScriptsExist) -> ops.Scripted:
     """Evaluate SCRIPT EXISTS."""
     return scripted([int(digest.lower() in ledger.scripts) for digest in query.digests])
 
@@ -169,7 +146,9 @@ def exist(ledger: Ledger, query: ScriptsExist) -> Scripted:
 # --- functions -----------------------------------------------------------------------------------
 
 
-def call_function(ledger: Ledger, operation: CallFunction, index: int) -> Scripted | Busy:
+def call_function(
+    ledger: Ledger, operation: ops.CallFunction, index: int
+) -> ops.Scripted | ops.Busy:
     """Apply FCALL or FCALL_RO."""
     if ledger.script_steps_left <= 0:
         return _BUSY
@@ -193,18 +172,20 @@ def call_function(ledger: Ledger, operation: CallFunction, index: int) -> Script
     return scripted(reply)
 
 
-def load_library(ledger: Ledger, operation: LoadLibrary, index: int) -> Bulk | Refused | Busy:
+def load_library(
+    ledger: Ledger, operation: ops.LoadLibrary, index: int
+) -> ops.Bulk | ops.Refused | ops.Busy:
     """Apply FUNCTION LOAD."""
     libraries = _compiled(ledger, (operation.source,))
     if not isinstance(libraries, list):
         return libraries
     why_not = ledger.libraries.add(libraries, replaces=operation.replaces)
-    return Refused(why_not) if why_not else Bulk(libraries[0].name)
+    return ops.Refused(why_not) if why_not else ops.Bulk(libraries[0].name)
 
 
 def restore_libraries(
-    ledger: Ledger, operation: RestoreLibraries, index: int
-) -> Done | Refused | Busy:
+    ledger: Ledger, operation: ops.RestoreLibraries, index: int
+) -> ops.Done | ops.Refused | ops.Busy:
     """Apply FUNCTION RESTORE."""
     libraries = _compiled(ledger, operation.sources)
     if not isinstance(libraries, list):
@@ -212,12 +193,12 @@ def restore_libraries(
     into = Libraries() if operation.flushes else ledger.libraries
     why_not = into.add(libraries, replaces=operation.replaces)
     if why_not:
-        return Refused(why_not)
+        return ops.Refused(why_not)
     ledger.libraries = into
     return _DONE
 
 
-def _compiled(ledger: Ledger, sources: Sequence[bytes]) -> list[Library] | Refused | Busy:
+def _compiled(ledger: Ledger, sources: Sequence[bytes]) -> list[Library] | ops.Refused | ops.Busy:
     """Compile libraries, and charge the log entry's script step budget."""
     libraries: list[Library] = []
     for source in sources:
@@ -227,42 +208,46 @@ def _compiled(ledger: Ledger, sources: Sequence[bytes]) -> list[Library] | Refus
             library = Library(source, _dialect(ledger))
         except UnsupportedScript as refusal:
             ledger.script_steps_left -= _REFUSED_STEPS
-            return Refused(refusal.reply)
+            return ops.Refused(refusal.reply)
         ledger.script_steps_left -= library.steps
         libraries.append(library)
     return libraries
 
 
-def delete_library(ledger: Ledger, operation: DeleteLibrary, index: int) -> Done | Refused:
+def delete_library(
+    ledger: Ledger, operation: ops.DeleteLibrary, index: int
+) -> ops.Done | ops.Refused:
     """Apply FUNCTION DELETE."""
     if operation.library not in ledger.libraries:
-        return Refused("Library not found")
+        return ops.Refused("Library not found")
     ledger.libraries.delete(operation.library)
     return _DONE
 
 
-def flush_libraries(ledger: Ledger, operation: FlushLibraries, index: int) -> Done:
+def flush_libraries(ledger: Ledger, operation: ops.FlushLibraries, index: int) -> ops.Done:
     """Apply FUNCTION FLUSH."""
     ledger.libraries.clear()
     return _DONE
 
 
-def answer(ledger: Ledger, query: ScriptQuery) -> Scripted | LibraryPage | LibraryCounts | Bulk:
+def answer(
+    ledger: Ledger, query: ops.ScriptQuery
+) -> ops.Scripted | ops.LibraryPage | ops.LibraryCounts | ops.Bulk:
     """Evaluate SCRIPT EXISTS, or FUNCTION LIST, STATS or DUMP. Raises CommandError."""
     match query:
-        case ScriptsExist():
+        case ops.ScriptsExist():
             return exist(ledger, query)
-        case ListLibraries():
+        case ops.ListLibraries():
             return list_libraries(ledger, query)
-        case CountLibraries():
-            return LibraryCounts(len(ledger.libraries), ledger.libraries.functions)
-        case DumpLibraries():
+        case ops.CountLibraries():
+            return ops.LibraryCounts(len(ledger.libraries), ledger.libraries.functions)
+        case ops.DumpLibraries():
             return dump_libraries(ledger)
         case _:
             assert_never(query)
 
 
-def list_libraries(ledger: Ledger, query: ListLibraries) -> LibraryPage:
+def list_libraries(ledger: Ledger, query: ops.ListLibraries) -> ops.LibraryPage:
     """Evaluate FUNCTION LIST. Raises CommandError if the reply would be too large."""
     matches = glob.compile(query.pattern)
     wanted = [library for library in ledger.libraries if matches(library.name)]
@@ -270,31 +255,32 @@ def list_libraries(ledger: Ledger, query: ListLibraries) -> LibraryPage:
         raise CommandError(
             f"their code is together longer than {limits.VALUES_BYTES_MAX} bytes: use LIBRARYNAME"
         )
-    return LibraryPage(tuple([_info(library, query.with_code) for library in wanted]))
+    return ops.LibraryPage(tuple([_info(library, query.with_code) for library in wanted]))
 
 
-def _info(library: Library, with_code: bool) -> LibraryInfo:
+def _info(library: Library, with_code: bool) -> ops.LibraryInfo:
     functions = [
-        FunctionInfo(name, each.description, each.flags) for name, each in library.functions.items()
+        ops.FunctionInfo(name, each.description, each.flags)
+        for name, each in library.functions.items()
     ]
-    return LibraryInfo(library.name, tuple(functions), library.source if with_code else None)
+    return ops.LibraryInfo(library.name, tuple(functions), library.source if with_code else None)
 
 
-def dump_libraries(ledger: Ledger) -> Bulk:
+def dump_libraries(ledger: Ledger) -> ops.Bulk:
     """Evaluate FUNCTION DUMP. Raises CommandError if the payload would be too large for FUNCTION RESTORE."""
     sources = [library.source for library in ledger.libraries]
     if sum(map(len, sources)) > limits.ARGUMENT_BYTES_MAX:
         raise CommandError(f"they are together longer than {limits.ARGUMENT_BYTES_MAX} bytes")
-    return Bulk(seal(FUNCTIONS, sources))
+    return ops.Bulk(seal(FUNCTIONS, sources))
 
 
-def scripted(reply: Reply) -> Scripted:
+def scripted(reply: Reply) -> ops.Scripted:
     """Encode a reply for both RESP2 and RESP3."""
     resp2, resp3 = encode(reply, _NIL_2), encode(reply, _NIL_3)
-    return Scripted(resp2) if resp2 == resp3 else Scripted(resp2, resp3)
+    return ops.Scripted(resp2) if resp2 == resp3 else ops.Scripted(resp2, resp3)
 
 
-def _refused(refusal: UnsupportedScript) -> Scripted:
+def _refused(refusal: UnsupportedScript) -> ops.Scripted:
     text = f"ERR {refusal.reply}"
     return scripted(ErrorReply(text.encode().replace(b"\r", b" ").replace(b"\n", b" ")))
 
@@ -317,14 +303,16 @@ def _dialect(ledger: Ledger) -> Dialect:
     return dialects.NEWEST if ledger.feature_level >= levels.RELEASE_0_3 else dialects.OF_0_1
 
 
-Handler: TypeAlias = Callable[[Ledger, Any, int], "Scripted | Busy | Done | Bulk | Refused"]
+Handler: TypeAlias = Callable[
+    [Ledger, Any, int], "ops.Scripted | ops.Busy | ops.Done | ops.Bulk | ops.Refused"
+]
 HANDLERS: Final[dict[type, Handler]] = {
-    Evaluate: evaluate,
-    LoadScript: load,
-    FlushScripts: flush,
-    CallFunction: call_function,
-    LoadLibrary: load_library,
-    DeleteLibrary: delete_library,
-    FlushLibraries: flush_libraries,
-    RestoreLibraries: restore_libraries,
+    ops.Evaluate: evaluate,
+    ops.LoadScript: load,
+    ops.FlushScripts: flush,
+    ops.CallFunction: call_function,
+    ops.LoadLibrary: load_library,
+    ops.DeleteLibrary: delete_library,
+    ops.FlushLibraries: flush_libraries,
+    ops.RestoreLibraries: restore_libraries,
 }

@@ -10,23 +10,7 @@ from collections.abc import Callable, Sequence
 from typing import Any, Final, TypeAlias
 
 from resplock import limits
-from resplock.operations import (
-    Answer,
-    Combination,
-    CombineMembers,
-    CombineScores,
-    CountCommon,
-    Members,
-    MoveMember,
-    Number,
-    Refused,
-    Scored,
-    StoreMembers,
-    StoreScores,
-    Values,
-    Weighing,
-    WrongType,
-)
+from resplock import operations as ops
 from resplock.state.collections import Collection, ElementValues
 from resplock.state.ledger import Ledger
 from resplock.state.records import Mode
@@ -34,27 +18,27 @@ from resplock.state.redis import elements
 from resplock.state.redis.strings import NO, WRONG_TYPE, YES, store_elements
 from resplock.types import LockName
 
-_TOO_MUCH: Final = Refused(
+_TOO_MUCH: Final = ops.Refused(
     f"the keys have more than {limits.COMBINED_ELEMENTS_MAX} elements together"
 )
-LIMITS: Final[tuple[Refused, ...]] = (_TOO_MUCH,)
+LIMITS: Final[tuple[ops.Refused, ...]] = (_TOO_MUCH,)
 """Errors for limits that Redis does not have."""
 _Merge: TypeAlias = Callable[[float, float], float]
 _SETS: Final = (Mode.SET,)
 _BOTH: Final = (Mode.SET, Mode.SORTED_SET)
 
 
-def _move(ledger: Ledger, operation: MoveMember, index: int) -> Answer:
+def _move(ledger: Ledger, operation: ops.MoveMember, index: int) -> ops.Answer:
     """Apply SMOVE."""
     source, target = operation.names
     member = operation.member
     found = elements.to_change(ledger, source, "set", index)
-    if isinstance(found, WrongType):
+    if isinstance(found, ops.WrongType):
         return found
     if not len(found):
         return NO
     other = found if source == target else elements.to_change(ledger, target, "set", index)
-    if isinstance(other, WrongType):
+    if isinstance(other, ops.WrongType):
         return other
     if member not in found.elements:
         return NO
@@ -70,7 +54,7 @@ def _move(ledger: Ledger, operation: MoveMember, index: int) -> Answer:
     return YES
 
 
-def _store_members(ledger: Ledger, operation: StoreMembers, index: int) -> Answer:
+def _store_members(ledger: Ledger, operation: ops.StoreMembers, index: int) -> ops.Answer:
     """Apply SUNIONSTORE, SINTERSTORE or SDIFFSTORE."""
     target, *names = operation.names
     if not elements.may_go_through(ledger, names, index):
@@ -82,7 +66,7 @@ def _store_members(ledger: Ledger, operation: StoreMembers, index: int) -> Answe
     return store_elements(ledger, target, "set", values, index)
 
 
-def _store_scores(ledger: Ledger, operation: StoreScores, index: int) -> Answer:
+def _store_scores(ledger: Ledger, operation: ops.StoreScores, index: int) -> ops.Answer:
     """Apply ZUNIONSTORE, ZINTERSTORE or ZDIFFSTORE."""
     target, *names = operation.names
     if not elements.may_go_through(ledger, names, index):
@@ -94,10 +78,10 @@ def _store_scores(ledger: Ledger, operation: StoreScores, index: int) -> Answer:
     return store_elements(ledger, target, "zset", values, index)
 
 
-HANDLERS: Final[dict[type[Any], Callable[[Ledger, Any, int], Answer]]] = {
-    MoveMember: _move,
-    StoreMembers: _store_members,
-    StoreScores: _store_scores,
+HANDLERS: Final[dict[type[Any], Callable[[Ledger, Any, int], ops.Answer]]] = {
+    ops.MoveMember: _move,
+    ops.StoreMembers: _store_members,
+    ops.StoreScores: _store_scores,
 }
 """Handlers by operation type: (ledger, operation, log index) -> answer."""
 
@@ -105,16 +89,16 @@ HANDLERS: Final[dict[type[Any], Callable[[Ledger, Any, int], Answer]]] = {
 # --- reading -------------------------------------------------------------------------------------
 
 
-def _combine_members(ledger: Ledger, query: CombineMembers) -> Answer:
+def _combine_members(ledger: Ledger, query: ops.CombineMembers) -> ops.Answer:
     """Evaluate SUNION, SINTER or SDIFF."""
     found = _sources(ledger, query.names, _SETS)
     if not isinstance(found, list):
         return found
     members = _members(found, query.how)
-    return elements.refusal_to_return(members) or Members(tuple(members))
+    return elements.refusal_to_return(members) or ops.Members(tuple(members))
 
 
-def _combine_scores(ledger: Ledger, query: CombineScores) -> Answer:
+def _combine_scores(ledger: Ledger, query: ops.CombineScores) -> ops.Answer:
     """Evaluate ZUNION, ZINTER or ZDIFF."""
     found = _sources(ledger, query.names, _BOTH)
     if not isinstance(found, list):
@@ -124,23 +108,23 @@ def _combine_scores(ledger: Ledger, query: CombineScores) -> Answer:
         return refused
     order = sorted([(score, member) for member, score in scores.items()])
     if query.with_scores:
-        return Scored(tuple([(member, score) for score, member in order]))
-    return Values(tuple([member for _, member in order]))
+        return ops.Scored(tuple([(member, score) for score, member in order]))
+    return ops.Values(tuple([member for _, member in order]))
 
 
-def _count_common(ledger: Ledger, query: CountCommon) -> Answer:
+def _count_common(ledger: Ledger, query: ops.CountCommon) -> ops.Answer:
     """Evaluate SINTERCARD or ZINTERCARD."""
     found = _sources(ledger, query.names, _SETS if query.kind == "set" else _BOTH)
     if not isinstance(found, list):
         return found
     count = len(_members(found, "inter"))
-    return Number(min(count, query.most) if query.most else count)
+    return ops.Number(min(count, query.most) if query.most else count)
 
 
-READERS: Final[dict[type[Any], Callable[[Ledger, Any], Answer]]] = {
-    CombineMembers: _combine_members,
-    CombineScores: _combine_scores,
-    CountCommon: _count_common,
+READERS: Final[dict[type[Any], Callable[[Ledger, Any], ops.Answer]]] = {
+    ops.CombineMembers: _combine_members,
+    ops.CombineScores: _combine_scores,
+    ops.CountCommon: _count_common,
 }
 """Handlers by query type: (ledger, query) -> answer."""
 
@@ -150,7 +134,7 @@ READERS: Final[dict[type[Any], Callable[[Ledger, Any], Answer]]] = {
 
 def _sources(
     ledger: Ledger, names: Sequence[LockName], modes: Sequence[Mode]
-) -> list[Collection] | WrongType | Refused:
+) -> list[Collection] | ops.WrongType | ops.Refused:
     """Return the collections of the source keys, treating a missing key as an empty set."""
     found: list[Collection] = []
     for name in names:
@@ -170,7 +154,7 @@ def _sources(
 _NONE: Final = Collection(Mode.SET)
 
 
-def _members(sources: list[Collection], how: Combination) -> list[bytes]:
+def _members(sources: list[Collection], how: ops.Combination) -> list[bytes]:
     """Return the members of a union, intersection or difference, in source order."""
     if how == "union":
         union: dict[bytes, None] = {}
@@ -196,7 +180,9 @@ def _shorter(one: dict[bytes, Any], other: dict[bytes, Any]) -> dict[bytes, Any]
     return one if len(one) < len(other) else other
 
 
-def _scores(sources: list[Collection], how: Combination, weighing: Weighing) -> dict[bytes, float]:
+def _scores(
+    sources: list[Collection], how: ops.Combination, weighing: ops.Weighing
+) -> dict[bytes, float]:
     """Return the members of a union, intersection or difference, with their aggregated scores."""
     if how == "diff":
         known = _scores_of(sources[0], 1.0)

@@ -25,6 +25,7 @@ from decimal import Decimal, DecimalException
 from typing import Any, Final, TypeAlias, assert_never
 
 from resplock import levels
+from resplock import operations as ops
 from resplock.errors import CommandError, LimitReached
 from resplock.limits import (
     ARGUMENT_BYTES_MAX,
@@ -32,47 +33,6 @@ from resplock.limits import (
     KEYS_PER_ENTRY,
     SCRIPT_CHANGE_STEPS,
     VALUES_BYTES_MAX,
-)
-from resplock.operations import (
-    KEEP_TTL,
-    Answer,
-    Append,
-    Bulk,
-    Busy,
-    CollectionType,
-    Copy,
-    CountKeys,
-    Delete,
-    DeleteAll,
-    DeleteIf,
-    Done,
-    DumpString,
-    Expire,
-    GetDelete,
-    GetExpire,
-    GetLength,
-    GetRange,
-    GetString,
-    GetStrings,
-    GetTtl,
-    GetType,
-    Increment,
-    IncrementDecimal,
-    NoItem,
-    Number,
-    Overwrite,
-    Persist,
-    Refused,
-    Rename,
-    Restore,
-    RestoreElements,
-    SetAll,
-    SetIf,
-    SetString,
-    Status,
-    Values,
-    WrongType,
-    names_in,
 )
 from resplock.redis.payloads import STRING, TOO_LONG, seal
 from resplock.redis.strings import DECIMALS, INFINITE, decimal, integer
@@ -105,29 +65,36 @@ from resplock.state.records import (
 from resplock.state.redis import fencing_tokens
 from resplock.types import LockName
 
-DONE: Final = Done()
-NOTHING: Final = Bulk(None)
-NO_ITEM: Final = NoItem()
-NO: Final = Number(0)
-YES: Final = Number(1)
-WRONG_TYPE: Final = WrongType()
-_NEVER_ENDS: Final = Number(-1)
-_NO_KEY: Final = Number(-2)
-_BUSY: Final = Busy(f"commands name more than {KEYS_PER_ENTRY} keys at once")
-_OVERFLOW: Final = Refused("increment or decrement would overflow")
+DONE: Final = ops.Done()
+NOTHING: Final = ops.Bulk(None)
+NO_ITEM: Final = ops.NoItem()
+NO: Final = ops.Number(0)
+YES: Final = ops.Number(1)
+WRONG_TYPE: Final = ops.WrongType()
+_NEVER_ENDS: Final = ops.Number(-1)
+_NO_KEY: Final = ops.Number(-2)
+_BUSY: Final = ops.Busy(f"commands name more than {KEYS_PER_ENTRY} keys at once")
+_OVERFLOW: Final = ops.Refused("increment or decrement would overflow")
 ELEMENTS_PER_KEY: Final = 4
 """The number of elements that count as one key in a log entry's key budget."""
-_NO_SUCH_KEY: Final = Refused("no such key")
-_KEY_EXISTS: Final = Refused("Target key name already exists.", "BUSYKEY")
-_INFINITE: Final = Refused(INFINITE)
+_NO_SUCH_KEY: Final = ops.Refused("no such key")
+_KEY_EXISTS: Final = ops.Refused("Target key name already exists.", "BUSYKEY")
+_INFINITE: Final = ops.Refused(INFINITE)
 
 KeyRead: TypeAlias = (
-    GetString | GetStrings | GetLength | GetRange | GetType | GetTtl | CountKeys | DumpString
+    ops.GetString
+    | ops.GetStrings
+    | ops.GetLength
+    | ops.GetRange
+    | ops.GetType
+    | ops.GetTtl
+    | ops.CountKeys
+    | ops.DumpString
 )
 """The query types that `read` evaluates."""
 
 
-def execute(ledger: Ledger, operation: Any, index: int) -> Answer:
+def execute(ledger: Ledger, operation: Any, index: int) -> ops.Answer:
     """Execute an operation or query for a script, during `apply`.
 
     Errors are returned as answers (Refused, WrongType or Busy), except that LimitReached is raised.
@@ -136,26 +103,26 @@ def execute(ledger: Ledger, operation: Any, index: int) -> Answer:
         handler = HANDLERS.get(type(operation))
         if handler is not None:
             return handler(ledger, operation, index)
-        for name in names_in(operation):
+        for name in ops.names_in(operation):
             releases.settle(ledger, name, index)
         return read(ledger, operation, ledger.clock_ms)
     except LimitReached:
         raise
     except CommandError as error:
-        return Refused(error.text)
+        return ops.Refused(error.text)
 
 
 # --- lookup --------------------------------------------------------------------------------------
 
 
-def hold_of(lock: Lock | None) -> Hold | WrongType | None:
+def hold_of(lock: Lock | None) -> Hold | ops.WrongType | None:
     """Return the hold whose owner is the key's string value, or None if the key does not exist."""
     if lock is None or not lock.holds:
         return None
     return lock.holds[0] if lock.mode is Mode.EXCLUSIVE else WRONG_TYPE
 
 
-def expiring_hold(lock: Lock | None) -> Hold | WrongType | None:
+def expiring_hold(lock: Lock | None) -> Hold | ops.WrongType | None:
     """Return the hold that carries the expiry of a string or collection key; None if the key is missing."""
     if lock is None or not lock.holds:
         return None
@@ -164,25 +131,25 @@ def expiring_hold(lock: Lock | None) -> Hold | WrongType | None:
 
 def settled(
     ledger: Ledger, name: LockName, index: int
-) -> tuple[Lock | None, Hold | WrongType | None]:
+) -> tuple[Lock | None, Hold | ops.WrongType | None]:
     """Process a key's overdue expirations, then return its lock and its `hold_of`."""
     releases.settle(ledger, name, index)
     lock = ledger.locks.get(name)
     return lock, hold_of(lock)
 
 
-def bulk(hold: Hold | None) -> Bulk:
-    return NOTHING if hold is None else Bulk(hold.owner)
+def bulk(hold: Hold | None) -> ops.Bulk:
+    return NOTHING if hold is None else ops.Bulk(hold.owner)
 
 
 # --- setting -------------------------------------------------------------------------------------
 
 
-def set_string(ledger: Ledger, operation: SetString, index: int) -> Answer:
+def set_string(ledger: Ledger, operation: ops.SetString, index: int) -> ops.Answer:
     """Apply SET, SETNX, SETEX, PSETEX or GETSET."""
     name = operation.name
     lock, hold = settled(ledger, name, index)
-    if isinstance(hold, WrongType) and operation.gives_old:
+    if isinstance(hold, ops.WrongType) and operation.gives_old:
         return hold
     if operation.is_repeatable and lock is not None and isinstance(hold, Hold):
         if hold.owner == operation.value:
@@ -191,20 +158,20 @@ def set_string(ledger: Ledger, operation: SetString, index: int) -> Answer:
         ledger.totals.refusals += 1
         return _not_set(operation, hold)
     before = expiring_hold(lock)
-    if isinstance(before, WrongType):
+    if isinstance(before, ops.WrongType):
         return before
     put_value(ledger, name, operation.value, _end(ledger, before, operation), index)
-    if operation.gives_old and not isinstance(hold, WrongType):
+    if operation.gives_old and not isinstance(hold, ops.WrongType):
         return bulk(hold)
     return YES if operation.counts else DONE
 
 
-def _set_if(ledger: Ledger, operation: SetIf, index: int) -> Answer:
+def _set_if(ledger: Ledger, operation: ops.SetIf, index: int) -> ops.Answer:
     """Apply SET with IFEQ or IFNE. Setting the current value again renews the hold."""
     _, hold = settled(ledger, operation.name, index)
-    if isinstance(hold, WrongType):
+    if isinstance(hold, ops.WrongType):
         return hold
-    wanted = SetString(
+    wanted = ops.SetString(
         operation.name,
         operation.value,
         operation.ttl_ms,
@@ -218,8 +185,8 @@ def _set_if(ledger: Ledger, operation: SetIf, index: int) -> Answer:
 
 
 def _set_again(
-    ledger: Ledger, operation: SetString, lock: Lock, hold: Hold
-) -> Number | Done | Bulk:
+    ledger: Ledger, operation: ops.SetString, lock: Lock, hold: Hold
+) -> ops.Number | ops.Done | ops.Bulk:
     """Apply a retried SET NX idempotently: keep the hold, repeat the reply, and never shorten the expiry."""
     deadline_ms = _end(ledger, hold, operation)
     if hold.deadline_ms and deadline_ms:
@@ -232,25 +199,27 @@ def _set_again(
     return YES if operation.counts else DONE
 
 
-def _may_be_set(ledger: Ledger, operation: SetString, *, is_there: bool) -> bool:
+def _may_be_set(ledger: Ledger, operation: ops.SetString, *, is_there: bool) -> bool:
     if operation.condition == "NX":
         return not is_there and is_free_for(ledger, operation.name, NO_OPTIONS)
     return is_there or operation.condition != "XX"
 
 
-def _not_set(operation: SetString, hold: Hold | WrongType | None) -> Answer:
+def _not_set(operation: ops.SetString, hold: Hold | ops.WrongType | None) -> ops.Answer:
     if operation.counts:
         return NO
-    return Bulk(hold.owner) if operation.gives_old and isinstance(hold, Hold) else NOTHING
+    return ops.Bulk(hold.owner) if operation.gives_old and isinstance(hold, Hold) else NOTHING
 
 
 def _end(
-    ledger: Ledger, hold: Hold | None, operation: SetString | GetExpire | RestoreElements
+    ledger: Ledger,
+    hold: Hold | None,
+    operation: ops.SetString | ops.GetExpire | ops.RestoreElements,
 ) -> int:
     """Return the new deadline on the replicated clock, which may be in the past; 0 means no expiry."""
     if operation.at_ms:
         return deadline_at(operation.at_ms - ledger.unix_offset_ms)
-    if operation.ttl_ms == KEEP_TTL:
+    if operation.ttl_ms == ops.KEEP_TTL:
         return 0 if hold is None else ledger.expiry_ms(hold)
     return ledger.end_after(operation.ttl_ms)
 
@@ -302,17 +271,17 @@ def set_deadline(ledger: Ledger, name: LockName, lock: Lock, hold: Hold, deadlin
     ledger.add_event("renewed", name, hold.owner, hold.version)
 
 
-def _restore(ledger: Ledger, operation: Restore, index: int) -> Answer:
+def _restore(ledger: Ledger, operation: ops.Restore, index: int) -> ops.Answer:
     """Apply RESTORE for a string."""
     condition = "" if operation.replaces else "NX"
-    wanted = SetString(
+    wanted = ops.SetString(
         operation.name, operation.value, operation.ttl_ms, condition, operation.at_ms
     )
     outcome = set_string(ledger, wanted, index)
     return _KEY_EXISTS if outcome == NOTHING else outcome
 
 
-def _restore_elements(ledger: Ledger, operation: RestoreElements, index: int) -> Answer:
+def _restore_elements(ledger: Ledger, operation: ops.RestoreElements, index: int) -> ops.Answer:
     """Apply RESTORE for a collection."""
     name, words, kind = operation.name, operation.words, operation.kind
     values: ElementValues = dict.fromkeys(words, b"")
@@ -335,7 +304,9 @@ def _restore_elements(ledger: Ledger, operation: RestoreElements, index: int) ->
     return DONE
 
 
-def _set_all(ledger: Ledger, operation: SetAll, index: int) -> Number | Done | WrongType | Busy:
+def _set_all(
+    ledger: Ledger, operation: ops.SetAll, index: int
+) -> ops.Number | ops.Done | ops.WrongType | ops.Busy:
     """Apply MSET or MSETNX: set all keys or none."""
     names = operation.names
     if not may_touch(ledger, names):
@@ -363,15 +334,17 @@ def may_touch(ledger: Ledger, names: Sequence[LockName]) -> bool:
 # --- changing values -----------------------------------------------------------------------------
 
 
-def _increment(ledger: Ledger, operation: Increment, index: int) -> Number | WrongType | Refused:
+def _increment(
+    ledger: Ledger, operation: ops.Increment, index: int
+) -> ops.Number | ops.WrongType | ops.Refused:
     """Apply INCR, DECR, INCRBY or DECRBY."""
     _, hold = settled(ledger, operation.name, index)
-    if isinstance(hold, WrongType):
+    if isinstance(hold, ops.WrongType):
         return hold
     try:
         before = integer(hold.owner) if hold else 0
     except CommandError as error:
-        return Refused(error.text)
+        return ops.Refused(error.text)
     total = before + operation.by
     if operation.by == 1 and fencing_tokens.is_token(operation.name):
         if ledger.feature_level >= levels.RELEASE_0_3:
@@ -379,25 +352,25 @@ def _increment(ledger: Ledger, operation: Increment, index: int) -> Number | Wro
     if not -INTEGER_MAX - 1 <= total <= INTEGER_MAX:
         return _OVERFLOW
     change_value(ledger, operation.name, hold, b"%d" % total, index)
-    return Number(total)
+    return ops.Number(total)
 
 
 def _increment_decimal(
-    ledger: Ledger, operation: IncrementDecimal, index: int
-) -> Bulk | WrongType | Refused:
+    ledger: Ledger, operation: ops.IncrementDecimal, index: int
+) -> ops.Bulk | ops.WrongType | ops.Refused:
     """Apply INCRBYFLOAT."""
     _, hold = settled(ledger, operation.name, index)
-    if isinstance(hold, WrongType):
+    if isinstance(hold, ops.WrongType):
         return hold
     try:
         total = DECIMALS.add(decimal(hold.owner if hold else b"0"), decimal(operation.by))
     except CommandError as error:
-        return Refused(error.text)
+        return ops.Refused(error.text)
     except DecimalException:
         return _INFINITE
     value = written(total)
     change_value(ledger, operation.name, hold, value, index)
-    return Bulk(value)
+    return ops.Bulk(value)
 
 
 def written(number: Decimal) -> bytes:
@@ -414,32 +387,36 @@ _DIGITS_BEHIND_POINT: Final = 17
 _LAST_DIGIT: Final = Decimal(1).scaleb(-_DIGITS_BEHIND_POINT)
 
 
-def _append(ledger: Ledger, operation: Append, index: int) -> Number | WrongType | Refused:
+def _append(
+    ledger: Ledger, operation: ops.Append, index: int
+) -> ops.Number | ops.WrongType | ops.Refused:
     """Apply APPEND."""
     _, hold = settled(ledger, operation.name, index)
-    if isinstance(hold, WrongType):
+    if isinstance(hold, ops.WrongType):
         return hold
     value = (hold.owner if hold else b"") + operation.value
     if len(value) > ARGUMENT_BYTES_MAX:
-        return Refused(TOO_LONG)
+        return ops.Refused(TOO_LONG)
     change_value(ledger, operation.name, hold, value, index)
-    return Number(len(value))
+    return ops.Number(len(value))
 
 
-def _overwrite(ledger: Ledger, operation: Overwrite, index: int) -> Number | WrongType | Refused:
+def _overwrite(
+    ledger: Ledger, operation: ops.Overwrite, index: int
+) -> ops.Number | ops.WrongType | ops.Refused:
     """Apply SETRANGE."""
     _, hold = settled(ledger, operation.name, index)
-    if isinstance(hold, WrongType):
+    if isinstance(hold, ops.WrongType):
         return hold
     value, begin = hold.owner if hold else b"", operation.offset
     if not operation.value:
-        return Number(len(value))
+        return ops.Number(len(value))
     end = begin + len(operation.value)
     if end > ARGUMENT_BYTES_MAX:
-        return Refused(TOO_LONG)
+        return ops.Refused(TOO_LONG)
     value = value[:begin].ljust(begin, b"\0") + operation.value + value[end:]
     change_value(ledger, operation.name, hold, value, index)
-    return Number(len(value))
+    return ops.Number(len(value))
 
 
 def change_value(
@@ -458,7 +435,7 @@ def change_value(
 # --- deleting ------------------------------------------------------------------------------------
 
 
-def delete(ledger: Ledger, operation: Delete, index: int) -> Number:
+def delete(ledger: Ledger, operation: ops.Delete, index: int) -> ops.Number:
     """Apply DEL or UNLINK with a single key."""
     return YES if delete_key(ledger, operation.name, index) else NO
 
@@ -473,11 +450,11 @@ def delete_plain(ledger: Ledger, slot: Slot, name: LockName, lock: Lock) -> None
         ledger.add_event("deleted", name, hold.owner, hold.version)
 
 
-def _delete_all(ledger: Ledger, operation: DeleteAll, index: int) -> Number | Busy:
+def _delete_all(ledger: Ledger, operation: ops.DeleteAll, index: int) -> ops.Number | ops.Busy:
     """Apply DEL or UNLINK with multiple keys."""
     if not may_touch(ledger, operation.names):
         return _BUSY
-    return Number(sum(delete_key(ledger, name, index) for name in operation.names))
+    return ops.Number(sum(delete_key(ledger, name, index) for name in operation.names))
 
 
 def delete_key(ledger: Ledger, name: LockName, index: int) -> bool:
@@ -508,13 +485,13 @@ def take_away(
     return without
 
 
-def delete_if(ledger: Ledger, operation: DeleteIf, index: int) -> Answer:
+def delete_if(ledger: Ledger, operation: ops.DeleteIf, index: int) -> ops.Answer:
     """Apply DELIFEQ or DELEX. A matching value proves ownership, so that case counts as a release."""
     name = operation.name
     lock, hold = settled(ledger, name, index)
     if lock is None or hold is None:
         return NO
-    if isinstance(hold, WrongType):
+    if isinstance(hold, ops.WrongType):
         return hold
     if (hold.owner == operation.value) is not operation.is_equal:
         return NO
@@ -526,10 +503,10 @@ def delete_if(ledger: Ledger, operation: DeleteIf, index: int) -> Answer:
     return YES
 
 
-def _get_delete(ledger: Ledger, operation: GetDelete, index: int) -> Answer:
+def _get_delete(ledger: Ledger, operation: ops.GetDelete, index: int) -> ops.Answer:
     """Apply GETDEL."""
     _, hold = settled(ledger, operation.name, index)
-    if isinstance(hold, WrongType):
+    if isinstance(hold, ops.WrongType):
         return hold
     if hold is not None:
         delete_key(ledger, operation.name, index)
@@ -539,14 +516,14 @@ def _get_delete(ledger: Ledger, operation: GetDelete, index: int) -> Answer:
 # --- RENAME, COPY and MOVE -----------------------------------------------------------------------
 
 
-def _rename(ledger: Ledger, operation: Rename, index: int) -> Answer:
+def _rename(ledger: Ledger, operation: ops.Rename, index: int) -> ops.Answer:
     """Apply RENAME or RENAMENX."""
     name, to = operation.names
     lock, _ = settled(ledger, name, index)
     hold = expiring_hold(lock)
     if lock is None or hold is None:
         return _NO_SUCH_KEY
-    if isinstance(hold, WrongType):
+    if isinstance(hold, ops.WrongType):
         return hold
     if name == to:
         return NO if operation.if_absent else DONE
@@ -557,14 +534,14 @@ def _rename(ledger: Ledger, operation: Rename, index: int) -> Answer:
     return YES if operation.if_absent else DONE
 
 
-def _copy(ledger: Ledger, operation: Copy, index: int) -> Answer:
+def _copy(ledger: Ledger, operation: ops.Copy, index: int) -> ops.Answer:
     """Apply COPY or MOVE."""
     name, to = operation.names
     lock, _ = settled(ledger, name, index)
     hold = expiring_hold(lock)
     if lock is None or hold is None:
         return NO
-    if isinstance(hold, WrongType):
+    if isinstance(hold, ops.WrongType):
         return hold
     refusal = hand_on(ledger, name, hold, to, index, if_absent=not operation.replaces)
     if refusal is not None:
@@ -576,7 +553,7 @@ def _copy(ledger: Ledger, operation: Copy, index: int) -> Answer:
 
 def hand_on(
     ledger: Ledger, name: LockName, hold: Hold, to: LockName, index: int, *, if_absent: bool
-) -> Number | WrongType | Busy | None:
+) -> ops.Number | ops.WrongType | ops.Busy | None:
     """Copy the value and expiry of `name` to `to` as a new grant. Return None, or the answer on failure."""
     elements = ledger.collections.get(name)
     if elements is not None and not _may_copy(ledger, elements):
@@ -604,13 +581,13 @@ def _may_copy(ledger: Ledger, elements: Collection) -> bool:
 
 def _make_way(
     ledger: Ledger, name: LockName, index: int, *, if_absent: bool, for_elements: bool
-) -> Number | WrongType | None:
+) -> ops.Number | ops.WrongType | None:
     """Revoke a destination key so that it can be overwritten. Return None, or the answer on failure."""
     lock, there = settled(ledger, name, index)
     if if_absent and (there is not None or not is_free_for(ledger, name, NO_OPTIONS)):
         ledger.totals.refusals += 1
         return NO
-    if isinstance(expiring_hold(lock), WrongType):
+    if isinstance(expiring_hold(lock), ops.WrongType):
         return WRONG_TYPE
     if lock is None:
         return None
@@ -623,15 +600,15 @@ def _make_way(
 
 
 def store_elements(
-    ledger: Ledger, name: LockName, kind: CollectionType, values: ElementValues, index: int
-) -> Number | WrongType | Refused:
+    ledger: Ledger, name: LockName, kind: ops.CollectionType, values: ElementValues, index: int
+) -> ops.Number | ops.WrongType | ops.Refused:
     """Overwrite a key with the result of a *STORE command. An empty result deletes the key."""
     return _store(ledger, name, MODES[kind], values, [], size_of(values), index)
 
 
 def store_items(
     ledger: Ledger, name: LockName, items: list[bytes], index: int
-) -> Number | WrongType | Refused:
+) -> ops.Number | ops.WrongType | ops.Refused:
     """Overwrite a key with a list of these items. An empty list deletes the key."""
     size = sum(map(len, items)) + ELEMENT_BYTES * len(items)
     return _store(ledger, name, Mode.LIST, {}, items, size, index)
@@ -645,7 +622,7 @@ def _store(
     items: list[bytes],
     size: int,
     index: int,
-) -> Number | WrongType | Refused:
+) -> ops.Number | ops.WrongType | ops.Refused:
     count = len(values) or len(items)
     if refused := refusal_of_size(count, size):
         return refused
@@ -654,7 +631,7 @@ def _store(
         return refusal
     if count:
         _put_elements(ledger, name, mode, values, items, 0, index)
-    return Number(count)
+    return ops.Number(count)
 
 
 def _put_elements(
@@ -687,15 +664,15 @@ def _put_elements(
 # --- expiry --------------------------------------------------------------------------------------
 
 
-def _get_expire(ledger: Ledger, operation: GetExpire, index: int) -> Answer:
+def _get_expire(ledger: Ledger, operation: ops.GetExpire, index: int) -> ops.Answer:
     """Apply GETEX."""
     lock, hold = settled(ledger, operation.name, index)
-    if isinstance(hold, WrongType):
+    if isinstance(hold, ops.WrongType):
         return hold
     if lock is None or hold is None:
         return NOTHING
     if operation.error:
-        return Refused(operation.error)
+        return ops.Refused(operation.error)
     deadline_ms = _end(ledger, hold, operation)
     if deadline_ms != ledger.expiry_ms(hold):
         _move_end(ledger, operation.name, lock, hold, deadline_ms, index)
@@ -704,12 +681,12 @@ def _get_expire(ledger: Ledger, operation: GetExpire, index: int) -> Answer:
     return bulk(hold)
 
 
-def expire(ledger: Ledger, operation: Expire, index: int) -> Answer:
+def expire(ledger: Ledger, operation: ops.Expire, index: int) -> ops.Answer:
     """Apply EXPIRE, PEXPIRE, EXPIREAT or PEXPIREAT."""
     name = operation.name
     lock, _ = settled(ledger, name, index)
     hold = expiring_hold(lock)
-    if isinstance(hold, WrongType):
+    if isinstance(hold, ops.WrongType):
         return hold
     if lock is None or hold is None:
         return NO
@@ -743,11 +720,11 @@ def _move_end(
         set_deadline(ledger, name, lock, hold, deadline_ms)
 
 
-def _persist(ledger: Ledger, operation: Persist, index: int) -> Answer:
+def _persist(ledger: Ledger, operation: ops.Persist, index: int) -> ops.Answer:
     """Apply PERSIST."""
     lock, _ = settled(ledger, operation.name, index)
     hold = expiring_hold(lock)
-    if isinstance(hold, WrongType):
+    if isinstance(hold, ops.WrongType):
         return hold
     if lock is None or hold is None or not ledger.expiry_ms(hold):
         return NO
@@ -755,69 +732,71 @@ def _persist(ledger: Ledger, operation: Persist, index: int) -> Answer:
     return YES
 
 
-HANDLERS: Final[dict[type[Any], Callable[[Ledger, Any, int], Answer]]] = {
-    SetString: set_string,
-    SetIf: _set_if,
-    SetAll: _set_all,
-    Increment: _increment,
-    IncrementDecimal: _increment_decimal,
-    Append: _append,
-    Overwrite: _overwrite,
-    Rename: _rename,
-    Copy: _copy,
-    Restore: _restore,
-    RestoreElements: _restore_elements,
-    Delete: delete,
-    DeleteAll: _delete_all,
-    DeleteIf: delete_if,
-    GetDelete: _get_delete,
-    GetExpire: _get_expire,
-    Expire: expire,
-    Persist: _persist,
+HANDLERS: Final[dict[type[Any], Callable[[Ledger, Any, int], ops.Answer]]] = {
+    ops.SetString: set_string,
+    ops.SetIf: _set_if,
+    ops.SetAll: _set_all,
+    ops.Increment: _increment,
+    ops.IncrementDecimal: _increment_decimal,
+    ops.Append: _append,
+    ops.Overwrite: _overwrite,
+    ops.Rename: _rename,
+    ops.Copy: _copy,
+    ops.Restore: _restore,
+    ops.RestoreElements: _restore_elements,
+    ops.Delete: delete,
+    ops.DeleteAll: _delete_all,
+    ops.DeleteIf: delete_if,
+    ops.GetDelete: _get_delete,
+    ops.GetExpire: _get_expire,
+    ops.Expire: expire,
+    ops.Persist: _persist,
 }
 """Handlers by operation type: (ledger, operation, log index) -> answer."""
-ON_MANY: Final[frozenset[type[Any]]] = frozenset({SetAll, Rename, Copy, RestoreElements, DeleteAll})
+ON_MANY: Final[frozenset[type[Any]]] = frozenset(
+    {ops.SetAll, ops.Rename, ops.Copy, ops.RestoreElements, ops.DeleteAll}
+)
 """Operations that may touch many keys or elements."""
 
 
 # --- reading -------------------------------------------------------------------------------------
 
 
-def read(ledger: Ledger, query: KeyRead, now_ms: int) -> Answer:
+def read(ledger: Ledger, query: KeyRead, now_ms: int) -> ops.Answer:
     """Evaluate GET, MGET, STRLEN, GETRANGE, SUBSTR, EXISTS, TOUCH, TYPE, DUMP, or a TTL query (`_ttl`).
 
     now_ms: the reader's view of the replicated clock, as described in `queries`.
 
     Raises CommandError.
     """
-    if isinstance(query, CountKeys):
-        return Number(sum(hold_of(ledger.locks.get(name)) is not None for name in query.names))
-    if isinstance(query, GetStrings):
+    if isinstance(query, ops.CountKeys):
+        return ops.Number(sum(hold_of(ledger.locks.get(name)) is not None for name in query.names))
+    if isinstance(query, ops.GetStrings):
         return _values(ledger, query.names)
     lock = ledger.locks.get(query.name)
-    if isinstance(query, GetTtl):
+    if isinstance(query, ops.GetTtl):
         return _ttl(ledger, lock, query, now_ms)
     hold = hold_of(lock)
-    if isinstance(hold, WrongType):
-        if isinstance(query, DumpString):
+    if isinstance(hold, ops.WrongType):
+        if isinstance(query, ops.DumpString):
             return _dump_elements(ledger, query.name)
-        return _type(lock) if isinstance(query, GetType) else hold
+        return _type(lock) if isinstance(query, ops.GetType) else hold
     match query:
-        case GetString():
+        case ops.GetString():
             return bulk(hold)
-        case GetLength():
-            return Number(0 if hold is None else len(hold.owner))
-        case GetRange():
-            return Bulk(b"" if hold is None else _part(hold.owner, query.first, query.last))
-        case DumpString():
-            return NOTHING if hold is None else Bulk(seal(STRING, [hold.owner]))
-        case GetType():
+        case ops.GetLength():
+            return ops.Number(0 if hold is None else len(hold.owner))
+        case ops.GetRange():
+            return ops.Bulk(b"" if hold is None else _part(hold.owner, query.first, query.last))
+        case ops.DumpString():
+            return NOTHING if hold is None else ops.Bulk(seal(STRING, [hold.owner]))
+        case ops.GetType():
             return _type(lock)
         case _:
             assert_never(query)
 
 
-def _dump_elements(ledger: Ledger, name: LockName) -> Bulk | WrongType:
+def _dump_elements(ledger: Ledger, name: LockName) -> ops.Bulk | ops.WrongType:
     """Return the DUMP payload of a collection. Raises CommandError if it is too large for RESTORE."""
     found = ledger.collections.get(name)
     if found is None:
@@ -827,7 +806,7 @@ def _dump_elements(ledger: Ledger, name: LockName) -> Bulk | WrongType:
     payload = dump_elements(found)
     if len(payload) > ARGUMENT_BYTES_MAX:
         raise CommandError(_TOO_LONG_TO_RESTORE)
-    return Bulk(payload)
+    return ops.Bulk(payload)
 
 
 _TOO_LONG_TO_RESTORE: Final = (
@@ -846,15 +825,15 @@ TYPES: Final = {
 """The TYPE reply for each mode. Clients must already expect nonstandard types, because Redis modules add
 them.
 """
-_STATUSES: Final = {mode: Status(name) for mode, name in TYPES.items()}
-_NONE: Final = Status("none")
+_STATUSES: Final = {mode: ops.Status(name) for mode, name in TYPES.items()}
+_NONE: Final = ops.Status("none")
 
 
-def _type(lock: Lock | None) -> Status:
+def _type(lock: Lock | None) -> ops.Status:
     return _NONE if lock is None or not lock.holds else _STATUSES[lock.mode]
 
 
-def _values(ledger: Ledger, names: Sequence[LockName]) -> Values:
+def _values(ledger: Ledger, names: Sequence[LockName]) -> ops.Values:
     values: list[bytes | None] = []
     room = VALUES_BYTES_MAX
     for name in names:
@@ -864,7 +843,7 @@ def _values(ledger: Ledger, names: Sequence[LockName]) -> Values:
         if room < 0:
             raise LimitReached(f"the values are together longer than {VALUES_BYTES_MAX} bytes")
         values.append(value)
-    return Values(tuple(values))
+    return ops.Values(tuple(values))
 
 
 def _part(value: bytes, first: int, last: int) -> bytes:
@@ -877,7 +856,7 @@ def _part(value: bytes, first: int, last: int) -> bytes:
     return value[begin : end + 1]
 
 
-def _ttl(ledger: Ledger, lock: Lock | None, query: GetTtl, now_ms: int) -> Number:
+def _ttl(ledger: Ledger, lock: Lock | None, query: ops.GetTtl, now_ms: int) -> ops.Number:
     """Evaluate TTL, PTTL, EXPIRETIME or PEXPIRETIME. A key exists until its last hold expires."""
     if lock is None or not lock.holds:
         return _NO_KEY
@@ -889,4 +868,4 @@ def _ttl(ledger: Ledger, lock: Lock | None, query: GetTtl, now_ms: int) -> Numbe
         last_ms = max(last_ms, expiry_ms)
     unix_ms = min(last_ms + ledger.unix_offset_ms, INTEGER_MAX)
     ms = unix_ms if query.is_unix else max(last_ms - now_ms, 0)
-    return Number((ms + query.unit_ms // 2) // query.unit_ms)
+    return ops.Number((ms + query.unit_ms // 2) // query.unit_ms)

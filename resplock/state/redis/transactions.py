@@ -31,40 +31,8 @@ import msgspec
 from msgspec.structs import replace
 
 from resplock import limits
+from resplock import operations as ops
 from resplock.errors import CommandError
-from resplock.operations import (
-    Answer,
-    Busy,
-    CollectionQuery,
-    CompareStrings,
-    DeleteLibrary,
-    DumpLibraries,
-    DumpString,
-    Execute,
-    Executed,
-    FlushLibraries,
-    GetSorted,
-    GetStats,
-    KeepAlive,
-    ListKeys,
-    ListLibraries,
-    ListLocks,
-    LoadLibrary,
-    LockInfo,
-    Look,
-    Operation,
-    Query,
-    RandomKey,
-    Refused,
-    RestoreLibraries,
-    ScanKeys,
-    SetOperation,
-    SetQuery,
-    SortElements,
-    Watch,
-    Watched,
-    names_in,
-)
 from resplock.state import queries, releases, undo
 from resplock.state.ledger import Ledger
 from resplock.state.redis import data_types, elements, sorting
@@ -73,25 +41,36 @@ from resplock.types import LockName
 if TYPE_CHECKING:
     from resplock.state.table import LockTable
 
-Do: TypeAlias = Callable[[Operation, int], Answer]
+Do: TypeAlias = Callable[[ops.Operation, int], ops.Answer]
 """Applies one step of a transaction: (step, log index) -> answer."""
 
-_ABORTED: Final = Executed(None)
-_BUSY: Final = Busy("transactions, scripts, long values or many keys take too much at once")
-_TOO_LONG: Final = Refused(
+_ABORTED: Final = ops.Executed(None)
+_BUSY: Final = ops.Busy("transactions, scripts, long values or many keys take too much at once")
+_TOO_LONG: Final = ops.Refused(
     f"not run: the replies of this transaction are longer than {limits.TRANSACTION_REPLY_BYTES_MAX} "
     "bytes"
 )
-_TOO_MUCH: Final = Refused(
+_TOO_MUCH: Final = ops.Refused(
     f"not run: this transaction takes more than {limits.TRANSACTION_STEPS_PER_ENTRY} steps"
 )
 _TOO_LONG_REPLIES: Final = f"its replies are longer than {limits.TRANSACTION_REPLY_BYTES_MAX} bytes"
 _TOO_MANY_STEPS: Final = f"it takes more than {limits.TRANSACTION_STEPS_MAX} steps"
-_OF_LIBRARIES: Final = (LoadLibrary, DeleteLibrary, FlushLibraries, RestoreLibraries)
+_OF_LIBRARIES: Final = (
+    ops.LoadLibrary,
+    ops.DeleteLibrary,
+    ops.FlushLibraries,
+    ops.RestoreLibraries,
+)
 """Operations that modify the function libraries in place."""
-_PAGES: Final = (ListLocks, ListKeys, ScanKeys)
+_PAGES: Final = (ops.ListLocks, ops.ListKeys, ops.ScanKeys)
 """Queries that list many keys."""
-_SLOW: Final = (RandomKey, CompareStrings, DumpString, DumpLibraries, ListLibraries)
+_SLOW: Final = (
+    ops.RandomKey,
+    ops.CompareStrings,
+    ops.DumpString,
+    ops.DumpLibraries,
+    ops.ListLibraries,
+)
 """Queries that may be as slow as those in `_PAGES`."""
 _PAGE_BYTES: Final = max(limits.LIST_BYTES_MAX, limits.VALUES_BYTES_MAX)
 _SHORT_BYTES: Final = 2 * limits.KEY_BYTES_MAX
@@ -102,9 +81,9 @@ _NEWER_HOLD_BYTES: Final = 4
 _encode = msgspec.msgpack.Encoder().encode
 
 
-def watch(ledger: Ledger, operation: Watch, index: int) -> Watched:
+def watch(ledger: Ledger, operation: ops.Watch, index: int) -> ops.Watched:
     """Apply WATCH: start tracking these keys, and return their change numbers."""
-    return Watched(tuple([number_of_change(ledger, name, index) for name in operation.names]))
+    return ops.Watched(tuple([number_of_change(ledger, name, index) for name in operation.names]))
 
 
 def number_of_change(ledger: Ledger, name: LockName, index: int) -> int:
@@ -120,7 +99,9 @@ def number_of_change(ledger: Ledger, name: LockName, index: int) -> int:
     return ledger.changes
 
 
-def execute(ledger: Ledger, operation: Execute, index: int, do: Do) -> Executed | Busy | Refused:
+def execute(
+    ledger: Ledger, operation: ops.Execute, index: int, do: Do
+) -> ops.Executed | ops.Busy | ops.Refused:
     """Apply EXEC: run all steps, unless a watched key has changed."""
     if ledger.transaction_steps_left <= 0 or ledger.keys_left <= 0 or ledger.script_steps_left <= 0:
         return _BUSY
@@ -132,11 +113,11 @@ def execute(ledger: Ledger, operation: Execute, index: int, do: Do) -> Executed 
     savepoint = ledger.savepoint()
     if savepoint is not None:
         outcome = _carried_out(ledger, operation.steps, index, do)
-        if isinstance(outcome, Refused):
+        if isinstance(outcome, ops.Refused):
             undo.roll_back(ledger, savepoint)
         undo.end(ledger, savepoint)
         return outcome
-    results: list[Answer] = []
+    results: list[ops.Answer] = []
     room, steps_left = limits.TRANSACTION_REPLY_BYTES_MAX, limits.TRANSACTION_STEPS_PER_ENTRY
     for step in operation.steps:
         if room <= 0 or steps_left <= 0:
@@ -149,12 +130,12 @@ def execute(ledger: Ledger, operation: Execute, index: int, do: Do) -> Executed 
         room -= _size(step, result)
         results.append(result)
     ledger.answer_bytes_left -= limits.TRANSACTION_REPLY_BYTES_MAX - room
-    return Executed(tuple(results))
+    return ops.Executed(tuple(results))
 
 
 def _carried_out(
-    ledger: Ledger, steps: Sequence[Operation], index: int, do: Do
-) -> Executed | Refused:
+    ledger: Ledger, steps: Sequence[ops.Operation], index: int, do: Do
+) -> ops.Executed | ops.Refused:
     """Run the steps of a transaction. Return EXECABORT if it hits a limit; the caller then rolls back.
 
     The transaction gets fresh budgets, so its success does not depend on other commands in the log entry.
@@ -163,7 +144,7 @@ def _carried_out(
     answer_bytes_left = ledger.answer_bytes_left
     ledger.keys_left = limits.KEYS_PER_ENTRY
     room, steps_left = limits.TRANSACTION_REPLY_BYTES_MAX, limits.TRANSACTION_STEPS_MAX
-    results: list[Answer] = []
+    results: list[ops.Answer] = []
     why_not = ""
     for step in steps:
         if room <= 0 or steps_left <= 0:
@@ -180,7 +161,7 @@ def _carried_out(
         result = do(step, index)
         work = ledger.change_steps + most - ledger.script_steps_left
         steps_left -= work // limits.TRANSACTION_STEP_IN_SCRIPT_STEPS
-        if type(result) is Busy:
+        if type(result) is ops.Busy:
             why_not = result.what
             break
         room -= _size(step, result)
@@ -191,8 +172,8 @@ def _carried_out(
     ledger.script_steps_left = script_steps_left
     ledger.answer_bytes_left = answer_bytes_left - limits.TRANSACTION_REPLY_BYTES_MAX + room
     if why_not:
-        return Refused(f"Transaction discarded because of: {why_not}", "EXECABORT")
-    return Executed(tuple(results))
+        return ops.Refused(f"Transaction discarded because of: {why_not}", "EXECABORT")
+    return ops.Executed(tuple(results))
 
 
 def is_unchanged(ledger: Ledger, name: LockName, number: int, index: int) -> bool:
@@ -200,35 +181,35 @@ def is_unchanged(ledger: Ledger, name: LockName, number: int, index: int) -> boo
     return ledger.watched.get(name) == number
 
 
-def steps_of(ledger: Ledger, step: Operation | Query) -> int:
+def steps_of(ledger: Ledger, step: ops.Operation | ops.Query) -> int:
     """Estimate the cost of an operation or query: about one step per key."""
-    if isinstance(step, KeepAlive):
+    if isinstance(step, ops.KeepAlive):
         return 1 + ledger.owners.count(step.owner)
-    what = step.query if isinstance(step, Look) else step
+    what = step.query if isinstance(step, ops.Look) else step
     if isinstance(what, (*_PAGES, *_SLOW)):
         return limits.TRANSACTION_PAGE_STEPS
     names = getattr(what, "names", ())
-    if isinstance(what, SetQuery | SetOperation):
+    if isinstance(what, ops.SetQuery | ops.SetOperation):
         return elements.keys_worth(ledger, names) or 1
-    if isinstance(what, SortElements | GetSorted):
-        return sorting.worth(ledger, what.query if isinstance(what, SortElements) else what)
+    if isinstance(what, ops.SortElements | ops.GetSorted):
+        return sorting.worth(ledger, what.query if isinstance(what, ops.SortElements) else what)
     return len(names) or 1
 
 
-def _size(step: Operation, result: Answer) -> int:
+def _size(step: ops.Operation, result: ops.Answer) -> int:
     """Return the approximate size of a reply, or an upper bound if the reply may differ between replicas."""
-    query = step.query if isinstance(step, Look) else None
+    query = step.query if isinstance(step, ops.Look) else None
     if isinstance(query, _PAGES):
         return _PAGE_BYTES
-    if isinstance(query, GetStats | RandomKey):
+    if isinstance(query, ops.GetStats | ops.RandomKey):
         return _SHORT_BYTES
-    if type(result) is LockInfo:  # every release must compute the same size
+    if type(result) is ops.LockInfo:  # every release must compute the same size
         counted = replace(result, holds=0, user=None, client_name=None, address=None)
         return len(_encode(counted)) - _NEWER_BYTES - len(result.holders) * _NEWER_HOLD_BYTES
     return len(_encode(result))
 
 
-def look_alone(table: LockTable, operation: Look, index: int) -> Answer:
+def look_alone(table: LockTable, operation: ops.Look, index: int) -> ops.Answer:
     """Evaluate a logged query outside a transaction, and charge it to the log entry's transaction budgets.
 
     The first OWNER_BYTES_MAX bytes of the answer are free, because any operation may return that much.
@@ -241,13 +222,13 @@ def look_alone(table: LockTable, operation: Look, index: int) -> Answer:
     return answer
 
 
-def look(table: LockTable, query: Query, index: int) -> Answer:
+def look(table: LockTable, query: ops.Query, index: int) -> ops.Answer:
     """Evaluate a query during `apply`, after processing the overdue expirations of its keys."""
-    if isinstance(query, CollectionQuery):
+    if isinstance(query, ops.CollectionQuery):
         return data_types.read_within(table, query, index)
-    for name in names_in(query):
+    for name in ops.names_in(query):
         releases.settle(table, name, index)
     try:
         return queries.answer(table, query, table.clock_ms)
     except CommandError as error:
-        return Refused(error.text)
+        return ops.Refused(error.text)
