@@ -58,6 +58,7 @@ class Network:
 
     def up(self) -> None:
         """Raises CalledProcessError where this is not possible."""
+        self._delete()  # a test run that was killed leaves its namespaces behind
         router = self._router
         _ip("netns", "add", router)
         forward = "/proc/sys/net/ipv4/ip_forward"
@@ -90,12 +91,15 @@ class Network:
         _ip(*there, "link", "set", name, "up")
 
     def down(self) -> None:
+        self._delete()
+        self._lock.close()
+
+    def _delete(self) -> None:
         # The kernel deletes the links of a namespace some time after it. The next network may want this name.
         subprocess.run(["ip", "link", "delete", f"{self._name}c"], capture_output=True)
         for namespace in [*map(self._namespace, self.ids), self._router]:
             subprocess.run(["ip", "netns", "delete", namespace], capture_output=True)
             shutil.rmtree(NAMES / namespace, ignore_errors=True)
-        self._lock.close()
 
     # --- where nodes are ---
 
