@@ -48,8 +48,10 @@ def status_at(node: ClusterNode) -> str:
 
 def follow_advice(cluster: Cluster, node: ClusterNode) -> None:
     """Run the command that the node advises, start it as a new cluster, and add the other nodes."""
-    advised = re.search(r"`resplock (restore /[^`]+)`", health(node, "advice"))
-    assert advised, health(node, "advice")
+    advised = eventually(
+        lambda: re.search(r"`resplock (restore /[^`]+)`", health(node, "advice")),
+        f"{node.id} advises a restore",
+    )
     others = [each for each in cluster if each is not node]
     for each in cluster:
         each.discard()
