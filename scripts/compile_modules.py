@@ -7,8 +7,7 @@ mypyc translates the modules to C, and a C compiler builds them, which takes two
 their current build until they restart.
 
 If mypyc warns that its output would behave differently from the source, nothing is built and the
-exit status is REFUSED. `machine_code.h` fixes a difference that mypyc does not warn about, and
-`inline_caches.h` speeds up name lookups.
+exit status is REFUSED. `machine_code.h` fixes a difference that mypyc does not warn about.
 """
 
 from __future__ import annotations
@@ -16,7 +15,6 @@ from __future__ import annotations
 import fcntl
 import io
 import os
-import re
 import shutil
 import sys
 import tempfile
@@ -36,7 +34,6 @@ BUILD = "build/compiled"
 NO_WARNINGS = Path(BUILD, "no-warnings")
 """A marker that the cached mypyc output had no warnings. mypyc warns only about what it recompiles."""
 HEADER = Path("scripts/machine_code.h")
-CACHES = Path("scripts/inline_caches.h")
 LOOK_EVERY_S = 10.0
 REFUSED = 3
 FLAGS = (
@@ -52,12 +49,6 @@ FLAGS = (
     "-fipa-sra",
 )
 """C compiler flags, mostly the parts of -O2 that speed up the server. Full -O2 doubles the build time."""
-_NAME = r"(cpy_r_r\d+) = CPyStatics\[\d+\]; /\* .* \*/\n +cpy_r_r\d+ = "
-_LOOKUPS = {
-    "GLOBAL_OF": re.compile(rf"(_globals;\n +{_NAME})CPyDict_GetItem(?=\(cpy_r_r\d+, \2\))"),
-    "ATTRIBUTE_OF": re.compile(rf"({_NAME})CPyObject_GetAttr(?=\(\w+, \2\))"),
-}
-"""Patterns for the C code that mypyc emits to look up a global or an attribute by a constant name."""
 
 GROUPS = {
     "consensus": ("raft/*.py", "node/*.py", "operations/encoding.py"),
@@ -190,11 +181,7 @@ def compile_into(directory: Path, progress: Progress) -> None:
     refuse_warnings(remarks.getvalue())
     NO_WARNINGS.touch()
     for extension in extensions:
-        sources = [remember_names(Path(source)) for source in extension.sources]
-        headers = [HEADER] if sources == extension.sources else [HEADER, CACHES]
-        extension.sources = sources
-        flags = [f"-include{header}" for header in headers]
-        extension.extra_compile_args = [*extension.extra_compile_args, *FLAGS, *flags]
+        extension.extra_compile_args = [*extension.extra_compile_args, *FLAGS, f"-include{HEADER}"]
     extensions.sort(key=lambda each: -Path(each.sources[0]).stat().st_size)  # largest file first
     command = Build(Distribution({"ext_modules": extensions}))
     command.progress = progress
@@ -204,24 +191,6 @@ def compile_into(directory: Path, progress: Progress) -> None:
     command.build_lib = str(directory)
     command.ensure_finalized()
     command.run()
-
-
-def remember_names(source: Path) -> str:
-    """Write a copy of a C file that uses the cached lookups of `inline_caches.h`, and return its path.
-
-    A file without lookups, such as a stub that only imports its group, is not copied, and its own path is
-    returned. The original stays unchanged, because mypyc rebuilds everything if its output is modified.
-    """
-    text = source.read_text()
-    count = 0
-    for macro, lookup in _LOOKUPS.items():
-        text, found = lookup.subn(rf"\1{macro}", text)
-        count += found
-    if not count:
-        return str(source)
-    copy = source.with_suffix(".cached.c")
-    copy.write_text(text)
-    return str(copy)
 
 
 def refuse_warnings(remarks: str) -> None:

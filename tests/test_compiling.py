@@ -57,82 +57,11 @@ for size, a, b in product(range(5), numbers, numbers):
 """
 
 
-LOOKUPS = """
-from typing import Any
-from resplock import others
-
-GLOBAL: Any = 0
-
-def look(it: Any, name: str) -> list[object]:
-    found: list[object] = [GLOBAL, others.value]
-    for attribute in (lambda: it.a, lambda: it.b, lambda: getattr(it, name)):
-        try:
-            found.append(attribute())
-        except AttributeError as error:
-            found.append(str(error))
-    return found
-"""
-OTHERS = """
-import msgspec
-
-value: object = 0
-
-class One(msgspec.Struct):
-    a: object
-    b: object
-
-class Other(msgspec.Struct):
-    b: object
-    a: object
-    c: object = 3
-
-class Slots:
-    __slots__ = ("a", "b")
-
-class Usual:
-    b = "of the class"
-
-class Asked:
-    def __getattr__(self, name):
-        return "asked for " + name
-"""
-LOOK = """
-import sys
-from itertools import product
-from pathlib import Path
-from types import ModuleType
-from resplock import compiled
-compiled.choose()
-from resplock import others, trial
-assert not trial.__file__.endswith(".py"), trial.__file__
-source = ModuleType("source")
-exec(Path("resplock/trial.py").read_text(), source.__dict__)
-
-slots, usual = others.Slots(), others.Usual()
-things = [others.One(1, 2), others.Other(3, 4), slots, usual, others.Asked(), others, others.One, 5]
-
-def compare():
-    for thing, name in product(things, ("a", "b", "c")):
-        assert trial.look(thing, name) == source.look(thing, name), (thing, name)
-
-for number in range(20):
-    trial.GLOBAL = source.GLOBAL = others.value = others.a = [number]
-    compare()
-    slots.a = vars(usual)["b"] = number
-    compare()
-    del slots.a, vars(usual)["b"]
-    others.Usual.b = property(lambda _: number) if number % 2 else number
-    others.One.d = number
-    compare()
-"""
-
-
 @pytest.fixture
 def clone(tmp_path: Path) -> Path:
     """A repository with one module to compile, which has to be written yet."""
     for name in (
         "scripts/compile_modules.py",
-        "scripts/inline_caches.h",
         "scripts/machine_code.h",
         "resplock/compiled.py",
     ):
@@ -156,17 +85,6 @@ def test_parts_of_sequences_are_those_of_python(clone: Path) -> None:
     compiling = run(clone, COMPILE)
     assert not compiling.returncode, compiling.stderr
     comparing = run(clone, COMPARE)
-    assert not comparing.returncode, comparing.stderr
-
-
-@pytest.mark.timeout(300)
-def test_names_are_found_where_python_finds_them(clone: Path) -> None:
-    """Whatever has changed since the last time, and whatever else the same line has met."""
-    (clone / "resplock" / "trial.py").write_text(LOOKUPS)
-    (clone / "resplock" / "others.py").write_text(OTHERS)
-    compiling = run(clone, COMPILE)
-    assert not compiling.returncode, compiling.stderr
-    comparing = run(clone, LOOK)
     assert not comparing.returncode, comparing.stderr
 
 
