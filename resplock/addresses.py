@@ -85,8 +85,8 @@ def check_node_id(text: str) -> str:
     """Return `text` if it is a valid node ID. Raises ConfigError."""
     if not _NODE_ID.fullmatch(text):
         raise ConfigError(
-            f"{text!r} is not a node id: 1 to 64 letters, digits, '_', '.' or '-', "
-            "beginning with a letter or digit"
+            f"{text!r} is not a valid node ID: expected 1 to 64 letters, digits, '_', '.' or '-', "
+            "starting with a letter or digit"
         )
     return text
 
@@ -95,19 +95,23 @@ def parse_address(text: str) -> Address:
     """Parse `host:port[@peerport]`. Raises ConfigError."""
     match = _ADDRESS.fullmatch(text)
     if match is None:
-        raise ConfigError(f"{text!r} is not an address: it has the form host:port[@peerport]")
+        raise ConfigError(f"{text!r} is not an address: expected host:port[@peerport]")
     host = match["six"] or match["host"]
     if host in EVERY_ADDRESS:
-        raise ConfigError(f"{text!r}: nobody can be reached at {host}; give the host's own address")
+        raise ConfigError(
+            f"{text!r}: {host} is a wildcard address; specify an address that other nodes can reach"
+        )
     port = _port(text, match["port"])
     if match["peer_port"]:
         peer_port = _port(text, match["peer_port"])
     else:
         peer_port = port + PEER_PORT_OFFSET
         if peer_port > _PORT_MAX:
-            raise ConfigError(f"{text!r}: {port} + {PEER_PORT_OFFSET} is no port: add @peerport")
+            raise ConfigError(
+                f"{text!r}: {port} + {PEER_PORT_OFFSET} is not a valid port: add @peerport"
+            )
     if port == peer_port:
-        raise ConfigError(f"{text!r}: clients and nodes need two different ports")
+        raise ConfigError(f"{text!r}: the client port and the peer port must differ")
     return Address(host, port, peer_port)
 
 
@@ -123,20 +127,20 @@ def parse_cluster(text: str) -> tuple[ClusterNode, ...]:
             raise ConfigError(f"{part.strip()!r} does not have the form id=host:port[@peerport]")
         nodes.append(ClusterNode(check_node_id(name), parse_address(address)))
     if twice := _first_twice([node.id for node in nodes]):
-        raise ConfigError(f"the id {twice} is there twice")
+        raise ConfigError(f"duplicate node ID {twice}")
     addresses = [each.address for each in nodes]
     taken = [address.for_clients for address in addresses] + [
         address.for_peers for address in addresses
     ]
     if twice := _first_twice(taken):
-        raise ConfigError(f"the address {twice} is there twice")
+        raise ConfigError(f"duplicate address {twice}")
     return tuple(sorted(nodes, key=lambda node: node.id))
 
 
 def _port(text: str, digits: str) -> int:
     port = int(digits)
     if not 1 <= port <= _PORT_MAX:
-        raise ConfigError(f"{text!r}: {port} is no port: they are 1 to {_PORT_MAX}")
+        raise ConfigError(f"{text!r}: {port} is not a valid port: expected 1 to {_PORT_MAX}")
     return port
 
 

@@ -22,5 +22,5 @@ def commit() -> str:
 
 def description() -> str:
     """Return a short description of the build, for `--version`, INFO and the log."""
-    form = "machine code" if compiled.is_in_use() else "sources"
-    return f"commit {commit()}, {form}" if commit() else f"a clone, {form}"
+    form = "compiled" if compiled.is_in_use() else "pure Python"
+    return f"commit {commit()}, {form}" if commit() else f"Git checkout, {form}"

@@ -32,7 +32,7 @@ _FIRST_RELEASE = "0.1.0"
 """The version assumed for a node that reports none: only this release omits it."""
 _KEYS_SHOWN = 10
 _DIFFERENCES_ADVICE = (
-    "`resplock compare` shows what each node has, and docs/runbooks.md says what to do: "
+    "`resplock compare` shows each node's data; for recovery steps, see docs/runbooks.md: "
     "ResplockTablesDiffer"
 )
 _NO_LEADER: NodeStatus = {"leader_id": None, "term": 0}
@@ -88,16 +88,16 @@ class ClusterStatus:
         count = len(self._members)
         nodes = f"{count} node{'s' if count != 1 else ''}, {len(self._up)} up"
         if locked := len(self._locked):
-            nodes += f", {locked} {'does' if locked == 1 else 'do'} not let you in"
+            nodes += f", {locked} denied access"
         if self.leader_id is not None:
             text = f"{nodes}; {self.leader_id} leads term {self._term}"
-            return text if self.can_decide else f"{text}, without a majority"
+            return text if self.can_decide else f"{text}, without a quorum"
         text = f"{nodes}; no leader is known"
         with_log = [answer for answer in self._up if answer["last_log_index"]]
         if not with_log:
             return text
         newest = max(with_log, key=lambda each: (each["last_log_term"], each["last_log_index"]))
-        return f"{text}; {newest['id']} has the newest log of those that are up"
+        return f"{text}; {newest['id']} has the newest log among the reachable nodes"
 
     @property
     def upgrade(self) -> str:
@@ -114,9 +114,10 @@ class ClusterStatus:
             return ""
         wrong, right = " and ".join(found["differing"]), " and ".join(found["groups"][0])
         if found["is_decided"]:
-            what = f"{wrong} hold{'s' * (len(found['differing']) == 1)} something else than {right}"
+            verb = "has" if len(found["differing"]) == 1 else "have"
+            what = f"{wrong} {verb} diverged from {right}"
         else:
-            what = f"{wrong} hold different things, and no majority agrees"
+            what = f"{wrong} have diverged, and no majority agrees"
         names = [_name(*each) for each in found["keys"][:_KEYS_SHOWN]]
         if found["has_more"] or len(found["keys"]) > len(names):
             names.append("other keys")
@@ -168,11 +169,13 @@ def _row(member: NodeStatus, answer: NodeStatus | NoAnswer, peer: NodeStatus | N
     row = Row(member["id"], "?" if is_locked else "down", _address(member))
     if peer is not None:
         row.lag = peer["replication_lag"]
-        row.link = "up" if peer["connected"] else f"down: {peer['last_error'] or 'no link yet'}"
+        row.link = (
+            "up" if peer["connected"] else f"down: {peer['last_error'] or 'not connected yet'}"
+        )
         if peer["connected"] and peer.get("tls"):
             row.link += ", TLS"
         if peer["snapshot_in_progress"]:
-            row.link += ", receives a snapshot"
+            row.link += ", receiving a snapshot"
     if isinstance(answer, NoAnswer):
         row.link = row.link if row.link not in ("", "up", "up, TLS") else str(answer)
         return row

@@ -135,18 +135,20 @@ def complete(settings: Settings, given: Collection[str]) -> Settings:
     """
     if settings.cluster and settings.join:
         raise ConfigError(
-            "--cluster begins a cluster, and --join adds a node to one that is there: "
-            "give only one of them"
+            "--cluster bootstraps a new cluster, and --join adds a node to an existing one: "
+            "specify only one of them"
         )
     if settings.cluster:
         return _complete_from_list(settings, given)
     if settings.join and settings.host in EVERY_ADDRESS and not settings.announce_host:
         raise ConfigError(
-            f"--join with --host {settings.host} needs --announce-host: the others must know where "
-            "this node is"
+            f"--join with --host {settings.host} needs --announce-host: other nodes need an "
+            "address at which to reach this node"
         )
     if settings.join and settings.port and not settings.peer_port_beside(settings.port):
-        raise ConfigError(f"{settings.port} + {PEER_PORT_OFFSET} is no port: give --peer-port")
+        raise ConfigError(
+            f"{settings.port} + {PEER_PORT_OFFSET} is not a valid port: specify --peer-port"
+        )
     return _with_different_ports(settings)
 
 
@@ -154,9 +156,11 @@ def _complete_from_list(settings: Settings, given: Collection[str]) -> Settings:
     own = settings.own_address
     if own is None:
         ids = ", ".join(node.id for node in settings.cluster)
-        raise ConfigError(f"--node-id {settings.node_id} is not in --cluster, which has {ids}")
+        raise ConfigError(f"--node-id {settings.node_id} is not in --cluster, which lists {ids}")
     if settings.announce_host:
-        raise ConfigError("--announce-host is for a node without --cluster, whose list says it")
+        raise ConfigError(
+            "--announce-host cannot be used with --cluster, which already gives this node's address"
+        )
     listed: dict[str, Any] = {"host": own.host, "port": own.port, "peer_port": own.peer_port}
     if settings.announce_port:  # port mapping: the listening and advertised ports may differ
         listed["announce_port"] = listed.pop("port") if "port" in given else own.port
@@ -167,7 +171,7 @@ def _complete_from_list(settings: Settings, given: Collection[str]) -> Settings:
         if name in given and said != value and said not in EVERY_ADDRESS:
             flag = "--" + name.replace("_", "-")
             raise ConfigError(
-                f"{flag} {said} contradicts --cluster, where {settings.node_id} is {own}"
+                f"{flag} {said} conflicts with --cluster, where {settings.node_id} is {own}"
             )
     if settings.host in EVERY_ADDRESS and "host" in given:
         del listed["host"]
@@ -185,7 +189,7 @@ def _with_different_ports(settings: Settings) -> Settings:
     flags: dict[int, str] = {}
     for flag, port in ports.items():
         if port and port in flags:
-            advice = "; --port 0 closes the port without TLS" if flag == "--tls-port" else ""
+            advice = "; --port 0 disables the plaintext port" if flag == "--tls-port" else ""
             raise ConfigError(f"{flags[port]} and {flag} must be two different ports{advice}")
         flags[port] = flag
     return settings

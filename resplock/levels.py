@@ -53,6 +53,6 @@ def why_unknown(level: int) -> str:
         )
     return (
         f"feature level {level}, which belongs to a version between 0.1.0 and 0.3.0 that was never released. "
-        "Start release 0.3.0 on all nodes, call RAFT.UPGRADE, then RAFT.SNAPSHOT on each node, and update "
-        "them after that"
+        "Start release 0.3.0 on all nodes, call RAFT.UPGRADE, then RAFT.SNAPSHOT on each node, and upgrade "
+        "the nodes afterward"
     )

@@ -104,7 +104,7 @@ class TestDifferences:
         return cluster_of({"n1": leader, "n2": answer("n2")}).differences.partition("\n")[0]
 
     def test_nodes_and_keys_are_named(self) -> None:
-        what = "n3 holds something else than n1 and n2"
+        what = "n3 has diverged from n1 and n2"
         assert self.differences() == f"{what}: jobs, orders/42 (database 3), users"
         many = [[0, f"k{number}"] for number in range(100)]
         assert self.differences(keys=many, others=[]).endswith("k8, k9, other keys")
@@ -112,7 +112,7 @@ class TestDifferences:
     def test_without_a_majority(self) -> None:
         assert self.differences(
             is_decided=0, groups=[["n1"], ["n2"], ["n3"]], differing=["n1", "n2", "n3"]
-        ).startswith("n1 and n2 and n3 hold different things, and no majority agrees: jobs")
+        ).startswith("n1 and n2 and n3 have diverged, and no majority agrees: jobs")
 
     def test_nothing_is_said_of_equal_nodes_nor_by_a_leader_that_has_not_looked(self) -> None:
         assert self.differences(groups=[["n1", "n2", "n3"]], differing=[]) == ""
@@ -164,7 +164,7 @@ class TestTrouble:
         cluster = cluster_of(
             {"n1": answer("n1", leader_id="n2"), "n2": locked, "n3": locked},
         )
-        assert cluster.headline == "3 nodes, 1 up, 2 do not let you in; n2 leads term 4"
+        assert cluster.headline == "3 nodes, 1 up, 2 denied access; n2 leads term 4"
         assert cluster.can_decide
         assert lines(cluster)[2].split()[1] == "?"
 
@@ -217,7 +217,7 @@ class TestTrouble:
                 "n3": NoAnswer("no"),
             }
         )
-        assert cluster.headline == "3 nodes, 1 up; n1 leads term 4, without a majority"
+        assert cluster.headline == "3 nodes, 1 up; n1 leads term 4, without a quorum"
         assert not cluster.can_decide
 
     def test_the_leader_of_the_highest_term_counts(self) -> None:
@@ -243,7 +243,7 @@ class TestTrouble:
             [*MEMBERS, learner],
         )
         assert not cluster.can_decide
-        assert lines(cluster)[4].endswith("up, receives a snapshot")
+        assert lines(cluster)[4].endswith("up, receiving a snapshot")
 
     def test_a_node_alone(self) -> None:
         cluster = cluster_of({"n1": answer("n1", "leader")}, MEMBERS[:1])

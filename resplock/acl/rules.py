@@ -60,7 +60,7 @@ def modified(user: User, words: Sequence[bytes], catalogue: Catalogue) -> User:
             shown = word.decode(errors="replace")
             raise CommandError(f"Error in ACL SETUSER modifier '{shown}': {error}") from None
     if size_of(user) > limits.USER_BYTES_MAX:
-        raise CommandError(f"the rules of a user have at most {limits.USER_BYTES_MAX} bytes")
+        raise CommandError(f"a user's rules must be at most {limits.USER_BYTES_MAX} bytes")
     return user
 
 
@@ -194,7 +194,7 @@ def _checked_pattern(pattern: bytes) -> bytes:
     if any(byte in b" \t\n\v\f\r\0" for byte in pattern):
         raise RuleError(_SYNTAX)
     if len(pattern) > limits.PATTERN_BYTES_MAX:
-        raise RuleError(f"A pattern has at most {limits.PATTERN_BYTES_MAX} bytes")
+        raise RuleError(f"A pattern must be at most {limits.PATTERN_BYTES_MAX} bytes")
     return pattern
 
 

@@ -40,7 +40,7 @@ def unseal(kind: int, payload: bytes) -> list[bytes]:
     values = []
     while not reader.is_at_end:
         if reader.number(1) != kind:
-            raise CommandError("the payload has something else in it than is expected here")
+            raise CommandError("the payload contains an unexpected value type")
         values.append(reader.string())
     return values
 

@@ -60,14 +60,14 @@ KINDS: Final = (
         "FAILOVER PSYNC REPLCONF REPLICAOF SLAVEOF SYNC",
     ),
     _kind(
-        "is one shard whose members are changed by RAFT.ADD and RAFT.REMOVE",
+        "has a single shard, whose membership is managed with RAFT.ADD and RAFT.REMOVE",
         "ADDSLOTS ADDSLOTSRANGE BUMPEPOCH COUNT-FAILURE-REPORTS DELSLOTS DELSLOTSRANGE FAILOVER "
         "FLUSHSLOTS FORGET MEET REPLICAS REPLICATE RESET SAVECONFIG SET-CONFIG-EPOCH SETSLOT SLAVES",
         "CLUSTER",
     ),
-    _kind("keeps its users in the log, without a file", "LOAD SAVE", "ACL"),
-    _kind("ends scripts by itself, after a number of steps", "DEBUG KILL", "SCRIPT"),
-    _kind("ends functions by itself, after a number of steps", "KILL", "FUNCTION"),
+    _kind("stores users in the Raft log, not in an ACL file", "LOAD SAVE", "ACL"),
+    _kind("aborts scripts automatically at a step limit", "DEBUG KILL", "SCRIPT"),
+    _kind("aborts functions automatically at a step limit", "KILL", "FUNCTION"),
 )
 
 WHY: Final = {name.encode(): kind.why for kind in KINDS for name in kind.names}

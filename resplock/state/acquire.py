@@ -184,7 +184,7 @@ def _estimated_wait_ms(ledger: Ledger, place: Place) -> int:
     waits: list[int] = []
     for name in place.names:
         lock = ledger.locks.get(name)
-        assert lock is not None, "a lock with a queue is not in the table"
+        assert lock is not None, "lock has a queue but is missing from the table"
         ahead = ledger.queues.position(name, place)
         waits.append(ledger.means.wait_ms(name, lock, ahead, ledger.clock_ms))
     return max(waits)

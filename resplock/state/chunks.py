@@ -151,7 +151,10 @@ TITLES: Final[dict[type[Chunk], str]] = {
     WatchedChunk: "watched keys",
     MeansChunk: "mean hold times",
 }
-"""Display names for the parts of the state other than keys."""
+"""Display names for the parts of the state other than keys.
+
+Nodes exchange digests under these names, so renaming one would make nodes of two releases appear diverged.
+"""
 
 head_decoder = msgspec.msgpack.Decoder(Head)
 chunk_decoder = msgspec.msgpack.Decoder(Chunk)

@@ -331,16 +331,16 @@ class Collection:
 
     def check(self) -> None:
         """Assert the invariants by recomputing all derived state. Slow; for tests only."""
-        assert len(self) > 0, "an empty collection is kept"
+        assert len(self) > 0, "empty collection was not deleted"
         assert len(self) <= limits.ELEMENTS_MAX, "too many elements"
-        assert not (self.items and self.elements), "a list with named elements"
-        assert self._names in (None, list(self.elements)), "the cached names are stale"
+        assert not (self.items and self.elements), "list has named elements"
+        assert self._names in (None, list(self.elements)), "cached names are stale"
         named = sum(len(name) + _length(each.value) for name, each in self.elements.items())
         listed = sum(map(len, self.items))
-        assert self.size == named + listed + ELEMENT_BYTES * len(self), "the size is off"
+        assert self.size == named + listed + ELEMENT_BYTES * len(self), "cached size is incorrect"
         scored = [(each.value, name) for name, each in self.elements.items()]
         if self.mode is Mode.SORTED_SET:
-            assert self.order == sorted(scored), "the order of scores is off"
+            assert self.order == sorted(scored), "scores are out of order"
 
 
 _MANY: Final = 8
@@ -426,7 +426,7 @@ class Collections:
     def add(self, name: LockName, collection: Collection) -> None:
         """Store a collection under a name that is not in use."""
         slot = self._all.writable(name)
-        assert name not in slot, "the key has a collection already"
+        assert name not in slot, "key already has a collection"
         collection.era = self._era
         slot[name] = collection
         if self.changes is not None:
@@ -442,7 +442,7 @@ class Collections:
     def undo(self, keys: int, elements: int, items: int) -> None:
         """Roll back the undo log until only `keys`, `elements` and `items` records of each kind remain."""
         changes = self.changes
-        assert changes is not None, "no changes were noted"
+        assert changes is not None, "changes are not being recorded"
         for name, collection in reversed(changes.keys[keys:]):
             slot = self._all.writable(name)
             if collection is None:

@@ -118,7 +118,7 @@ def take_back(
     """Release an undelivered grant, or give it a claim deadline if a REQUEST retry can still claim it."""
     answer = ledger.requests.get(operation.owner, operation.request) if operation.request else None
     if answer is not None and isinstance(answer.outcome, Granted):
-        assert hold.terms is not None, "an unconfirmed hold has terms"
+        assert hold.terms is not None, "unconfirmed hold is missing its terms"
         claim_ms = ledger.clock_ms + limits.WAITER_GRACE_MS
         terms = replace(hold.terms, is_unconfirmed=False, claim_ms=claim_ms, ticket=0)
         ledger.put_hold(name, lock, hold, replace(hold, terms=terms))

@@ -83,7 +83,7 @@ def _is_compatible(lock: Lock, options: Options) -> bool:
         return False
     if mode is Mode.SHARED:
         return True
-    assert extra is not None, "a semaphore without a limit"
+    assert extra is not None, "semaphore has no limit"
     if is_numbered(lock) is not options.numbered:
         return False
     if options.numbered:
@@ -309,7 +309,7 @@ def claim(ledger: Ledger, name: LockName, hold: Hold, options: Options) -> None:
     terms, by = renewed_terms(hold.terms, options, counts=False), ledger.by or hold.by
     if terms != hold.terms or by != hold.by:
         lock = ledger.locks.get(name)
-        assert lock is not None, "a hold of a lock that is not there"
+        assert lock is not None, "hold belongs to a nonexistent lock"
         ledger.put_hold(name, lock, hold, replace(hold, terms=terms, by=by))
 
 

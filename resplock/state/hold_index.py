@@ -269,20 +269,20 @@ class HoldIndex(Sequence[Item]):
         by_owner: dict[bytes, list[int]] = {}
         previous = -1
         for block, start, first_ms in zip(self._blocks, self._starts, self._ends_ms, strict=True):
-            assert block.keys, "an empty block of holds"
-            assert previous < start <= block.keys[0], "a block of holds has the wrong start"
+            assert block.keys, "block of holds is empty"
+            assert previous < start <= block.keys[0], "block of holds has the wrong start key"
             ends_ms = [hold.ends_ms or _NEVER for hold in block.holds]
-            assert block.ends_ms == ends_ms, "the indexed end times of holds are wrong"
-            assert first_ms == min(ends_ms), "a block of holds has the wrong earliest end"
+            assert block.ends_ms == ends_ms, "indexed expiry times are incorrect"
+            assert first_ms == min(ends_ms), "block of holds has the wrong earliest expiry"
             for key, hold in zip(block.keys, block.holds, strict=True):
-                assert previous < key, "the keys of holds are out of order"
+                assert previous < key, "hold keys are out of order"
                 by_owner.setdefault(hold.lookup_key, []).append(key)
                 previous = key
-        assert self._count == sum(map(len, by_owner.values())) > 0, "the count of holds is wrong"
+        assert self._count == sum(map(len, by_owner.values())) > 0, "hold count is incorrect"
         assert sum(map(len, self._shards)) == len(by_owner), "the hold index has the wrong owners"
         for owner, keys in by_owner.items():
             assert self._keys_of(owner) == tuple(keys), "the hold index has the wrong keys"
-        assert self.permits_by_kind == _sum_permits(self), "the permits of holds are miscounted"
+        assert self.permits_by_kind == _sum_permits(self), "permit count is incorrect"
 
 
 def _sum_permits(holds: Iterable[Item]) -> dict[int, int]:

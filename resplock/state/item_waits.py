@@ -143,20 +143,28 @@ class ItemWaits:
 
     def check(self) -> None:
         """Assert the invariants by recomputing all derived state. Slow; for tests only."""
-        assert not self.ready, "a list with items was left to the next operation"
+        assert not self.ready, "ready key was not served before the next operation"
         queues: dict[tuple[CollectionType, LockName], list[int]] = {}
         by_client: dict[ClientId, list[int]] = {}
         for ticket, wait in self.waits.items():
-            assert ticket == wait.ticket not in self.deliveries, "a client waits and has its item"
+            assert ticket == wait.ticket not in self.deliveries, (
+                "blocked client also has a pending delivery"
+            )
             for name in dict.fromkeys(wait.wanted.sources):
                 queues.setdefault((wait.wanted.kind, name), []).append(ticket)
         clients = [(each.client, each.ticket) for each in self.waits.values()]
         clients += [(each.client, each.ticket) for each in self.deliveries.values()]
         for client, ticket in clients:
             by_client.setdefault(client, []).append(ticket)
-        assert queues == {key: list(queue) for key, queue in self._queues.items()}, "the queues"
+        assert queues == {key: list(queue) for key, queue in self._queues.items()}, (
+            "queues do not match the blocked clients"
+        )
         places = sum(len(wait.wanted.sources) for wait in self.waits.values())
-        assert places == self.places, "the number of places"
-        assert by_client.keys() == self.by_client.keyed, "tickets of strangers"
+        assert places == self.places, "queue entry count is incorrect"
+        assert by_client.keys() == self.by_client.keyed, (
+            "ticket index has unknown or missing clients"
+        )
         for client, tickets in by_client.items():
-            assert self.by_client.members_of(client) == sorted(tickets), "a client's tickets"
+            assert self.by_client.members_of(client) == sorted(tickets), (
+                "ticket index of a client is incorrect"
+            )

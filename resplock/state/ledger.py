@@ -194,7 +194,7 @@ class Ledger:
 
     def raise_level(self, level: int) -> None:
         """Raise the feature level, effective from the next entry."""
-        assert self.feature_level <= level, "a feature level never falls"
+        assert self.feature_level <= level, "feature level must not decrease"
         assert level in levels.KNOWN, levels.why_unknown(level)
         self.feature_level = level
 
@@ -352,7 +352,7 @@ class Ledger:
         for name in place.names:
             if not self.queues.count(name):
                 lock = self.locks.get(name)
-                assert lock is not None, "a lock with a queue is not in the table"
+                assert lock is not None, "lock has a queue but is missing from the table"
                 self.put(name, lock, with_queue(lock, is_waited_for=False))
 
     def add_departing(self, clients: Iterable[ClientId]) -> None:
@@ -471,7 +471,9 @@ class Ledger:
     def check(self) -> None:
         """Assert the invariants by recomputing all derived state. Slow; for tests only."""
         assert len(self.watched) <= limits.WATCHED_MAX, "too many keys are watched"
-        assert self.changes == max(self.watched.values(), default=0), "the last change is not known"
+        assert self.changes == max(self.watched.values(), default=0), (
+            "WATCH change number exceeds the change counter"
+        )
         owned: dict[bytes, list[LockName]] = {}
         tied: dict[ClientId, list[Holding]] = {}
         by_db, endless = [0] * limits.DATABASES, [0] * limits.DATABASES
@@ -485,56 +487,58 @@ class Ledger:
                     owned.setdefault(hold.owner, []).append(name)
                 if hold.terms is not None and hold.terms.client is not None:
                     tied.setdefault(hold.terms.client, []).append((name, hold.owner))
-                assert hold.version <= self.last_version, "a version above the last one"
+                assert hold.version <= self.last_version, (
+                    "fencing token exceeds the last one issued"
+                )
                 same = granted.setdefault(hold.version, hold.owner)
-                assert same == hold.owner, "two owners with one version"
+                assert same == hold.owner, "two owners share a fencing token"
         keyed = {name for name, lock in self.locks if lock.mode >= Mode.HASH}
-        assert keyed == self.collections.names(), (
-            "elements without a key, or a key without elements"
-        )
-        assert by_db == self.locks_by_db, "the counts by database are off"
-        assert endless == self.endless_by_db, "the counts of what does not end are off"
-        assert owned.keys() == self.owners.keyed, "the owner index has strangers or gaps"
+        assert keyed == self.collections.names(), "collections do not match their keys"
+        assert by_db == self.locks_by_db, "per-database key counts are incorrect"
+        assert endless == self.endless_by_db, "counts of keys without expiry are incorrect"
+        assert owned.keys() == self.owners.keyed, "owner index has extra or missing owners"
         for owner, names in owned.items():
-            assert self.owners.members_of(owner) == sorted(names), "the owner index is off"
-        assert tied.keys() == self.tied.keyed, "holds are tied to strangers, or not tied"
+            assert self.owners.members_of(owner) == sorted(names), "owner index is incorrect"
+        assert tied.keys() == self.tied.keyed, "ONCLOSE index has extra or missing clients"
         for client, holdings in tied.items():
-            assert self.tied.members_of(client) == sorted(holdings), "the ties are off"
+            assert self.tied.members_of(client) == sorted(holdings), "ONCLOSE index is incorrect"
         self.queues.check()
         departing = set(self.departing_places)
-        assert self.departing_places == sorted(departing), "departing places are out of order"
+        assert self.departing_places == sorted(departing), "disconnected waiters are out of order"
         for place in self.queues.places.values():
             if place.client in self.departing:
                 key = sort_key(place.options.priority, place.index)
-                assert key in departing, "a place of a disconnected client is not indexed"
+                assert key in departing, "disconnected waiter is not indexed"
             for name in place.names:
                 waited_for = self.locks.get(name)
-                assert waited_for is not None, "a lock with a queue is not in the table"
-                assert waited_for.is_waited_for, "a queue that its lock does not know of"
+                assert waited_for is not None, "lock has a queue but is missing from the table"
+                assert waited_for.is_waited_for, "lock has a queue but is not marked as queued"
 
     def _check_collection(self, name: LockName, lock: Lock) -> None:
         collection = self.collections.get(name)
-        assert collection is not None, "a key without its elements"
+        assert collection is not None, "key is missing its collection"
         collection.check()
-        assert collection.mode is lock.mode, "a collection of another type than its key"
+        assert collection.mode is lock.mode, "collection type does not match its key"
         [hold] = lock.holds
         for element, each in collection.elements.items():
-            assert (element, each.version) == (hold.owner, hold.version), "not the oldest element"
+            assert (element, each.version) == (hold.owner, hold.version), (
+                "hold does not match the oldest element"
+            )
             break
         versions = [each.version for each in collection.elements.values()]
-        assert versions == sorted(set(versions)), "elements out of order, or with one version"
-        assert max(versions, default=0) <= self.last_version, "a version above the last one"
+        assert versions == sorted(set(versions)), "element versions are not strictly increasing"
+        assert max(versions, default=0) <= self.last_version, (
+            "fencing token exceeds the last one issued"
+        )
 
     def _check_numbers(self, lock: Lock, extra: Extra) -> None:
-        assert all(each.ends_ms for each in extra.spent), "a spent hold that never ends"
+        assert all(each.ends_ms for each in extra.spent), "cooldown hold has no deadline"
         numbers = [hold.number for hold in lock.holds] + [each.number for each in extra.spent]
         if lock.mode is Mode.SEMAPHORE and lock.holds:
             numbered = sum(hold.number is not None for hold in lock.holds)
-            assert numbered in (0, len(lock.holds)), (
-                "some holds have a number, and others have none"
-            )
+            assert numbered in (0, len(lock.holds)), "only some holds have a semaphore slot"
         known = sorted([each for each in numbers if each is not None] + [*extra.free_numbers])
-        assert known == list(range(extra.numbers)), "a number is given twice, or lost"
+        assert known == list(range(extra.numbers)), "semaphore slot is duplicated or lost"
 
     def _check_lock(self, name: LockName, lock: Lock) -> None:
         extra, holds = lock.extra or NO_EXTRA, lock.holds
@@ -542,22 +546,30 @@ class Ledger:
             if isinstance(sequence, HoldIndex):
                 sequence.check()
         versions = [hold.version for hold in holds]
-        assert versions == sorted(set(versions)), "holds are not in the order of their versions"
-        assert holds or extra.is_waited_for or extra.reopens_ms, "a free lock is kept"
-        assert extra.is_waited_for == bool(self.queues.count(name)), "a queue that is not there"
-        assert sooner(earliest(holds), extra.reopens_ms) == lock.next_deadline_ms, "the end"
+        assert versions == sorted(set(versions)), "holds are not ordered by fencing token"
+        assert holds or extra.is_waited_for or extra.reopens_ms, "free lock was not deleted"
+        assert extra.is_waited_for == bool(self.queues.count(name)), (
+            "lock's queue flag does not match its queue"
+        )
+        assert sooner(earliest(holds), extra.reopens_ms) == lock.next_deadline_ms, (
+            "lock's earliest expiry is incorrect"
+        )
         self._check_numbers(lock, extra)
-        assert len({hold.owner for hold in holds}) == len(holds), "two holds of one owner"
+        assert len({hold.owner for hold in holds}) == len(holds), "owner has two holds on one lock"
         if lock.mode >= Mode.HASH:
             self._check_collection(name, lock)
         if lock.mode is Mode.EXCLUSIVE:
-            assert len(holds) <= 1, "two exclusive holders"
+            assert len(holds) <= 1, "exclusive lock has multiple holders"
         if lock.mode is Mode.SEMAPHORE:
             used = sum(hold.permits for hold in holds)
-            assert used == extra.used <= extra.limit, "more permits than there are"
+            assert used == extra.used <= extra.limit, "held permits exceed the limit"
         else:
-            assert extra.used == extra.limit == 0, "permits without a semaphore"
+            assert extra.used == extra.limit == 0, "lock has permits but is not a semaphore"
         if extra == NO_EXTRA and len(holds) == 1 and lock.mode is Mode.EXCLUSIVE:
-            assert (lock.extra is None) == (holds[0].terms is None), "a plain lock is not short"
+            assert (lock.extra is None) == (holds[0].terms is None), (
+                "plain lock is not in its compact form"
+            )
         for hold in holds:
-            assert self.queues.place_of((name,), hold.owner) is None, "a holder waits"
+            assert self.queues.place_of((name,), hold.owner) is None, (
+                "holder is also in the lock's queue"
+            )

@@ -87,7 +87,7 @@ def _is_current(table: LockTable, query: ops.CheckVersion) -> bool:
     lock = table.locks.get(query.name)
     if lock is not None and lock.mode >= Mode.HASH:
         collection = table.collections.get(query.name)
-        assert collection is not None, "a key without its elements"
+        assert collection is not None, "key is missing its collection"
         return collection.has_version(query.version)
     return lock is not None and find_version(lock.holds, query.version) is not None
 

@@ -93,7 +93,7 @@ class Queue:
     def _position(self, place: Place) -> int:
         number = sort_key(place.options.priority, place.index)
         position = bisect_left(self._order, number, lo=self._gone)
-        assert self._order[position] == number, "a place is not in its queue"
+        assert self._order[position] == number, "entry is missing from its queue"
         return position
 
 
@@ -162,7 +162,7 @@ class Queues:
         """Roll back changes to waiters, given as (before, after) pairs in their original order."""
         for before, after in reversed(changes):
             if before is None:
-                assert after is not None, "a change of nothing"
+                assert after is not None, "change has neither an old nor a new entry"
                 self.remove(after)
             elif after is None:
                 self.add(before)
@@ -231,21 +231,27 @@ class Queues:
         by_owner: dict[bytes, list[int]] = {}
         by_client: dict[ClientId, list[int]] = {}
         for index, place in self.places.items():
-            assert index == place.index, "a place under another's index"
-            assert place.names, "a place in no queue"
-            assert place.deadline_ms > 0, "a place without an end"
+            assert index == place.index, "queue entry is stored under the wrong index"
+            assert place.names, "queue entry belongs to no queue"
+            assert place.deadline_ms > 0, "queue entry has no deadline"
             for name in place.names:
                 key = (-place.options.priority, index, place.owner)
                 by_lock.setdefault(name, []).append(key)
             by_owner.setdefault(place.owner, []).append(index)
             if place.client is not None:
                 by_client.setdefault(place.client, []).append(index)
-        assert by_lock.keys() == self._by_lock.keys(), "queues of locks that nobody waits for"
+        assert by_lock.keys() == self._by_lock.keys(), (
+            "queues do not match the locks that have waiters"
+        )
         for name, keys in by_lock.items():
             queue = self._by_lock[name]
-            assert [index for _, index, _ in sorted(keys)] == list(queue.indexes()), "queue order"
-            assert {owner: index for _, index, owner in keys} == queue.by_owner, "queue owners"
-            assert len(keys) == len(queue), "two places of one owner"
+            assert [index for _, index, _ in sorted(keys)] == list(queue.indexes()), (
+                "queue is out of order"
+            )
+            assert {owner: index for _, index, owner in keys} == queue.by_owner, (
+                "queue's owner index is incorrect"
+            )
+            assert len(keys) == len(queue), "owner has two entries in one queue"
         _check_groups(self.by_owner, by_owner)
         _check_groups(self.by_client, by_client)
 
@@ -253,6 +259,6 @@ class Queues:
 def _check_groups(
     groups: Groups[bytes, int] | Groups[ClientId, int], expected: dict[Any, list[int]]
 ) -> None:
-    assert groups.keyed == expected.keys(), "an index of places has strangers or gaps"
+    assert groups.keyed == expected.keys(), "waiter index has extra or missing keys"
     for key, indexes in expected.items():
-        assert groups.members_of(key) == sorted(indexes), "an index of places is off"
+        assert groups.members_of(key) == sorted(indexes), "waiter index is incorrect"

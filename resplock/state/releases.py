@@ -193,7 +193,7 @@ def _spent(
 ) -> SpentHold | None:
     """Return the spent hold for a hold that ends now; None if no lock-delay or minimum hold time remains."""
     terms = hold.terms
-    assert terms is not None, "a hold without terms leaves nothing"
+    assert terms is not None, "a hold without terms cannot have a cooldown"
     closed_until_ms = hold.acquired_ms + terms.at_least_ms
     if closed_until_ms <= ledger.clock_ms:
         closed_until_ms = 0
@@ -272,8 +272,8 @@ def end_tied(ledger: Ledger, name: LockName, owner: bytes, index: int) -> None:
     """End an ONCLOSE RELEASE hold whose connection has closed."""
     lock = ledger.locks.get(name)
     hold = lock.hold_of(owner) if lock is not None else None
-    assert lock is not None, "a tie to a lock that is not there"
-    assert hold is not None, "a tie without a hold"
+    assert lock is not None, "ONCLOSE index refers to a nonexistent lock"
+    assert hold is not None, "ONCLOSE index refers to a nonexistent hold"
     give_up(ledger, name, lock, hold, b"disconnected", left_by_lost(ledger, lock, [hold]))
     delay(ledger, name, hold)
     promote(ledger, (name,), index, ledger.clock_ms + 1)

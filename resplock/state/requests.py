@@ -70,7 +70,7 @@ class Requests:
         """Insert a reply without eviction. Replies must be inserted in their original order."""
         key = key_of_request(answer.owner, answer.request)
         slot = self.answers.writable(key)
-        assert key not in slot, "a REQUEST has two answers"
+        assert key not in slot, "REQUEST ID already has a cached reply"
         slot[key] = answer
         self._by_owner.add(answer.owner, answer.request)
         self.queue[key] = answer

@@ -160,7 +160,7 @@ class LockTable(Ledger):
 
     def _begin(self, first: int, stamp_ms: int) -> None:
         """Start an entry: set the clock, reset the budgets, and process the expiries that are due."""
-        assert stamp_ms >= self.clock_ms, "the replicated clock never goes back"
+        assert stamp_ms >= self.clock_ms, "replicated clock must not go backward"
         self.applying = 0
         self.by = b""
         self.set_clock(stamp_ms)
@@ -698,13 +698,13 @@ class LockTable(Ledger):
         """Assert the invariants by recomputing all derived state. Slow; for tests only."""
         super().check()
         for place in self.queues.places.values():
-            assert not can_be_granted(self, place), "a place that could be granted waits"
+            assert not can_be_granted(self, place), "grantable waiter is still queued"
         self.item_waits.check()
         for wait in self.item_waits.waits.values():
             for name in wait.wanted.sources:
                 lock = self.locks.get(name)
                 assert lock is None or lock.mode is not MODES[wait.wanted.kind], (
-                    "a client waits for a key with items"
+                    "client is blocked on a nonempty key"
                 )
 
 

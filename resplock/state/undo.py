@@ -195,7 +195,7 @@ def end(ledger: Ledger, savepoint: Savepoint) -> None:
 def roll_back(ledger: Ledger, savepoint: Savepoint) -> None:
     """Undo all changes since a savepoint. The caller must still call `end`."""
     undo = ledger.undo
-    assert undo is not None, "no changes were noted"
+    assert undo is not None, "changes are not being recorded"
     noted = undo.locks.before
     # Iterate in reverse, so that each lock's oldest saved record wins.
     before = dict(reversed(noted[savepoint.locks :]))

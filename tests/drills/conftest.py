@@ -16,7 +16,7 @@ from tests.e2e.cluster import Cluster
 
 TIMEOUT_S = 300
 WHY_NOT = machines.why_not()
-FORM = "machine code" if compiled.is_current() else "sources"
+FORM = "compiled" if compiled.is_current() else "pure Python"
 """What nodes run."""
 _LOGS = pytest.StashKey[Callable[[], dict[str, str]]]()
 _LOG_CHARACTERS_MAX = 8_000
@@ -75,7 +75,7 @@ def nodes(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Cluster]:
     try:
         made.start().wait_for_newest_level()
         builds = {status["build"] for status in made.statuses().values()}
-        assert builds == {f"a clone, {FORM}"}
+        assert builds == {f"Git checkout, {FORM}"}
         yield made
     finally:
         made.discard()

@@ -378,8 +378,8 @@ class TestCluster:
             (["--nodes=0"], ["--nodes", "1<=x<=9"]),
             (["--nodes=two"], ["--nodes", "'two'"]),
             (["--port=0"], ["--port", "1<=x<=65535"]),
-            (["--port=60000"], ["60000 + 10000 is no port"]),
-            (["--host=0.0.0.0"], ["nobody can be reached at 0.0.0.0"]),
+            (["--port=60000"], ["60000 + 10000 is not a valid port"]),
+            (["--host=0.0.0.0"], ["0.0.0.0 is a wildcard address"]),
             (["--on-follower=no"], ["'forward', 'redirect'"]),
             (["--join=a:1"], ["--join"]),
         ],
@@ -405,7 +405,7 @@ class TestStatus:
         done = eventually(all_linked)
         assert done.status == 0
         text, _, after = done.output.partition("\n\nbuild: ")
-        assert after.startswith("a clone, ")
+        assert after.startswith("Git checkout, ")
         headline, blank, header, *rows = text.splitlines()
         assert headline.startswith(f"3 nodes, 3 up; {cluster.leader} leads term ")
         assert blank == ""

@@ -20,7 +20,7 @@ SERVE = (*COMMAND, "serve")
 
 
 VERSION = re.compile(
-    rf"resplock, version {re.escape(__version__)}\nbuild: a clone, (sources|machine code)\n"
+    rf"resplock, version {re.escape(__version__)}\nbuild: Git checkout, (pure Python|compiled)\n"
 )
 
 
@@ -133,14 +133,14 @@ class TestStartLine:
         ]
         assert all(event["level"] == "info" and event["timestamp"] for event in events)
         assert events[0]["version"] == __version__
-        assert events[0]["build"].startswith("a clone, ")
+        assert events[0]["build"].startswith("Git checkout, ")
 
     @pytest.mark.parametrize(
         ("flags", "reason"),
         [
             (["--port=x"], "'x' is not a valid integer"),
             (["--nonsense"], "--nonsense"),
-            (["--join=a:1", "--cluster=n1=b:2"], "give only one of them"),
+            (["--join=a:1", "--cluster=n1=b:2"], "specify only one of them"),
         ],
     )
     def test_wrong_settings_are_told_in_json(self, flags: list[str], reason: str) -> None:
@@ -382,7 +382,7 @@ class TestBadSettings:
             ("--node-id", "n" * 65, ["1 to 64 letters"]),
             ("--cluster", "n1", ["'n1'", "id=host:port[@peerport]"]),
             ("--cluster", "", ["''", "id=host:port[@peerport]"]),
-            ("--cluster", "n1=a:1,n1=b:1", ["the id n1 is there twice"]),
+            ("--cluster", "n1=a:1,n1=b:1", ["duplicate node ID n1"]),
             ("--join", "nowhere", ["'nowhere' is not an address"]),
             ("--peer-port", "70000", ["0<=x<=65535"]),
             ("--on-follower", "ignore", ["'forward', 'redirect'"]),

@@ -145,7 +145,7 @@ def test_nodes_are_updated_under_load(
             load.run_until_answered(WARM_UP)
             terminal.type(UPDATE, rng.choice(nodes), {"ssh n1": f"ssh {node.id}"})
         load.run_until_answered(WARM_UP)
-    assert runs(cluster) == {(__version__, "a clone, machine code")}
+    assert runs(cluster) == {(__version__, "Git checkout, compiled")}
     if size > 1:
         terminal.type(EQUAL, cluster["n1"])
     for node in nodes:  # now from their own snapshots
@@ -232,7 +232,7 @@ def test_nodes_that_a_command_has_ended_start_again(make_cluster: MakeCluster, s
         node.log_file.unlink()  # it has a traceback
         node.settings = None
     cluster.start()
-    assert runs(cluster) == {(__version__, "a clone, machine code")}
+    assert runs(cluster) == {(__version__, "Git checkout, compiled")}
     assert cluster["n1"].call("LRANGE", "jobs", 0, -1) == [b"a", b"b"]
     assert int(cluster["n1"].call("GET", TOKEN)) < cluster["n1"].call("INCR", TOKEN)
 

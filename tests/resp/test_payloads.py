@@ -47,7 +47,7 @@ def test_what_is_no_string_is_refused(real_redis: RealRedis) -> None:
     real_redis.ask("RPUSH", "list", "v")
     assert value_in(real_redis.ask("DUMP", "list")) == ("list", (b"v",), ())
     for payload in (real_redis.ask("DUMP", "list"), seal(FUNCTIONS, [b"v"])):
-        with pytest.raises(CommandError, match="something else in it"):
+        with pytest.raises(CommandError, match="unexpected value type"):
             unseal(STRING, payload)
 
 

@@ -26,7 +26,7 @@ def is_there(name: str) -> bool:
 
 NO_STREAMS = "(resplock has no streams, see docs/reference.md)"
 ONE_SHARD = (
-    "(resplock is one shard whose members are changed by RAFT.ADD and RAFT.REMOVE, see "
+    "(resplock has a single shard, whose membership is managed with RAFT.ADD and RAFT.REMOVE, see "
     "docs/reference.md)"
 )
 

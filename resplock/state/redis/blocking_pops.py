@@ -76,7 +76,7 @@ def _pop(
 ) -> tuple[ops.Taken, int]:
     """Pop from a nonempty key. Return the popped items and the key's expiry time (0 for none)."""
     lock = ledger.locks.get(name)
-    assert lock is not None, "items without their key"
+    assert lock is not None, "collection is missing its key"
     count = 1 if wanted.count is None else wanted.count
     popped = pops.popped(ledger, name, found, count, wanted.from_front, index)
     if wanted.count is not None:

@@ -90,7 +90,7 @@ def _value(collection: Collection | None, field: bytes) -> bytes | None:
     element = collection.elements.get(field) if collection is not None else None
     if element is None:
         return None
-    assert isinstance(element.value, bytes), "a score in a hash"
+    assert isinstance(element.value, bytes), "hash contains a score"
     return element.value
 
 

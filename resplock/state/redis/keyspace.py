@@ -159,7 +159,7 @@ def random_key(ledger: Ledger, query: ops.RandomKey) -> ops.Bulk:
 
 def _lock(ledger: Ledger, name: LockName) -> Lock:
     lock = ledger.locks.get(name)
-    assert lock is not None, "a name without a lock"
+    assert lock is not None, "listed key has no lock record"
     return lock
 
 

@@ -164,7 +164,7 @@ def _end_last(ledger: Ledger, operation: Evaluate, index: int) -> bool:
     if 0 < lock.next_deadline_ms <= ledger.clock_ms or lock.extra != NO_EXTRA:
         return False
     found = ledger.collections.get(name)
-    assert found is not None, "a hash without elements"
+    assert found is not None, "hash is missing its collection"
     element = found.elements.get(holder)
     if element is None or element.value != b"1" or len(found) > 1:
         return False

@@ -295,7 +295,7 @@ class Caller:
         return 0
 
     def _count_searched(self, name: LockName) -> None:
-        assert self._run is not None, "a search, and scripts have no elements"
+        assert self._run is not None, "collection commands need a feature level that counts steps"
         found = self.ledger.collections.get(name)
         self._run.spend(len(found or ()) // limits.SCRIPT_SEARCHED_PER_STEP)
 

@@ -76,7 +76,7 @@ def _nested(outcome: ops.Answer) -> Reply:
         case ops.NoItem():
             return None
         case _:
-            raise AssertionError(f"no command of scripts answers {outcome!r}")
+            raise AssertionError(f"unexpected answer to a script's command: {outcome!r}")
 
 
 def _ranges(matches: ops.Matches) -> Reply:

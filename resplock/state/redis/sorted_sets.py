@@ -73,7 +73,7 @@ def _score(collection: Collection | None, member: bytes) -> float | None:
     element = collection.elements.get(member) if collection is not None else None
     if element is None:
         return None
-    assert isinstance(element.value, float), "a member without a score"
+    assert isinstance(element.value, float), "member has no score"
     return element.value
 
 
@@ -217,7 +217,7 @@ def _get_ranked_score(ledger: Ledger, query: ops.GetRankedScore) -> ops.Answer:
     rank = _get_rank(ledger, ops.GetRank(query.name, query.member, query.from_end))
     if isinstance(rank, ops.Number):
         score = _score(ledger.collections.get(query.name), query.member)
-        assert score is not None, "a rank without a score"
+        assert score is not None, "ranked member has no score"
         return ops.RankedScore(rank.value, score)
     return NO_ITEM if isinstance(rank, ops.Bulk) else rank
 

@@ -189,6 +189,6 @@ def _values_of(
 
 def _field(ledger: Ledger, name: LockName, field: bytes) -> bytes | None:
     collection = ledger.collections.get(name)
-    assert collection is not None, "a hash without its fields"
+    assert collection is not None, "hash is missing its collection"
     found = collection.elements.get(field)
     return found.value if found is not None and isinstance(found.value, bytes) else None

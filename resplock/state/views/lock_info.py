@@ -33,7 +33,7 @@ def lock_info(
         return _data_info(table, name, lock, hold, now_ms)
     if lock.mode >= Mode.HASH:
         collection = table.collections.get(name)
-        assert collection is not None, "a key without its elements"
+        assert collection is not None, "key is missing its collection"
         return element_info(
             table, name, collection, hold, now_ms, room // 2, hides_addresses=hides_addresses
         )

@@ -59,7 +59,7 @@ def is_plain_data(table: Ledger, name: LockName, lock: Lock) -> bool:
 
 def _has_holders(collection: Collection | None) -> bool:
     """Return whether the elements can be the holders of a lock."""
-    assert collection is not None, "a key without its elements"
+    assert collection is not None, "key is missing its collection"
     elements = collection.elements
     some = islice(elements.items(), _LOOKED_AT)
     match collection.mode:
@@ -75,7 +75,7 @@ def _has_holders(collection: Collection | None) -> bool:
 
 def _is_of_lock(field: bytes, value: bytes | float) -> bool:
     """Return whether a hash field looks like a lock holder or the lock's mode."""
-    assert isinstance(value, bytes), "a score in a hash"
+    assert isinstance(value, bytes), "hash contains a score"
     return value in _LOCK_MODES if field == MODE_FIELD else bool(_NUMBER.fullmatch(value))
 
 

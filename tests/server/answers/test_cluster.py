@@ -215,7 +215,7 @@ class TestCluster:
         for name in (b"MEET", b"FAILOVER", b"ADDSLOTS", b"RESET"):
             reply = str(ask(leader, b"CLUSTER", name))
             assert reply.startswith(f"ERR unknown subcommand '{name.decode()}'. Try CLUSTER HELP.")
-            assert "resplock is one shard" in reply
+            assert "resplock has a single shard" in reply
 
     def test_readonly_is_kept_until_reset(self, follower: FakeServer) -> None:
         client = follower.connect()

@@ -110,9 +110,9 @@ class TestAdd:
         ("peers", "words", "error"),
         [
             (FakePeers(NEW), (b"n4", b"10.0.0.4"), "'10.0.0.4' is not an address"),
-            (FakePeers(NEW), (b"n4", b"0.0.0.0:7379"), "nobody can be reached at 0.0.0.0"),
-            (FakePeers(NEW), (b"n 4", b"10.0.0.4:7379"), "'n 4' is not a node id"),
-            (FakePeers(NEW), (b"\xff", b"10.0.0.4:7379"), "is not a node id"),
+            (FakePeers(NEW), (b"n4", b"0.0.0.0:7379"), "0.0.0.0 is a wildcard address"),
+            (FakePeers(NEW), (b"n 4", b"10.0.0.4:7379"), "'n 4' is not a valid node ID"),
+            (FakePeers(NEW), (b"\xff", b"10.0.0.4:7379"), "is not a valid node ID"),
             (
                 FakePeers(None),
                 (b"n4", b"10.0.0.4:7379"),
