@@ -17,6 +17,7 @@ Pure. The modules, in the order in which a command passes through them:
       checks.py           the integer parsers and error factories that binders use
     replies.py            encodes results and values as RESP2 or RESP3
       quoting.py          quotes client bytes in error messages
+      error_texts.py      the client-facing wording of the state machine's errors
     events.py             the Pub/Sub messages for lock events
     introspection.py      COMMAND, COMMAND DOCS and HELP
     keys.py               extracts a command's keys

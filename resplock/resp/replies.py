@@ -23,6 +23,7 @@ import msgspec
 from resplock import operations as ops
 from resplock.errors import CommandError
 from resplock.resp import shapes
+from resplock.resp.error_texts import reword
 from resplock.resp.quoting import quote
 from resplock.resp.shapes import Field, Reply, RespType
 from resplock.resp.values import Constant, ErrorValue, Members, Push, Simple, Verbatim
@@ -59,7 +60,7 @@ def encode(value: object, protocol: int) -> bytes:
 
 def encode_error(error: CommandError) -> bytes:
     """Encode a CommandError as an error reply."""
-    return encode_failure(error.code, error.text)
+    return encode_failure(error.code, reword(error.text))
 
 
 def encode_failure(code: str, text: str) -> bytes:
@@ -381,7 +382,7 @@ def _deadlock(outcome: ops.Deadlock) -> bytes:
 
 
 def _refused(outcome: ops.Refused) -> bytes:
-    return encode_failure(outcome.code, outcome.text)
+    return encode_failure(outcome.code, reword(outcome.text))
 
 
 def _cancelled(outcome: ops.Cancelled) -> bytes:
@@ -397,7 +398,7 @@ def _no_leader(outcome: ops.NoLeader) -> bytes:
 
 
 def _busy(outcome: ops.Busy) -> bytes:
-    return encode_failure("BUSY", f"{outcome.what}; nothing was done, try again later")
+    return encode_failure("BUSY", f"{reword(outcome.what)}; nothing was done, try again later")
 
 
 def _moved(outcome: ops.Moved) -> bytes:

@@ -221,7 +221,7 @@ def test_functions_end_and_are_so_many() -> None:
     for number in range(1, limits.LIBRARIES_MAX):
         source = library(f"l{number}", registers(f"f{number}")).encode()
         assert ours.apply(LoadLibrary(source)) == [Bulk(b"l%d" % number)]
-    assert "libraries at most" in str(ours.ask("FUNCTION", "LOAD", LOCKS))
+    assert "limit of 100 function libraries" in str(ours.ask("FUNCTION", "LOAD", LOCKS))
 
 
 def test_what_is_told_of_functions_is_bounded() -> None:
