@@ -674,7 +674,8 @@ def _concatenation(node: syntax.Concatenation) -> Evaluate:
                 )
             pieces.append(piece)
             total += len(piece)
-        frame[0].make(total)
+        run: Run = frame[0]
+        run.make(total)
         return b"".join(pieces)
 
     return evaluate

@@ -81,7 +81,7 @@ def _results(source: bytes, dialect: dialects.Dialect) -> Iterator[object]:
         except TypeError:
             return ErrorReply(b"ERR Wrong number of args calling Redis command from script")
 
-    reply = program.run(KEYS, ARGV, call, dialect, begin=runs.append)
+    reply = program.run(KEYS, ARGV, call, dialect, runs.append)
     [end] = runs
     yield source, reply, store.calls, program.shape, program.tokens
     yield end.steps, end.bytes_left, end.reply_left, end.frames_left, end.is_exceeded

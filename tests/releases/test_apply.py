@@ -36,6 +36,31 @@ LEVELS = {"0.1.0": 1, "0.3.0": 13, "0.4.0": 14}
 UNUSED = ("SCRIPT_ELEMENTS_STEPS_MAX", "SCRIPT_SEARCHED_MAX", "SCRIPT_UNDECLARED_KEYS_MAX")
 """Bounds that only levels between those of the releases had."""
 
+RENAMED = {
+    "catch_up_ms": limits.CATCH_UP_MS,
+    "compared_keys_bytes_max": limits.COMPARED_KEYS_BYTES_MAX,
+    "ends_per_entry": limits.ENDS_PER_ENTRY,
+    "ends_prepared": limits.ENDS_PREPARED,
+    "holds_tied_per_client": limits.HOLDS_TIED_PER_CLIENT,
+    "hold_means_max": limits.HOLD_MEANS_MAX,
+    "keepalive_piece": limits.KEEPALIVE_PIECE,
+    "keys_looked_at_max": limits.KEYS_LOOKED_AT_MAX,
+    "library_told_bytes_max": limits.LIBRARY_TOLD_BYTES_MAX,
+    "list_looked_at_max": limits.LIST_LOOKED_AT_MAX,
+    "operations_piece": limits.OPERATIONS_PIECE,
+    "place_end_cost": limits.PLACE_END_COST,
+    "request_remembered_ms": limits.REQUEST_REMEMBERED_MS,
+    "scan_looked_at_max": limits.SCAN_LOOKED_AT_MAX,
+    "script_steps_in_all_max": limits.SCRIPT_STEPS_IN_ALL_MAX,
+    "script_steps_piece": limits.SCRIPT_STEPS_PIECE,
+    "script_steps_tried": limits.SCRIPT_STEPS_TRIED,
+    "script_unwound_steps": limits.SCRIPT_UNWOUND_STEPS,
+    "script_word_steps": limits.SCRIPT_WORD_STEPS,
+    "sort_looked_at_max": limits.SORT_LOOKED_AT_MAX,
+    "transaction_step_in_script_steps": limits.TRANSACTION_STEP_IN_SCRIPT_STEPS,
+}
+"""The current values of limits that have been renamed, by their recorded names in lower case."""
+
 _End = tuple[int, ClientId | None, Answer | None, tuple[LockName, ...], bytes, bytes]
 
 
@@ -81,7 +106,7 @@ def test_the_same_log_gives_the_same_answers_and_the_same_table(kept: Any) -> No
 def test_the_bounds_that_apply_reads_are_the_same(kept: Any) -> None:
     _, log = kept
     before = {name: value for name, value in log.limits.items() if name not in UNUSED}
-    now = {name: getattr(limits, name, None) for name in before}
+    now = {name: RENAMED.get(name.lower(), getattr(limits, name, None)) for name in before}
     assert now == before, "give the new value a name of its own, for the next feature level"
 
 

@@ -107,7 +107,7 @@ def _run(
     caller = Caller(ledger, operation, is_reader, index, most)
     keys, arguments = [key_of(name) for name in operation.names], list(operation.arguments)
     try:
-        reply, steps = run(keys, arguments, caller.call, _dialect(ledger), begin=caller.begin)
+        reply, steps = run(keys, arguments, caller.call, _dialect(ledger), caller.begin)
     finally:
         caller.finish()
     ledger.script_steps_left += most - steps
