@@ -8,7 +8,7 @@ groups:
         for: 3m # a node with ten million locks needs two minutes to start
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} does not answer."
+          summary: "{{ $labels.instance }} is down."
           runbook: docs/runbooks.md#resplocknodedown
 
       - alert: ResplockAllNodesDown
@@ -16,7 +16,7 @@ groups:
         for: 30s
         labels: {severity: critical}
         annotations:
-          summary: No node answers, so nobody is granted a lock.
+          summary: All nodes are down, so no locks can be acquired.
           runbook: docs/runbooks.md#resplockallnodesdown
 
       - alert: ResplockNoLeader
@@ -24,7 +24,7 @@ groups:
         for: 30s
         labels: {severity: critical}
         annotations:
-          summary: No node leads, so nobody is granted a lock.
+          summary: The cluster has no leader, so no locks can be acquired.
           runbook: docs/runbooks.md#resplocknoleader
 
       - alert: ResplockNotReady
@@ -32,14 +32,14 @@ groups:
         for: 2m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} runs, but cannot serve."
+          summary: "{{ $labels.instance }} is running but not ready to serve clients."
           runbook: docs/runbooks.md#resplocknotready
 
       - alert: ResplockDirectoryDeleted
         expr: resplock_directory_deleted == 1
         labels: {severity: critical}
         annotations:
-          summary: "The data directory of {{ $labels.instance }} is gone. Do not restart the node before you have read the runbook."
+          summary: "The data directory of {{ $labels.instance }} was deleted or moved. Read the runbook before you restart the node."
           runbook: docs/runbooks.md#resplockdirectorydeleted
 
       - alert: ResplockRestarts
@@ -47,14 +47,14 @@ groups:
         expr: changes(process_start_time_seconds{job=~"(.+/)?resplock(-nodes)?"}[15m]) > 2 or resets(up{job=~"(.+/)?resplock(-nodes)?"}[15m]) > 1 and avg_over_time(up{job=~"(.+/)?resplock(-nodes)?"}[15m]) < 0.93
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} ends again and again."
+          summary: "{{ $labels.instance }} is restarting repeatedly."
           runbook: docs/runbooks.md#resplockrestarts
 
       - alert: ResplockLeaderChanges
         expr: max by (job) (increase(resplock_leader_changes_total[15m])) > 3
         labels: {severity: warning}
         annotations:
-          summary: The leader changes again and again.
+          summary: The leader is changing frequently.
           runbook: docs/runbooks.md#resplockleaderchanges
 
       - alert: ResplockPeerLags
@@ -69,7 +69,7 @@ groups:
         expr: max by (job, node) (resplock_table_differs) > 0
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.node }} holds other locks or keys than the other nodes."
+          summary: "{{ $labels.node }} has diverged from the other nodes."
           runbook: docs/runbooks.md#resplocktablesdiffer
 
       - alert: ResplockStuck
@@ -85,7 +85,7 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "The disk of {{ $labels.instance }} takes {{ $value }} s to write."
+          summary: "The p99 disk sync latency on {{ $labels.instance }} is {{ $value }} s."
           runbook: docs/runbooks.md#resplockslowdisk
 
       - alert: ResplockSlowCommands
@@ -93,7 +93,7 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "Commands on {{ $labels.instance }} take {{ $value }} s."
+          summary: "The p99 commit latency on {{ $labels.instance }} is {{ $value }} s."
           runbook: docs/runbooks.md#resplockslowcommands
 
       - alert: ResplockHoldsExpire
@@ -101,7 +101,7 @@ groups:
         for: 15m
         labels: {severity: info}
         annotations:
-          summary: "{{ $value | humanizePercentage }} of all locks are not released, but expire."
+          summary: "{{ $value | humanizePercentage }} of locks expire instead of being released."
           runbook: docs/runbooks.md#resplockholdsexpire
 
       - alert: ResplockManyClients
@@ -109,21 +109,21 @@ groups:
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} soon refuses further clients."
+          summary: "{{ $labels.instance }} is close to its client limit."
           runbook: docs/runbooks.md#resplockmanyclients
 
       - alert: ResplockClientsRefused
         expr: increase(resplock_rejected_connections_total[5m]) > 0
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} refuses clients."
+          summary: "{{ $labels.instance }} is rejecting client connections."
           runbook: docs/runbooks.md#resplockclientsrefused
 
       - alert: ResplockCertificateExpires
         expr: resplock_tls_certificate_days_left < 14
         labels: {severity: warning}
         annotations:
-          summary: "The certificate of {{ $labels.instance }} expires in {{ $value }} days."
+          summary: "The TLS certificate of {{ $labels.instance }} expires in {{ $value }} days."
           runbook: docs/runbooks.md#resplockcertificateexpires
 
       - alert: ResplockUpdateUnfinished
@@ -131,12 +131,12 @@ groups:
         for: 3d
         labels: {severity: info}
         annotations:
-          summary: "{{ $labels.instance }} still follows the rules of an earlier release."
+          summary: "{{ $labels.instance }} is still at the feature level of an earlier release."
           runbook: docs/runbooks.md#resplockupdateunfinished
 
       - alert: ResplockLogLinesLost
         expr: increase(resplock_log_lines_lost_total[15m]) > 0
         labels: {severity: info}
         annotations:
-          summary: "{{ $labels.instance }} cannot write all of its log."
+          summary: "{{ $labels.instance }} is dropping log lines."
           runbook: docs/runbooks.md#resplockloglineslost

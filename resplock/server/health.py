@@ -47,8 +47,9 @@ class DataPaths(NamedTuple):
 
 _RUNBOOK = "docs/runbooks.md#a-majority-has-lost-data"
 _MEANS_DOWN = (
-    *("not connected yet", "connect call failed", "connection refused", "no answer in time"),
-    *("it closed the connection", "connection reset", "unreachable", "no route to host"),
+    *("not connected yet", "connect call failed", "connection refused", "no route to host"),
+    *("the peer closed the connection", "connection reset", "unreachable"),
+    "connect or handshake timed out",
 )
 """Connection errors that mean only that the peer is down or unreachable, not that it rejects this node."""
 

@@ -129,7 +129,7 @@ def test_guessing_passwords_fills_no_log(guarded: Server) -> None:
                 link.send(b"".join(guesses))
                 for _ in guesses:
                     assert isinstance(link.read(), hiredis.ReplyError)
-    assert guarded.log.count("wrong user or password") == 1
+    assert guarded.log.count("authentication failed: invalid username or password") == 1
     seconds = (
         time.monotonic() - begun + 2
     )  # whole ones, of which it sees a part of the first and last
@@ -254,8 +254,8 @@ def test_running_out_of_file_descriptors(tmp_path: Path, descriptors: int) -> No
         for link in links:
             link.close()
         eventually(lambda: small.clients <= 2, "connections are left over")
-        assert "client refused" in small.log
-        assert "fewer clients than maxclients" in small.log
+        assert "client rejected" in small.log
+        assert "maxclients was reduced" in small.log
 
 
 def test_many_busy_connections_and_none_waits_long(server: Server) -> None:

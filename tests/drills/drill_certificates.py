@@ -11,7 +11,7 @@ from tests.drills.site import FILES, PORT, USERS, Site, step
 
 RELOAD = step("security.md", "systemctl reload")
 TRUST_BOTH, TRUST_NEW = step("security.md", "both-ca.crt"), step("security.md", "mv new-ca.crt")
-ACCEPTED = "certificates of these authorities are accepted"
+ACCEPTED = "the trusted CAs have changed"
 RENEWED = "a new TLS certificate is in use"
 
 

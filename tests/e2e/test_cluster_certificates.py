@@ -58,11 +58,11 @@ def test_a_client_with_a_certificate_is_no_node(cluster: Cluster, authority: Aut
                 assert {member.id for member in answer.members} == {"n1", "n2", "n3"}
                 for kind in (ConnectionKind.RAFT, ConnectionKind.COMMANDS, ConnectionKind.SNAPSHOT):
                     said = await refusal(client, node.peer_port, node.id, kind)
-                    assert "names client, and n1 knows no node of such a name" in said
+                    assert "names client, but n1 knows no node with any of these names" in said
 
     uvloop.run(call(cluster["n1"]))
     assert cluster.leader().status()["term"] == before["term"]  # type: ignore[index]
-    cluster["n1"].shows("peer refused")
+    cluster["n1"].shows("rejected a peer")
 
 
 def test_certificates_and_members_change(cluster: Cluster, authority: Authority) -> None:

@@ -201,8 +201,8 @@ class TestLostDisks:
             node.wipe()
             copy.rename(node.data_dir)
             node.start()
-            node.shows("an old copy of the data directory was put back")
-            node.shows("this server has everything again, and votes")
+            node.shows("the data directory was restored from a stale copy")
+            node.shows("this server has caught up and resumed voting")
             load.run_until_answered(WARM_UP)
 
 

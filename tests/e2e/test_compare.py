@@ -94,7 +94,7 @@ def test_a_node_that_differs_gets_the_table_of_the_majority(cluster: Cluster) ->
     cluster.wait_until_whole()
     assert node.call("RAFT.COMPARE") == b"n3 holds something else than n1 and n2"
     leader = cluster.leader()
-    leader.shows("the lock tables of nodes differ")
+    leader.shows("nodes have diverged")
     wrong.shows("the lock table was replaced by that of the leader")
     cluster.wait_until_whole()
     assert node.call("RAFT.COMPARE") == b"n1 and n2 and n3 hold the same"

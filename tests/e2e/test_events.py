@@ -338,7 +338,7 @@ def test_who_has_missed_a_part_of_the_log_is_disconnected(make_cluster: MakeClus
         assert len(listener.wire.receive_until_closed()) < rounds * len(large)
         assert watcher.receive_until_closed() == []
         assert other.call("PING") == "PONG"
-    behind.shows("it missed events of locks")
+    behind.shows("missed lock events")
     with Listener(behind) as listener:
         cluster.wait_until_whole()
         with behind.wire() as wire:
@@ -395,4 +395,4 @@ def test_who_never_reads_is_disconnected(own_server: ServerProcess) -> None:
         assert wire.call("PING") == "PONG"
         # What had reached it before is all that it gets.
         assert len(sleeper.receive_until_closed()) < rounds * 3_000
-    assert "it does not read what it is sent" in own_server.log()
+    assert "too many unread push messages" in own_server.log()

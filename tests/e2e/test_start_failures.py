@@ -139,7 +139,7 @@ class TestPort:
             port = other.getsockname()[1]
             message = refused(serve(tmp_path / "data", port=port), f"127.0.0.1:{port}")
         assert "in use" in message
-        assert "choose another --port" in message
+        assert "choose a different --port" in message
 
     def test_in_use_and_that_for_nodes_too(self, tmp_path: Path) -> None:
         """As when a server is started a second time: what to change is --port."""
@@ -149,7 +149,7 @@ class TestPort:
         ):
             port, peer_port = one.getsockname()[1], other.getsockname()[1]
             done = serve(tmp_path / "data", f"--peer-port={peer_port}", port=port)
-        refused(done, f"cannot listen on 127.0.0.1:{port}", "choose another --port")
+        refused(done, f"cannot listen on 127.0.0.1:{port}", "choose a different --port")
 
     def test_that_for_nodes_is_in_use(self, make_server: MakeServer, tmp_path: Path) -> None:
         """Who is alone needs none that others can guess."""
@@ -159,7 +159,7 @@ class TestPort:
             server = make_server(port=port).start()
             assert "the peer port is not available, using another one" in server.log()
             done = serve(tmp_path / "data", f"--peer-port={port + 10_000}")
-        refused(done, f"127.0.0.1:{port + 10_000}", "choose another --peer-port")
+        refused(done, f"127.0.0.1:{port + 10_000}", "choose a different --peer-port")
         ports.release()
 
     def test_a_start_without_a_port_begins_no_cluster(self, make_server: MakeServer) -> None:
@@ -173,7 +173,7 @@ class TestPort:
 
     def test_not_of_this_machine(self, tmp_path: Path) -> None:
         message = refused(serve(tmp_path / "data", "--host=192.0.2.1"), "192.0.2.1")
-        assert "Give a --host of this machine" in message
+        assert "Set --host to an address of this machine" in message
 
 
 class TestDamage:

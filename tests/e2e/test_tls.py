@@ -248,11 +248,12 @@ class TestClients:
         done = run(*words)
         assert done.status != 0
         assert (
-            f"--key {encrypted}: is encrypted: give its passphrase with --key-pass" in done.errors
+            f"--key {encrypted}: is encrypted: specify its passphrase with --key-pass"
+            in done.errors
         )
         passphrase.write_text("wrong")
         done = run(*words, f"--key-pass-file={passphrase}")
-        assert f"--key {encrypted}: cannot be decrypted: the passphrase of" in done.errors
+        assert f"--key {encrypted}: cannot be decrypted: the passphrase in" in done.errors
         passphrase.write_text(f"{PASSPHRASE}\n")
         done = run(*words, f"--key-pass-file={passphrase}")
         assert done.status == 0, done
@@ -316,7 +317,7 @@ def test_a_damaged_record_ends_its_own_connection_and_keeps_nobody_waiting(
             assert publisher.receive() == 1
         with pytest.raises(ssl.SSLError, match="BAD_RECORD_MAC"):
             subscriber.receive()
-    words = "client closed: its TLS connection failed", "a record arrived damaged"
+    words = "client closed: TLS error", "received a corrupt TLS record"
     eventually(lambda: all(each in server.log() for each in words))
 
 
@@ -378,7 +379,7 @@ class TestCertificatesThatChange:
         key.write_bytes((tls_server.files.directory / "client.key").read_bytes())
         if how == "SIGHUP":
             tls_server.server.signal(signal.SIGHUP)
-        reason = f"--tls-key-file {key}: does not belong to the certificate"
+        reason = f"--tls-key-file {key}: does not match the certificate"
         eventually(lambda: reason in tls_server.server.log())
         assert "BEGIN" not in tls_server.server.log()
         assert tls_server.client().ping()

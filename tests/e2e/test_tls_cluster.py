@@ -125,7 +125,7 @@ def test_a_running_cluster_is_changed_to_tls_node_by_node(
     for mode in ("optional", "yes"):
         for node in cluster:
             restart(node, mode)
-    assert "peer is reached without TLS" in cluster["n1"].log()
+    assert "falling back to plaintext" in cluster["n1"].log()
     status = cluster.leader().status()
     assert status is not None
     assert [peer[b"tls"] for peer in status["peers"]] == [1, 1]
@@ -190,7 +190,7 @@ def test_a_certificate_file_of_one_node_is_missing(
     node = make_cluster(1, "--tls-cluster=yes", f"--tls-cert-file={tmp_path}/none.crt")["n1"]
     node.begin()
     assert node.wait() == 1
-    assert "--tls-cluster yes needs --tls-key-file" in node.log()
+    assert "--tls-cluster yes requires --tls-key-file" in node.log()
 
 
 def test_status_shows_addresses_for_join_if_only_the_tls_port_is_open(

@@ -56,7 +56,7 @@ def test_users(client: redis.Redis) -> None:
 def test_memory_modules_and_snapshots(client: redis.Redis) -> None:
     stats = client.memory_stats()
     assert stats["peak.allocated"] >= stats["total.allocated"] > 2**20
-    assert client.execute_command("MEMORY DOCTOR").startswith("This node takes little memory")
+    assert client.execute_command("MEMORY DOCTOR").startswith("This node uses little memory")
     assert client.memory_purge()
     assert client.module_list() == []
     before = client.lastsave()

@@ -268,9 +268,7 @@ def test_a_node_that_is_too_old_is_not_added(
     guest = cluster.join("n2", settings=released)
     refused = cluster["n1"].call("RAFT.ADD", guest.id, guest.address)
     assert isinstance(refused, Failure)
-    assert (
-        f"knows feature levels up to {LEVELS[old]}, and this cluster has {levels.NEWEST}" in refused
-    )
+    assert f"levels up to {LEVELS[old]}, but this cluster is at level {levels.NEWEST}" in refused
 
 
 def test_the_first_release_is_refused_until_all_its_nodes_are_stopped(
@@ -283,7 +281,7 @@ def test_the_first_release_is_refused_until_all_its_nodes_are_stopped(
     early.terminate()
     early.settings = {}
     early.begin()
-    way_out = f"update all nodes to 0.3 first, or stop all and start {__version__} on them"
+    way_out = f"upgrade all nodes to 0.3 first, or stop all nodes and restart them on {__version__}"
     for node in cluster:  # each of them says so
         eventually(lambda at=node: way_out in at.log(), way_out)
     assert cluster["n2"].call("LOCK.CHECK", "kept", version) == 1, "two of three go on"

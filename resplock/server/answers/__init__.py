@@ -18,7 +18,7 @@ I/O layer. Each command has one handler. A test compares the handlers with the c
     pubsub.py        (P|S)SUBSCRIBE, (P|S)UNSUBSCRIBE, PUBSUB ..., LOCK.WATCH, LOCK.UNWATCH
     transactions.py  MULTI, DISCARD, UNWATCH
 
-Some commands cover the clients of all nodes; `surveys.py` fans them out to the other nodes.
+Some commands cover the clients of all nodes; `fanout.py` fans them out to the other nodes.
 """
 
 from __future__ import annotations

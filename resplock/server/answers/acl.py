@@ -246,7 +246,7 @@ class _Change:
             return
         try:
             if self._tries >= _TRIES_MAX:
-                raise CommandError("others change this user all the time: try again", "BUSY")
+                raise CommandError("too many concurrent changes to this user: try again", "BUSY")
             self.submit(self._work_out())
         except CommandError as error:
             connection.deliver([error])

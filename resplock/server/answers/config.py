@@ -186,7 +186,7 @@ def get(context: ServerContext, _: Connection, call: Call) -> Any:
     count_max, bytes_max = limits.CONFIG_PATTERNS_MAX, limits.CONFIG_PATTERNS_BYTES_MAX
     if len(patterns) > count_max or sum(map(len, patterns)) > bytes_max:
         raise CommandError(
-            f"CONFIG GET: at most {count_max} parameters, together of at most {bytes_max} bytes"
+            f"CONFIG GET accepts at most {count_max} parameters with a total of at most {bytes_max} bytes"
         )
     matchers = [glob.compile(pattern.lower()) for pattern in patterns if pattern]
     return {
@@ -255,8 +255,8 @@ def reset_statistics(context: ServerContext, _: Connection, __: Call) -> Any:
 
 def rewrite(_: ServerContext, __: Connection, ___: Call) -> Any:
     raise CommandError(
-        "changes by CONFIG SET last until the next start: use flags, RESPLOCK_* variables or a TOML file "
-        "for lasting ones"
+        "CONFIG REWRITE is not supported, and CONFIG SET changes are lost on restart: use flags, "
+        "RESPLOCK_* variables or a TOML file for permanent settings"
     )
 
 

@@ -134,8 +134,8 @@ def client_unpause(context: ServerContext, _: Connection, __: Call) -> Any:
 def client_tracking(_: ServerContext, __: Connection, call: Call) -> Any:
     if call.values["status"] == "ON":
         raise CommandError(
-            "client-side caching is not offered, because a lock must not be read from a cache: "
-            "turn it off in the client. LOCK.WATCH tells when holds end"
+            "client-side caching is not supported, because a lock must not be read from a cache: disable "
+            "it in the client, and use LOCK.WATCH to be notified of lost locks"
         )
     return OK
 

@@ -15,12 +15,18 @@ from resplock.server.reporting.observer import COMMAND, COMMIT, TURN
 
 _SLOWLOG_COUNT = 10
 _ADVICE = {
-    COMMAND: "A command that this node answers by itself: SLOWLOG GET names it. Ask for less at a "
-    "time, or more seldom.",
-    COMMIT: "From being proposed to being answered. The disks of a majority and the network between "
-    "the nodes are on this way: look at RAFT.STATUS for a node that lags.",
-    TURN: "A turn of the event loop, with the write and its sync. On a node that leads and has a slow "
-    "disk it is the disk; else long scripts, or pages of KEYS and LOCK.LIST.",
+    COMMAND: (
+        "A command that this node executes locally; SLOWLOG GET shows which one. Request less data per "
+        "call, or call it less often."
+    ),
+    COMMIT: (
+        "The time from proposal to reply, which includes the disk syncs of a quorum and the network "
+        "between the nodes. Check RAFT.STATUS for a lagging node."
+    ),
+    TURN: (
+        "One event loop iteration, including the log write and sync. Likely causes are a slow disk on "
+        "the leader, long scripts, or large KEYS and LOCK.LIST replies."
+    ),
 }
 
 
@@ -87,18 +93,18 @@ def latency_doctor(context: ServerContext, _: Connection, __: Call) -> Any:
     observer = context.engine.observer
     if not observer.threshold_ms:
         return Verbatim(
-            "Nothing is noted: CONFIG SET latency-monitor-threshold <milliseconds> begins to.\n"
+            "Latency monitoring is disabled. Enable it with CONFIG SET latency-monitor-threshold "
+            "<milliseconds>.\n"
         )
     events = observer.latency.latest()
     if not events:
-        return Verbatim(f"Nothing took as long as {observer.threshold_ms} ms.\n")
-    lines = [f"These took as long as {observer.threshold_ms} ms, or longer:", ""]
+        return Verbatim(f"No events reached the threshold of {observer.threshold_ms} ms.\n")
+    lines = [f"Events that reached the threshold of {observer.threshold_ms} ms:", ""]
     for name, event in events:
         taken = sorted(sample.taken_ms for sample in event.samples)
         middle_ms = taken[len(taken) // 2]
         lines.append(
-            f"{name}: {event.longest_ms} ms at most, {middle_ms} ms in the middle "
-            f"(samples: {len(taken)})"
+            f"{name}: max {event.longest_ms} ms, median {middle_ms} ms (samples: {len(taken)})"
         )
         lines.append(f"    {_ADVICE[name]}")
     return Verbatim("\n".join(lines) + "\n")
@@ -117,7 +123,7 @@ def sleep(context: ServerContext, _: Connection, call: Call) -> Any:
         seconds = -1.0
     if not 0 <= seconds <= limits.DEBUG_SLEEP_S_MAX:
         raise CommandError(
-            f"DEBUG SLEEP: seconds must be a decimal from 0 to {limits.DEBUG_SLEEP_S_MAX}"
+            f"DEBUG SLEEP: seconds must be a number from 0 to {limits.DEBUG_SLEEP_S_MAX}"
         )
     time.sleep(seconds)
     return OK

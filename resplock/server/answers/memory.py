@@ -70,21 +70,21 @@ def _findings(context: ServerContext) -> list[str]:
     resident, peak, clients = resident_bytes(), peak_bytes(), clients_bytes(context)
     shown = f"{resident / 2**20:.0f} MiB resident"
     if resident < _SMALL_BYTES:
-        return [f"This node takes little memory: {shown}. There is nothing to look at."]
+        return [f"This node uses little memory: {shown}. No issues detected."]
     findings = []
     if peak > resident * _PEAK_TIMES_MANY:
         findings.append(
-            f"Peak: it once took {peak / 2**20:.0f} MiB. What was freed since is used again before "
-            "more is asked for; a restart gives it back."
+            f"Peak: memory usage peaked at {peak / 2**20:.0f} MiB. Freed memory is reused before more is "
+            "allocated; a restart returns it to the operating system."
         )
     if clients > resident * _CLIENTS_MANY:
         findings.append(
-            f"Clients: {clients / 2**20:.0f} MiB are replies that they have not read, and commands "
-            "that they have begun. CLIENT LIST shows whose (tot-mem)."
+            f"Clients: {clients / 2**20:.0f} MiB is used by unread replies and partial commands. See "
+            "tot-mem in CLIENT LIST for each client's usage."
         )
     if not findings:
-        return [f"Nothing needs looking at: {shown}."]
-    return [f"{shown}. Look at:", *(f" * {finding}" for finding in findings)]
+        return [f"No memory issues detected: {shown}."]
+    return [f"{shown}. Possible issues:", *(f" * {finding}" for finding in findings)]
 
 
 def purge(_: ServerContext, __: Connection, ___: Call) -> Any:

@@ -85,7 +85,7 @@ def _shard_counts(context: ServerContext, call: Call) -> list[int]:
 
 
 def _listing(look: Callable[[ServerContext, Call], list[bytes]]) -> Survey:
-    """Return a survey that merges the channel names from all nodes."""
+    """Return a fan-out command that merges the channel names from all nodes."""
 
     def conclude(
         context: ServerContext, _: Connection, call: Call, others: Sequence[list[bytes]] = ()
@@ -105,7 +105,7 @@ def _number_of_patterns(
 
 
 def _sums(look: Callable[[ServerContext, Call], list[int]]) -> Survey:
-    """Return a survey that sums each channel's subscriber counts over all nodes."""
+    """Return a fan-out command that sums each channel's subscriber counts over all nodes."""
 
     def conclude(
         context: ServerContext, _: Connection, call: Call, others: Sequence[list[int]] = ()
@@ -123,7 +123,7 @@ def watch_owners(context: ServerContext, connection: Connection, call: Call) -> 
     """Handle LOCK.WATCH."""
     if connection.protocol_version == 2:
         raise CommandError(
-            "LOCK.WATCH needs RESP3: say HELLO 3 first, or SUBSCRIBE to __lock__:<key>"
+            "LOCK.WATCH requires RESP3: send HELLO 3 first, or SUBSCRIBE to __lock__:<key>"
         )
     return context.clients.lock_events.follow_owners(connection, call.values["owners"])
 

@@ -170,26 +170,26 @@ async def _probe(context: ServerContext, id: NodeId, address: Address) -> str:
     me = peers.identity.member
     if split_host(me.client_address)[0] in EVERY_ADDRESS:
         raise CommandError(
-            f"{id} would look for {me.id} at {me.client_address}: start {me.id} with --announce-host, "
-            "the host at which others reach it"
+            f"{id} cannot reach {me.id} at the wildcard address {me.client_address}: restart {me.id} with "
+            "--announce-host set to a host that other nodes can reach"
         )
     try:
         theirs = await peers.probe(address.host, address.peer_port, id)
     except Unreachable as error:
         raise CommandError(f"{id} cannot be reached at {address.for_peers}: {error}") from error
     if theirs.server.id != id:
-        raise CommandError(f"the node at {address} is called {theirs.server.id}, not {id}")
+        raise CommandError(f"the node at {address} has the ID {theirs.server.id}, not {id}")
     own = peers.identity.cluster_id
     if theirs.cluster_id not in ("", own):
         raise CommandError(
-            f"{id} at {address} belongs to another cluster, {theirs.cluster_id}; this one is {own}"
+            f"{id} at {address} belongs to another cluster, {theirs.cluster_id}; this cluster is {own}"
         )
     node = context.engine.node
     level = node.applied_configuration.level
     if theirs.level < level:
         raise CommandError(
-            f"{id} at {address} runs a release that knows feature levels up to {theirs.level}, and this "
-            f"cluster has {level}: start {id} with a newer release"
+            f"{id} at {address} supports feature levels up to {theirs.level}, but this cluster is at "
+            f"level {level}: upgrade {id} to a newer release"
         )
     if theirs.level < levels.NEWEST and not node.is_abreast:
         raise CommandError(LEVEL_UNKNOWN.why, "CLUSTERDOWN")

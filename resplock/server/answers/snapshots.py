@@ -36,7 +36,7 @@ def _take(
 
     def then(outcome: SnapshotTaken | StorageError) -> None:
         if isinstance(outcome, StorageError):
-            connection.deliver([CommandError(f"no snapshot was taken: {outcome}")])
+            connection.deliver([CommandError(f"failed to take a snapshot: {outcome}")])
         else:
             answer(reply(outcome))
 
@@ -51,7 +51,7 @@ def read_snapshot(context: ServerContext, _: Connection, call: Call) -> Any:
         return read_part(context.engine.log.snapshot_directory, index, term, offset)
     except FileNotFoundError:
         raise CommandError(
-            "this node has no such snapshot: take another one with RAFT.SNAPSHOT"
+            "this node has no such snapshot: take a new one with RAFT.SNAPSHOT"
         ) from None
 
 

@@ -1,4 +1,4 @@
-"""Scatter-gather ("surveys") for commands that cover the clients of all nodes: PUBSUB and some of CLIENT.
+"""Fan-out (scatter-gather) for commands that cover the clients of all nodes: PUBSUB and some of CLIENT.
 
 I/O layer. The receiving node sends the command to all other nodes, merges their responses with its own, and
 replies. Nodes that are down or do not respond within limits.SURVEY_MS_MAX are omitted, since their clients
@@ -42,7 +42,7 @@ class Survey(NamedTuple):
 
 
 class _Open:
-    """A survey that is waiting for responses."""
+    """A fan-out that is waiting for responses."""
 
     __slots__ = ("answers", "conclude", "missing", "timer")
 
@@ -54,7 +54,7 @@ class _Open:
 
 
 class Surveys:
-    """Starts this node's surveys, and responds to the surveys of other nodes."""
+    """Fans this node's commands out to the other nodes, and responds to their requests."""
 
     def __init__(self, context: ServerContext, known: dict[str, Survey]) -> None:
         self._context = context
@@ -82,7 +82,7 @@ class Surveys:
         return REPLIES_LATER
 
     def receive(self, peer_id: NodeId, message: SurveyMessage) -> None:
-        """Handle a survey request or response from a peer."""
+        """Handle a fan-out request or response from a peer."""
         if isinstance(message, AskClients):
             answer = msgspec.Raw(msgspec.msgpack.encode(self._look(message.argv)))
             self._context.engine.peers.send_node(peer_id, ClientsAnswer(message.serial, answer))
@@ -111,7 +111,7 @@ class Surveys:
         return asked
 
     def _look(self, argv: list[bytes]) -> Any:
-        """Return this node's response to a survey, or None if this node cannot parse the command."""
+        """Return this node's response to a request, or None if this node cannot parse the command."""
         try:
             call = find(argv).bind(argv, 0)
         except CommandError:
@@ -120,17 +120,20 @@ class Surveys:
         return self._known[call.command.name].look(self._context, call)
 
     def _end(self, serial: int) -> None:
-        """Complete a survey with the responses that have arrived."""
+        """Complete a fan-out with the responses that have arrived."""
         survey = self._open.pop(serial)
         assert survey.timer is not None
         survey.timer.cancel()
         if survey.missing:
-            logger.info("nodes did not answer about their clients", nodes=sorted(survey.missing))
+            logger.info(
+                "nodes did not respond to a cluster-wide CLIENT or PUBSUB command",
+                nodes=sorted(survey.missing),
+            )
         survey.conclude([answer for answer in survey.answers if answer is not None])
 
 
 def _reply(connection: Connection, conclude: Callable[[], Any]) -> None:
-    """Send a survey's reply, unless the handler has already sent it or will send it later."""
+    """Send a fan-out's reply, unless the handler has already sent it or will send it later."""
     try:
         value = conclude()
     except CommandError as error:

@@ -142,7 +142,7 @@ class Access:
                 names = _in_any_database(table, names)
             if None not in map(table.locks.get, names) and self._commands.spare(names):
                 return
-        raise _exceeds(self.user, f"{most} commands a second on each node")
+        raise _exceeds(self.user, f"{most} commands per second per node")
 
     def denial(self, command: Command, argv: list[bytes]) -> Denial | None:
         """Return the reason why the user may not run a command, or None if the command is allowed."""
@@ -249,12 +249,14 @@ def check_connections(user: User, count: int) -> None:
     """Raise BUSY if `count` existing connections to this node already reach the user's limit."""
     most = user.bounds.connections
     if most and count >= most:
-        raise _exceeds(user, f"{most} connections to each node")
+        raise _exceeds(user, f"{most} connections per node")
 
 
 def _exceeds(user: User, bound: str) -> CommandError:
     name = user.name.decode(errors="surrogateescape")
-    return CommandError(f"user '{name}' may have at most {bound}; nothing was done", "BUSY")
+    return CommandError(
+        f"user '{name}' is limited to {bound}; the command was not executed", "BUSY"
+    )
 
 
 def _never(_: bytes) -> bool:

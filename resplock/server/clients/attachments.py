@@ -54,7 +54,9 @@ class Attachment:
         node = self._engine.node
         if node.departing >= DISCONNECTS_QUEUED_MAX:
             raise CommandError(
-                "too many clients have gone while there is no leader; nothing was done", "BUSY"
+                "too many client disconnects are pending while there is no leader; the command was not "
+                "executed",
+                "BUSY",
             )
         if self.client_id is None:
             self.client_id = node.client_id(self.serial)

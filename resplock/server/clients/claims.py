@@ -1,8 +1,8 @@
 """Enforces per-user quotas on the locks and queue entries that a user obtains through this node.
 
-I/O layer, but does no I/O. Requests are recorded as claims. Stale claims are pruned against the state machine
-only when a quota would be exceeded. Locks obtained through other nodes, or before this node started, do not
-count.
+I/O layer, but does no I/O. Each request makes a reservation. Stale reservations are pruned against the state
+machine only when a quota would be exceeded. Locks obtained through other nodes, or before this node started,
+do not count.
 """
 
 from __future__ import annotations
@@ -35,9 +35,9 @@ class _Claim(NamedTuple):
 
 
 class _Progress(NamedTuple):
-    """The node's apply and reply progress. No claim can end while it is unchanged, so pruning is skipped.
+    """The node's apply and reply progress. While it is unchanged, pruning cannot free anything.
 
-    Otherwise every pipelined command of a user who is at a quota would scan all claims again.
+    Skipping it then keeps each pipelined command of a user at a quota from scanning all reservations.
     """
 
     applied_index: int
@@ -58,14 +58,14 @@ class Claims:
         self._locks_max = locks_max
         self._waiters_max = waiters_max
         self._locks: dict[LockName, _Claim] = {}
-        """Claims on keys that did not exist at the time of the request."""
+        """Reservations for keys that did not exist at the time of the request."""
         self._places: dict[LockName, _Claim] = {}
-        """Claims on queue entries, by lock."""
+        """Reservations for queue entries, by lock."""
         self._locks_checked_at: _Progress | None = None
         self._places_checked_at: _Progress | None = None
 
     def add(self, node: Node, operation: ops.Operation) -> str:
-        """Record an operation's claims. Return a description of the exceeded quota, or an empty string."""
+        """Reserve quota for an operation. Return a description of the exceeded quota, or an empty string."""
         if isinstance(operation, _GIVING_UP):
             return ""
         what: Any = operation
@@ -78,13 +78,13 @@ class Claims:
             if len(self._locks) + len(new) > self._locks_max:
                 self._forget_locks(table, _Progress.of(node))
             if len(self._locks) + len(new) > self._locks_max:
-                return f"{self._locks_max} locks through each node"
+                return f"{self._locks_max} locks per node"
             self._locks.update(dict.fromkeys(new, claim))
         if self._waiters_max and len(new) < len(names) and _waits(operation):
             if len(self._places) >= self._waiters_max:
                 self._forget_places(table, _Progress.of(node))
             if len(self._places) >= self._waiters_max:
-                return f"{self._waiters_max} places in queues through each node"
+                return f"{self._waiters_max} queue entries per node"
             self._places[names[0]] = claim
         return ""
 

@@ -91,10 +91,9 @@ _OPEN: Final = State.OPEN
 
 _SHUTTING_DOWN = ErrorValue(
     "INDOUBT",
-    "this node is shutting down: your place is given up, unless you ask another node with the same "
-    "REQUEST",
+    "this node is shutting down: retry on another node with the same REQUEST to keep your queue position",
 )
-_NO_ITEM_HERE = ErrorValue("UNBLOCKED", "this node is shutting down: wait at another one")
+_NO_ITEM_HERE = ErrorValue("UNBLOCKED", "this node is shutting down: retry on another node")
 
 
 Dispatch: TypeAlias = "Callable[[Connection, Command, list[bytes]], None]"
@@ -530,11 +529,11 @@ class Connection(asyncio.Protocol):
             self.output.send()
             self._transport.write(data)
         except Exception:
-            logger.exception("a message could not be delivered", **self.describe())
+            logger.exception("failed to deliver a push message", **self.describe())
             self.abort()
             return
         if self.unsent > PUSHED_BYTES_MAX:
-            self._registry.close(self, "it does not read what it is sent")
+            self._registry.close(self, "too many unread push messages")
 
     @property
     def user_name(self) -> bytes:
@@ -607,7 +606,7 @@ class Connection(asyncio.Protocol):
             return
         if self._failure is not None:
             self.output.reply(ErrorValue("ERR", str(self._failure)))
-            self._registry.warn("client closed: its bytes are not RESP", self)
+            self._registry.warn("client closed: RESP protocol error", self)
             self._linger()
         else:
             self.close()

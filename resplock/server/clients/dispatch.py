@@ -50,7 +50,7 @@ _FOR_SUBSCRIBERS = frozenset(
 
 
 def _not_started(_: Connection, __: Call) -> Any:
-    raise AssertionError("the server has not said yet how local commands are answered")
+    raise AssertionError("the handler for local commands is not set yet")
 
 
 class Dispatcher:

@@ -49,7 +49,8 @@ def _unavailable(engine: Engine, what: str, level: int) -> CommandError:
     """
     if not engine.node.is_abreast:
         return CommandError(
-            f"this node has just started and waits for the leader to tell whether the cluster has {what}",
+            "this node has just started and is waiting for the leader to confirm that the cluster "
+            f"supports {what}",
             "CLUSTERDOWN",
         )
     return CommandError(engine.node.upgrade.needed(what, level))

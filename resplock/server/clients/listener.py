@@ -80,7 +80,7 @@ async def bind(
             except OSError as error:
                 if port or error.errno != errno.EADDRINUSE:
                     raise
-        raise OSError(errno.EADDRINUSE, "no port is free on all of its addresses")
+        raise OSError(errno.EADDRINUSE, "no port is available on all of the host's addresses")
     except OSError as error:
         raise _cannot_listen(host, port, error, flag) from error
 
@@ -171,8 +171,9 @@ def _cannot_listen(host: str, port: int, error: OSError, flag: str) -> ConfigErr
     reason = error.strerror or str(error)
     host_flag = "--metrics-host" if flag == "--metrics-port" else "--host"
     advice = (
-        f"Another server is running there: choose another {flag}, or stop it."
+        f"Stop the process that is using the port, or choose a different {flag}."
         if error.errno == errno.EADDRINUSE
-        else f"Give a {host_flag} of this machine, and a {flag} that you may use."
+        else f"Set {host_flag} to an address of this machine, and {flag} to a port that you have "
+        "permission to bind."
     )
     return ConfigError(f"cannot listen on {host}:{port}: {reason}. {advice}")

@@ -144,11 +144,11 @@ class LockEvents:
         """
         own = self._followed.get(subscriber, {})
         if len(own) + len(set(owners).difference(own)) > limits.OWNERS_WATCHED_MAX:
-            raise _too_many(f"{limits.OWNERS_WATCHED_MAX} owners watched by one connection")
+            raise _too_many(f"{limits.OWNERS_WATCHED_MAX} watched owners per connection")
         if len(self._followers) + self._followers.count_new(owners) > (
             limits.OWNERS_WATCHED_ON_NODE_MAX
         ):
-            raise _too_many(f"{limits.OWNERS_WATCHED_ON_NODE_MAX} owners watched on this node")
+            raise _too_many(f"{limits.OWNERS_WATCHED_ON_NODE_MAX} watched owners per node")
         for owner in owners:
             if owner not in own:
                 own[owner] = None
@@ -201,7 +201,7 @@ class LockEvents:
             or (has_rarer_subscribers and self._may_interest(event))
         ]
         if len(self._waiting) > limits.EVENTS_QUEUED_MAX:
-            self.disconnect_subscribers("too many wait to be sent")
+            self.disconnect_subscribers("the event queue overflowed")
         elif idle and self._waiting:
             self._publish_some()
 
@@ -217,18 +217,18 @@ class LockEvents:
             return True
         return event.owner in self._followers
 
-    def disconnect_subscribers(self, reason: str = "a part of the log came as a snapshot") -> None:
+    def disconnect_subscribers(self, reason: str = "this node installed a snapshot") -> None:
         """Disconnect all event subscribers, so that they know that they have missed events."""
         self._waiting.clear()
         for subscriber in self._subscribers():
-            subscriber.disconnect(f"it missed events of locks: {reason}")
+            subscriber.disconnect(f"missed lock events: {reason}")
 
     def _publish_some(self) -> None:
         try:
             self._publish_next()
         except Exception:
-            logger.exception("events of locks could not be published")
-            self.disconnect_subscribers("one could not be published")
+            logger.exception("failed to publish lock events")
+            self.disconnect_subscribers("an event could not be published")
 
     def _publish_next(self) -> None:
         waiting, outbox, steps = self._waiting, Outbox(), 0
@@ -349,11 +349,6 @@ class _Prefixes:
                 self.by_end.pop(self._at + length, None)
 
 
-def _is_of_events(channel: bytes) -> bool:
-    head = channel.partition(b":")[0]
-    return head in _KEYSPACES or head in _KEYEVENTS or head == _LOCKS
-
-
 def _put(names: set[T], name: T, add: bool) -> None:
     if add:
         names.add(name)
@@ -370,4 +365,4 @@ def _count(counts: Counter[T], items: Iterable[T], add: bool) -> None:
 
 
 def _too_many(bound: str) -> CommandError:
-    return CommandError(f"more than {bound}; nothing was done", "BUSY")
+    return CommandError(f"exceeded the limit of {bound}; the command was not executed", "BUSY")

@@ -104,6 +104,6 @@ class Logins:
             and not has_password(user, self._password.encode(errors="surrogateescape"))
         ):
             logger.warning(
-                "requirepass is not a password of the user default: ACL SETUSER has changed that user, and "
-                "its rules apply"
+                "requirepass is not a valid password for the default user: ACL SETUSER has modified that "
+                "user and takes precedence"
             )

@@ -34,7 +34,7 @@ class Promise:
 
     def push(self, _: bytes) -> None:
         """Close the connection, because the owner has lost a lock."""
-        self._client.disconnect("its owner has lost a lock")
+        self._client.disconnect("the CLIENT ALIVE owner lost a lock")
 
     def disconnect(self, reason: str) -> None:
         """Close the connection, because a lost lock may have gone unreported."""

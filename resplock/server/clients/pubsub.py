@@ -148,14 +148,14 @@ class PubSub:
         total = len(own.channels) + len(set(channels).difference(own.channels)) + wanted_patterns
         total += len(own.shard_channels) + len(set(shard_channels).difference(own.shard_channels))
         if total > limits.SUBSCRIPTIONS_MAX:
-            raise _too_many(f"{limits.SUBSCRIPTIONS_MAX} subscriptions of one connection")
+            raise _too_many(f"{limits.SUBSCRIPTIONS_MAX} subscriptions per connection")
         if wanted_patterns > limits.PATTERN_SUBSCRIPTIONS_MAX:
-            raise _too_many(f"{limits.PATTERN_SUBSCRIPTIONS_MAX} patterns of one connection")
+            raise _too_many(f"{limits.PATTERN_SUBSCRIPTIONS_MAX} patterns per connection")
         new = self._channels.count_new(channels) + self._shard_channels.count_new(shard_channels)
         if len(self._channels) + len(self._shard_channels) + new > limits.CHANNELS_MAX:
-            raise _too_many(f"{limits.CHANNELS_MAX} channels on this node")
+            raise _too_many(f"{limits.CHANNELS_MAX} channels per node")
         if len(self._patterns) + self._patterns.count_new(patterns) > limits.PATTERNS_MAX:
-            raise _too_many(f"{limits.PATTERNS_MAX} patterns on this node")
+            raise _too_many(f"{limits.PATTERNS_MAX} patterns per node")
 
     def subscribe(self, subscriber: Subscriber, channel: bytes) -> int:
         """Subscribe to a channel (SUBSCRIBE), and return the client's number of non-shard subscriptions.
@@ -435,4 +435,4 @@ def _matching(table: SubscribersByName, pattern: bytes) -> list[bytes]:
 
 
 def _too_many(bound: str) -> CommandError:
-    return CommandError(f"more than {bound}; nothing was done", "BUSY")
+    return CommandError(f"exceeded the limit of {bound}; the command was not executed", "BUSY")

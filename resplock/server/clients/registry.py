@@ -64,9 +64,9 @@ KEEPALIVE_S = 300
 """The default of `tcp-keepalive` in Redis."""
 _CLOSED_ALREADY = ErrorValue("ERR", "the connection is closed")
 _DENIED = (
-    "resplock is running in protected mode: no password is set, and you are not on this machine. "
-    "Set one with --requirepass, or, if every host that reaches this port may take locks, start it "
-    "with --no-protected-mode."
+    "resplock is running in protected mode: no password is set, so only local connections are accepted. "
+    "Set a password with --requirepass or, if every host that can reach this port is trusted, start the "
+    "server with --no-protected-mode."
 )
 
 
@@ -204,7 +204,7 @@ class Clients:
         connection.local_address = join_host(*local[:2])
         if len(self._connections) >= self.maxclients:
             self.refused += 1
-            self.warn("client refused: maxclients are connected", connection)
+            self.warn("client rejected: maxclients reached", connection)
             return ErrorValue("ERR", "max number of clients reached")
         if (
             self.settings.protected_mode
@@ -214,9 +214,7 @@ class Clients:
             if found is None:
                 return _CLOSED_ALREADY
             self.refused += 1
-            self.warn(
-                "client refused: protected mode, and the client is on another machine", connection
-            )
+            self.warn("client rejected: protected mode allows only local connections", connection)
             return ErrorValue("DENIED", _DENIED)
         if (connected := transport.get_extra_info("socket")) is not None:
             keep_alive(connected, self.keepalive_s)
@@ -291,7 +289,7 @@ class Clients:
         try:
             access = self.logins.log_in(user, password)
         except CommandError:
-            self.warn("wrong user or password", connection)
+            self.warn("authentication failed: invalid username or password", connection)
             self.note_denial(connection, "auth", b"AUTH", user)
             if self._failed_logins.take(now_ms()):
                 record_failed_login(connection, user)
@@ -324,7 +322,7 @@ class Clients:
         self.maxclients = self.possible(self.settings.maxclients)
         if self.maxclients < self.settings.maxclients:
             logger.warning(
-                "fewer clients than maxclients: the limit of open files (ulimit -n) is low",
+                "maxclients was reduced because the open file limit (ulimit -n) is too low",
                 wanted=self.settings.maxclients,
                 maxclients=self.maxclients,
             )
@@ -390,7 +388,9 @@ class Clients:
             return
         for connection in self:
             if connection.attachment.holds_on_close:
-                self.close(connection, "its node was stopped, and its holds may have ended")
+                self.close(
+                    connection, "this node was stalled, so ONCLOSE locks may have been released"
+                )
 
     def _begin_sweep(self, stamp_ms: int) -> None:
         """Enforce the memory limit with the last sweep's total, and list the connections to sweep next."""
@@ -404,14 +404,14 @@ class Clients:
     def _overdue(self, connection: Connection, activity: _Activity, stamp_ms: int) -> str:
         """Return the reason to close a connection, for the log, or an empty string if there is none."""
         if self._authenticates_too_late(connection, activity, stamp_ms):
-            return "it did not authenticate"
+            return "authentication timeout"
         if self._reads_too_slowly(connection, activity, stamp_ms):
-            return "it does not read its replies"
+            return "too many unread replies"
         if self._engine.node.is_cut_off:
             if connection.attachment.holds_on_close:
-                return "there is no leader, and it may have holds that end with it"
+                return "no leader, so ONCLOSE locks may have been released"
             if connection.blocked and connection.attachment.waits_for_ever:
-                return "there is no leader, and it may wait for ever, because its place may be lost"
+                return "no leader, so a blocking command without a timeout may never complete"
         if connection.commands_run != activity.commands_run or not connection.idle:
             activity.commands_run = connection.commands_run
             activity.idle_since_ms = stamp_ms
@@ -422,9 +422,9 @@ class Clients:
         elif not activity.partial_since_ms:
             activity.partial_since_ms = stamp_ms
         elif stamp_ms - activity.partial_since_ms > limits.PARTIAL_COMMAND_MS_MAX:
-            return "it began a command and did not finish it"
+            return "timed out waiting for the rest of a command"
         if self.promises.is_broken(connection, stamp_ms - activity.idle_since_ms):
-            return "it was silent for longer than it had promised"
+            return "CLIENT ALIVE timeout"
         timeout_ms = self.timeout_s * 1000
         if (
             timeout_ms
@@ -433,7 +433,7 @@ class Clients:
             and not self.lock_events.followed_owners(connection)
             and stamp_ms - activity.idle_since_ms > timeout_ms
         ):
-            return "it was idle"
+            return "idle timeout"
         return ""
 
     def _authenticates_too_late(
@@ -479,7 +479,8 @@ class Clients:
             return
         for size, client_id in sorted(held, reverse=True):
             self.close(
-                self._connections[client_id], "clients use too much memory, and it uses the most"
+                self._connections[client_id],
+                "client memory limit exceeded, evicting the largest consumer",
             )
             total -= size
             if total <= limits.CLIENTS_BYTES_MAX // 2:
@@ -503,7 +504,7 @@ class Clients:
         """Log a connection loss that was caused by a TLS error. Ordinary socket errors are not logged."""
         if isinstance(error, ssl.SSLError):
             client = connection.describe() | {"error": explain_tls(error)}
-            self._warnings.warn("client closed: its TLS connection failed", **client)
+            self._warnings.warn("client closed: TLS error", **client)
 
     def handshake_failed(self, layer: TlsLayer, reason: str) -> None:
         """Log that a client did not complete its TLS handshake."""

@@ -102,8 +102,8 @@ class Starting:
             return
         if not (command.name in _FOR_OPERATORS and self._node.has_whole_log):
             raise CommandError(
-                "this node has just started and finds no leader, and users may have changed meanwhile: until "
-                "it knows them, it answers only RAFT.HEALTH, RAFT.STATUS and INFO",
+                "this node has just started and has no leader, so its ACL users may be outdated: only "
+                "RAFT.HEALTH, RAFT.STATUS and INFO are available until it catches up",
                 "CLUSTERDOWN",
             )
 

@@ -46,7 +46,7 @@ _QUEUED_CALLS = frozenset(
 
 _NOT_ALLOWED = "Command not allowed inside a transaction"
 _NO_WAITING = (
-    "a transaction does not wait: WAIT and LOCK.ENQUEUE are not allowed between MULTI and EXEC"
+    "a transaction cannot wait: WAIT and LOCK.ENQUEUE are not allowed between MULTI and EXEC"
 )
 
 
@@ -120,19 +120,19 @@ class Transaction:
         """Count a command against the transaction limits. Raises CommandError if one is exceeded."""
         if len(self._items) >= limits.TRANSACTION_COMMANDS_MAX:
             raise CommandError(
-                f"a transaction may have {limits.TRANSACTION_COMMANDS_MAX} commands at most"
+                f"a transaction is limited to {limits.TRANSACTION_COMMANDS_MAX} commands"
             )
         self._slow += not command.is_batchable
         if self._slow > limits.TRANSACTION_SLOW_MAX:
             raise CommandError(
-                f"a transaction may have {limits.TRANSACTION_SLOW_MAX} commands like "
-                f"{command.name} at most"
+                f"a transaction is limited to {limits.TRANSACTION_SLOW_MAX} expensive commands such as "
+                f"{command.name}"
             )
         self.bytes += sum(map(len, argv)) + limits.TRANSACTION_ARGUMENT_BYTES * len(argv)
         if self.bytes > limits.TRANSACTION_BYTES_MAX:
             raise CommandError(
-                f"the commands of a transaction may have {limits.TRANSACTION_BYTES_MAX} bytes at "
-                f"most, with {limits.TRANSACTION_ARGUMENT_BYTES} for each argument"
+                f"a transaction is limited to {limits.TRANSACTION_BYTES_MAX} bytes, including "
+                f"{limits.TRANSACTION_ARGUMENT_BYTES} bytes of overhead per argument"
             )
 
     def steps(self) -> Iterator[Operation]:

@@ -30,7 +30,7 @@ _NOT_QUEUED = frozenset({"MULTI", "EXEC", "DISCARD", "WATCH", "QUIT", "RESET"})
 """The commands that run immediately between MULTI and EXEC, as in Redis."""
 
 _QUEUED: Final = Simple("QUEUED")
-_UNGUARDED = "Transaction discarded because WATCH failed before it: watch the keys again."
+_UNGUARDED = "Transaction discarded because an earlier WATCH failed: watch the keys again."
 _WATCH_TRIES_MAX = 4
 """The maximum number of attempts for a WATCH whose outcome is unknown because the leader was lost."""
 
@@ -97,7 +97,7 @@ def watch(connection: Connection, engine: Engine, wanted: Watch) -> None:
     watched = connection.watched_keys
     if len(watched) + len(set(wanted.names).difference(watched)) > limits.WATCHED_PER_CONNECTION:
         connection.watch_failed = True
-        raise CommandError(f"a connection may watch {limits.WATCHED_PER_CONNECTION} keys at most")
+        raise CommandError(f"a connection can watch at most {limits.WATCHED_PER_CONNECTION} keys")
     connection.await_delivery()
     _WatchRequest(connection, engine, wanted).ask()
 

@@ -43,7 +43,7 @@ def follow(clients: Clients, node: Node) -> None:
         user = logins.get(name)
         if user is None or (name in removed and user.changed_at != former.user.changed_at):
             connection.use(Access(User(name, changed_at=node.table.users.changed_at)))
-            clients.warn("client closed: its user was deleted or replaced", connection)
+            clients.warn("client closed: ACL user was deleted or replaced", connection)
             connection.close_when_answered()
             continue
         access = logins.access(user)
@@ -60,9 +60,9 @@ def follow(clients: Clients, node: Node) -> None:
             if not _allows_all(access, former, transaction.asked):
                 transaction.fail()
         if connection.blocked and not _may_wait(connection):
-            clients.close(connection, "its user may not wait any more for what it waits for")
+            clients.close(connection, "ACL user lost permission for the blocked command")
         if connection.subscriptions and not _may_stay_subscribed(clients, connection):
-            clients.close(connection, "its user may not use its channels any more")
+            clients.close(connection, "ACL user lost permission for a subscribed channel")
     node.follow_rules(_rules_changed_at, _by_present_rules)
 
 

@@ -32,16 +32,16 @@ from resplock.server.reporting.durations import Durations
 _BOUNDS_US = [1 << power for power in range(6, 25)]
 """The histogram bucket boundaries, from 64 microseconds to 17 seconds."""
 _COUNTED = {
-    "acquisitions": "Holds that were granted.",
-    "refusals": "Requests for locks that were refused because somebody else held them.",
-    "releases": "Holds that their owners released.",
-    "renewals": "Holds that their owners renewed.",
-    "expired": "Holds that ended because their TTL passed.",
-    "broken": "Holds that an operator ended with LOCK.BREAK.",
+    "acquisitions": "Total number of lock acquisitions.",
+    "refusals": "Total number of lock requests denied because another owner held the lock.",
+    "releases": "Total number of locks released by their owners.",
+    "renewals": "Total number of lock renewals.",
+    "expired": "Total number of locks whose TTL expired.",
+    "broken": "Total number of locks forcibly released with LOCK.BREAK.",
 }
 """The help texts of the replicated lock counters."""
-_SERVING = "Whether the node can serve, as /readyz says."
-_HAS_LEADER = "Whether the node knows a leader."
+_SERVING = "Whether the node is ready to serve clients, as reported by /readyz."
+_HAS_LEADER = "Whether the node has a known leader."
 
 
 class StartMetrics:
@@ -114,13 +114,15 @@ def _server(context: ServerContext) -> Iterator[Metric]:
         "node": context.settings.node_id,
     }
     condition, for_ms = context.condition.look()
-    yield InfoMetricFamily("resplock_build", "The release, and the name of the node.", labels)
-    yield _gauge("compiled", "Whether the server runs machine code.", compiled.is_in_use())
+    yield InfoMetricFamily("resplock_build", "Build information and the node ID.", labels)
+    yield _gauge(
+        "compiled", "Whether the server is running the compiled build.", compiled.is_in_use()
+    )
     yield _gauge("serving", _SERVING, condition.is_serving)
     yield _by(
         "state",
         "state_seconds",
-        "How long the node has been in its state.",
+        "Time that the node has spent in its current state, in seconds.",
         [(condition.state, for_ms / 1000)],
     )
     yield _gauge(
@@ -131,12 +133,14 @@ def _server(context: ServerContext) -> Iterator[Metric]:
     level = context.engine.node.table.feature_level
     yield _gauge("feature_level", "The feature level of the cluster.", level)
     yield _gauge(
-        "newest_feature_level", "The highest feature level of this release.", levels.NEWEST
+        "newest_feature_level",
+        "The highest feature level that this release supports.",
+        levels.NEWEST,
     )
     if context.tls is not None and (days := context.tls.days_left) is not None:
         yield _gauge(
             "tls_certificate_days_left",
-            "Days until the TLS certificate or an authority of it expires, rounded up.",
+            "Days until the TLS certificate or a CA certificate in its chain expires, rounded up.",
             days,
         )
 
@@ -145,26 +149,34 @@ def _raft(context: ServerContext) -> Iterator[Metric]:
     engine = context.engine
     core = engine.node.core
     last, commit, applied = core.last_index, core.commit_index, core.applied_index
-    yield _gauge("is_leader", "Whether the node leads the cluster.", core.is_leader)
+    yield _gauge("is_leader", "Whether the node is the leader.", core.is_leader)
     yield _gauge("has_leader", _HAS_LEADER, core.leader_id is not None)
     yield _counter(
-        "leader_changes", "Elections of a leader that were noticed.", engine.cluster_log.elections
+        "leader_changes",
+        "Total number of leader elections seen by this node.",
+        engine.cluster_log.elections,
     )
-    yield _gauge("term", "The term of Raft.", core.term)
-    yield _gauge("commit_index", "The last command that a majority has.", commit)
-    yield _gauge("applied_index", "The last command that the lock table contains.", applied)
+    yield _gauge("term", "The current Raft term.", core.term)
+    yield _gauge("commit_index", "The log index of the last committed command.", commit)
+    yield _gauge("applied_index", "The log index of the last applied command.", applied)
     failure = engine.node.fitness.failure
     yield _gauge(
         "stuck_at",
-        "The command that this node cannot apply, because of an unexpected error; 0 for none.",
+        "The log index of the command that this node failed to apply due to an internal error, or 0.",
         0 if failure is None else failure.first,
     )
-    yield _gauge("commit_lag", "Commands in the log that no majority has yet.", last - commit)
-    yield _gauge("apply_lag", "Decided commands that are not applied yet.", commit - applied)
-    yield _histogram("sync_seconds", "Writes to the log, until they are durable.", engine.syncs)
+    yield _gauge(
+        "commit_lag", "Number of commands in the log that are not committed yet.", last - commit
+    )
+    yield _gauge(
+        "apply_lag", "Number of committed commands that are not applied yet.", commit - applied
+    )
+    yield _histogram(
+        "sync_seconds", "Latency of log writes, including the disk sync, in seconds.", engine.syncs
+    )
     yield _histogram(
         "commit_seconds",
-        "The slowest command of each turn, from its arrival to its answer.",
+        "Latency from arrival to reply of the slowest command in each event loop iteration, in seconds.",
         engine.latencies.longest,
     )
 
@@ -176,13 +188,13 @@ def _peers(context: ServerContext) -> Iterator[Metric]:
     yield _by(
         "peer",
         "peer_up",
-        "Whether the leader is connected to a node.",
+        "Whether the leader is connected to the peer.",
         [(id, link is None or link.connected) for id, link in links],
     )
     yield _by(
         "peer",
         "peer_lag",
-        "Commands of the leader that a node does not have.",
+        "Number of commands by which the peer lags behind the leader.",
         [(peer.id, peer.replication_lag) for peer in peers],
     )
 
@@ -194,17 +206,17 @@ def _tables(context: ServerContext) -> Iterator[Metric]:
     yield _by(
         "node",
         "table_differs",
-        "Whether the lock table of a node differs from the majority's, or there is no majority.",
+        "Whether the node's state has diverged from the majority, or no majority of nodes agrees.",
         [(id, found is not None and id in found.differing) for id in nodes],
     )
 
 
 def _locks(context: ServerContext) -> Iterator[Metric]:
     table = context.engine.node.table
-    yield _gauge("locks", "Locks that are held, and other keys.", sum(table.locks_by_db))
-    yield _gauge("holders", "Owners that hold a lock.", len(table.owners))
-    yield _gauge("waiters", "Places in the queues of all locks.", len(table.queues))
-    yield _gauge("contested_locks", "Locks that somebody waits for.", table.queues.locks)
+    yield _gauge("locks", "Number of held locks and other keys.", sum(table.locks_by_db))
+    yield _gauge("holders", "Number of owners that hold at least one lock.", len(table.owners))
+    yield _gauge("waiters", "Number of waiters in all lock queues.", len(table.queues))
+    yield _gauge("contested_locks", "Number of locks with at least one waiter.", table.queues.locks)
     if not context.engine.node.is_abreast:
         return
     counters = table.totals.counters()
@@ -214,24 +226,30 @@ def _locks(context: ServerContext) -> Iterator[Metric]:
 
 def _clients(context: ServerContext) -> Iterator[Metric]:
     clients = context.clients
-    yield _gauge("clients", "Clients that are connected.", len(clients))
-    yield _gauge("clients_max", "The most clients that may connect.", clients.maxclients)
-    yield _gauge("blocked_clients", "Clients that wait for a lock or an item.", clients.blocked)
-    yield _gauge("clients_bytes", "Memory kept for clients.", clients_bytes(context))
-    yield _counter("connections", "Connections that clients have made.", clients.received)
-    yield _counter("rejected_connections", "Connections that were refused.", clients.refused)
-    yield _counter("commands", "Commands of clients.", clients.commands_run)
+    yield _gauge("clients", "Number of connected clients.", len(clients))
+    yield _gauge("clients_max", "Maximum number of connected clients.", clients.maxclients)
+    yield _gauge(
+        "blocked_clients", "Number of clients blocked on a lock or a blocking pop.", clients.blocked
+    )
+    yield _gauge(
+        "clients_bytes", "Memory used by client connections, in bytes.", clients_bytes(context)
+    )
+    yield _counter("connections", "Total number of client connections received.", clients.received)
+    yield _counter(
+        "rejected_connections", "Total number of client connections rejected.", clients.refused
+    )
+    yield _counter("commands", "Total number of client commands processed.", clients.commands_run)
     yield _by(
         "reason",
         "denials",
-        "Logins and commands that users were denied.",
+        "Total number of failed logins and commands denied by ACL rules.",
         clients.logins.denials.totals.items(),
         counts=True,
     )
     yield _by(
         "code",
         "error_replies",
-        "Errors sent to clients, by their code.",
+        "Total number of error replies, by error code.",
         sorted(clients.errors.by_code.items()),
         counts=True,
     )
@@ -241,13 +259,25 @@ def _process(started_unix_ms: int) -> Iterator[Metric]:
     """Yield the standard Prometheus `process_*` metrics, and the process's I/O and dropped log counters."""
     usage = resource.getrusage(resource.RUSAGE_SELF)
     used_s, started_s = usage.ru_utime + usage.ru_stime, started_unix_ms / 1000
-    yield GaugeMetricFamily("process_resident_memory_bytes", "Resident memory.", resident_bytes())
-    yield CounterMetricFamily("process_cpu_seconds", "Processor time.", used_s)
-    yield GaugeMetricFamily("process_start_time_seconds", "Unix time of the start.", started_s)
+    yield GaugeMetricFamily(
+        "process_resident_memory_bytes", "Resident memory size in bytes.", resident_bytes()
+    )
+    yield CounterMetricFamily(
+        "process_cpu_seconds", "Total user and system CPU time in seconds.", used_s
+    )
+    yield GaugeMetricFamily(
+        "process_start_time_seconds",
+        "Start time of the process, in seconds since the Unix epoch.",
+        started_s,
+    )
     for name, size in _transferred_bytes():
-        meaning = f"Bytes {name}: those of clients, other nodes and files."
+        meaning = f"Total bytes {name}, including client, peer and file I/O."
         yield _counter(f"{name}_bytes", meaning, size)
-    yield _counter("log_lines_lost", "Log lines that could not be written.", logs.lines_lost())
+    yield _counter(
+        "log_lines_lost",
+        "Total number of log lines dropped because they could not be written.",
+        logs.lines_lost(),
+    )
 
 
 def _transferred_bytes() -> Iterator[tuple[str, int]]:

@@ -63,7 +63,9 @@ class Monitor:
                 return Page(b"alive\n")
             case "/readyz":
                 return _readiness(self._find_condition())
-        return Page(b"the pages are /metrics, /livez and /readyz\n", HTTPStatus.NOT_FOUND)
+        return Page(
+            b"not found; the endpoints are /metrics, /livez and /readyz\n", HTTPStatus.NOT_FOUND
+        )
 
     def _metrics(self) -> Page:
         if self._context is None:

@@ -2,18 +2,18 @@
 
 I/O layer.
 
-    peers        all of a node's links, and the interface of this package
-    links        the link to one peer: its sessions, and whether it is up
-    dialer       connects to a member, and reconnects with backoff
-    listener     the peer port
-    stream       one TCP connection
-    security     TLS between nodes
-    known_nodes  decides whether a certificate belongs to a node
-    framing      splits the byte stream into frames
-    greeting     the handshake, which identifies a peer and accepts or rejects it
-    complaints   rate-limited warnings about peers
-    snapshots    sends and receives snapshot files
-    tasks        helpers for asyncio tasks and threads
+    peers          all of a node's links, and the interface of this package
+    links          the link to one peer: its sessions, and whether it is up
+    dialer         connects to a member, and reconnects with backoff
+    listener       the peer port
+    stream         one TCP connection
+    security       TLS between nodes
+    known_nodes    decides whether a certificate belongs to a node
+    framing        splits the byte stream into frames
+    handshake      the handshake, which identifies a peer and accepts or rejects it
+    peer_warnings  rate-limited warnings about peers
+    snapshots      sends and receives snapshot files
+    tasks          helpers for asyncio tasks and threads
 
 This package does not decide membership, or which of two servers with the same ID is the member. It only
 reports which server has connected. Without TLS, any process that can reach the peer port is trusted as a

@@ -89,9 +89,9 @@ class Dialer:
         (raft, theirs), (commands, also_theirs) = found
         broken = raft.broken or commands.broken
         if broken or also_theirs.incarnation != theirs.incarnation:
-            raise Unreachable(broken or "it was restarted")
+            raise Unreachable(broken or "the peer restarted")
         if link.dialed is not None:
-            link.dialed.end("dialed anew")
+            link.dialed.end("replaced by a new connection")
         session = Session(link, theirs, number, dialed=True)
         link.dialed = session
         session.attach(ConnectionKind.RAFT, raft)
@@ -110,7 +110,7 @@ class Dialer:
         elif lasted_ms < limits.PEER_SETTLED_MS:
             return
         self._peers.complaints.complain(
-            "peer refuses this node"
+            "peer rejected this node"
             if isinstance(error, GreetingRefused)
             else "peer cannot be reached",
             self.member.id,
@@ -126,7 +126,7 @@ async def dial_member(
     try:
         host, port = split_host(member.peer_address)
     except ValueError as error:
-        raise Unreachable(f"{member.peer_address!r} is not an address") from error
+        raise Unreachable(f"{member.peer_address!r} is not a valid address") from error
     hello = peers.hello(kind, member.id, session)
     stream, answer = await peers.dial(host, port, hello, member.id)
     refusal = peers.judge(answer)
@@ -134,12 +134,12 @@ async def dial_member(
         stream.refuse(refusal)
         raise Unreachable(refusal.text)
     if answer.server.id != member.id:
-        stream.abort("another node answered")
-        raise Unreachable(f"{answer.server.id} answered instead of {member.id}")
+        stream.abort("a different node replied")
+        raise Unreachable(f"{answer.server.id} replied instead of {member.id}")
     ahead_ms = greeting.clock_difference_ms(hello, answer)
     if abs(ahead_ms) >= limits.CLOCKS_APART_MS:
         peers.complaints.complain(
-            "the clock of a peer differs from this node's: synchronize them, for example with chrony",
+            "clock skew with a peer detected: synchronize the clocks, for example with chrony",
             member.id,
             ahead_s=ahead_ms / 1000,
         )

@@ -51,7 +51,9 @@ class Frames:
         if self._needed == PREFIX_BYTES:
             size = int.from_bytes(buffer[:PREFIX_BYTES], "big")
             if not 0 < size <= self.bytes_max:
-                raise PeerError(f"a frame of {size} bytes, 1 to {self.bytes_max} are allowed")
+                raise PeerError(
+                    f"invalid frame size of {size} bytes: must be 1 to {self.bytes_max}"
+                )
             self._needed += size
             if len(buffer) < self._needed:
                 return None

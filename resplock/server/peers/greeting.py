@@ -1,4 +1,4 @@
-"""The peer handshake ("greeting"), in which two nodes identify themselves and accept or reject each other.
+"""The peer handshake, in which two nodes identify themselves and accept or reject each other.
 
 Pure, except that it reads the wall clock. The dialer sends a `Hello`, and the acceptor replies with its own
 `Hello` or with a `Refusal`. The header and the format of a `Refusal` are the same in all releases, so that a
@@ -144,7 +144,7 @@ class GreetingRefused(Unreachable):
     """The peer replied with a `Refusal`."""
 
     def __init__(self, refusal: Refusal) -> None:
-        super().__init__(f"it says: {refusal.text}")
+        super().__init__(f"handshake rejected: {refusal.text}")
         self.refusal = refusal
 
 
@@ -206,9 +206,9 @@ class OtherVersion(PeerError):
 def decode(payload: bytes | bytearray) -> Hello | Refusal:
     """Decode a handshake message. Raises PeerError or OtherVersion."""
     if payload[: len(_MAGIC)] != _MAGIC or len(payload) <= _HEADER_BYTES:
-        raise PeerError("it does not begin like a node's greeting")
+        raise PeerError("invalid handshake header")
     if len(payload) > PEER_GREETING_BYTES_MAX:
-        raise PeerError(f"a greeting of {len(payload)} bytes")
+        raise PeerError(f"handshake of {len(payload)} bytes is too large")
     version, body = payload[len(_MAGIC)], payload[_HEADER_BYTES:]
     try:
         if version == PROTOCOL:
@@ -217,9 +217,9 @@ def decode(payload: bytes | bytearray) -> Hello | Refusal:
     except (ValueError, RecursionError) as error:
         if version != PROTOCOL:
             raise OtherVersion(
-                f"it speaks version {version} of the protocol between nodes, this node {PROTOCOL}"
+                f"the peer uses peer protocol version {version}, but this node uses version {PROTOCOL}"
             ) from error
-        raise PeerError(f"not a greeting: {error}") from error
+        raise PeerError(f"invalid handshake: {error}") from error
 
 
 def judge(
@@ -237,15 +237,18 @@ def judge(
         which = f"cluster {theirs.cluster_id}" if theirs.cluster_id else "no cluster yet"
         return Refusal(
             RefusalCode.CLUSTER,
-            f"{me.id} belongs to cluster {mine.cluster_id}, and {other.id} to {which}",
+            f"{me.id} belongs to cluster {mine.cluster_id}, but {other.id} belongs to {which}",
         )
     if theirs.meant_for not in ("", me.id):
-        return Refusal(RefusalCode.NOT_ME, f"{theirs.meant_for} was called, and this is {me.id}")
+        return Refusal(
+            RefusalCode.NOT_ME,
+            f"the connection is for {theirs.meant_for}, but this node is {me.id}",
+        )
     if other.id == me.id:
         return Refusal(
             RefusalCode.SAME_ID,
-            f"{other.id} at {other.peer_address} calls {me.id} at {me.peer_address}: two servers "
-            "must not have one id",
+            f"{other.id} at {other.peer_address} connected to {me.id} at {me.peer_address}: node IDs must "
+            "be unique",
         )
     if tombstone(theirs.member) in removed:
         return Refusal(
@@ -253,20 +256,20 @@ def judge(
             f"{other.id} (uuid {other.uuid}) was removed from the cluster",
         )
     if theirs.level < levels.RELEASE_0_3:
-        release = "0.1" if theirs.level == levels.FIRST else "a version that was never released"
+        release = "0.1" if theirs.level == levels.FIRST else "an unreleased version"
         return Refusal(
             RefusalCode.VERSION,
-            f"{other.id} runs {release}, but {__version__}, which {me.id} runs, forms clusters only with 0.3 "
-            f"and later releases: update all nodes to 0.3 first, or stop all and start {__version__} on them",
+            f"{other.id} runs {release}, but {me.id} runs {__version__}, which requires peers on 0.3 or "
+            f"later: upgrade all nodes to 0.3 first, or stop all nodes and restart them on {__version__}",
         )
     if theirs.level < level:
         return Refusal(
             RefusalCode.VERSION,
-            f"the cluster of {me.id} has feature level {level}, and the release that {other.id} runs knows "
-            f"levels up to {theirs.level}: start {other.id} with a newer release",
+            f"the cluster of {me.id} is at feature level {level}, but {other.id} supports feature levels "
+            f"up to {theirs.level}: upgrade {other.id} to a newer release",
         )
     if not (mine.cluster_id or theirs.cluster_id):
-        return Refusal(RefusalCode.NOT_READY, f"{me.id} belongs to no cluster yet")
+        return Refusal(RefusalCode.NOT_READY, f"{me.id} does not belong to a cluster yet")
     return None
 
 

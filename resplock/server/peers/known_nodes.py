@@ -92,12 +92,17 @@ class KnownNodes:
         me, other, names = self._peers.identity.member.id, theirs.server.id, _text(certificate)
         is_node = self._decide_by_settings(certificate)
         if is_node is False:
-            return _refusal(other, names, f"and --tls-cluster-names of {me} allows none of them")
+            return _refusal(
+                other, names, f"but --tls-cluster-names on {me} allows none of these names"
+            )
         if is_node or names_one_of(certificate, self._names()):
             return None
         if self._ask_about(names):
-            return Refusal(RefusalCode.NOT_READY, f"{me} asks the other nodes who {other} is")
-        return _refusal(other, names, f"and {me} knows no node of such a name. {_ADVICE}")
+            return Refusal(
+                RefusalCode.NOT_READY,
+                f"{me} is verifying the identity of {other} with the other nodes",
+            )
+        return _refusal(other, names, f"but {me} knows no node with any of these names. {_ADVICE}")
 
     def judge_called(
         self, stream: Stream, answer: Hello, host: str, id: str | None, shown: Certificate | None
@@ -113,10 +118,12 @@ class KnownNodes:
         other, names = answer.server.id, _text(certificate)
         is_node = self._decide_by_settings(certificate)
         if is_node is False:
-            return _refusal(other, names, "and --tls-cluster-names allows none of them")
+            return _refusal(other, names, "but --tls-cluster-names allows none of these names")
         if shown is not None and certificate != shown:
             return _refusal(
-                other, names, "and another one was shown by the server that gave its address"
+                other,
+                names,
+                "but the server that announced this address presented a different certificate",
             )
         wanted = other if id is None else id
         if is_node or shown is not None or names_one_of(certificate, (wanted, host)):
@@ -132,7 +139,7 @@ class KnownNodes:
 
     @property
     def _settings(self) -> Settings:
-        assert self._keeper is not None, "without TLS nobody has a certificate"
+        assert self._keeper is not None, "there are no certificates without TLS"
         return self._keeper.settings
 
     def _names(self) -> tuple[str, ...]:
@@ -204,7 +211,8 @@ class KnownNodes:
 
 
 _ADVICE = (
-    "If it is a node, set --tls-cluster-names to a pattern of the names in all nodes' certificates"
+    "If it is a node, set --tls-cluster-names to a pattern that matches the names in all nodes' "
+    "certificates"
 )
 
 
@@ -218,4 +226,4 @@ def _text(certificate: Certificate) -> str:
     shown = [name.encode("ascii", "replace").decode()[:80] for name in names[:_NAMES_SHOWN]]
     more = len(names) - len(shown)
     text = ", ".join(shown) + (f" and {more} more" if more else "")
-    return "".join(each if each.isprintable() else "?" for each in text) or "nobody"
+    return "".join(each if each.isprintable() else "?" for each in text) or "nothing"

@@ -98,7 +98,7 @@ class Session:
             link.receives_on(self)
         message = messages.decode(payload)
         if message.from_id != link.id:
-            raise PeerError(f"{link.id} sent a message in the name of {message.from_id!r:.80}")
+            raise PeerError(f"{link.id} sent a message with the sender ID {message.from_id!r:.80}")
         link.peers.events.raft_message(message)
 
     def _commands_frame(self, payload: Payload) -> None:
@@ -149,7 +149,7 @@ class Link:
             self.peers.events.log_reported(theirs.server.uuid, theirs.log)
         for other in (self.dialed, self.accepted):
             if other is not None and other.incarnation != session.incarnation:
-                other.end("it was restarted")
+                other.end("the peer restarted")
         if session.up and not session.ended.is_set():
             if not self._is_confirmed:
                 self._log_connected(session)

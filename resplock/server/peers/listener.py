@@ -57,9 +57,10 @@ class PeerListener:
         except OSError as error:
             reason = error.strerror or str(error)
             advice = (
-                "Another server is running there: choose another --peer-port, or stop it."
+                "Stop the process that is using the port, or choose a different --peer-port."
                 if error.errno == errno.EADDRINUSE
-                else "Give a --host of this machine, and a --peer-port that you may use."
+                else "Set --host to an address of this machine, and --peer-port to a port that you have "
+                "permission to bind."
             )
             raise ConfigError(
                 f"cannot listen for peers on {host}:{port}: {reason}. {advice}"
@@ -72,7 +73,7 @@ class PeerListener:
         if self._server is not None:
             self._server.close()
         for stream in list(self.unidentified):
-            stream.abort("the server stops")
+            stream.abort("the server is shutting down")
         self.unidentified.clear()
 
     def sweep(self, looks_max: int) -> None:
@@ -80,11 +81,11 @@ class PeerListener:
         for stream, looks in list(self.unidentified.items()):
             self.unidentified[stream] = looks + 1
             if looks >= looks_max:
-                self._dismiss(stream, "it sent no greeting")
+                self._dismiss(stream, "handshake timeout")
 
     def _made(self, stream: Stream) -> None:
         if len(self.unidentified) >= limits.PEER_STRANGERS_MAX:
-            self._dismiss(next(iter(self.unidentified)), "too many connections without a greeting")
+            self._dismiss(next(iter(self.unidentified)), "too many connections without a handshake")
         self.unidentified[stream] = 0
         stream.on_frame = lambda payload: self._frame(stream, payload)
 
@@ -95,7 +96,7 @@ class PeerListener:
             stream.refuse(
                 Refusal(
                     RefusalCode.VERSION,
-                    f"this node speaks version {PROTOCOL} of the protocol between nodes",
+                    f"this node uses peer protocol version {PROTOCOL}",
                 )
             )
             self._forget(stream, str(error))
@@ -109,7 +110,7 @@ class PeerListener:
         if refusal is not None:
             stream.refuse(refusal)
             self._complaints.complain(
-                "peer refused", hello.server.id, address=stream.address, error=refusal.text
+                "rejected a peer", hello.server.id, address=stream.address, error=refusal.text
             )
 
     def _lost(self, stream: Stream, reason: str, strange: bool) -> None:

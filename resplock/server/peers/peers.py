@@ -231,7 +231,7 @@ class Peers:
             self.complaints.complain(
                 "link closed: a message exceeds the size limit", peer_id, bytes=len(payload)
             )
-            self._loop.call_soon(self.link(peer_id).end, "a message was too long")
+            self._loop.call_soon(self.link(peer_id).end, "a message exceeded the size limit")
             return False
         self._queue(stream, payload)
         return True
@@ -243,8 +243,8 @@ class Peers:
                 try:
                     stream.flush()
                 except Exception:
-                    logger.exception("messages could not be sent", address=stream.address)
-                    self._loop.call_soon(stream.fail, "sending to it failed")
+                    logger.exception("failed to send messages to a peer", address=stream.address)
+                    self._loop.call_soon(stream.fail, "failed to send to the peer")
             self._queued.clear()
 
     def close(self) -> None:
@@ -261,7 +261,7 @@ class Peers:
         for link in self.links.values():
             for session in (link.dialed, link.accepted):
                 if session is not None:
-                    session.close("the server stops")
+                    session.close("the server is shutting down")
         self.links.clear()
         self._raft.clear()
         self._commands.clear()
@@ -377,7 +377,8 @@ class Peers:
             return refusal
         if self.is_local_only and not self._members and not is_loopback(stream.host):
             return Refusal(
-                RefusalCode.NOT_READY, f"{self.identity.member.id} is alone, and dials whom it adds"
+                RefusalCode.NOT_READY,
+                f"{self.identity.member.id} is standalone and accepts remote peers only after RAFT.ADD",
             )
         refusal = self.known_nodes.judge_caller(stream, theirs) or self._rival(theirs)
         if refusal is not None and refusal.code == RefusalCode.NOT_READY:
@@ -403,15 +404,15 @@ class Peers:
         if member is None and link is None:
             guests = sum(known not in self._members for known in self.links)
             if guests >= limits.PEER_GUESTS_MAX:
-                return Refusal(RefusalCode.BUSY, "too many servers that are no members")
+                return Refusal(RefusalCode.BUSY, "too many connections from non-members")
         if link is None or link.sending is None or member is None:
             return None
         uuid = link.sending.theirs.server.uuid
         if uuid == member.uuid != theirs.server.uuid:
             return Refusal(
                 RefusalCode.SAME_ID,
-                f"another server called {id}, uuid {uuid}, is a member and connected; this one has "
-                f"uuid {theirs.server.uuid}: two servers must not have one id",
+                f"a member with the ID {id} (uuid {uuid}) is already connected, and this server has uuid "
+                f"{theirs.server.uuid}: node IDs must be unique",
             )
         return None
 
@@ -431,7 +432,7 @@ class Peers:
             fresh = Session(link, theirs, theirs.session, dialed=False)
             link.accepted = fresh
             if session is not None:
-                session.end("the peer has dialed again")
+                session.end("the peer reconnected")
             session = fresh
         stream.send(greeting.encode(self.hello(theirs.kind)))
         session.attach(theirs.kind, stream)
@@ -472,7 +473,7 @@ class Peers:
         del self._farewells[id]
         link = self.links.get(id)
         if link is not None:
-            link.end("it is no member any more")
+            link.end("the peer is no longer a member")
             self.tidy(link)
 
     def _sweep(self) -> None:
@@ -488,7 +489,7 @@ class Peers:
                     stream.look(_PARTIAL_LOOKS)
                 session.looks += 1
                 if not session.up and session.looks > _GREETING_LOOKS:
-                    session.end("its second connection did not come")
+                    session.end("timed out waiting for the session's second connection")
 
 
 def _nobody_claims(_: Hello, __: Certificate | None) -> None:
@@ -496,4 +497,4 @@ def _nobody_claims(_: Hello, __: Certificate | None) -> None:
 
 
 def _no_snapshots(_: Stream, __: Hello) -> Refusal | None:
-    return Refusal(RefusalCode.NOT_READY, "this node takes no snapshots yet")
+    return Refusal(RefusalCode.NOT_READY, "this node is not ready to receive snapshots")

@@ -72,7 +72,7 @@ class Security:
             if self.is_required or not is_about_tls:
                 raise
             self._complaints.complain(
-                "peer is reached without TLS, because a connection with TLS failed",
+                "TLS connection to a peer failed, falling back to plaintext",
                 host,
                 error=str(error),
             )

@@ -89,7 +89,7 @@ class _Inbox:
 
     def _frame(self, payload: Payload) -> None:
         if self.queue.qsize() >= _INBOX_MESSAGES_MAX:
-            raise PeerError("it sends more of a snapshot than was acknowledged")
+            raise PeerError("the peer exceeded the snapshot send window")
         self.queue.put_nowait(self._decode(payload))
 
     def _lost(self, _: Stream, __: str, ___: bool) -> None:
@@ -145,7 +145,9 @@ class SnapshotTransfers:
         try:
             ok = await self._send_file(member, meta)
         except (DamagedSnapshot, StorageError) as error:
-            logger.error("a snapshot cannot be sent", peer=member.id, error=str(error))
+            logger.error(
+                "cannot send a corrupt or unreadable snapshot", peer=member.id, error=str(error)
+            )
             self._events.snapshot_damaged(meta)
         finally:
             del self._sending[member.id]
@@ -167,9 +169,9 @@ class SnapshotTransfers:
                     await self._attempt(member, sending, file)
                 except (Unreachable, TransferError, TimeoutError) as error:
                     self._peers.complaints.complain(
-                        "a snapshot was not sent",
+                        "failed to send a snapshot",
                         member.id,
-                        error=str(error) or "no answer in time",
+                        error=str(error) or "timed out",
                     )
                 if sending.outcome is not None:
                     return self._judge(member, sending)
@@ -185,7 +187,7 @@ class SnapshotTransfers:
         meta = sending.offer.meta
         if sending.outcome is Outcome.FAILED:
             self._peers.complaints.complain(
-                "a snapshot was rejected by its receiver", member.id, error=sending.failure
+                "peer rejected a snapshot", member.id, error=sending.failure
             )
         elif sending.outcome is Outcome.DONE:
             logger.info("snapshot sent", peer=member.id, index=meta.index, bytes=sending.offer.size)
@@ -213,7 +215,7 @@ class SnapshotTransfers:
                     async with asyncio.timeout(patience_ms / 1000):
                         _take(sending, await inbox.queue.get())
         finally:
-            stream.abort("the transfer is over")
+            stream.abort("the transfer has ended")
 
     # --- receiving -------------------------------------------------------------------------------
 
@@ -242,15 +244,15 @@ class SnapshotTransfers:
             stream.release()
             await self._receive_file(stream, inbox, peer)
         except (TransferError, DamagedSnapshot, NewerFormat) as error:
-            self._peers.complaints.complain("a snapshot cannot be used", peer, error=str(error))
+            self._peers.complaints.complain("received an unusable snapshot", peer, error=str(error))
             stream.send(snapshot_transfer.encode(Failed(str(error)[:1000])))
         except StorageError as error:
             self._fatal(error)
             raise
         except TimeoutError:
-            stream.abort("it sends no more of the snapshot")
+            stream.abort("the snapshot transfer timed out")
         finally:
-            stream.close("the transfer is over")
+            stream.close("the transfer has ended")
 
     async def _receive_file(self, stream: Stream, inbox: _Inbox, peer: NodeId) -> None:
         incoming = self.incoming
@@ -281,7 +283,7 @@ class SnapshotTransfers:
                     await in_thread(incoming.write, message)
                     stream.send(snapshot_transfer.encode(incoming.state.wrote(message)))
                 case _:
-                    raise TransferError("a message of a receiver's")
+                    raise TransferError("unexpected message type from the snapshot sender")
             if incoming.state.is_complete:
                 await self._adopt(peer)
                 stream.send(snapshot_transfer.encode(Done()))
@@ -316,7 +318,7 @@ class _Incoming:
         if offset == 0:
             self.remove()
         self._path = snapshot_files.snapshot_path(self._directory, offer.meta)
-        with storage_errors(self._path, "write a snapshot that is received"):
+        with storage_errors(self._path, "write the incoming snapshot"):
             make_directory(self._directory)
             fd = os.open(self._path, os.O_WRONLY | os.O_CREAT | os.O_CLOEXEC, 0o600)
             try:
@@ -327,7 +329,7 @@ class _Incoming:
     def write(self, chunk: Chunk) -> None:
         """Write a chunk. Sync periodically, so that a large final sync does not stall the log's syncs."""
         end, every = chunk.offset + len(chunk.data), snapshot_files.SYNC_EVERY_BYTES
-        with storage_errors(self._path, "write a snapshot that is received"):
+        with storage_errors(self._path, "write the incoming snapshot"):
             fd = os.open(self._path, os.O_WRONLY | os.O_CLOEXEC)
             try:
                 os.lseek(fd, chunk.offset, os.SEEK_SET)
@@ -347,7 +349,7 @@ class _Incoming:
         except (DamagedSnapshot, NewerFormat):
             self.remove()
             raise
-        with storage_errors(self._path, "sync a snapshot that was received"):
+        with storage_errors(self._path, "sync the received snapshot"):
             fd = os.open(self._path, os.O_RDONLY | os.O_CLOEXEC)
             try:
                 os.fsync(fd)
@@ -369,7 +371,7 @@ def _open_to_send(path: Path, meta: SnapshotMeta) -> tuple[int, Offer]:
     """Verify and open the file. Return its descriptor and the `Offer` to send. Raises DamagedSnapshot."""
     found = snapshot_files.verify(path)
     if found != meta:
-        raise DamagedSnapshot(f"{path}: its header says {found}, not {meta}.")
+        raise DamagedSnapshot(f"{path}: its header contains {found}, expected {meta}.")
     with storage_errors(path, "open the snapshot"):
         file = os.open(path, os.O_RDONLY | os.O_CLOEXEC)
         try:
@@ -386,15 +388,15 @@ def _read_chunk(file: int, sending: Sending, offset: int, length: int) -> bytes:
     try:
         data = os.pread(file, length, offset)
     except OSError as error:
-        raise TransferError(f"the snapshot's file cannot be read: {error.strerror}") from error
+        raise TransferError(f"cannot read the snapshot file: {error.strerror}") from error
     if len(data) != length:
-        raise TransferError("the snapshot's file has become shorter")
+        raise TransferError("the snapshot file was truncated")
     return snapshot_transfer.encode(sending.chunk(offset, data))
 
 
 def _take(sending: Sending, message: FromSender | FromReceiver | None) -> None:
     """Process a received message. None means that the connection has ended."""
     if message is None:
-        raise Unreachable("the connection broke")
-    assert not isinstance(message, Offer | Chunk), "it was decoded as a receiver's"
+        raise Unreachable("connection lost")
+    assert not isinstance(message, Offer | Chunk), "only receiver messages are decoded here"
     sending.receive(message)

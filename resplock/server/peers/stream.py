@@ -93,7 +93,7 @@ class Stream(asyncio.Protocol):
 
     def connection_lost(self, error: Exception | None) -> None:
         self.transport = None
-        reason = "it closed the connection" if error is None else _reason(error)
+        reason = "the peer closed the connection" if error is None else _reason(error)
         self._lose(reason, strange=False)
         self.on_frame, self.on_lost = _refuse, _nobody_cares  # breaks reference cycles
 
@@ -113,7 +113,7 @@ class Stream(asyncio.Protocol):
 
     @property
     def held(self) -> int:
-        """The number of received bytes that are undelivered, because a frame is incomplete or on hold."""
+        """The number of undelivered bytes: an incomplete frame, or frames that arrived during a pause."""
         return len(self._frames)
 
     def allow(self, bytes_max: int) -> None:
@@ -146,7 +146,7 @@ class Stream(asyncio.Protocol):
             return
         self.transport.write(data)
         if self.transport.get_write_buffer_size() > limits.PEER_UNSENT_BYTES_MAX:
-            self._loop.call_soon(self._lose, "it does not read the data sent to it", True)
+            self._loop.call_soon(self._lose, "the peer is not reading the data sent to it", True)
 
     def refuse(self, refusal: Refusal) -> None:
         """Send a `Refusal` and close the connection."""
@@ -179,7 +179,7 @@ class Stream(asyncio.Protocol):
             return
         self._partial_looks += 1
         if self._partial_looks > looks_max:
-            self._lose("it did not complete a frame", strange=True)
+            self._lose("timed out waiting for the rest of a frame", strange=True)
 
     # --- internals -------------------------------------------------------------------------------
 
@@ -265,7 +265,7 @@ def _bare(stream: Stream, _: Callable[[str], None]) -> asyncio.Protocol:
 async def dial(host: str, port: int, mine: Hello, wrap: Wrap = _bare) -> tuple[Stream, Hello]:
     """Connect and perform the handshake. Return the stream and the peer's `Hello`.
 
-    The stream is on hold: set its `on_frame` and `on_lost`, then call `release`. Raises GreetingRefused if
+    The stream is paused: set its `on_frame` and `on_lost`, then call `release`. Raises GreetingRefused if
     the peer rejects this node, and Unreachable if there is no valid reply.
     """
     loop = asyncio.get_running_loop()
@@ -280,12 +280,12 @@ async def dial(host: str, port: int, mine: Hello, wrap: Wrap = _bare) -> tuple[S
         async with asyncio.timeout(limits.PEER_GREETING_MS_MAX / 1000):
             answer = await dialed.answer
     except TimeoutError as error:
-        dialed.give_up(connection, "no answer in time")
-        raise Unreachable("no answer in time") from error
+        dialed.give_up(connection, "connect or handshake timed out")
+        raise Unreachable("connect or handshake timed out") from error
     except OSError as error:
         raise Unreachable(_reason(error)) from error
     except BaseException:
-        dialed.give_up(connection, "given up")
+        dialed.give_up(connection, "connection attempt canceled")
         raise
     return dialed.stream, answer
 

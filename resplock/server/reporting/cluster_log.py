@@ -44,8 +44,8 @@ class ClusterLog:
             self._without_promise = without_promise
             if without_promise:
                 logger.warning(
-                    "the leader's lease does not count on all nodes: set --leader-lease and "
-                    "--election-timeout-ms alike, and run the same release",
+                    "some nodes do not honor the leader lease: use the same --leader-lease, "
+                    "--election-timeout-ms and release on all nodes",
                     others=without_promise,
                 )
 
@@ -57,12 +57,12 @@ class ClusterLog:
                 self._log_leader(event)
             case StaleLogDetected():
                 logger.error(
-                    "an old copy of the data directory was put back: the other nodes know of commands that "
-                    "this one has acknowledged and does not have. It does not vote until it has them again",
+                    "the data directory was restored from a stale copy: this node is missing log entries "
+                    "that it had acknowledged, and will not vote until it has caught up",
                     last_index=event.last_index,
                 )
             case CaughtUp():
-                logger.info("this server has everything again, and votes")
+                logger.info("this server has caught up and resumed voting")
             case _:
                 assert_never(event)
 
@@ -80,7 +80,7 @@ class ClusterLog:
 
 def _log_membership(event: MembershipChanged) -> None:
     if event.after is MemberKind.LEARNER:
-        logger.info("this server is a learner, and becomes a voter once it has caught up")
+        logger.info("this server is a learner, and will become a voter once it has caught up")
     elif event.before is None:
         return
     elif event.after is MemberKind.NON_MEMBER:

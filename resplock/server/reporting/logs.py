@@ -92,7 +92,7 @@ def last_words(reason: str, bug: BaseException | None = None) -> None:
     errors = _output(_STANDARD_ERROR)
     errors.drain()  # makes room in the queue
     if _is_json:
-        logger.critical("cannot go on", reason=reason, exc_info=bug)
+        logger.critical("fatal error", reason=reason, exc_info=bug)
     else:
         errors.write(f"resplock: {reason}\n")
     errors.drain()
@@ -103,7 +103,7 @@ def end_process(error: Exception) -> None:
     bug = None if isinstance(error, StorageError) else error
     try:
         if not _is_json:
-            logger.critical("cannot go on", reason=str(error), exc_info=bug)
+            logger.critical("fatal error", reason=str(error), exc_info=bug)
         last_words(str(error), bug)
     finally:
         os._exit(EXIT_FAILED)
@@ -112,7 +112,7 @@ def end_process(error: Exception) -> None:
 def describe_loss(lines: int) -> str | None:
     """Return the log line that reports `lines` dropped lines, or None if warnings are disabled."""
     teller = structlog.wrap_logger(structlog.ReturnLogger())
-    line: str | None = teller.warning("lines of this log could not be written", count=lines)
+    line: str | None = teller.warning("dropped log lines that could not be written", count=lines)
     return line
 
 

@@ -32,21 +32,21 @@ class TableLog:
             why, error = self._fitness.unlogged.popleft()
             if error is not None:
                 logger.error(
-                    "a command cannot be applied, which is a fault of resplock",
+                    "failed to apply command: internal error (this is a bug, please report it)",
                     reason=why,
                     exc_info=error,
                 )
             else:
-                logger.error("this server cannot use its lock table", reason=why)
+                logger.error("this server's state machine is unusable", reason=why)
 
     def _say(self, found: Finding, before: Finding | None) -> None:
         if not found.are_equal:
             logger.error(
-                "the lock tables of nodes differ",
+                "nodes have diverged",
                 reason=str(found),
                 index=found.index,
                 keys=[readable(key_of(name)) for name in found.keys],
                 others=list(found.others),
             )
         elif before is not None and not before.are_equal:
-            logger.info("all nodes hold the same again", index=found.index)
+            logger.info("all nodes are consistent again", index=found.index)

@@ -7,8 +7,8 @@ I/O layer.
     contexts      builds the SSL contexts from the settings
     pem_files     loads PEM files, and explains their errors
     certificates  parses a certificate's expiry, issuer and names
-    objections    predicts why peers or clients would reject this node's certificate
-    keeper        holds and reloads the current contexts, and warns before the certificate expires
+    validation    predicts why peers or clients would reject this node's certificate
+    reloader      holds and reloads the current contexts, and warns before the certificate expires
 
 Encryption uses the standard library's `ssl.SSLObject`, which works on memory buffers. uvloop's own TLS does
 the same, but runs each handshake as its bytes arrive, so 2,000 clients connecting at once would block the

@@ -69,7 +69,7 @@ def read_all(pem: str) -> list[Link]:
             if not found:
                 raise
     if not found:
-        raise ValueError("there is no certificate")
+        raise ValueError("no certificate found")
     return found
 
 

@@ -45,7 +45,7 @@ class Contexts:
     objection: str
     """Why peers or clients would reject the certificate, or an empty string."""
     stamps: Stamps
-    """The stamps of the files, taken before they were read."""
+    """The metadata of the files, taken before they were read."""
 
 
 def make(settings: Settings) -> Contexts:
@@ -58,13 +58,14 @@ def make(settings: Settings) -> Contexts:
     has_authority = settings.tls_ca_cert_file or settings.tls_ca_cert_dir
     if settings.tls_port and settings.tls_auth_clients != "no" and not has_authority:
         raise ConfigError(
-            f"--tls-auth-clients {settings.tls_auth_clients} needs --tls-ca-cert-file or --tls-ca-cert-dir, "
-            "which say whose certificates clients may have; --tls-auth-clients no asks for none"
+            f"--tls-auth-clients {settings.tls_auth_clients} requires --tls-ca-cert-file or "
+            "--tls-ca-cert-dir to verify client certificates; use --tls-auth-clients no to disable "
+            "client certificates"
         )
     if settings.tls_cluster != "no" and not (has_authority or settings.tls_cluster_ca_cert_file):
         raise ConfigError(
-            f"--tls-cluster {settings.tls_cluster} needs --tls-ca-cert-file or --tls-ca-cert-dir, or "
-            "--tls-cluster-ca-cert-file: they say whose certificates the other nodes may have"
+            f"--tls-cluster {settings.tls_cluster} requires --tls-ca-cert-file, --tls-ca-cert-dir or "
+            "--tls-cluster-ca-cert-file to verify peer certificates"
         )
 
     def context(
@@ -108,7 +109,7 @@ def make(settings: Settings) -> Contexts:
 
 def _needed(path: Path | None, flag: str, needed_by: str) -> Path:
     if path is None:
-        raise ConfigError(f"{needed_by} needs {flag}")
+        raise ConfigError(f"{needed_by} requires {flag}")
     return path
 
 
@@ -117,8 +118,8 @@ def _choose_protocols(context: ssl.SSLContext, text: str) -> None:
     words = text.split()
     if unknown := [word for word in words if word.lower() not in PROTOCOLS]:
         raise ConfigError(
-            f"--tls-protocols: {unknown[0]!r} is not allowed: TLSv1.2 and TLSv1.3 are, with a space "
-            "between them"
+            f"--tls-protocols: {unknown[0]!r} is not allowed: specify TLSv1.2, TLSv1.3, or both separated "
+            "by a space"
         )
     if words:
         versions = sorted(PROTOCOLS[word.lower()] for word in words)
@@ -131,7 +132,7 @@ def _choose_ciphers(context: ssl.SSLContext, settings: Settings) -> None:
             context.set_ciphers(settings.tls_ciphers)
         except ssl.SSLError as error:
             raise ConfigError(
-                f"--tls-ciphers: {settings.tls_ciphers!r} names no cipher of TLS 1.2 that OpenSSL knows"
+                f"--tls-ciphers: {settings.tls_ciphers!r} matches no TLS 1.2 cipher that OpenSSL supports"
             ) from error
     if settings.tls_prefer_server_ciphers:
         context.options |= ssl.OP_CIPHER_SERVER_PREFERENCE
@@ -167,7 +168,7 @@ def _load_authorities(context: ssl.SSLContext, settings: Settings) -> None:
             ) from error
         if not has_any:
             raise ConfigError(
-                f"--tls-ca-cert-dir {directory}: has no certificate under the name that OpenSSL looks for: "
-                f"run `openssl rehash {directory}`"
+                f"--tls-ca-cert-dir {directory}: contains no certificate with a hashed file name, which "
+                f"OpenSSL requires: run `openssl rehash {directory}`"
             )
         context.load_verify_locations(capath=directory)

@@ -54,7 +54,7 @@ class Handshakes:
     def step(self, layer: TlsLayer, size: int) -> None:
         """Queue the next handshake step. Close the connection if too many bytes are already queued."""
         if self._waiting_bytes + size > limits.TLS_WAITING_BYTES_MAX:
-            self._dismiss(layer, "too many bytes wait for TLS handshakes")
+            self._dismiss(layer, "too much data is queued for TLS handshakes")
             return
         if not self._waiting:
             self._loop.call_soon(self._run)
@@ -83,7 +83,7 @@ class Handshakes:
             try:
                 layer.shake_hands()
             except Exception:  # from the inner protocol's callbacks
-                logger.exception("a connection was closed behind its TLS handshake")
+                logger.exception("closed a connection because of an error after its TLS handshake")
                 layer.abort()
             if monotonic() >= ends_s:
                 break
@@ -103,7 +103,7 @@ class Handshakes:
                 continue
             self._open[layer] = sweeps + 1
             if sweeps >= limits.TLS_HANDSHAKE_S_MAX:
-                self._dismiss(layer, "it did not complete the TLS handshake in time")
+                self._dismiss(layer, "the TLS handshake timed out")
         if self._open:
             self._sweeping = self._loop.call_later(_SWEEP_EVERY_S, self._sweep)
 

@@ -40,9 +40,9 @@ class TlsKeeper:
         self._next_look: asyncio.TimerHandle | None = None
         self._looking: asyncio.Task[None] | None = None
         self._changed: Stamps = ()
-        """The file stamps from the last poll, if they differed from the files in use."""
+        """The file metadata from the last poll, if it differed from the files in use."""
         self._unusable: Stamps = ()
-        """The file stamps of the last failed reload, which is not retried until the files change again."""
+        """The file metadata of the last failed reload, which is not retried until the files change again."""
 
     @property
     def settings(self) -> Settings:
@@ -52,7 +52,7 @@ class TlsKeeper:
     @property
     def current(self) -> Contexts:
         """The contexts for new connections."""
-        assert self._contexts is not None, "nothing asks for them without TLS"
+        assert self._contexts is not None, "TLS is disabled"
         return self._contexts
 
     # --- reloading -------------------------------------------------------------------------------
@@ -85,7 +85,7 @@ class TlsKeeper:
     def _log_changes(self, before: Contexts, now: Contexts) -> None:
         if set(before.authorities) != set(now.authorities):
             names = sorted({each.name for each in now.authorities})
-            logger.warning("certificates of these authorities are accepted", names=", ".join(names))
+            logger.warning("the trusted CAs have changed", names=", ".join(names))
         if before.chain[0] != now.chain[0]:
             lost = [name for name in before.names if name not in now.names]
             logger.warning(
@@ -144,7 +144,7 @@ class TlsKeeper:
             except ConfigError as error:
                 self._unusable = found
                 logger.error(
-                    "the files of TLS have changed and cannot be used, the certificate in use stays",
+                    "failed to reload the changed TLS files, keeping the current certificate",
                     reason=str(error),
                 )
         self._look_in(wait_s)
@@ -182,8 +182,8 @@ def _seconds_left(contexts: Contexts) -> int:
 def _fault_of(contexts: Contexts) -> str:
     """Return why peers or clients would reject the certificate, or an empty string."""
     if _seconds_left(contexts) <= 0:
-        return f"{_first_end(contexts)} has expired: clients refuse it"
-    return contexts.objection and f"the TLS certificate has a fault: {contexts.objection}"
+        return f"{_first_end(contexts)} has expired: clients will reject it"
+    return contexts.objection and f"the TLS certificate is invalid: {contexts.objection}"
 
 
 def _first_end(contexts: Contexts) -> str:
@@ -193,5 +193,5 @@ def _first_end(contexts: Contexts) -> str:
     return (
         "the TLS certificate"
         if first is own
-        else f"the authority {first.name!r} of the TLS certificate"
+        else f"the CA certificate {first.name!r} in the TLS certificate chain"
     )

@@ -108,7 +108,7 @@ class TlsLayer(asyncio.Protocol):
         finally:
             self._transport = None  # last, so that `inner` can still query the socket
         if not self._is_open:
-            reason = "it closed the connection during the TLS handshake"
+            reason = "the peer closed the connection during the TLS handshake"
             self._handshaker.ended(self, reason if self._has_heard else "")
 
     # --- the handshake ---------------------------------------------------------------------------
@@ -287,23 +287,23 @@ class TlsLayer(asyncio.Protocol):
 
 
 _REASONS = {
-    "PEER_DID_NOT_RETURN_A_CERTIFICATE": "it has no certificate",
-    "TLSV13_ALERT_CERTIFICATE_REQUIRED": "it wants a certificate of this side",
-    "TLSV1_ALERT_UNKNOWN_CA": "it does not know the authority of this side's certificate",
-    "SSLV3_ALERT_CERTIFICATE_EXPIRED": "it says that this side's certificate has expired",
-    "WRONG_VERSION_NUMBER": "it does not speak TLS",
-    "HTTP_REQUEST": "it does not speak TLS",
-    "UNSUPPORTED_PROTOCOL": "it speaks only a version of TLS that is not allowed here",
-    "NO_SHARED_CIPHER": "no cipher is allowed on both sides",
-    "DECRYPTION_FAILED_OR_BAD_RECORD_MAC": "a record arrived damaged",
-    "SSLV3_ALERT_BAD_RECORD_MAC": "it says that a record arrived damaged",
+    "PEER_DID_NOT_RETURN_A_CERTIFICATE": "the peer sent no certificate",
+    "TLSV13_ALERT_CERTIFICATE_REQUIRED": "the peer requires a client certificate",
+    "TLSV1_ALERT_UNKNOWN_CA": "the peer does not trust the CA of the local certificate",
+    "SSLV3_ALERT_CERTIFICATE_EXPIRED": "the peer reports that the local certificate has expired",
+    "WRONG_VERSION_NUMBER": "the peer is not using TLS",
+    "HTTP_REQUEST": "the peer is not using TLS",
+    "UNSUPPORTED_PROTOCOL": "the peer supports none of the allowed TLS versions",
+    "NO_SHARED_CIPHER": "no shared cipher",
+    "DECRYPTION_FAILED_OR_BAD_RECORD_MAC": "received a corrupt TLS record",
+    "SSLV3_ALERT_BAD_RECORD_MAC": "the peer received a corrupt TLS record",
 }
 
 
 def explain(error: Exception) -> str:
     """Return a human-readable reason for a TLS error."""
     if isinstance(error, ssl.SSLCertVerificationError):
-        return f"its certificate is not accepted: {error.verify_message}"
+        return f"certificate verification failed: {error.verify_message}"
     reason = getattr(error, "reason", None)
     if not reason:
         return str(error) or type(error).__name__

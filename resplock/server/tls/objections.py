@@ -22,7 +22,7 @@ _ROUNDS = 4
 """The number of round trips to run. A handshake needs two."""
 _INVALID_PURPOSE = 26
 """OpenSSL's X509_V_ERR_INVALID_PURPOSE."""
-_WRONG_PURPOSE = "it is not valid for that purpose (extended key usage)"
+_WRONG_PURPOSE = "unsuitable certificate purpose (extended key usage)"
 
 
 def of_nodes(
@@ -33,7 +33,7 @@ def of_nodes(
     for _ in range(_ROUNDS):
         for one, other, role in ((caller, called, "server"), (called, caller, "client")):
             if reason := one.shake_hands(other):
-                return f"other nodes will refuse it as that of a {role}: {reason}", {}
+                return f"other nodes will reject it as a {role} certificate: {reason}", {}
     certificate = called.seen
     return _objection_to_names(settings, certificate) if certificate else "", certificate
 
@@ -51,23 +51,25 @@ def of_clients(accepting: ssl.SSLContext, own: Link) -> tuple[str, Certificate]:
     called, caller = _Side(accepting, is_server=True), _Side(context, is_server=False)
     for _ in range(_ROUNDS):
         if reason := caller.shake_hands(called):
-            return f"clients will refuse it: {reason}" if reason == _WRONG_PURPOSE else "", {}
+            return f"clients will reject it: {reason}" if reason == _WRONG_PURPOSE else "", {}
         called.shake_hands(caller)
     return "", caller.seen
 
 
 def _objection_to_names(settings: Settings, certificate: Certificate) -> str:
     """Return why peers would not accept the certificate's names for this node, or an empty string."""
-    names = ", ".join(names_of(certificate)) or "nobody"
+    names = ", ".join(names_of(certificate)) or "nothing"
     if patterns := settings.tls_cluster_patterns:
         fits = fits_one_of(certificate, patterns)
-        return "" if fits else f"it names {names}, and --tls-cluster-names allows none of them"
+        return (
+            "" if fits else f"it names {names}, but --tls-cluster-names allows none of these names"
+        )
     listed = settings.own_address.host if settings.own_address else ""
     host = listed or settings.announce_host or settings.host
     if settings.tls_cluster_ca_cert_file or names_one_of(certificate, (settings.node_id, host)):
         return ""
     return (
-        f"other nodes will refuse it: it names {names}, but neither {settings.node_id} nor {host}"
+        f"other nodes will reject it: it names {names}, but neither {settings.node_id} nor {host}"
     )
 
 

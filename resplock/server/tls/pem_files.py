@@ -29,11 +29,11 @@ def read(path: Path, flag: str, content: str) -> str:
         raise ConfigError(f"{flag} {path}: cannot be read: {error.strerror}") from error
     if data.startswith(_UTF16_MARKS):
         raise ConfigError(
-            f"{flag} {path}: is a text in UTF-16, which OpenSSL does not read: save it as plain text"
+            f"{flag} {path}: is encoded in UTF-16, which OpenSSL cannot read: save it as ASCII or UTF-8"
         )
     text = data.removeprefix(_UTF8_MARK).decode("latin-1")
     if f"{content}-----" not in text:
-        raise ConfigError(f"{flag} {path}: contains no {content.lower()} in PEM form")
+        raise ConfigError(f"{flag} {path}: contains no {content.lower()} in PEM format")
     return text
 
 
@@ -43,11 +43,11 @@ def fault_of(text: str) -> str:
     for number, line in enumerate(text.replace(marked, "").splitlines(), 1):
         before, mark, _ = line.partition("-----BEGIN ")
         if mark and before.isspace():
-            return f"line {number} is indented, and OpenSSL reads no such lines"
+            return f"line {number} is indented, which OpenSSL does not accept"
         if mark and before:
-            return f"line {number} ends one part and begins the next: put a line end between them"
+            return f"line {number} ends one PEM block and starts the next: insert a line break between them"
     if text.startswith(marked):
-        return "begins with a byte-order mark, which old versions of OpenSSL do not accept"
+        return "starts with a byte-order mark, which old versions of OpenSSL do not accept"
     return ""
 
 
@@ -70,12 +70,12 @@ class KeyPair:
             """The certificates in the file, leaf first."""
         except (ValueError, IndexError) as error:
             raise ConfigError(
-                f"{flags[0]} {certificate}: its first certificate is damaged"
+                f"{flags[0]} {certificate}: its first certificate is corrupt"
             ) from error
         self._is_encrypted = "ENCRYPTED" in read(key, flags[1], "PRIVATE KEY")
         if self._is_encrypted and not passphrase:
             raise ConfigError(
-                f"{flags[1]} {key}: is encrypted: give its passphrase with {flags[2]}"
+                f"{flags[1]} {key}: is encrypted: specify its passphrase with {flags[2]}"
             )
 
     def load_into(self, context: ssl.SSLContext) -> None:
@@ -96,24 +96,24 @@ class KeyPair:
         if reason == "KEY_VALUES_MISMATCH":
             if any(links[0].subject == each.issuer for each in links[1:]):
                 return (
-                    f"{certificate}: begins with the certificate of the authority {links[0].name!r}, but "
-                    "that of the key has to come first"
+                    f"{certificate}: starts with the CA certificate {links[0].name!r}, but the leaf "
+                    "certificate must come first"
                 )
-            return f"{key}: does not belong to the certificate in {certificate}"
+            return f"{key}: does not match the certificate in {certificate}"
         if self._is_encrypted:
-            return f"{key}: cannot be decrypted: the passphrase of {pass_flag} is wrong"
+            return f"{key}: cannot be decrypted: the passphrase in {pass_flag} is wrong"
         if reason in _WEAK:
             return f"{certificate}: {_WEAK[reason]}"
         return (
-            f"{key}: is damaged, or the certificate in {flag} is: OpenSSL cannot read them "
+            f"{key}: this key or the certificate in {flag} is corrupt: OpenSSL cannot load them "
             f"({reason.replace('_', ' ').lower() or 'no reason given'})"
         )
 
 
 _WEAK = {
-    "EE_KEY_TOO_SMALL": "its key is too short: RSA keys need 2048 bits",
-    "CA_KEY_TOO_SMALL": "the key of its authority is too short: RSA keys need 2048 bits",
-    "CA_MD_TOO_WEAK": "it is signed with a hash that is not safe any more, such as SHA-1",
+    "EE_KEY_TOO_SMALL": "its key is too short: RSA keys need at least 2048 bits",
+    "CA_KEY_TOO_SMALL": "the key of its CA is too short: RSA keys need at least 2048 bits",
+    "CA_MD_TOO_WEAK": "it is signed with an insecure hash algorithm, such as SHA-1",
 }
 
 
@@ -123,12 +123,12 @@ def load_authority(context: ssl.SSLContext, file: Path, flag: str) -> None:
     try:
         context.load_verify_locations(file)
     except (ssl.SSLError, OSError) as error:
-        fault = fault_of(text) or "one of its certificates is damaged"
+        fault = fault_of(text) or "one of its certificates is corrupt"
         raise ConfigError(f"{flag} {file}: {fault}") from error
 
 
 def stamps(settings: Settings) -> Stamps:
-    """Return the stamps of all configured TLS files, for detecting changes."""
+    """Return the metadata of all configured TLS files, for detecting changes."""
     named = (
         settings.tls_cert_file,
         settings.tls_key_file,

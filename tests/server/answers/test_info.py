@@ -66,7 +66,10 @@ def test_config_get_takes_no_flood_of_patterns(
     server: FakeServer, client: FakeClient, parameters: list[bytes]
 ) -> None:
     reply = ask(server, client, b"CONFIG", b"GET", *parameters)
-    assert str(reply) == "ERR CONFIG GET: at most 64 parameters, together of at most 4096 bytes"
+    assert (
+        str(reply)
+        == "ERR CONFIG GET accepts at most 64 parameters with a total of at most 4096 bytes"
+    )
 
 
 def test_config_set_changes_what_can_be_changed(server: FakeServer, client: FakeClient) -> None:
@@ -275,4 +278,4 @@ def test_a_snapshot_that_cannot_be_taken_is_an_error(
         client.call(command)
         server.engine.snapshot_waiters[number](StorageError("the disk is gone"))
         server.loop.run()
-        assert "no snapshot was taken: the disk is gone" in str(client.take())
+        assert "failed to take a snapshot: the disk is gone" in str(client.take())

@@ -118,7 +118,7 @@ class TestAdd:
                 (b"n4", b"10.0.0.4:7379"),
                 "n4 cannot be reached at 10.0.0.4:17379: connection refused",
             ),
-            (FakePeers(NEW), (b"n5", b"10.0.0.4:7379"), "is called n4, not n5"),
+            (FakePeers(NEW), (b"n5", b"10.0.0.4:7379"), "has the ID n4, not n5"),
             (FakePeers(NEW, "c2"), (b"n4", b"10.0.0.4:7379"), "belongs to another cluster, c2"),
         ],
     )
@@ -374,8 +374,13 @@ class TestHealth:
         ("error", "advice"),
         [
             ("connection refused", "start the missing nodes: "),
-            ("its certificate is not accepted: expired", "mend what keeps the nodes apart: "),
-            ("it says: n1 was removed from the cluster", "mend what keeps the nodes apart: "),
+            ("the peer closed the connection", "start the missing nodes: "),
+            ("connect or handshake timed out", "start the missing nodes: "),
+            ("certificate verification failed: expired", "mend what keeps the nodes apart: "),
+            (
+                "handshake rejected: n1 was removed from the cluster",
+                "mend what keeps the nodes apart: ",
+            ),
         ],
     )
     def test_the_advice_goes_by_the_reason(self, error: str, advice: str) -> None:

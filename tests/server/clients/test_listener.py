@@ -83,7 +83,7 @@ async def test_a_port_on_which_another_listens_cannot_be_taken() -> None:
 async def test_of_two_that_have_taken_a_port_at_once_one_is_told_so() -> None:
     async with bound() as first, bound(first.port) as second:
         await second.open(asyncio.Protocol)
-        with pytest.raises(ConfigError, match="choose another --port"):
+        with pytest.raises(ConfigError, match="choose a different --port"):
             await first.open(asyncio.Protocol)
 
 
@@ -117,7 +117,7 @@ def test_a_host_is_reached_over(host: str, reached: set[str]) -> None:
 async def test_a_port_that_is_taken_on_one_of_two_addresses_is_taken() -> None:
     async with bound(host="::1") as other:
         await other.open(asyncio.Protocol)
-        with pytest.raises(ConfigError, match="choose another --port"):
+        with pytest.raises(ConfigError, match="choose a different --port"):
             await bind("localhost", other.port)
 
 

@@ -324,7 +324,7 @@ class TestBursts:
         node.events.publish([event("expired")] * 5)
         assert (len(me.take()), me.why_disconnected) == (2, "")
         node.events.publish([event("expired")] * 3)
-        assert me.why_disconnected == "it missed events of locks: too many wait to be sent"
+        assert me.why_disconnected == "missed lock events: the event queue overflowed"
         node.turn()
         assert me.take() == []
         node.events.publish([event("expired")])
@@ -337,7 +337,7 @@ class TestBursts:
         node.pubsub.subscribe(one, b"__lock__:k")
         with mock.patch.object(node.pubsub, "put", side_effect=KeyError("a bug")):
             node.events.publish([event("acquired"), event("released")])
-        assert "one could not be published" in one.why_disconnected
+        assert "an event could not be published" in one.why_disconnected
         assert [line["exc_info"] for line in log] == [True]
         node.pubsub.subscribe(two, b"__lock__:k")
         node.events.publish([event("acquired")])
@@ -354,10 +354,7 @@ class TestBursts:
         node.pubsub.subscribe_pattern(news, b"+*")
         node.events.disconnect_subscribers()
         for who in (channel, shard, pattern, watcher):
-            assert (
-                who.why_disconnected
-                == "it missed events of locks: a part of the log came as a snapshot"
-            )
+            assert who.why_disconnected == "missed lock events: this node installed a snapshot"
         assert not news.why_disconnected
 
 
@@ -397,12 +394,14 @@ class TestWatching:
         monkeypatch.setattr(limits, "OWNERS_WATCHED_ON_NODE_MAX", 4)
         node, me, other = Node(), Listener(), Listener()
         node.events.follow_owners(me, [b"a", b"b", b"a"])
-        with pytest.raises(CommandError, match="more than 3 owners watched by one") as caught:
+        with pytest.raises(
+            CommandError, match="limit of 3 watched owners per connection"
+        ) as caught:
             node.events.follow_owners(me, [b"c", b"d"])
         assert caught.value.code == "BUSY"
         assert node.events.followed_owners(me) == (b"a", b"b")
         assert node.events.follow_owners(other, [b"b", b"c", b"d"]) == 3
-        with pytest.raises(CommandError, match="more than 4 owners watched on this node"):
+        with pytest.raises(CommandError, match="limit of 4 watched owners per node"):
             node.events.follow_owners(me, [b"e"])
 
 
@@ -426,7 +425,7 @@ class TestConnections:
     def test_watching_needs_resp3(self, server: FakeServer) -> None:
         client = server.connect()
         [error] = ask(server, client, b"LOCK.WATCH", b"me")
-        assert str(error).startswith("ERR LOCK.WATCH needs RESP3: say HELLO 3 first")
+        assert str(error).startswith("ERR LOCK.WATCH requires RESP3: send HELLO 3 first")
         ask(server, client, b"HELLO", b"3")
         assert ask(server, client, b"LOCK.WATCH", b"me", b"I") == [2]
         assert ask(server, client, b"LOCK.UNWATCH", b"I") == [1]
@@ -456,7 +455,7 @@ class TestConnections:
         assert not listener.open
         assert other.open
         assert log[-1]["event"] == (
-            "client closed: it missed events of locks: a part of the log came as a snapshot"
+            "client closed: missed lock events: this node installed a snapshot"
         )
 
     def test_it_is_said_to_be_on(self, server: FakeServer) -> None:

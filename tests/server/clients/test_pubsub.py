@@ -141,17 +141,25 @@ class TestBounds:
     @pytest.mark.parametrize(
         ("limit", "wanted", "words"),
         [
-            ("SUBSCRIPTIONS_MAX", {"channels": (b"a", b"b", b"c")}, "2 subscriptions of one"),
+            (
+                "SUBSCRIPTIONS_MAX",
+                {"channels": (b"a", b"b", b"c")},
+                "2 subscriptions per connection",
+            ),
             ("SUBSCRIPTIONS_MAX", {"channels": (b"a", b"b"), "patterns": (b"c",)}, "2 subscr"),
-            ("PATTERN_SUBSCRIPTIONS_MAX", {"patterns": (b"a", b"b", b"c")}, "2 patterns of one"),
-            ("CHANNELS_MAX", {"channels": (b"a", b"b", b"c")}, "2 channels on this node"),
-            ("CHANNELS_MAX", {"shard_channels": (b"a", b"b", b"c")}, "2 channels on this node"),
+            (
+                "PATTERN_SUBSCRIPTIONS_MAX",
+                {"patterns": (b"a", b"b", b"c")},
+                "2 patterns per connection",
+            ),
+            ("CHANNELS_MAX", {"channels": (b"a", b"b", b"c")}, "2 channels per node"),
+            ("CHANNELS_MAX", {"shard_channels": (b"a", b"b", b"c")}, "2 channels per node"),
             (
                 "SUBSCRIPTIONS_MAX",
                 {"channels": (b"a", b"b"), "shard_channels": (b"c",)},
-                "2 subscriptions of one",
+                "2 subscriptions per connection",
             ),
-            ("PATTERNS_MAX", {"patterns": (b"a", b"b", b"c")}, "2 patterns on this node"),
+            ("PATTERNS_MAX", {"patterns": (b"a", b"b", b"c")}, "2 patterns per node"),
         ],
     )
     def test_admission(
@@ -177,7 +185,7 @@ class TestBounds:
         pubsub.check_bounds(other, channels=(b"a",))
         with pytest.raises(CommandError, match="subscriptions"):
             pubsub.check_bounds(me, channels=(b"c",))
-        with pytest.raises(CommandError, match="channels on this node"):
+        with pytest.raises(CommandError, match="channels per node"):
             pubsub.check_bounds(other, channels=(b"c",))
 
     def test_the_list_of_channels_ends(self, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -276,7 +284,7 @@ class TestConnections:
             assert client.open
             server.clients.pubsub.publish(b"a", message)
         assert not client.open
-        assert log[-1]["event"] == "client closed: it does not read what it is sent"
+        assert log[-1]["event"] == "client closed: too many unread push messages"
 
     def test_one_that_cannot_be_sent_a_message_keeps_it_from_nobody_else(
         self, server: FakeServer, log: list[Any]
@@ -294,7 +302,10 @@ class TestConnections:
         client = server.connect()
         patterns = [b"%d*" % number for number in range(limits.PATTERN_SUBSCRIPTIONS_MAX + 1)]
         [error] = ask(server, client, b"PSUBSCRIBE", *patterns)
-        assert str(error) == "BUSY more than 64 patterns of one connection; nothing was done"
+        assert (
+            str(error)
+            == "BUSY exceeded the limit of 64 patterns per connection; the command was not executed"
+        )
         assert ask(server, client, b"PUBSUB", b"NUMPAT") == [0]
         assert len(ask(server, client, b"PSUBSCRIBE", *patterns[1:])) == len(patterns) - 1
 

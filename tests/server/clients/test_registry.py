@@ -647,7 +647,7 @@ def test_who_holds_most_back_goes_first(
     assert sum(client.open for client in large) == 2
     assert sum(client.connection.memory for client in large if client.open) < 3_000_000
     assert {entry["event"] for entry in log} == {
-        "client closed: clients use too much memory, and it uses the most"
+        "client closed: client memory limit exceeded, evicting the largest consumer"
     }
 
 
@@ -695,7 +695,9 @@ def test_a_kind_of_trouble_is_logged_once_a_minute_with_a_count(
         client.transport.lose()
     assert [entry["event"] for entry in log].count("audit") == limits.FAILED_LOGINS_LOGGED_PER_S
     log[:] = [entry for entry in log if entry["event"] != "audit"]
-    assert [(entry["event"], entry["count"]) for entry in log] == [("wrong user or password", 1)]
+    assert [(entry["event"], entry["count"]) for entry in log] == [
+        ("authentication failed: invalid username or password", 1)
+    ]
     sweep_for(server, clock, 59 * SECOND_MS)
     assert len(log) == 1
     sweep_for(server, clock, 2 * SECOND_MS)
@@ -721,9 +723,9 @@ def test_kinds_are_counted_apart_and_hold_nothing_of_a_client(log: list[Any]) ->
     log[:] = [entry for entry in log if entry["event"] != "audit"]
     assert {entry["user"] for entry in trail} == {"default"}
     assert sorted(entry["event"] for entry in log) == [
-        "client closed: its bytes are not RESP",
-        "client refused: maxclients are connected",
-        "wrong user or password",
+        "authentication failed: invalid username or password",
+        "client closed: RESP protocol error",
+        "client rejected: maxclients reached",
     ]
     assert "evil" not in str(log)
 
@@ -734,4 +736,4 @@ def test_every_reason_to_close_is_a_kind(clock: Clock, log: list[Any]) -> None:
         server.connect().send(b"*1\r\n")
     sweep_for(server, clock, 50 * SECOND_MS)
     assert len(server.clients) == 0
-    assert [entry["event"] for entry in log] == ["client closed: it did not authenticate"]
+    assert [entry["event"] for entry in log] == ["client closed: authentication timeout"]

@@ -267,9 +267,9 @@ def test_a_hold_tied_to_the_connection_may_be_taken(server: FakeServer) -> None:
 @pytest.mark.parametrize(
     ("line", "text"),
     [
-        ("LOCK.ACQUIRE a me WAIT 5", "ERR a transaction does not wait"),
-        ("LOCK.MACQUIRE 1 a me WAIT 5", "ERR a transaction does not wait"),
-        ("LOCK.ENQUEUE a me", "ERR a transaction does not wait"),
+        ("LOCK.ACQUIRE a me WAIT 5", "ERR a transaction cannot wait"),
+        ("LOCK.MACQUIRE 1 a me WAIT 5", "ERR a transaction cannot wait"),
+        ("LOCK.ENQUEUE a me", "ERR a transaction cannot wait"),
         ("SUBSCRIBE a", "ERR Command not allowed inside a transaction"),
         ("LOCK.WATCH me", "ERR Command not allowed inside a transaction"),
         ("CLIENT REPLY OFF", "ERR Command not allowed inside a transaction"),
@@ -301,13 +301,13 @@ def test_a_transaction_is_bounded(server: FakeServer) -> None:
     large = f"SET a {'x' * 60_000}"
     most = limits.TRANSACTION_BYTES_MAX // 60_300
     cases = [
-        ("GET a", limits.TRANSACTION_COMMANDS_MAX, "1024 commands at most"),
+        ("GET a", limits.TRANSACTION_COMMANDS_MAX, "limited to 1024 commands"),
         (
             "LOCK.KEEPALIVE me",
             limits.TRANSACTION_SLOW_MAX,
-            "64 commands like LOCK.KEEPALIVE at most",
+            "limited to 64 expensive commands such as LOCK.KEEPALIVE",
         ),
-        (large, most, "1048576 bytes at most"),
+        (large, most, "limited to 1048576 bytes"),
     ]
     for line, count, text in cases:
         queued, error = queue_until_refused(server, client, line)
@@ -324,7 +324,7 @@ def test_the_keys_that_are_watched_are_bounded(server: FakeServer) -> None:
         assert call(server, client, f"WATCH {names}") == b"OK"
     assert (
         str(call(server, client, "WATCH one-more"))
-        == "ERR a connection may watch 1024 keys at most"
+        == "ERR a connection can watch at most 1024 keys"
     )
     assert call(server, client, "WATCH 0-1") == b"OK"
     assert queued_bytes(client) > limits.WATCHED_PER_CONNECTION

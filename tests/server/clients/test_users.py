@@ -106,7 +106,7 @@ def test_limits(server: FakeServer, rule: str, allowed: int, exceeding: str) -> 
     for _ in range(allowed):
         assert call(server, client, "PING") == b"PONG"
     reply = call(server, client if allowed else other, exceeding)
-    assert str(reply).startswith("BUSY user 'u' may have at most ")
+    assert str(reply).startswith("BUSY user 'u' is limited to ")
 
 
 def test_the_audit_trail_has_no_password(server: FakeServer, log: list[Any]) -> None:

@@ -43,7 +43,7 @@ def test_what_stands_before_a_bad_frame_is_read_however_it_is_cut(
     bad = 0 if size % 3 == 0 else 201 + size % (2**32 - 201)
     data = b"".join(map(frame, wanted)) + bad.to_bytes(4, "big") + b"whatever follows"
     found: list[bytes] = []
-    with pytest.raises(PeerError, match=f"a frame of {bad} bytes"):
+    with pytest.raises(PeerError, match=f"invalid frame size of {bad} bytes"):
         read(Frames(200), cut(data, cuts), found)
     assert found == wanted
 

@@ -111,7 +111,7 @@ BAD = {
 
 @pytest.mark.parametrize("hello", BAD.values(), ids=BAD)
 def test_what_is_out_of_range_is_no_greeting(hello: Hello) -> None:
-    with pytest.raises(PeerError, match="not a greeting"):
+    with pytest.raises(PeerError, match="invalid handshake: "):
         greeting.decode(greeting.encode(hello))
 
 
@@ -142,7 +142,7 @@ def test_no_bytes_raise_anything_else(data: bytes, begun: bool) -> None:
 
 def test_another_version_is_told_apart_from_garbage_and_its_refusal_is_understood() -> None:
     later = b"RLPL\x09" + msgspec.msgpack.encode([1, "whatever", "comes", "later"])
-    with pytest.raises(OtherVersion, match=r"speaks version 9 of the protocol .*, this node 1"):
+    with pytest.raises(OtherVersion, match=r"protocol version 9, but this node uses version 1"):
         greeting.decode(later)
     refusal = Refusal(RefusalCode.VERSION, "no")
     assert greeting.decode(b"RLPL\x09" + msgspec.msgpack.encode(refusal)) == refusal

@@ -41,9 +41,9 @@ def test_a_client_gets_the_answer_to_a_probe_and_nothing_else(
             assert (await client.peers.probe("127.0.0.1", one.port, "n1")).server.id == "n1"
             for kind in (ConnectionKind.RAFT, ConnectionKind.COMMANDS, ConnectionKind.SNAPSHOT):
                 assert await refusal(client, one.port, one.id, kind) == (
-                    f"it says: the certificate of {id} names client, and n1 knows no node of such a name. "
-                    "If it is a node, set --tls-cluster-names to a pattern of the names in all nodes' "
-                    "certificates"
+                    f"handshake rejected: the certificate of {id} names client, but n1 knows no node "
+                    "with any of these names. If it is a node, set --tls-cluster-names to a pattern that "
+                    "matches the names in all nodes' certificates"
                 )
             client.knows(one)
             await eventually(lambda: "names client" in error_of(client, one))
@@ -84,7 +84,7 @@ def test_who_is_called_back_has_to_show_the_certificate_of_the_caller(authority:
                     answer = await one.peers.probe("127.0.0.1", two.port, "n2", certificate)
                     assert answer.cluster_id == "c2"
                     continue
-                with pytest.raises(Unreachable, match="another one was shown by the server"):
+                with pytest.raises(Unreachable, match="presented a different certificate"):
                     await one.peers.probe("127.0.0.1", two.port, "n2", certificate)
                 with pytest.raises(Unreachable, match="purpose"):
                     await one.peers.probe("127.0.0.1", client.port, "n2", certificate)
@@ -156,7 +156,7 @@ def test_when_nobody_is_left_to_ask_a_setting_says_it(authority: Authority) -> N
             three.knows(one)
             one.peers.close()
             four.knows(three)
-            words = "the certificate of n4 names n4.db, n4, and n3 knows no node of such a name"
+            words = "the certificate of n4 names n4.db, n4, but n3 knows no node with any of these names"
             await eventually(lambda: words in error_of(four, three))
             three.use(tls_cluster_names="other, *.db")
             await four.linked(three)
@@ -171,9 +171,9 @@ def test_the_setting_decides_alone(authority: Authority) -> None:
         one = TlsNode("n1", authority.issue("n1.db"), tls_cluster_names="*.db")
         two = TlsNode("n2", authority.issue("n2"))
         async with nodes(one, two):
-            words = "names n2, and --tls-cluster-names of n1 allows none of them"
+            words = "names n2, but --tls-cluster-names on n1 allows none of these names"
             await eventually(lambda: words in error_of(two, one))
-            with pytest.raises(Unreachable, match="--tls-cluster-names allows none of them"):
+            with pytest.raises(Unreachable, match="--tls-cluster-names allows none of these names"):
                 await one.peers.probe("127.0.0.1", two.port, "n2")
 
     on_uvloop(run)()
@@ -199,7 +199,7 @@ def test_an_authority_for_nodes_alone(authority: Authority, tmp_path: Path) -> N
             async with nodes(web):
                 web.knows(one)
                 await eventually(lambda: "certificate" in error_of(web, one))
-                with pytest.raises(Unreachable, match="certificate is not accepted"):
+                with pytest.raises(Unreachable, match="certificate verification failed"):
                     await one.peers.probe("127.0.0.1", web.port, "n2")
                 assert web.told("up") == []
 

@@ -259,11 +259,14 @@ async def test_trouble_is_logged_once_a_minute() -> None:
             await eventually(lambda: "c2" in one.peers.status(two.id).last_error)
             first = one.peers.next_session()
             await eventually(lambda: one.peers.next_session() > first + 8)
-    refused = [line for line in logs if line["event"] == "peer refuses this node"]
+    refused = [line for line in logs if line["event"] == "peer rejected this node"]
     assert len(refused) == 1
     assert refused[0]["peer"] == "n2"
-    assert refused[0]["error"] == "it says: n2 belongs to cluster c2, and n1 to cluster c1"
-    assert len([line for line in logs if line["event"] == "peer refused"]) == 1
+    assert (
+        refused[0]["error"]
+        == "handshake rejected: n2 belongs to cluster c2, but n1 belongs to cluster c1"
+    )
+    assert len([line for line in logs if line["event"] == "rejected a peer"]) == 1
 
 
 @on_uvloop

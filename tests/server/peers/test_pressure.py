@@ -29,7 +29,7 @@ async def test_a_peer_that_does_not_read_loses_its_link(monkeypatch: pytest.Monk
             await asyncio.sleep(0)
         assert sent < 1000
         assert one.events[-1] == ("down", "n2")
-        assert one.peers.status(two.id).last_error == "it does not read the data sent to it"
+        assert one.peers.status(two.id).last_error == "the peer is not reading the data sent to it"
 
 
 @on_uvloop

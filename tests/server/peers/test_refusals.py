@@ -33,7 +33,7 @@ async def test_another_version(monkeypatch: pytest.MonkeyPatch) -> None:
         hello = greeting.hello(one.identity, ConnectionKind.RAFT, "n2", 1)
         with monkeypatch.context() as patched:
             patched.setattr(greeting, "encode", lambda _: patched.undo() or other)
-            with pytest.raises(GreetingRefused, match="speaks version 1 of the protocol"):
+            with pytest.raises(GreetingRefused, match="uses peer protocol version 1"):
                 await dial("127.0.0.1", two.port, hello)
         assert two.events == []
 
@@ -45,7 +45,7 @@ async def test_one_who_was_meant_to_be_at_the_address_of_another() -> None:
         three = Node("n3")
         three.member = replace(three.member, peer_address=two.member.peer_address)
         one.knows(three)
-        await eventually(lambda: "n3 was called, and this is n2" in error_of(one, three))
+        await eventually(lambda: "is for n3, but this node is n2" in error_of(one, three))
         assert one.events == two.events == []
         three.peers.close()
 
@@ -56,7 +56,7 @@ async def test_one_with_this_nodes_own_id() -> None:
         one.knows(two)
         two.knows(one)
         await two.linked(one)
-        with pytest.raises(GreetingRefused, match="two servers must not have one id"):
+        with pytest.raises(GreetingRefused, match="node IDs must be unique"):
             await dial(
                 "127.0.0.1", one.port, greeting.hello(twin.identity, ConnectionKind.RAFT, "n1", 1)
             )
@@ -71,7 +71,7 @@ async def test_two_with_one_id_and_the_member_is_connected() -> None:
         two.knows(one)
         await one.linked(two)
         twin.knows(one)
-        await eventually(lambda: "two servers must not have one id" in error_of(twin, one))
+        await eventually(lambda: "node IDs must be unique" in error_of(twin, one))
         assert one.say(two, 1)
         await eventually(lambda: two.heard("n1") == [1])
         assert twin.told("up") == one.told("down") == []
@@ -147,7 +147,7 @@ async def test_too_many_servers_that_are_no_members(monkeypatch: pytest.MonkeyPa
             guest.knows(one)
             await guest.linked(one)
         third.knows(one)
-        await eventually(lambda: "too many servers" in error_of(third, one))
+        await eventually(lambda: "too many connections from non-members" in error_of(third, one))
         two.knows(one)
         await two.linked(one)
 
@@ -172,7 +172,7 @@ async def test_one_that_is_alone_links_with_no_other_machine(
     async with nodes("n1", "n2", acquainted=False) as (alone, other):
         alone.peers.is_local_only = True
         other.knows(alone)
-        await eventually(lambda: "n1 is alone, and dials whom it adds" in error_of(other, alone))
+        await eventually(lambda: "n1 is standalone" in error_of(other, alone))
         alone.knows(other)
         await alone.linked(other)
 
@@ -182,5 +182,5 @@ async def test_one_whose_release_does_not_know_the_feature_level() -> None:
     async with nodes("n1", "n2", acquainted=False) as (one, older):
         one.peers.set_members([older.member], level=levels.NEWEST + 1)
         older.knows(one)
-        await eventually(lambda: "start n2 with a newer release" in error_of(older, one))
+        await eventually(lambda: "upgrade n2 to a newer release" in error_of(older, one))
         assert one.told("up") == []

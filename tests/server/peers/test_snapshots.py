@@ -244,7 +244,7 @@ async def test_a_file_that_arrives_damaged_is_not_adopted_and_the_next_is_sent_w
         assert two.told("arrived") == []
         assert snapshot_files.listing(two.directory) == []
         assert not (two.directory / "incoming").exists()
-        assert {"a snapshot cannot be used", "a snapshot was rejected by its receiver"} <= {
+        assert {"received an unusable snapshot", "peer rejected a snapshot"} <= {
             line["event"] for line in logs
         }
         one.transfers.send(two.member, meta)

@@ -39,5 +39,5 @@ async def refusal(client: Node, port: int, id: str, kind: ConnectionKind) -> str
     while True:
         with pytest.raises(GreetingRefused) as caught:
             await client.peers.dial("127.0.0.1", port, mine, id)
-        if "asks the other nodes who" not in str(caught.value):
+        if "is verifying the identity of" not in str(caught.value):
             return str(caught.value)

@@ -40,7 +40,7 @@ def test_it_says_which_settings_keep_the_leader_from_its_lease() -> None:
     log.look()
     cluster.tick(count=2)
     [line] = said(log)
-    assert line.startswith("the leader's lease does not count on all nodes")
+    assert line.startswith("some nodes do not honor the leader lease")
 
 
 def test_it_says_how_the_server_stands() -> None:
@@ -48,7 +48,7 @@ def test_it_says_how_the_server_stands() -> None:
     cluster.elect("n1")
     log = log_of(cluster, "n3")
     assert said(log) == [
-        "this server is a learner, and becomes a voter once it has caught up",
+        "this server is a learner, and will become a voter once it has caught up",
         "a leader was elected",
     ]
     leader = cluster.core("n1")
@@ -62,10 +62,10 @@ def test_it_says_that_the_disk_is_an_old_copy_until_all_is_there_again() -> None
     log = log_of(cluster, "n3")
     cluster.core("n3").mark_stale()
     [line] = said(log)
-    assert "an old copy of the data directory was put back" in line
+    assert "the data directory was restored from a stale copy" in line
     cluster.elect("n1")
     cluster.tick(count=2)
-    assert said(log) == ["a leader was elected", "this server has everything again, and votes"]
+    assert said(log) == ["a leader was elected", "this server has caught up and resumed voting"]
 
 
 def test_a_stale_disk_is_logged_even_if_the_node_catches_up_between_two_polls() -> None:
@@ -75,8 +75,8 @@ def test_a_stale_disk_is_logged_even_if_the_node_catches_up_between_two_polls() 
     cluster.elect("n1")
     cluster.tick(count=2)
     stale, _, caught_up = said(log)
-    assert "an old copy of the data directory was put back" in stale
-    assert caught_up == "this server has everything again, and votes"
+    assert "the data directory was restored from a stale copy" in stale
+    assert caught_up == "this server has caught up and resumed voting"
 
 
 def test_every_election_between_two_polls_is_logged_and_counted() -> None:
@@ -96,7 +96,7 @@ def test_a_learner_that_is_promoted_between_two_polls_logs_both_steps() -> None:
     leader.propose_configuration(configurations.with_voter(leader.configuration, NodeId("n3")))
     cluster.settle()
     assert said(log) == [
-        "this server is a learner, and becomes a voter once it has caught up",
+        "this server is a learner, and will become a voter once it has caught up",
         "a leader was elected",
         "this server was promoted to voter",
     ]

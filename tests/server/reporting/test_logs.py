@@ -129,8 +129,8 @@ thread.join()
     ("end", "last"),
     [
         ("raise KeyError('here')", "unhandled exception"),
-        ("logs.end_process(KeyError('here'))", "cannot go on"),
-        ("logs.last_words('here'); raise SystemExit(1)", "cannot go on"),
+        ("logs.end_process(KeyError('here'))", "fatal error"),
+        ("logs.last_words('here'); raise SystemExit(1)", "fatal error"),
     ],
 )
 def test_every_line_of_a_json_log_is_json(end: str, last: str) -> None:

@@ -161,7 +161,7 @@ def test_commands_that_this_node_answers_are_timed(server: FakeServer, client: F
 def test_what_latency_shows(server: FakeServer, client: FakeClient) -> None:
     assert b"CONFIG SET latency-monitor-threshold" in ask(server, client, "LATENCY DOCTOR")
     ask(server, client, "CONFIG SET latency-monitor-threshold 10")
-    assert ask(server, client, "LATENCY DOCTOR") == b"Nothing took as long as 10 ms.\n"
+    assert ask(server, client, "LATENCY DOCTOR") == b"No events reached the threshold of 10 ms.\n"
     server.engine.observer.turned(20 * MS, 30 * MS, [])
     latest = ask(server, client, "LATENCY LATEST")
     assert [[name, last, most] for name, _, last, most in latest] == [
@@ -171,9 +171,7 @@ def test_what_latency_shows(server: FakeServer, client: FakeClient) -> None:
     [[_, taken_ms]] = ask(server, client, "LATENCY HISTORY commit")
     assert taken_ms == 30
     assert ask(server, client, "LATENCY HISTORY nothing") == []
-    assert b"commit: 30 ms at most, 30 ms in the middle (samples: 1)" in ask(
-        server, client, "LATENCY DOCTOR"
-    )
+    assert b"commit: max 30 ms, median 30 ms (samples: 1)" in ask(server, client, "LATENCY DOCTOR")
     assert ask(server, client, "LATENCY RESET commit") == 1
     assert ask(server, client, "LATENCY RESET") == 1
 
@@ -187,5 +185,5 @@ def test_a_node_sleeps_only_where_that_is_allowed(server: FakeServer, client: Fa
     client = allowed.connect()
     assert ask(allowed, client, "DEBUG SLEEP 0.001") == b"OK"
     for wrong in ("x", "-1", "10.1", "nan", "inf"):
-        expected = "ERR DEBUG SLEEP: seconds must be a decimal from 0 to 10"
+        expected = "ERR DEBUG SLEEP: seconds must be a number from 0 to 10"
         assert str(ask(allowed, client, f"DEBUG SLEEP {wrong}")) == expected

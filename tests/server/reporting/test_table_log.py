@@ -44,6 +44,6 @@ def test_a_diverged_leader_logs_its_finding_after_it_has_resynced() -> None:
     change(trio["n1"], "a", b"2")
     pass_until(trio, lambda: node.fitness.replaced_ms is not None)
     assert [line["event"] for line in logged(log)] == [
-        "the lock tables of nodes differ",
-        "this server cannot use its lock table",
+        "nodes have diverged",
+        "this server's state machine is unusable",
     ]

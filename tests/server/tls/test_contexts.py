@@ -79,13 +79,14 @@ def test_a_file_of_several_certificates(tmp_path: Path) -> None:
     assert [each.name for each in make(wanted).chain] == ["n1", "intermediate"]
     file.write_bytes(b"".join(reversed(parts)))
     assert refusal(wanted) == (
-        f"--tls-cert-file {file}: begins with the certificate of the authority 'intermediate', but that "
-        "of the key has to come first"
+        f"--tls-cert-file {file}: starts with the CA certificate 'intermediate', but the leaf "
+        "certificate must come first"
     )
     file.write_bytes(b"".join(part.rstrip() for part in parts))
     line = parts[0].count(b"\n")
     assert refusal(wanted) == (
-        f"--tls-cert-file {file}: line {line} ends one part and begins the next: put a line end between them"
+        f"--tls-cert-file {file}: line {line} ends one PEM block and starts the next: "
+        "insert a line break between them"
     )
 
 
@@ -117,10 +118,10 @@ def test_an_unusable_file_is_named_with_its_setting(
     path = files.directory / name
     data = path.read_bytes()
     path.write_text(data.decode(), "utf-16")
-    assert refusal(settings(files)).startswith(f"{flag} {path}: is a text in UTF-16")
+    assert refusal(settings(files)).startswith(f"{flag} {path}: is encoded in UTF-16")
     path.write_text(textwrap.indent(data.decode(), "  "))
     assert refusal(settings(files)) == (
-        f"{flag} {path}: line 1 is indented, and OpenSSL reads no such lines"
+        f"{flag} {path}: line 1 is indented, which OpenSSL does not accept"
     )
     path.write_bytes(b"")
     assert refusal(settings(files)).startswith(f"{flag} {path}: contains no ")
@@ -135,7 +136,7 @@ def test_an_unusable_file_is_named_with_its_setting(
 def test_a_key_of_another_certificate(files: Certificates) -> None:
     other = files.directory / "client.key"
     assert refusal(settings(files, tls_key_file=other)) == (
-        f"--tls-key-file {other}: does not belong to the certificate in --tls-cert-file "
+        f"--tls-key-file {other}: does not match the certificate in --tls-cert-file "
         f"{files.directory}/server.crt"
     )
 
@@ -144,10 +145,10 @@ def test_an_encrypted_key(files: Certificates) -> None:
     key = files.directory / "server.key"
     encrypt(key)
     assert refusal(settings(files)) == (
-        f"--tls-key-file {key}: is encrypted: give its passphrase with --tls-key-file-pass"
+        f"--tls-key-file {key}: is encrypted: specify its passphrase with --tls-key-file-pass"
     )
     assert refusal(settings(files, tls_key_file_pass="wrong")) == (
-        f"--tls-key-file {key}: cannot be decrypted: the passphrase of --tls-key-file-pass is wrong"
+        f"--tls-key-file {key}: cannot be decrypted: the passphrase in --tls-key-file-pass is wrong"
     )
     make(settings(files, tls_key_file_pass=PASSPHRASE))
 
@@ -155,15 +156,15 @@ def test_an_encrypted_key(files: Certificates) -> None:
 @pytest.mark.parametrize(
     ("changes", "words"),
     [
-        ({"tls_cert_file": None}, "--tls-port needs --tls-cert-file"),
-        ({"tls_key_file": None}, "--tls-port needs --tls-key-file"),
-        ({"tls_ca_cert_file": None}, "--tls-auth-clients yes needs --tls-ca-cert-file or"),
+        ({"tls_cert_file": None}, "--tls-port requires --tls-cert-file"),
+        ({"tls_key_file": None}, "--tls-port requires --tls-key-file"),
+        ({"tls_ca_cert_file": None}, "--tls-auth-clients yes requires --tls-ca-cert-file or"),
         (
             {"tls_ca_cert_file": None, "tls_auth_clients": "no", "tls_cluster": "optional"},
-            "--tls-cluster optional needs --tls-ca-cert-file or",
+            "--tls-cluster optional requires --tls-ca-cert-file, ",
         ),
-        ({"tls_protocols": "TLSv1.1"}, "--tls-protocols: 'TLSv1.1' is not allowed: TLSv1.2 and"),
-        ({"tls_ciphers": "none"}, "--tls-ciphers: 'none' names no cipher of TLS 1.2"),
+        ({"tls_protocols": "TLSv1.1"}, "--tls-protocols: 'TLSv1.1' is not allowed: specify"),
+        ({"tls_ciphers": "none"}, "--tls-ciphers: 'none' matches no TLS 1.2 cipher"),
     ],
 )
 def test_what_does_not_go_together(

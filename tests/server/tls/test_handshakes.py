@@ -141,7 +141,7 @@ def test_one_that_takes_too_long_is_closed() -> None:
     assert not client.transport.aborted
     port.sweep(1)
     assert client.transport.aborted
-    assert port.failures == ["it did not complete the TLS handshake in time"]
+    assert port.failures == ["the TLS handshake timed out"]
     assert not client.events
 
 
@@ -152,14 +152,14 @@ def test_the_bytes_that_wait_are_bounded(monkeypatch: pytest.MonkeyPatch) -> Non
     one.transport.feed(b"\x16" * 900)
     two.transport.feed(b"\x16" * 900)
     assert (one.transport.aborted, two.transport.aborted) == (False, True)
-    assert port.failures == ["too many bytes wait for TLS handshakes"]
+    assert port.failures == ["too much data is queued for TLS handshakes"]
 
 
 @pytest.mark.parametrize(
     ("data", "reason"),
     [
-        (b"GET / HTTP/1.1\r\n\r\n", "it does not speak TLS"),
-        (b"*1\r\n$4\r\nPING\r\n", "it does not speak TLS"),
+        (b"GET / HTTP/1.1\r\n\r\n", "the peer is not using TLS"),
+        (b"*1\r\n$4\r\nPING\r\n", "the peer is not using TLS"),
         (None, ""),
     ],
 )
@@ -178,7 +178,7 @@ def test_a_client_without_a_certificate() -> None:
     port = Port()
     client = Client(port, with_certificate=False)
     client.connect()
-    assert port.failures == ["it has no certificate"]
+    assert port.failures == ["the peer sent no certificate"]
     with pytest.raises(ssl.SSLError, match="CERTIFICATE_REQUIRED"):
         client.tls.read(1)
     assert not client.events
@@ -223,7 +223,7 @@ def test_a_damaged_record_and_a_write_in_the_same_turn() -> None:
     assert client.events == ["made"], "the protocol is told in a later turn"
     port.loop.run()
     assert client.events == ["made", "lost"]
-    assert explain(client.error) == "a record arrived damaged"
+    assert explain(client.error) == "received a corrupt TLS record"
     client.hear()
     with pytest.raises(ssl.SSLError, match="BAD_RECORD_MAC"):
         client.tls.read(100)

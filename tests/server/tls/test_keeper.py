@@ -37,25 +37,25 @@ def settings(files: dict[str, Any], **more: Any) -> Settings:
         (
             FOR_CLIENTS,
             {"purposes": [CLIENT]},
-            "clients will refuse it: it is not valid for that purpose",
+            "clients will reject it: unsuitable certificate purpose",
         ),
         (
             FOR_NODES,
             {"purposes": [SERVER]},
-            "other nodes will refuse it as that of a client: it is not",
+            "other nodes will reject it as a client certificate: unsuitable",
         ),
         (
             FOR_NODES,
             {"purposes": [CLIENT]},
-            "other nodes will refuse it as that of a server: it is not",
+            "other nodes will reject it as a server certificate: unsuitable",
         ),
-        (FOR_NODES, {}, "other nodes will refuse it: it names new, but neither n1 nor db1"),
+        (FOR_NODES, {}, "other nodes will reject it: it names new, but neither n1 nor db1"),
         (
             FOR_NODES,
             {"names": ["db1"], "tls_cluster_names": "*.nodes"},
-            "it names db1, new, and --tls-cluster-names allows none of them",
+            "it names db1, new, but --tls-cluster-names allows none of these names",
         ),
-        (FOR_CLIENTS, {"days": -1}, "the TLS certificate has expired: clients refuse it"),
+        (FOR_CLIENTS, {"days": -1}, "the TLS certificate has expired: clients will reject it"),
     ],
 )
 def test_a_new_certificate_that_others_will_refuse(
@@ -113,13 +113,13 @@ def test_the_names_of_a_node_in_a_list(authority: Authority) -> None:
     [
         (365, 365, 365, ""),
         (20, 365, 365, "the TLS certificate expires in 20 days"),
-        (365, 1, 365, "the authority 'between' of the TLS certificate expires in 1 day"),
-        (365, 365, 29, "the authority 'root' of the TLS certificate expires in 29 days"),
+        (365, 1, 365, "the CA certificate 'between' in the TLS certificate chain expires in 1 day"),
+        (365, 365, 29, "the CA certificate 'root' in the TLS certificate chain expires in 29 days"),
         (
             365,
             -1,
             365,
-            "the authority 'between' of the TLS certificate has expired: clients refuse it",
+            "the CA certificate 'between' in the TLS certificate chain has expired: clients will reject it",
         ),
     ],
 )
@@ -177,6 +177,6 @@ async def test_other_authorities_are_named_in_the_log(tmp_path: Path) -> None:
         keeper.reload(settings({**new.issue("n1"), "tls_ca_cert_file": old.file}, **FOR_NODES))
     keeper.close()
     authorities, certificate = log
-    assert authorities["event"] == "certificates of these authorities are accepted"
+    assert authorities["event"] == "the trusted CAs have changed"
     assert authorities["names"] == "new, old"
     assert certificate["issuer"] == "new"
