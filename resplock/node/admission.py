@@ -42,7 +42,7 @@ _NAMES: Final[Mapping[type[Any], str]] = MappingProxyType(
 )
 """The names, for error messages, of operations that are only one variant of a command."""
 LEVEL_UNKNOWN: Final = NoLeader(
-    "this node has just started and does not know the feature level of the cluster yet"
+    "this node has just started and does not know the cluster's feature level yet"
 )
 
 
@@ -101,8 +101,8 @@ class Admission:
         if level == levels.RELEASE_0_3 and _ends_former_releases(operation):
             if former := self._upgrade.former_releases():
                 return CommandError(
-                    "INCR of a key with at most one byte after 'redisson_lock_token:' ends nodes of release "
-                    f"0.3.0, and {listed(former)} may run it: update all nodes first"
+                    "INCR of a key with at most one byte after 'redisson_lock_token:' crashes 0.3.0 "
+                    f"nodes, and {listed(former)} may run that release: upgrade all nodes first"
                 )
         return None
 

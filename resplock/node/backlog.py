@@ -32,7 +32,7 @@ from resplock.node.retries import mark_repeatable
 from resplock.operations import Busy, ClientId, Operation, Result
 from resplock.raft.core import RaftCore
 
-RULES_CHANGED: Final = Busy("the rules of the user have changed meanwhile")
+RULES_CHANGED: Final = Busy("the user's ACL rules changed while the command was queued")
 
 
 def _never(_: Client) -> int:
@@ -132,7 +132,7 @@ class Backlog:
     def limit(self) -> None:
         """Reject all queued commands if there are more than `PROPOSALS_QUEUED_MAX`."""
         if len(self.batch.operations) > limits.PROPOSALS_QUEUED_MAX:
-            self.refuse(Busy("too many commands wait to be proposed"))
+            self.refuse(Busy("too many commands are waiting to be proposed"))
 
     def refuse(self, result: Result) -> None:
         """Reject all queued commands with `result`, including those returned by the pipeline."""

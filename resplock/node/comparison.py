@@ -73,11 +73,11 @@ class Finding(msgspec.Struct, frozen=True):
 
     def __str__(self) -> str:
         if self.are_equal:
-            return f"{listed(self.groups[0])} hold the same"
+            return f"{listed(self.groups[0])} are consistent"
         if not self.is_decided:
-            return f"{listed(self.differing)} hold different things, and no majority agrees"
-        verb = "holds" if len(self.differing) == 1 else "hold"
-        return f"{listed(self.differing)} {verb} something else than {listed(self.groups[0])}"
+            return f"{listed(self.differing)} have diverged, and no majority agrees"
+        verb = "has" if len(self.differing) == 1 else "have"
+        return f"{listed(self.differing)} {verb} diverged from {listed(self.groups[0])}"
 
 
 class Comparison:
@@ -152,7 +152,9 @@ class Comparison:
         refusal = self._core.transfer(id)
         if refusal is not None:
             self._requests.remove(pending)
-            refused = CommandError(f"not compared: {id} has to lead for that, but {refusal.value}")
+            refused = CommandError(
+                f"not compared: {id} must become the leader first, but {refusal.value}"
+            )
             self.answers.append((pending.client, [refused]))
 
     def give_up(self, why: str) -> None:
@@ -210,7 +212,7 @@ class Comparison:
         for pending in list(self._requests):
             id = _trusted(pending.request)
             if id not in (None, self._core.id):
-                text = f"not compared: {id} has to lead for that, and did not take over in time"
+                text = f"not compared: {id} must become the leader first, but did not take over in time"
                 self.answers.append((pending.client, [CommandError(text)]))
                 self._requests.remove(pending)
 
@@ -229,7 +231,11 @@ class Comparison:
             id: links[id] for id in self._core.progress if id in links and links[id].release
         }
         if not self._asked:
-            self._answer(CommandError("not compared: no other node is connected that can be"))
+            self._answer(
+                CommandError(
+                    "not compared: no other node that supports consistency checks is connected"
+                )
+            )
             return
         self._serial += 1
         self._deadline_ms = now_ms + limits.COMPARING_MS_MAX
@@ -255,7 +261,7 @@ class Comparison:
             if own is not None and (each.version, each.index) == (digests.VERSION, own.index)
         }
         if own is None or len(answers) < 2:
-            self._answer(CommandError("not compared: the other nodes have not answered in time"))
+            self._answer(CommandError("not compared: the other nodes did not reply in time"))
             return
         buckets = _differing_buckets([each.buckets for each in answers.values()])
         if buckets and not self._wanted:

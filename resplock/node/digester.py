@@ -64,7 +64,7 @@ class Digester:
 
     def _begin(self, index: int) -> None:
         """Freeze the state at `index` and start hashing it. An `index` of 0 means the entry was missed."""
-        assert self._wanted is not None, "nobody has asked for a digest"
+        assert self._wanted is not None, "no digest was requested"
         if index:
             self._index, self._digest = index, TableDigest(self.table, self._wanted.buckets)
         else:

@@ -151,7 +151,7 @@ class Fitness:
             self.trust()
             self.is_copy = False
             return
-        self.distrust("its lock table differs from that of the majority")
+        self.distrust("its state has diverged from the majority")
         if message.moment_ms:
             self._suspended_by = leader.peer, self._core.term
             self._moments.wait(_PURPOSE, message.moment_ms, self._suspend)

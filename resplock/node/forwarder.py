@@ -171,7 +171,7 @@ class Forwarder:
     def _forward_batch(self, batch: Batch, leader: Peer) -> None:
         """Forward a batch, and mark the commands that the leader may reject without a log entry."""
         if self.pipeline.commands + len(batch.operations) > limits.PROPOSALS_QUEUED_MAX:
-            self.pipeline.refused(batch, Busy("too many commands wait for the leader"))
+            self.pipeline.refused(batch, Busy("too many commands are waiting for the leader"))
             return
         batch.refused = self._admission.not_forwarded(batch.operations, leader)
         logged = batch.logged
@@ -245,7 +245,7 @@ class Forwarder:
                 continue
             if isinstance(request, CompareTables | SkipCommand) and not leader.release:
                 what = "compared" if isinstance(request, CompareTables) else "skipped"
-                text = f"not {what}: {leader.peer} leads and runs release 0.3.0"
+                text = f"not {what}: the leader, {leader.peer}, runs release 0.3.0"
                 self.answers.append((pending.client, [CommandError(text)]))
                 continue
             serial = self._next_serial()
@@ -261,7 +261,7 @@ class Forwarder:
         """
         if leader.level <= self.core.configuration.level < levels.NEWEST:
             return CommandError(
-                f"not upgraded: {leader.peer} leads and runs an earlier release: update it first"
+                f"not upgraded: the leader, {leader.peer}, runs an older release: upgrade it first"
             )
         if leader.level < levels.NEWEST and not self._admission.knows_level():
             return LEVEL_UNKNOWN

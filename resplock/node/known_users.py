@@ -24,7 +24,7 @@ def unapplied_changes(core: RaftCore, end: int) -> Iterator[tuple[int, PutUser |
     index = core.applied_index + 1
     while index < end:
         entry = core.log.entry_at(Index(index))
-        assert entry is not None, "an entry is missing that was not applied"
+        assert entry is not None, "an unapplied entry is missing from the log"
         if entry.kind is EntryKind.BATCH:
             for operation in _operations_in(entry, core):
                 if isinstance(operation, PutUser | DeleteUsers):

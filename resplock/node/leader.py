@@ -178,7 +178,7 @@ class Leader:
             batch.add(None, [named])
         entry = core.propose(payload, len(batch.operations) - len(batch.refused), stamp_ms)
         if entry is None:
-            self.pipeline.refused(batch, Busy("too many bytes wait to be committed"))
+            self.pipeline.refused(batch, Busy("too many bytes are waiting to be committed"))
             return
         if batch.refused and not unfit:
             self._refusals.count()

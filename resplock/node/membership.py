@@ -125,7 +125,9 @@ class MembershipKeeper:
     def _work_on_request(self, pending: PendingRequest, now_ms: int) -> None:
         if pending.deadline_ms is None:
             pending.deadline_ms = now_ms + MEMBERSHIP_CHANGE_MS_MAX
-        assert not isinstance(pending.request, CompareTables | SkipCommand), "others do that"
+        assert not isinstance(pending.request, CompareTables | SkipCommand), (
+            "not a membership request"
+        )
         if isinstance(pending.request, Transfer):
             outcome = self._transfer(pending, pending.request)
         elif isinstance(pending.request, RaiseLevel):
@@ -231,7 +233,7 @@ def _given_up(refusal: ChangeRefusal | None) -> CommandError:
     still take effect.
     """
     if refusal is None or refusal is ChangeRefusal.CHANGE_IN_FLIGHT:
-        return CommandError("the request timed out, but may still be carried out: repeat it")
+        return CommandError("the request timed out, but may still take effect: retry it")
     return _not_changed(refusal)
 
 

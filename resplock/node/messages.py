@@ -195,9 +195,7 @@ class Failure(msgspec.Struct, frozen=True, gc=False, array_like=True):
     """The number of the entry's commands that were already skipped."""
 
     def __str__(self) -> str:
-        what = (
-            f"the command at log index {self.skipped[0]}" if self.skipped else "what ends by time"
-        )
+        what = f"the command at log index {self.skipped[0]}" if self.skipped else "expirations"
         return f"it cannot apply {what}: {self.cause}"
 
 
@@ -269,7 +267,7 @@ def decode(data: bytes | bytearray | memoryview) -> NodeMessage | SurveyMessage:
     """Decode a message from a peer. Raises PeerError."""
     if len(data) > PEER_COMMANDS_BYTES_MAX:
         raise PeerError(
-            f"a message of {len(data)} bytes, at most {PEER_COMMANDS_BYTES_MAX} are allowed"
+            f"message too large: {len(data)} bytes, at most {PEER_COMMANDS_BYTES_MAX} are allowed"
         )
     try:
         return _decoder.decode(data)
@@ -277,7 +275,7 @@ def decode(data: bytes | bytearray | memoryview) -> NodeMessage | SurveyMessage:
         ValueError,
         RecursionError,
     ) as error:  # msgspec's errors and UnicodeDecodeError are ValueErrors
-        raise PeerError(f"not a node's message: {error}") from error
+        raise PeerError(f"not a node message: {error}") from error
 
 
 _encoder = msgspec.msgpack.Encoder()

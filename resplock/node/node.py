@@ -121,7 +121,7 @@ because one is created per entry and a named tuple is slower.
 """
 _NO_COMMANDS: _Applied = (None, (), ())
 _SKIPPED = CommandError(
-    "the command had no effect: an unexpected error came up on every node, so it was skipped"
+    "the command had no effect: it caused an internal error on every node, so it was skipped"
 )
 
 
@@ -706,7 +706,7 @@ class Node:
         skipped: Sequence[int] = ()
         if self.core.skips:
             if (taint := self._taint_before(entry)) is not None:
-                raise _AppliedAll(f"it has applied the command at log index {taint.first}")
+                raise _AppliedAll(f"it has applied the skipped command at log index {taint.first}")
             if self._long_entry is None:
                 skipped = self.core.skips.within(entry, self.core.commit_index)
                 record_skips(self.table, entry, skipped)
@@ -868,7 +868,7 @@ class Node:
 
     def begin_snapshot(self) -> tuple[SnapshotMeta, TableSnapshot]:
         """Freeze the current state for a snapshot. Call `snapshot_taken` once the snapshot is durable."""
-        assert self.is_between_entries, "a snapshot of half an entry"
+        assert self.is_between_entries, "cannot take a snapshot in the middle of an entry"
         meta = SnapshotMeta(
             self.core.applied_index,
             self.applied_term,
@@ -1125,7 +1125,9 @@ class Node:
         if self.core.is_removed:
             return NoLeader("this node was removed from the cluster")
         if not self.core.configuration.voters:
-            return NoLeader("this node is not a member of a cluster yet: it waits for RAFT.ADD")
+            return NoLeader(
+                "this node is not a member of a cluster yet: it is waiting for RAFT.ADD"
+            )
         return NoLeader()
 
 

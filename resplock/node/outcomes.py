@@ -24,7 +24,9 @@ from resplock.node.batches import Batch, Client
 from resplock.node.peers import RemoteBatch
 from resplock.operations import Busy, InDoubt, NameOrigins, Origin, Result
 
-OVERTAKEN: Final = Busy("the leader lost this command, but took a later one of the same client")
+OVERTAKEN: Final = Busy(
+    "the leader lost this command, but accepted a later one from the same client"
+)
 
 
 def origins_of(batch: Batch) -> NameOrigins | None:

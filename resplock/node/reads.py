@@ -120,7 +120,7 @@ class Reads:
         except Exception as error:  # noqa: BLE001 - the runtime logs it
             self.faults.append(error)
             what = f"{type(error).__name__}: {error}"
-            return CommandError(f"an unexpected error, which is a fault of resplock: {what}")
+            return CommandError(f"internal error (this is a bug, please report it): {what}")
 
     def lose(self, read_ids: Iterable[int]) -> None:
         """Requeue the queries of lost rounds, ahead of newer ones."""

@@ -129,7 +129,7 @@ class Repairs:
         if not found.is_decided:
             return
         if self._core.id in found.differing:
-            self._fitness.distrust("its lock table differs from that of the majority")
+            self._fitness.distrust("its state has diverged from the majority")
             return
         self._fitness.is_copy = False
         for group in found.groups:

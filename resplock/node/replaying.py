@@ -96,7 +96,7 @@ class Rebuilding:
         core = self._core
         while index < core.applied_index:
             page = core.log.entries_from(Index(index + 1), _PAGE_BYTES)
-            assert page, "the log does not go on behind the snapshot"
+            assert page, "the entries after the snapshot are missing from the log"
             for entry in page:
                 if entry.first > core.applied_index:
                     return

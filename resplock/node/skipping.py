@@ -166,7 +166,7 @@ class Skipping:
         """Return why no skip is possible, even for an operator; empty if one is."""
         failure = self._fitness.failure
         if failure is not None and failure.skipped is None:
-            return "no command is to blame"
+            return "the error was not caused by a command"
         if self._core.configuration.level < levels.RELEASE_0_4:
             return self._upgrade.needed("skipping a command", levels.RELEASE_0_4)
         return ""
@@ -201,11 +201,11 @@ class Skipping:
             return f"there is no connection to {listed(tuple(missing))}, which may have applied it"
         ahead = [id for id, other in known.items() if other.first > own.first]
         if ahead:
-            return f"{listed(tuple(ahead))} has applied it, and stands still at a later one"
+            return f"{listed(tuple(ahead))} has applied it, and is stuck at a later entry"
         if not all(failure.is_certain for failure in (own, *known.values())):
             return "it may have been applied before a restart"
         if self._has_other_members(own.first):
-            return "the members have changed since"
+            return "the membership has changed since then"
         return ""
 
     def _has_other_members(self, index: int) -> bool:

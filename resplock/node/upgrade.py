@@ -76,11 +76,11 @@ class Upgrade:
         """Return the error text for a feature, `what`, that needs a higher level than the current one."""
         outlook = self.outlook()
         if outlook is None:
-            why = "`resplock status` shows which nodes run an earlier release"
+            why = "`resplock status` shows which nodes run an older release"
         elif outlook.is_held_back or self._core.is_leader:
             why = str(outlook)
         else:
-            why = "all nodes know it, and `resplock status` shows when it follows"
+            why = "all nodes support it, and `resplock status` shows when it takes effect"
         return f"{what} needs feature level {level}: {why}"
 
     def stop(self) -> None:

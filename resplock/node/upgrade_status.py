@@ -31,12 +31,12 @@ class UpgradeStatus(msgspec.Struct, frozen=True):
         if self.unlinked:
             reasons.append(f"{listed(self.unlinked)} to be connected")
         if self.older:
-            reasons.append(f"{listed(self.older)} to run a release that knows it")
+            reasons.append(f"{listed(self.older)} to run a release that supports it")
         if reasons:
-            return f"feature level {self.level} waits for {', and for '.join(reasons)}"
+            return f"feature level {self.level} is waiting for {', and for '.join(reasons)}"
         if self.wait_ms is None:
-            return f"feature level {self.level} waits for RAFT.UPGRADE"
-        return f"feature level {self.level} follows in {_shown(self.wait_ms)}, or with RAFT.UPGRADE"
+            return f"feature level {self.level} is waiting for RAFT.UPGRADE"
+        return f"feature level {self.level} takes effect in {_shown(self.wait_ms)}, or with RAFT.UPGRADE"
 
 
 def listed(ids: tuple[NodeId, ...]) -> str:

@@ -64,14 +64,16 @@ class RaftConfig(msgspec.Struct, frozen=True):
 
     def __post_init__(self) -> None:
         if not self.id:
-            raise ConfigError("a node needs an id")
+            raise ConfigError("a node ID is required")
         if not 0 < self.heartbeat_ticks < self.election_ticks:
             raise ConfigError(
-                f"heartbeat_ticks is {self.heartbeat_ticks}, election_ticks {self.election_ticks}: "
-                "heartbeats must come at least once in an election timeout"
+                f"heartbeat_ticks is {self.heartbeat_ticks}, election_ticks {self.election_ticks}: the "
+                "heartbeat interval must be positive and shorter than the election timeout"
             )
         if self.lease and not self.check_quorum:
-            raise ConfigError("a leader lease needs check_quorum: without it voters do not keep it")
+            raise ConfigError(
+                "a leader lease requires check_quorum: without it, voters do not honor the lease"
+            )
         if self.lease and self.lease_ms <= self.heartbeat_ticks * self.tick_ms:
             raise ConfigError(
                 f"election_ticks is {self.election_ticks}: too short for a leader lease"

@@ -21,20 +21,20 @@ from resplock.types import NodeId
 class ChangeRefusal(enum.Enum):
     """Why a membership change was rejected. A rejected change was not appended to the log."""
 
-    NOT_LEADER = "this node does not lead"
-    TRANSFERRING = "the leader is handing leadership over"
+    NOT_LEADER = "this node is not the leader"
+    TRANSFERRING = "a leadership transfer is in progress"
     TERM_NOT_COMMITTED = "the leader has not committed an entry of its term yet"
-    CHANGE_IN_FLIGHT = "an earlier change of membership is not committed yet"
+    CHANGE_IN_FLIGHT = "an earlier membership change is not committed yet"
     NOT_ONE_SERVER = "a change must add, promote, demote, update or remove exactly one server"
-    NOT_ONLY_THE_LEVEL = "the feature level only rises, and changes alone"
+    NOT_ONLY_THE_LEVEL = "the feature level can only be raised, and only in a change of its own"
     NOT_CAUGHT_UP = "a new voter must be a learner that has caught up"
-    REMOVED = "a removed server may not come back, nor be forgotten"
-    NO_VOTER = "the last node that votes cannot be removed"
+    REMOVED = "a removed server cannot rejoin, and its tombstone cannot be dropped"
+    NO_VOTER = "the last voter cannot be removed"
     NO_MAJORITY = (
-        "too few of the nodes that would vote after this change answer; first remove those that are gone "
-        "for good, or bring them back"
+        "too few voters would be reachable to form a quorum after this change; first restart the "
+        "unreachable nodes, or remove those that are permanently lost"
     )
-    MALFORMED = "the configuration is not sorted, or names a server twice"
+    MALFORMED = "the configuration is not sorted, or lists a server twice"
 
 
 def is_well_formed(configuration: Configuration) -> bool:

@@ -435,7 +435,7 @@ class RaftCore(Replica):
 
     def ready(self) -> Ready:
         """Return the next batch of work. Call `advance` before calling this again."""
-        assert self.outstanding is None, "advance() first"
+        assert self.outstanding is None, "the previous Ready is outstanding: call advance() first"
         if self.role is Role.LEADER:
             replication.flush(self)
         log = self.log
@@ -469,7 +469,7 @@ class RaftCore(Replica):
         remaining entries and the reads that depend on them.
         """
         ready = self.outstanding
-        assert ready is not None, "ready() first"
+        assert ready is not None, "no Ready is outstanding: call ready() first"
         self.outstanding = None
         if ready.installed is not None and self.installed is None:
             self.log.reader_was_replaced()

@@ -82,7 +82,7 @@ def _extend(replica: Replica, message: AppendRequest) -> None:
 def _may_follow(replica: Replica, agreed: Index, entry: Entry) -> bool:
     """Return whether `entry` can directly follow the index `agreed`. Always true for a correct leader."""
     term = replica.log.term_at(agreed)
-    assert term is not None, "what is behind the commit index is not compacted"
+    assert term is not None, "entries after the commit index must not be compacted"
     return entry.first == agreed + 1 and entry.term >= term
 
 
@@ -149,7 +149,7 @@ def _reject(replica: Replica, message: AppendRequest) -> None:
     conflict_index, conflict_term = Index(log.last_index + 1), Term(0)
     if prev_index <= log.last_index:
         found = log.term_at(prev_index)
-        assert found is not None, "what is behind the commit index is not compacted"
+        assert found is not None, "entries after the commit index must not be compacted"
         conflict_term = found
         older = log.last_of_terms_up_to(Term(found - 1), log.commit_index, prev_index)
         conflict_index = Index(older + 1)

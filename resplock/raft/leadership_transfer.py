@@ -28,12 +28,12 @@ from resplock.types import NodeId
 class TransferRefusal(enum.Enum):
     """Why a leadership transfer was rejected. A rejected transfer changes nothing."""
 
-    NOT_LEADER = "this node does not lead"
-    UNDER_WAY = "leadership is already being handed over to another node"
-    NOT_A_VOTER = "only a voter can lead"
-    NOT_THERE = "that node does not answer"
+    NOT_LEADER = "this node is not the leader"
+    UNDER_WAY = "a leadership transfer to another node is already in progress"
+    NOT_A_VOTER = "only a voter can become the leader"
+    NOT_THERE = "that node is unreachable"
     NOT_CAUGHT_UP = "that node needs a snapshot first"
-    NOBODY_THERE = "no other voter answers"
+    NOBODY_THERE = "no other voter is reachable"
 
 
 def transfer(replica: Replica, id: NodeId | None) -> TransferRefusal | None:

@@ -153,8 +153,8 @@ class RaftLog:
     # --- appending and truncating -----------------------------------------------------------------
 
     def append(self, entry: Entry) -> None:
-        assert entry.first == self.last_index + 1, "a gap in the log"
-        assert entry.term >= self.last_term, "terms never fall along a log"
+        assert entry.first == self.last_index + 1, "the entry would leave a gap in the log"
+        assert entry.term >= self.last_term, "terms must not decrease along the log"
         self.tail.append(entry)
         self._tail_bytes += entry_bytes(entry)
         self._end_at(entry)
@@ -315,6 +315,6 @@ class RaftLog:
             self.last_stamp_ms = StampMs(self.base.stamp_ms)
             return
         entry = self.tail[-1] if self.tail else self._reader.entry_at(self.last_index)
-        assert entry is not None, "the log's end is missing"
+        assert entry is not None, "the last entry of the log is missing"
         assert entry.last == self.last_index
         self._end_at(entry)

@@ -169,7 +169,9 @@ def encode(message: Message) -> bytes:
 def decode(data: bytes | bytearray | memoryview) -> Message:
     """Decode a message from a peer. Raises PeerError."""
     if len(data) > MESSAGE_BYTES_MAX:
-        raise PeerError(f"a message of {len(data)} bytes, at most {MESSAGE_BYTES_MAX} are allowed")
+        raise PeerError(
+            f"message too large: {len(data)} bytes, at most {MESSAGE_BYTES_MAX} are allowed"
+        )
     try:
         message = _decoder.decode(data)
         if type(message) is AppendRequest:
@@ -187,21 +189,31 @@ def _check_sequence(message: AppendRequest) -> None:
     last, term, stamp_ms = message.prev_index, message.prev_term, 0
     for entry in message.entries:
         if entry.first != last + 1 or entry.last < entry.first:
-            raise PeerError(f"an entry covers {entry.first}..{entry.last}, after {last}")
+            raise PeerError(
+                f"an entry covers {entry.first}..{entry.last}, but the previous one ends at {last}"
+            )
         if entry.last - entry.first >= BATCH_COMMANDS_MAX:
             raise PeerError(f"an entry covers {entry.first}..{entry.last}: too many commands")
         if not max(term, 1) <= entry.term <= message.term:
-            raise PeerError(f"an entry of term {entry.term} after {term} in term {message.term}")
+            raise PeerError(
+                f"an entry of term {entry.term} follows one of term {term}, in a message of term "
+                f"{message.term}"
+            )
         if entry.stamp_ms < stamp_ms:
-            raise PeerError(f"an entry stamped {entry.stamp_ms} after {stamp_ms}")
+            raise PeerError(
+                f"an entry's timestamp {entry.stamp_ms} is before the previous one, {stamp_ms}"
+            )
         if entry.kind is not EntryKind.BATCH and entry.last != entry.first:
-            raise PeerError(f"a {entry.kind.name} entry that covers several indexes")
+            raise PeerError(f"a {entry.kind.name} entry covers several indexes")
         if entry.kind is EntryKind.CONFIG and not is_well_formed(configuration_of(entry)):
-            raise PeerError(f"the configuration at index {entry.first} cannot be used")
+            raise PeerError(f"the configuration at index {entry.first} is malformed")
         if entry.kind is EntryKind.SKIP:
             skipped = skipped_by(entry)
             if not 0 < skipped.first <= skipped.last < entry.first:
-                raise PeerError(f"the entry at index {entry.first} skips {skipped}")
+                raise PeerError(
+                    f"the entry at index {entry.first} skips an invalid range, "
+                    f"{skipped.first}..{skipped.last}"
+                )
         last, term, stamp_ms = entry.last, entry.term, entry.stamp_ms
 
 

@@ -66,7 +66,7 @@ def propose_skip(replica: Replica, skipped: Skipped) -> Entry | None:
     """
     if replica.role is not Role.LEADER or replica.transferee is not None:
         return None
-    assert skipped.last <= replica.log.commit_index, "it may still get lost by itself"
+    assert skipped.last <= replica.log.commit_index, "only committed commands can be skipped"
     entry = skip(replica.term, Index(replica.log.last_index + 1), replica.clock_ms, skipped)
     replication.append(replica, entry)
     return entry

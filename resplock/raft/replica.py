@@ -278,7 +278,7 @@ class Replica:
 
     def set_role(self, role: Role) -> None:
         """Change the role. The transition must be in `roles.LEGAL_STEPS`."""
-        assert may_become(self.role, role), f"from {self.role} to {role}"
+        assert may_become(self.role, role), f"illegal role transition from {self.role} to {role}"
         self.role = role
 
     @property
@@ -297,7 +297,7 @@ class Replica:
         The election timer restarts only if there is a leader, or if this server was a candidate or leader. A
         higher term alone does not restart it (thesis 3.4).
         """
-        assert term >= self.term, "the term never falls"
+        assert term >= self.term, "the term must not decrease"
         assert leader_id != self.id
         if self.role is Role.LEADER:
             self._stop_leading()

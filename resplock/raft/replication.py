@@ -40,7 +40,7 @@ def append(replica: Replica, entry: Entry) -> None:
     """Append an entry of the leader's own term."""
     assert replica.role is Role.LEADER
     assert entry.term == replica.term
-    assert entry.stamp_ms >= replica.log.last_stamp_ms, "the replicated clock never goes back"
+    assert entry.stamp_ms >= replica.log.last_stamp_ms, "the replicated clock must not go backward"
     replica.append(entry)
     replica.uncommitted_bytes += entry_bytes(entry)
     if replica.progress:

@@ -99,9 +99,9 @@ def decode_from_sender(data: bytes | bytearray | memoryview) -> FromSender:
     try:
         message = _sender_decoder.decode(data)
     except (ValueError, RecursionError) as error:
-        raise PeerError(f"not a message of a snapshot's sender: {error}") from error
+        raise PeerError(f"invalid message from the snapshot sender: {error}") from error
     if isinstance(message, Offer) and not is_well_formed(message.meta.configuration):
-        raise PeerError("a snapshot with a configuration that cannot be used")
+        raise PeerError("the snapshot's configuration is malformed")
     return message
 
 
@@ -110,7 +110,7 @@ def decode_from_receiver(data: bytes | bytearray | memoryview) -> FromReceiver:
     try:
         return _receiver_decoder.decode(data)
     except (ValueError, RecursionError) as error:
-        raise PeerError(f"not a message of a snapshot's receiver: {error}") from error
+        raise PeerError(f"invalid message from the snapshot receiver: {error}") from error
 
 
 class Outcome(enum.Enum):
@@ -143,12 +143,13 @@ class Sending:
     def receive(self, message: FromReceiver) -> None:
         """Process a message from the receiver. Raises TransferError on a protocol violation."""
         if self.outcome is not None:
-            raise TransferError("the transfer is over")
+            raise TransferError("the transfer has already ended")
         match message:
             case Accept(offset):
                 if self._accepted or offset > self.offer.size:
                     raise TransferError(
-                        f"the offer was accepted at {offset}, twice or past its end"
+                        f"the offer was accepted twice, or at an offset ({offset}) past the end of the "
+                        "file"
                     )
                 self._accepted = True
                 self._sent = self.acknowledged = offset
@@ -156,7 +157,9 @@ class Sending:
                 self.outcome = Outcome.DONE if has_it else Outcome.DECLINED
             case Acknowledge(offset):
                 if not self.acknowledged <= offset <= self._sent:
-                    raise TransferError(f"{offset} was acknowledged, {self._sent} sent")
+                    raise TransferError(
+                        f"invalid acknowledgment of offset {offset}: {self._sent} bytes were sent"
+                    )
                 self.acknowledged = offset
             case Done():
                 if not self.is_sent:
@@ -225,9 +228,11 @@ class Receiving:
     def take(self, chunk: Chunk) -> None:
         """Validate a received chunk before the runtime writes it. Raises TransferError."""
         if self.offer is None:
-            raise TransferError("a chunk of a snapshot that was not offered")
+            raise TransferError("received a chunk of a snapshot that was not offered")
         if chunk.offset != self._taken or chunk.offset + len(chunk.data) > self.offer.size:
-            raise TransferError(f"a chunk at {chunk.offset}, where {self._taken} is next")
+            raise TransferError(
+                f"unexpected chunk at offset {chunk.offset}: the next offset is {self._taken}"
+            )
         if zlib.crc32(chunk.data) != chunk.crc:
             raise TransferError(f"the chunk at {chunk.offset} does not match its checksum")
         self._taken += len(chunk.data)

@@ -22,7 +22,9 @@ def compacted(replica: Replica, meta: SnapshotMeta) -> None:
     """Compact the log up to the durable local snapshot `meta`, unless it is already compacted that far."""
     if meta.index <= replica.log.base.index:
         return
-    assert replica.log.term_at(Index(meta.index)) in (meta.term, None), "not of this log"
+    assert replica.log.term_at(Index(meta.index)) in (meta.term, None), (
+        "the snapshot does not match this log"
+    )
     replica.log.compact(meta)
     replica.membership.compact(Index(meta.index))
     replica.skips.compact(Index(meta.index))
@@ -50,7 +52,7 @@ def restore(replica: Replica, meta: SnapshotMeta) -> bool:
 
 def resume(replica: Replica, meta: SnapshotMeta) -> bool:
     """Resume applying entries after a snapshot has replaced the state machine; see `RaftCore.resume`."""
-    assert replica.outstanding is None, "advance() first"
+    assert replica.outstanding is None, "the previous Ready is outstanding: call advance() first"
     log, index = replica.log, Index(meta.index)
     if not log.applied_index <= index <= log.commit_index or not log.has(index, Term(meta.term)):
         return False

@@ -394,7 +394,7 @@ class Server:
     def _fail(self, error: Exception) -> None:
         """Exit the process, unless the error is due to a deleted data directory; see `Withdrawal`."""
         if isinstance(error, StorageError) and self._log.abandon_lost_files():
-            logger.error("a file was not written", reason=str(error))
+            logger.error("failed to write a file", reason=str(error))
         else:
             end_process(error)
 
@@ -422,8 +422,8 @@ class Server:
             )
         if wants_peers and settings.tls_cluster != "yes" and settings.host not in _LOOPBACK_HOSTS:
             logger.warning(
-                "whoever reaches the peer port can change all locks, without a password: use "
-                "--tls-cluster yes, or a network that only the nodes reach",
+                "anyone who can reach the peer port can change any lock without a password: use "
+                "--tls-cluster yes, or a network that only the nodes can reach",
                 port=port,
             )
         announced = settings.announce_host or settings.host

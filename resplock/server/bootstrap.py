@@ -128,9 +128,9 @@ def read_cluster(directory: Path) -> ClusterFile | None:
             "the release that wrote it, or a later one."
         )
     raise StorageError(
-        f"{path}: is damaged: it does not match its checksum. Restore it from a backup. If other nodes "
-        "have the data, move this directory away and start this node with an empty one: the leader then "
-        "sends it everything."
+        f"{path}: is corrupt: it does not match its checksum. Restore it from a backup. If other nodes "
+        "have the data, move this directory away and start this node with an empty one: it then resyncs "
+        "from the leader."
     )
 
 
@@ -201,8 +201,8 @@ async def find_cluster(
         return found
     if not is_empty:
         raise StorageError(
-            f"{directory}: has locks, but not the file `cluster`, which names the other members. Restore "
-            f"it from a backup. {REJOIN}"
+            f"{directory}: has data, but no `cluster` file, which lists the other members. Restore it "
+            f"from a backup. {REJOIN}"
         )
     if settings.cluster:
         found = await form(settings.cluster, me, peers, tell)
@@ -223,7 +223,7 @@ def check_list(found: ClusterFile, told: tuple[ClusterNode, ...], now: tuple[Mem
     listed = set(map(_place, told))
     if told and now and listed not in [set(map(_place_of, one)) for one in (found.initial, now)]:
         logger.warning(
-            "--cluster differs from the cluster's members: it is ignored",
+            "--cluster differs from the cluster's members and is ignored",
             given=",".join(map(str, told)),
             members=_places(set(map(_place_of, now))),
         )
@@ -261,9 +261,9 @@ def check_alone(
     flag = "--cluster" if others else "--join"
     asked = f"also names {', '.join(others)}" if others else f"names another node, {settings.join}"
     raise ConfigError(
-        f"{directory}: contains a cluster of one, which {settings.node_id} formed alone, but {flag} "
-        f"{asked}. To keep its locks, leave out {flag}; other nodes join it when they are started with "
-        "--join and added with RAFT.ADD. To start over, use an empty data directory."
+        f"{directory}: contains a single-node cluster, which {settings.node_id} formed alone, but {flag} "
+        f"{asked}. To keep its locks, omit {flag}; other nodes join it when they are started with --join "
+        "and added with RAFT.ADD. To start over, use an empty data directory."
     )
 
 
@@ -276,7 +276,7 @@ def check_restart(found: ClusterFile, me: Member) -> None:
         raise ConfigError(
             f"the cluster knows {me.id} at {known.client_address} (peer address {known.peer_address}), "
             f"but it was started at {me.client_address} (peer address {me.peer_address}). Start it at "
-            "the address that the others know. To move it, start it at the new address with an empty "
+            "the address that its peers know. To move it, start it at the new address with an empty "
             f"directory and --join, then call {_command_to_add(me)}."
         )
 
@@ -287,7 +287,7 @@ async def join(seed: Address, me: Member, peers: Peers) -> ClusterFile:
     try:
         cluster_id = (await peers.probe(seed.host, seed.peer_port)).cluster_id
         if not cluster_id:
-            trouble = "it belongs to no cluster yet"
+            trouble = "it does not belong to a cluster yet"
     except Unreachable as error:
         trouble = str(error)
     if is_loopback(split_host(me.client_address)[0]) and not is_loopback(seed.host):
@@ -406,7 +406,7 @@ def decide(
             members.append(msgspec.structs.replace(listed_member(node), uuid=answer.server.uuid))
     if len(clusters) > 1:
         names = " and ".join(sorted(clusters))
-        return f"the members belong to different clusters, {names}: only one can be right"
+        return f"the members belong to different clusters, {names}: only one of them can be correct"
     for cluster_id, initial in clusters.items():
         if any((member.id, member.uuid) == (me.id, me.uuid) for member in initial):
             return ClusterFile(cluster_id, initial, me)
@@ -422,7 +422,7 @@ def decide(
 def _mismatch(node: ClusterNode, told: tuple[ClusterNode, ...], answer: Hello) -> str:
     """Return why a server without a cluster cannot be the listed member, or an empty string if it can."""
     if not answer.empty:
-        return f"{node.id} has data, but belongs to no cluster"
+        return f"{node.id} has data, but does not belong to a cluster"
     theirs = {_place_of(member) for member in answer.initial_members}
     mine = {_place(each) for each in told}
     if theirs == mine:
@@ -431,8 +431,8 @@ def _mismatch(node: ClusterNode, told: tuple[ClusterNode, ...], answer: Hello) -
         return f"{node.id} was started without --cluster"
     only_mine, only_theirs = (_places(places) for places in (mine - theirs, theirs - mine))
     return (
-        f"{node.id} was started with another --cluster: here {only_mine or 'nothing'} "
-        f"where it has {only_theirs or 'nothing'}"
+        f"{node.id} was started with a different --cluster: this node lists {only_mine or 'nothing'} "
+        f"where it lists {only_theirs or 'nothing'}"
     )
 
 
@@ -502,7 +502,7 @@ def _begin_anew(directory: DataDirectory, cluster: ClusterFile, error: StorageEr
     me = cluster.me and msgspec.structs.replace(cluster.me, uuid=directory.uuid)
     cluster = ClusterFile(cluster.cluster_id, (), me)
     write_cluster(directory.path, cluster)
-    with storage_errors(aside, "set the damaged data aside"):
+    with storage_errors(aside, "move the corrupt data aside"):
         make_directory(aside)
         for name in ("log", "snapshots"):
             if (directory.path / name).exists():
@@ -512,7 +512,7 @@ def _begin_anew(directory: DataDirectory, cluster: ClusterFile, error: StorageEr
     create_log(directory.path)
     logger.error(
         f"{directory.node_id} has lost acknowledged data: it joins as a new server once the leader has "
-        "added it, and then gets everything from the leader",
+        "added it, and then resyncs from the leader",
         if_majority_lost_data=f"resplock restore {shlex.quote(str(aside))} --accept-data-loss "
         f"--data-dir NEW_DIR --node-id {directory.node_id}",
         reason=str(error),
@@ -537,6 +537,6 @@ def _next_damaged(path: Path) -> Path:
         if not aside.exists():
             return aside
     raise StorageError(
-        f"{path}: its data has been damaged {_DAMAGED_DIRECTORIES_MAX} times, so the disk is failing. "
-        f"Check the kernel's log, then move damaged-1 to {aside.name} away and start again."
+        f"{path}: its data has been corrupted {_DAMAGED_DIRECTORIES_MAX} times, so the disk is failing. "
+        f"Check the kernel log, then move damaged-1 to {aside.name} away and start again."
     )

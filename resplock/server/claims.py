@@ -78,7 +78,7 @@ class Claims:
         """Load the claim from the previous run. It stays valid until its cluster removes this node."""
         if self._is_exempt:
             return
-        with storage_errors(self._path, "read the claim to this node"):
+        with storage_errors(self._path, "read the membership claim"):
             if not self._path.exists():
                 return
             data = self._path.read_bytes()
@@ -86,8 +86,8 @@ class Claims:
             claim = msgspec.json.decode(data, type=Claim)
         except msgspec.MsgspecError as error:
             raise StorageError(
-                f"{self._path}: damaged: {error}. Another cluster has claimed this node. If this node is "
-                "right, start it with --alone"
+                f"{self._path}: is corrupt: {error}. Another cluster lists this node as a member. If "
+                "this node has the correct data, start it with --alone"
             ) from error
         self._accept(claim)
         self._check_soon(claim)
@@ -134,7 +134,9 @@ class Claims:
         if any(member.id == me.id and member.uuid != me.uuid for member in members):
             self._accept(claim)
         elif answer.members and self._is_claimed:
-            logger.info("no other cluster claims this node any longer", cluster=claim.cluster_id)
+            logger.info(
+                "the other cluster no longer lists this node as a member", cluster=claim.cluster_id
+            )
             self.forget()
             self._node.hindrance = None
 
@@ -144,20 +146,20 @@ class Claims:
         me = self._peers.identity.member
         self._node.hindrance = Hindrance(
             _STATE,
-            f"{claim.node} at {claim.client_address} has {me.id} as a member of its cluster, whose locks "
-            f"are not on this node: {me.id} may have lost its disk",
+            f"{claim.node} at {claim.client_address} lists {me.id} as a member of its cluster, whose "
+            f"locks are not on this node: {me.id} may have lost its disk",
             f"stop {me.id}, empty its data directory, and start it with --join {claim.client_address}; "
-            "or, if this node is right, start it with --alone",
+            "or, if this node has the correct data, start it with --alone",
         )
         self.settled.set()
         logger.error(
-            "this node has stopped making decisions, because another cluster has it as a member",
+            "rejecting commands, because another cluster lists this node as a member",
             cluster=claim.cluster_id,
             peer=claim.node,
             address=claim.client_address,
         )
         try:
-            with storage_errors(self._path, "store the claim to this node"):
+            with storage_errors(self._path, "write the membership claim"):
                 replace_file(self._path, msgspec.json.encode(claim) + b"\n")
         except StorageError as error:
             self._fatal(error)

@@ -39,7 +39,7 @@ class Digesting:
         try:
             self._digester.work(lambda: time.monotonic_ns() >= until_ns)
         except Exception:
-            logger.exception("the lock table was not digested")
+            logger.exception("failed to hash the state for the consistency check")
             self._digester.give_up()
         if self._digester.is_working:
             self.look()

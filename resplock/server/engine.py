@@ -287,8 +287,8 @@ class Engine:
         if core.has_gone_back:
             self._fatal(
                 StorageError(
-                    f"{core.id} has resumed an old image of its memory: other nodes know of commands that "
-                    "it has acknowledged and does not have. Start it again, to get them from the leader."
+                    f"{core.id} was resumed from an old memory image: it lacks commands that it has "
+                    "acknowledged to other nodes. Restart it to resync from the leader."
                 )
             )
         self.schedule()
@@ -448,7 +448,9 @@ class Engine:
             raise
         answers = node.take_answers()
         for fault in node.take_faults():
-            logger.error("a query has failed, which is a fault of resplock", exc_info=fault)
+            logger.error(
+                "query failed: internal error (this is a bug, please report it)", exc_info=fault
+            )
         events = node.take_events() if node.keeps_events else []
         has_message = bool(events) and any(type(event) is Published for event in events)
         if has_message:
@@ -495,7 +497,7 @@ class Engine:
         try:
             self.on_events(events)
         except Exception:
-            logger.exception("events of locks could not be published")
+            logger.exception("failed to publish lock events")
             self.on_skipped()
 
     def _deliver(self, answers: Answers) -> None:
@@ -504,7 +506,7 @@ class Engine:
                 try:
                     client.deliver(results)
                 except Exception:
-                    logger.exception("a reply could not be delivered")
+                    logger.exception("failed to deliver a reply")
                     client.abort()
 
     def _plan_next_turn(self, stamp_ms: int) -> None:

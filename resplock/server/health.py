@@ -87,8 +87,8 @@ def judge(
     if node.core.is_unfit:
         return Condition(
             "differing",
-            f"this node answers nothing from its own lock table: {node.fitness.why}",
-            "wait until it has the leader's table. If that takes longer than a few minutes, see "
+            f"this node serves nothing from its own state: {node.fitness.why}",
+            "wait until it has resynced from the leader. If that takes longer than a few minutes, see "
             "ResplockTablesDiffer in docs/runbooks.md",
         )
     if view.leads:
@@ -116,12 +116,12 @@ def judge(
             f"check that this machine can reach {view.leader.address} and its peer port",
         )
     if awaits_users:
-        return Condition("loading", f"{follows}, but does not know the present users yet")
+        return Condition("loading", f"{follows}, but does not know the current ACL users yet")
     return Condition("following", follows)
 
 
 def _stuck(node: Node) -> Condition:
-    message = f"this node stands still: {node.fitness.why}"
+    message = f"this node has stopped applying entries: {node.fitness.why}"
     failure, skipping = node.fitness.failure, node.skipping
     if node.fitness.tainted:
         return Condition(
@@ -131,14 +131,14 @@ def _stuck(node: Node) -> Condition:
             "is lost, create a new cluster with `resplock restore`",
         )
     if not node.core.is_leader:
-        return Condition("stuck", message, "`resplock status` shows what the leader waits for")
+        return Condition("stuck", message, "`resplock status` shows what the leader is waiting for")
     obstacle = skipping.obstacle()
     if not obstacle:
         return Condition("stuck", message, "wait: no node can apply it, so it will be skipped")
     advice = f"it is not skipped, because {obstacle}"
     if skipping.awaits_operator and failure is not None and failure.skipped is not None:
         advice += (
-            ". Start the nodes that are missing, or install a release without this fault. If nobody can have "
+            ". Start the missing nodes, or install a release that fixes this bug. If no client can have "
             f"relied on the command, call RAFT.SKIP {failure.skipped[0]}"
         )
     return Condition("stuck", message, advice)
@@ -217,6 +217,6 @@ def _unreachable(view: View, link: Links) -> Condition | None:
     return Condition(
         "leaderless",
         f"no leader is known, and there is no connection to {' and '.join(missing)}",
-        ("mend what keeps the nodes apart" if is_refused else "start the missing nodes")
+        ("restore connectivity between the nodes" if is_refused else "start the missing nodes")
         + f": {view.quorum} of {len(view.nodes)} nodes are needed to elect a leader",
     )

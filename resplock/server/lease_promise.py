@@ -42,7 +42,7 @@ class LeasePromise:
             return int(text)
         except ValueError:
             raise StorageError(
-                f"{self._path}: is damaged: it is not a number of milliseconds"
+                f"{self._path}: is corrupt: it is not a number of milliseconds"
             ) from None
 
     def _write(self) -> None:

@@ -92,13 +92,13 @@ class Rebuild:
                 await asyncio.sleep(_PAUSE_S)
                 is_complete = rebuilding.work(_until(limits.REBUILDING_SLICE_MS))
         except Exception:
-            logger.exception("the lock table could not be made anew")
+            logger.exception("failed to rebuild the state")
             await asyncio.sleep(_AGAIN_S)
             self._node.give_up_rebuilding()
             return
         if self._node.rebuilt(rebuilding):
             logger.info(
-                "the lock table was made anew",
+                "state rebuilt",
                 index=self._node.core.applied_index,
                 duration_ms=round(1000 * (time.monotonic() - began_s)),
             )

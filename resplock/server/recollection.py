@@ -68,14 +68,14 @@ class Recollection:
         if uuid == self._core.config.uuid.encode():
             self._has_stale_file = True
             self._core.mark_stale()
-        with storage_errors(self._path, "read the marks of other nodes"):
+        with storage_errors(self._path, "read the ack watermarks"):
             data = self._path.read_bytes() if self._path.exists() else encode(())
         try:
             stored = msgspec.json.decode(data, type=_Stored)
         except msgspec.MsgspecError:
             stored = None
         if stored is None or stored.crc32 != _crc(stored):
-            logger.warning("damaged marks of other nodes ignored", path=str(self._path))
+            logger.warning("ignoring a corrupt ack watermark file", path=str(self._path))
         elif stored.format == FORMAT:
             self._stored = stored.marks
             self._core.remember(stored.marks)
@@ -137,7 +137,7 @@ class Recollection:
             self._stored = marks
 
     def _write(self, marks: tuple[Mark, ...]) -> None:
-        with storage_errors(self._path, "store the marks of other nodes"):
+        with storage_errors(self._path, "write the ack watermarks"):
             replace_file(self._path, encode(marks))
 
 

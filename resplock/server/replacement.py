@@ -79,16 +79,16 @@ class Replacement:
         directory = self._log.snapshot_directory.parent
         try:
             path = await in_thread(differences.save, directory, self._node.table, table, unix_ms())
-            logger.warning("the keys that differ were saved", path=str(path))
+            logger.warning("saved the diverged keys", path=str(path))
         except StorageError as error:
-            logger.error("the keys that differ were not saved", reason=str(error))
+            logger.error("failed to save the diverged keys", reason=str(error))
         except Exception:  # a diverged state can fail in any way
-            logger.exception("the keys that differ could not be found")
+            logger.exception("failed to find the diverged keys")
 
     def done(self, meta: SnapshotMeta) -> None:
         """Finish a resync: make `meta` the log's snapshot, and delete the older snapshots."""
         self._log.compact(meta, through=Index(0))
-        logger.warning("the lock table was replaced by that of the leader", index=meta.index)
+        logger.warning("resynced the state from the leader's snapshot", index=meta.index)
         directory = self._log.snapshot_directory
         self._run(in_thread(snapshot_files.remove_before, directory, meta))
 

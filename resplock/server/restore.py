@@ -102,7 +102,7 @@ def restore_into(
         if meta.index == 0:
             raise StorageError(
                 f"{source}: contains no commands, because its node has received none from a leader. Use "
-                "another node's directory, or, if this node has set damaged data aside, the directory "
+                "another node's directory, or, if this node has moved corrupt data aside, the directory "
                 "damaged-1 in it, with --accept-data-loss. If no node has any data, use --empty."
             )
         now_ms = unix_ms()
@@ -190,9 +190,9 @@ def _check_clock(source: Path, now_ms: int, newest_ms: int) -> None:
         )
         raise StorageError(
             f"{source}: its last command is from {newest}, but this machine's clock says {now}. New "
-            "versions are based on the clock, and could be lower than earlier ones. Set the clock and "
-            "try again, or add --accept-clock if this clock is right and that of the old cluster was "
-            "wrong."
+            "fencing tokens are based on the clock, and could be lower than earlier ones. Set the clock "
+            "and try again, or add --accept-clock if this clock is correct and the old cluster's clock "
+            "was wrong."
         )
 
 
@@ -201,7 +201,7 @@ def _check_free(target: Path) -> None:
     with storage_errors(target, "create it"):
         if target.exists() and (not target.is_dir() or set(os.listdir(target)) - NOT_DATA):
             raise StorageError(
-                f"{target}: exists already. Give a path that does not exist, or an empty directory."
+                f"{target}: already exists. Specify a path that does not exist, or an empty directory."
             )
 
 
@@ -252,7 +252,7 @@ def _replay(log: Log, accept_loss: bool) -> tuple[LockTable, SnapshotMeta]:
             return table, _apply_all(log, table, index, skips, failed)
         except _Failed as error:
             logger.error(
-                "a command was left out, because it cannot be applied",
+                "skipped a command that cannot be applied",
                 index=error.skipped.first,
                 exc_info=error.__cause__,
             )
@@ -278,7 +278,7 @@ def _untainted_table(log: Log, skips: Skips, accept_loss: bool) -> tuple[LockTab
         taint = find_taint(table, meta.index, skips, log.last_index)
         if taint is None:
             return table, meta.index
-    assert taint is not None, "a log continues at least one snapshot"
+    assert taint is not None, "a log must continue at least one snapshot"
     if not accept_loss:
         raise StorageError(
             f"{log.snapshot_directory}: the snapshot contains the command at log index {taint.first}, "

@@ -67,7 +67,7 @@ def _data_directory(settings: Settings) -> tuple[Finding, bool]:
         if not (path / "identity").exists():
             place = next(each for each in (path, *path.parents) if each.exists())
             if not os.access(place, os.W_OK | os.X_OK):
-                return Finding(subject, f"{place}: this user may not write there", True), False
+                return Finding(subject, f"{place}: not writable by this user", True), False
             return Finding(subject, f"{path}: new"), False
         DataDirectory.open(path, NodeId(settings.node_id)).close()
         cluster = bootstrap.read_cluster(path)
@@ -137,12 +137,12 @@ async def _greet(peers: Peers, id: str, address: str) -> tuple[Finding, Hello | 
     try:
         answer = await peers.probe(host, port, None if id == address else id)
     except Unreachable as error:
-        return Finding(subject, f"not reached: {error}"), None
+        return Finding(subject, f"unreachable: {error}"), None
     ahead_ms = clock_difference_ms(mine, answer)
     if abs(ahead_ms) < limits.CLOCKS_APART_MS:
-        return Finding(subject, "answers"), answer
+        return Finding(subject, "reachable"), answer
     place = "ahead of" if ahead_ms > 0 else "behind"
-    text = f"answers, but its clock is {abs(ahead_ms) / 1000:.1f} s {place} this machine's"
+    text = f"reachable, but its clock is {abs(ahead_ms) / 1000:.1f} s {place} this machine's"
     return Finding(subject, text, is_problem=True), answer
 
 

@@ -52,7 +52,7 @@ def _end(silent_s: int) -> None:
     """Log the reason and exit. Logging never blocks, wherever the event loop hangs."""
     try:
         logs.last_words(
-            f"the event loop has been blocked for {silent_s} s (is the disk hanging?): ending the process"
+            f"the event loop has been blocked for {silent_s} s (is the disk hanging?): exiting"
         )
     finally:
         os._exit(EXIT_STALLED)

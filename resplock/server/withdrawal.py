@@ -39,8 +39,9 @@ class Withdrawal:
             "deleted",
             f"the data directory of {id} was deleted or moved while {id} was running, so nothing is durable "
             "here",
-            f"if no other node has the data, first save it with `resplock backup`. Then stop {id}, and start "
-            "it with an empty directory and --join, or with what `resplock restore` makes of the backup",
+            f"if no other node has the data, first save it with `resplock backup`. Then stop {id}, and "
+            "start it with an empty directory and --join, or with a directory that `resplock restore` "
+            "creates from the backup",
         )
         logger.error(hindrance.why, missing=str(engine.log.missing), advice=hindrance.advice)
         await engine.transfer_leadership()

@@ -97,7 +97,7 @@ def test_a_node_that_has_lost_its_disk_and_its_settings(cluster: Cluster) -> Non
     lost.options = tuple(each for each in lost.options if not each.startswith("--cluster="))
     lost.options += (f"--peer-port={lost.peer_port}",)
     lost.start()
-    lost.shows("this node has stopped making decisions, because another cluster has it as a member")
+    lost.shows("rejecting commands, because another cluster lists this node as a member")
     assert isinstance(lost.call("SET", "a", "b"), Failure)
 
 

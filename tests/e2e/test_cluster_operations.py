@@ -99,7 +99,7 @@ class TestHandingOver:
             heir.kill9()
             reply = leader.call("RAFT.TRANSFER", heir.id)
             assert isinstance(reply, Failure)
-            assert "does not answer" in reply
+            assert "is unreachable" in reply
             assert load.wait_for_grant() < HAND_OVER_S
             assert cluster.leader() is leader
             assert_nobody_noticed(load)

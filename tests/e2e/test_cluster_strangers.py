@@ -201,7 +201,7 @@ class TestAnotherCluster:
             what = other.address if how == "--join" else f"m1={one.address},m2={two.address}"
             node.options += (f"{how}={what}",)
         for node in nodes:
-            assert f"contains a cluster of one, which {node.id} formed alone" in refusal(node)
+            assert f"contains a single-node cluster, which {node.id} formed alone" in refusal(node)
         one.options = options[0]
         assert one.start().call("DBSIZE") == 1
 
@@ -214,8 +214,8 @@ class TestAnotherCluster:
         two.options += (f"--cluster=m1={one.address},m2={two.address},m3=127.0.0.1:1@2",)
         one.begin()
         two.begin()
-        one.shows("m2 was started with another --cluster")
-        two.shows("m1 was started with another --cluster")
+        one.shows("m2 was started with a different --cluster")
+        two.shows("m1 was started with a different --cluster")
         assert not START_LINE.search(one.log() + two.log())
         assert [node.terminate() for node in (one, two)] == [0, 0]
 

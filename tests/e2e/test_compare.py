@@ -88,16 +88,16 @@ def test_a_node_that_differs_gets_the_table_of_the_majority(cluster: Cluster) ->
     """It keeps its log, and has it after a restart, too."""
     node, wrong = cluster["n1"], cluster["n3"]
     assert node.call("RPUSH", "jobs", "a", "b") == 2
-    assert node.call("RAFT.COMPARE") == b"n1 and n2 and n3 hold the same"
+    assert node.call("RAFT.COMPARE") == b"n1 and n2 and n3 are consistent"
     uuid = (wrong.data_dir / "identity").read_bytes()
     change_lists(wrong, lambda items: items.append("größer".encode()))
     cluster.wait_until_whole()
-    assert node.call("RAFT.COMPARE") == b"n3 holds something else than n1 and n2"
+    assert node.call("RAFT.COMPARE") == b"n3 has diverged from n1 and n2"
     leader = cluster.leader()
     leader.shows("nodes have diverged")
-    wrong.shows("the lock table was replaced by that of the leader")
+    wrong.shows("resynced the state from the leader's snapshot")
     cluster.wait_until_whole()
-    assert node.call("RAFT.COMPARE") == b"n1 and n2 and n3 hold the same"
+    assert node.call("RAFT.COMPARE") == b"n1 and n2 and n3 are consistent"
     [saved] = (wrong.data_dir / "differences").iterdir()
     assert msgspec.json.decode(saved.read_bytes()) == {
         "key": "jobs",
@@ -120,16 +120,16 @@ def test_without_a_majority_an_operator_chooses(make_cluster: MakeCluster) -> No
     cluster.wait_until_whole()
     change_lists(cluster["n2"], lambda items: items.append(b"b"))
     cluster.wait_until_whole()
-    found = b"n1 and n2 hold different things, and no majority agrees"
+    found = b"n1 and n2 have diverged, and no majority agrees"
     assert node.call("RAFT.COMPARE") == found
     shown = run(*COMMAND, "status", f"--port={node.port}").output
     assert f"{found.decode()}: jobs\n" in shown
     tables = (cluster.leader().status() or {})["tables"]
     assert by_field(tables)["differing"] == [b"n1", b"n2"]
     answer = node.call("RAFT.COMPARE", "TRUST", "n2")
-    assert answer == b"n1 holds something else than n2"
-    node.shows("the lock table was replaced by that of the leader")
-    assert node.call("RAFT.COMPARE") == b"n1 and n2 hold the same"
+    assert answer == b"n1 has diverged from n2"
+    node.shows("resynced the state from the leader's snapshot")
+    assert node.call("RAFT.COMPARE") == b"n1 and n2 are consistent"
     assert node.call("LRANGE", "jobs", 0, -1) == [b"a", b"b"]
 
 

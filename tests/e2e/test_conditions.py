@@ -50,7 +50,7 @@ def test_a_node_that_lost_its_disk_and_its_settings_grants_nothing(
     eventually(lambda: health(node).get("state") == "claimed", "it is told whose it is")
     refused = node.call("LOCK.ACQUIRE", "a", "thief")
     assert isinstance(refused, Failure)
-    assert f"has {node.id} as a member of its cluster" in refused
+    assert f"lists {node.id} as a member of its cluster" in refused
     node.kill9()
     node.start()
     assert health(node)["state"] == "claimed", "from the start, after a restart"

@@ -272,7 +272,7 @@ def test_each_expression_finds_data_and_no_alert_fires(
         node.options += (f"--metrics-port={metrics}", f"--tls-port={ports.take()}")
         node.options += certificates.shared().flags
     cluster.start()
-    assert cluster["n1"].call("RAFT.COMPARE") == b"n1 and n2 hold the same"
+    assert cluster["n1"].call("RAFT.COMPARE") == b"n1 and n2 are consistent"
     panels = json.loads(DASHBOARD.read_text())["panels"]
     wanted = [target["expr"] for panel in panels for target in panel["targets"]]
     wanted += re.findall(r"\| `(.*resplock_.*)` \|$", PAGE, re.MULTILINE)

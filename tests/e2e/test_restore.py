@@ -308,12 +308,12 @@ def test_what_cannot_be_restored(make_server: MakeServer, tmp_path: Path) -> Non
     for source, words in (
         (server.data_dir, "is in use by the process"),
         (tmp_path, "is not a data directory"),
-        (damaged, "the snapshot is damaged"),
+        (damaged, "the snapshot is corrupt"),
     ):
         ended = restored(source, fresh)
         assert ended.status == 1
         assert words in ended.errors
         assert not list(fresh.directory.iterdir())
     ended = restored(damaged, server)
-    assert "exists already" in ended.errors
+    assert "already exists" in ended.errors
     assert server.call("PING") == "PONG"

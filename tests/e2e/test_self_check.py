@@ -38,15 +38,15 @@ def test_a_member_of_a_cluster_that_runs_and_that_does_not(make_cluster: MakeClu
     flags = ("--data-dir", node.data_dir, "--port", node.port)
     status, said = check(*flags)
     assert (status, said["data directory"]) == (0, f"{node.data_dir}: used by a running node")
-    assert [text for subject, text in said.items() if " at " in subject] == ["answers"] * 2
+    assert [text for subject, text in said.items() if " at " in subject] == ["reachable"] * 2
     node.terminate()
     others[0].terminate()
     status, said = check(*flags)
     assert status == 0
     assert said["data directory"].startswith(f"{node.data_dir}: has the data of n1 of cluster ")
     texts = sorted(text for subject, text in said.items() if " at " in subject)
-    assert texts[0] == "answers"
-    assert texts[1].startswith("not reached: ")
+    assert texts[0] == "reachable"
+    assert texts[1].startswith("unreachable: ")
     node.start()
 
 

@@ -185,7 +185,7 @@ class TestDamage:
         damage(path)
         for _ in range(2):
             message = refused(serve(stopped.data_dir), str(stopped.data_dir / "log"))
-            assert "damaged" in message
+            assert "corrupt" in message
             assert "`resplock restore` creates a new directory" in message
             assert "--accept-data-loss" in message
         path.write_bytes(whole)
@@ -232,7 +232,7 @@ class TestDamage:
         data[len(data) // 2] ^= 1
         newest.write_bytes(data)
         assert server.start().call("DBSIZE") == 3
-        assert "damaged snapshot" in server.log()
+        assert "corrupt snapshot" in server.log()
         server.kill9()
         for path in (server.data_dir / "snapshots").iterdir():
             path.write_bytes(b"nothing")

@@ -36,7 +36,7 @@ main()
 """
 THROUGH = (sys.executable, "-c", PLANTED)
 SKIPPED = (
-    "ERR the command had no effect: an unexpected error came up on every node, so it was skipped"
+    "ERR the command had no effect: it caused an internal error on every node, so it was skipped"
 )
 
 
@@ -92,7 +92,7 @@ def test_one_node_cannot_apply_it(make_cluster: MakeCluster) -> None:
         assert cluster["n2"].call("APPEND", "poison", "x") in (1, "INDOUBT")
         assert cluster["n2"].call("GET", "poison") == b"x"
         assert cluster.leader() is not cluster["n1"]
-        cluster["n1"].shows("the lock table was replaced by that of the leader")
+        cluster["n1"].shows("resynced the state from the leader's snapshot")
         cluster.wait_until_whole()
         assert are_equal(cluster)
 
@@ -176,7 +176,7 @@ def test_a_skipped_command_does_not_survive_in_a_snapshot(make_cluster: MakeClus
     assert not isinstance(n3.call("RAFT.SNAPSHOT"), Failure)
     for node in (n3, n1, n2):
         node.kill9()
-    with with_tracebacks(n1, n2), with_tracebacks(n3, error="it has applied the command"):
+    with with_tracebacks(n1, n2), with_tracebacks(n3, error="it has applied the skipped command"):
         for node in (n1, n2):
             node.through = THROUGH
             node.start()
@@ -184,7 +184,7 @@ def test_a_skipped_command_does_not_survive_in_a_snapshot(make_cluster: MakeClus
         assert n1.call("RAFT.SKIP", int(advice.rpartition(" ")[2])) == "OK"
         eventually(lambda: n1.call("SET", "poison", "first", "NX") == "OK", "a grant")
         n3.start()
-        n3.shows("the lock table was replaced by that of the leader")
+        n3.shows("resynced the state from the leader's snapshot")
         for _ in range(2):
             cluster.wait_until_whole()
             assert n1.call("RAFT.TRANSFER", "n3") == "OK"

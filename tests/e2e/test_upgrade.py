@@ -152,7 +152,10 @@ def test_all_nodes_are_updated_and_then_the_new_level_is_switched_on(
                 type_as_shown(LOOK, node)
         assert levels_of(cluster) == {LEVELS[old]}
         upgrade = cluster.leader().status()["upgrade"]
-        assert upgrade == f"feature level {levels.NEWEST} follows in 24 hours, or with RAFT.UPGRADE"
+        assert (
+            upgrade
+            == f"feature level {levels.NEWEST} takes effect in 24 hours, or with RAFT.UPGRADE"
+        )
         type_as_shown(UPGRADE, rng.choice(list(cluster)))
         eventually(lambda: levels_of(cluster) == {levels.NEWEST}, "the new level")
         load.run_until_answered(WARM_UP)
@@ -199,7 +202,9 @@ def test_errors_name_the_node_that_holds_the_new_commands_back(from_the_first: C
         "if redis.call('exists', KEYS[1]) == 0 then redis.call('hincrby', KEYS[1], ARGV[1], 1) end"
     )
     undeclared = "return redis.call('get', 'latch')"
-    waits = f"feature level {levels.NEWEST} waits for n2 and n3 to run a release that knows it"
+    waits = (
+        f"feature level {levels.NEWEST} is waiting for n2 and n3 to run a release that supports it"
+    )
     eventually(lambda: waits in str(here.call("HSET", "k", "f", "v")), "links to the others")
     for leader in ("n1", "n2"):
         here.call("RAFT.TRANSFER", leader)

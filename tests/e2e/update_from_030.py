@@ -39,6 +39,7 @@ RESTARTS_MAX = 60
 """On a fast machine, most snapshots are right."""
 DAMAGE = re.compile(
     r"there twice|back again|lost: \d|holds? (something else|different things)|\d differences? in \d"
+    r"|(has|have) diverged"
 )
 """What a drill says of it, or `resplock compare` before."""
 EXAMPLES = pages.read((pages.ROOT / "docs" / "upgrading.md").read_text()).examples
@@ -257,7 +258,7 @@ def test_a_node_can_go_back(make_cluster: MakeCluster) -> None:
         if node.id != "n3":
             cluster["n3"].call("RAFT.TRANSFER", "n3")  # the last that can refuse it
             eventually(lambda: cluster.leader().id == "n3", "the leader")
-            assert "ends nodes of release 0.3.0" in str(cluster["n1"].call("INCR", TOKEN))
+            assert "crashes 0.3.0 nodes" in str(cluster["n1"].call("INCR", TOKEN))
     assert runs(cluster) == {(OLD, "a clone, machine code")}
     for node in cluster:
         assert node.call("LRANGE", "jobs", 0, -1) == [b"a", b"b"]

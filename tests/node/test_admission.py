@@ -109,7 +109,7 @@ def test_a_token_that_ends_0_3_0_waits_until_all_nodes_are_updated(
     others = Increment(name("redisson_lock_token:{a}"), 1), SetString(KEY, b"1")
     error, *rest = ask(trio, at, call, *others)
     assert isinstance(error, CommandError)
-    assert "ends nodes of release 0.3.0, and n3 may run it: update all nodes first" in str(error)
+    assert "crashes 0.3.0 nodes, and n3 may run that release: upgrade all nodes first" in str(error)
     assert not any(isinstance(each, CommandError) for each in rest)
     trio["n3"].release = "0.3.1"
     trio.update("n3", levels.NEWEST)

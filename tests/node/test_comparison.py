@@ -188,15 +188,13 @@ def asked(trio: Trio, id: str) -> object:
 @pytest.mark.parametrize("id", ["n1", "n2"])
 def test_an_operator_is_told_what_any_node_has_compared(id: str) -> None:
     trio = trio_of(every_ms=0)
-    assert asked(trio, id) == Bulk(b"n1 and n2 and n3 hold the same")
+    assert asked(trio, id) == Bulk(b"n1 and n2 and n3 are consistent")
     change(trio["n3"], "a", b"2")
-    assert asked(trio, id) == Bulk(b"n3 holds something else than n1 and n2")
+    assert asked(trio, id) == Bulk(b"n3 has diverged from n1 and n2")
     pass_until(trio, lambda: not trio["n3"].node.core.is_unfit)
     change(trio["n2"], "a", b"2")
     change(trio["n3"], "a", b"3")
-    assert asked(trio, id) == Bulk(
-        b"n1 and n2 and n3 hold different things, and no majority agrees"
-    )
+    assert asked(trio, id) == Bulk(b"n1 and n2 and n3 have diverged, and no majority agrees")
 
 
 def test_a_leader_that_does_not_know_how_is_not_asked() -> None:
@@ -204,7 +202,7 @@ def test_a_leader_that_does_not_know_how_is_not_asked() -> None:
     trio["n1"].release = ""
     trio.unlink(trio["n1"])
     trio.link(trio["n1"])
-    assert asked(trio, "n2") == "not compared: n1 leads and runs release 0.3.0"
+    assert asked(trio, "n2") == "not compared: the leader, n1, runs release 0.3.0"
 
 
 def test_a_request_outlives_a_change_of_leader() -> None:
@@ -214,7 +212,7 @@ def test_a_request_outlives_a_change_of_leader() -> None:
     trio.pass_time(100)
     trio["n1"].node.administer(Caller(), Transfer(NodeId("n2")))
     trio.pass_time(4 * limits.COMPARED_AHEAD_MS)
-    assert operator.take() == [Bulk(b"n1 and n2 and n3 hold the same")]
+    assert operator.take() == [Bulk(b"n1 and n2 and n3 are consistent")]
 
 
 def test_a_single_node_has_nobody_to_compare_with() -> None:

@@ -577,7 +577,7 @@ def test_the_last_voter_stays(trio: Trio) -> None:
     trio["n1"].node.administer(caller, RemoveServer(NodeId("n1")))
     trio.pass_time(200)
     [refused] = caller.take()
-    assert "the last node that votes" in str(refused)
+    assert "the last voter" in str(refused)
 
 
 def test_a_wiped_server_takes_its_old_place_as_a_learner_and_is_promoted(trio: Trio) -> None:
@@ -625,7 +625,7 @@ def test_a_transfer_to_nobody_is_refused(trio: Trio) -> None:
     trio["n1"].node.administer(caller, Transfer(NodeId("n9")))
     trio.pass_time(100)
     [refused] = caller.take()
-    assert "only a voter can lead" in str(refused)
+    assert "only a voter can become the leader" in str(refused)
 
 
 def test_a_wiped_server_acknowledges_nothing_in_its_predecessors_name(trio: Trio) -> None:

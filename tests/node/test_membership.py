@@ -104,7 +104,8 @@ def test_adding_a_known_id_with_another_uuid_replaces_the_server(trio: Trio) -> 
 def test_a_removed_server_may_not_come_back(trio: Trio) -> None:
     assert ask(trio, "n1", RemoveServer(N3)) == [Done()]
     assert text(ask(trio, "n1", AddServer(member_of("n3")))) == (
-        "the membership was not changed: a removed server may not come back, nor be forgotten"
+        "the membership was not changed: a removed server cannot rejoin, and its tombstone cannot be "
+        "dropped"
     )
 
 
@@ -124,7 +125,7 @@ def test_the_last_voter_is_not_removed() -> None:
     server.node.administer(operator, RemoveServer(N1))
     server.pass_time(100)
     assert text(list(operator.take())) == (
-        "the membership was not changed: the last node that votes cannot be removed"
+        "the membership was not changed: the last voter cannot be removed"
     )
 
 
@@ -171,7 +172,7 @@ def test_a_server_that_is_no_member_says_so_to_its_clients(trio: Trio) -> None:
     trio.pass_time(2_000)
     assert removed.take() == [REMOVED, REMOVED]
     assert new.take() == [
-        NoLeader("this node is not a member of a cluster yet: it waits for RAFT.ADD")
+        NoLeader("this node is not a member of a cluster yet: it is waiting for RAFT.ADD")
     ]
 
 
@@ -221,7 +222,7 @@ def test_a_change_that_is_not_committed_in_time_may_still_be(trio: Trio) -> None
     assert operator.take() == []
     trio.pass_time(200)
     assert text(list(operator.take())) == (
-        "the request timed out, but may still be carried out: repeat it"
+        "the request timed out, but may still take effect: retry it"
     )
     trio.loses_entries = False
     assert ask(trio, "n1", RemoveServer(N3)) == [Done()]
@@ -231,7 +232,7 @@ def test_a_live_node_is_not_removed_from_a_dead_one(trio: Trio) -> None:
     """The two that would be left could never decide anything."""
     trio.unlink(trio["n3"])
     refused = ask(trio, "n1", RemoveServer(N2), limits.MEMBERSHIP_CHANGE_MS_MAX + 100)
-    assert "first remove those that are gone for good" in text(refused)
+    assert "remove those that are permanently lost" in text(refused)
     assert ask(trio, "n1", RemoveServer(N3)) == [Done()]
     assert ask(trio, "n1", RemoveServer(N2)) == [Done()]
 
@@ -332,7 +333,7 @@ def test_a_transfer_that_fails_says_so(trio: Trio) -> None:
 
 def test_a_transfer_to_a_server_that_is_gone_is_refused(trio: Trio) -> None:
     trio.unlink(trio["n2"])
-    assert text(ask(trio, "n1", Transfer(N2), 50)) == "not transferred: that node does not answer"
+    assert text(ask(trio, "n1", Transfer(N2), 50)) == "not transferred: that node is unreachable"
 
 
 # --- what follows by itself ----------------------------------------------------------------------

@@ -317,9 +317,7 @@ def test_an_unexpected_error_is_that_of_one_query(monkeypatch: pytest.MonkeyPatc
     monkeypatch.setattr("resplock.node.reads.queries.answer", fail)
     for found in (server.look(GetLock(name("a"))), server.node.peek(GetLock(name("a")))):
         assert isinstance(found, CommandError)
-        assert (
-            found.text == "an unexpected error, which is a fault of resplock: KeyError: 'a fault'"
-        )
+        assert found.text == "internal error (this is a bug, please report it): KeyError: 'a fault'"
     assert [type(fault) for fault in server.node.take_faults()] == [KeyError, KeyError]
     assert server.node.take_faults() == []
     monkeypatch.undo()

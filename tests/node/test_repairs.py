@@ -105,7 +105,7 @@ def test_an_operator_chooses_then(trusted: str, value: bytes) -> None:
     [answer] = operator.take()
     assert isinstance(answer, Bulk)
     assert answer.value is not None
-    assert answer.value.endswith(f"hold something else than {trusted}".encode())
+    assert answer.value.endswith(f"have diverged from {trusted}".encode())
     pass_until(trio, lambda: set(values(trio).values()) == {value})
     check_equal(trio)
 
@@ -118,7 +118,7 @@ def test_an_operator_knows_better_than_the_majority() -> None:
     operator = Caller()
     trio["n1"].node.administer(operator, CompareTables(NodeId("n3")))
     pass_until(trio, lambda: set(values(trio).values()) == {b"best"})
-    assert operator.take() == [Bulk(b"n1 and n2 hold something else than n3")]
+    assert operator.take() == [Bulk(b"n1 and n2 have diverged from n3")]
 
 
 def test_a_node_that_was_not_trusted_can_be_chosen_when_the_right_one_is_gone() -> None:
@@ -139,7 +139,7 @@ def test_a_node_that_was_not_trusted_can_be_chosen_when_the_right_one_is_gone() 
     assert answer.text == f"not compared: {leader.node.fitness.why}"
     leader.node.administer(operator, CompareTables(leader.id))
     trio.pass_time(5_000)
-    assert operator.take() == [Bulk(b"n1 and n2 hold the same")]
+    assert operator.take() == [Bulk(b"n1 and n2 are consistent")]
     assert not any(is_unfit(trio[id]) for id in ("n1", "n2"))
     leader.node.submit(operator, [acquire("new")])
     trio.pass_time(200)
@@ -153,7 +153,10 @@ def test_only_a_voter_can_be_chosen() -> None:
     trio.pass_time(200)
     [answer] = operator.take()
     assert isinstance(answer, CommandError)
-    assert answer.text == "not compared: n9 has to lead for that, but only a voter can lead"
+    assert (
+        answer.text
+        == "not compared: n9 must become the leader first, but only a voter can become the leader"
+    )
 
 
 def test_one_that_differs_again_within_a_day_is_only_reported() -> None:

@@ -92,7 +92,7 @@ def test_it_is_skipped_if_no_node_can_apply_it(bug: Bug) -> None:
     pass_until(trio, lambda: bool(one.results and other.results and third.results))
     _, error, value = one.take()
     assert isinstance(error, CommandError)
-    assert error.text.startswith("the command had no effect: an unexpected error came up on every")
+    assert error.text.startswith("the command had no effect: it caused an internal error on every")
     assert value is not None
     assert isinstance(other.take()[0], Granted)
     assert isinstance(third.take()[0], Granted)

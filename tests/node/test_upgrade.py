@@ -49,7 +49,7 @@ def said(trio: Trio) -> str:
 
 def test_it_rises_by_itself_some_time_after_all_know_it() -> None:
     trio = trio_of(NEW, NEW, NEW)
-    assert said(trio) == f"feature level {NEW} follows in 2 seconds, or with RAFT.UPGRADE"
+    assert said(trio) == f"feature level {NEW} takes effect in 2 seconds, or with RAFT.UPGRADE"
     trio.pass_time(WAIT_MS - 500)
     assert in_force(trio) == [OLD] * 3
     trio.pass_time(600)
@@ -62,7 +62,7 @@ def test_a_node_of_an_older_release_holds_it_back(older: str) -> None:
     trio = trio_of(*(OLD if name == older else NEW for name in ("n1", "n2", "n3")))
     trio.pass_time(2 * WAIT_MS)
     assert in_force(trio) == [OLD] * 3
-    expected = f"feature level {NEW} waits for {older} to run a release that knows it"
+    expected = f"feature level {NEW} is waiting for {older} to run a release that supports it"
     assert said(trio) == expected
     assert upgrade(trio, "n1") == f"not upgraded: {expected}"
     trio.update(older, NEW)
@@ -76,7 +76,7 @@ def test_a_node_that_is_down_holds_it_back_for_it_may_return_as_it_was() -> None
     trio.alone = {"n3"}
     trio.pass_time(2 * WAIT_MS)
     assert in_force(trio) == [OLD] * 3
-    assert said(trio) == f"feature level {NEW} waits for n3 to be connected"
+    assert said(trio) == f"feature level {NEW} is waiting for n3 to be connected"
     trio.update("n3", OLD)
     trio.alone = set()
     trio.pass_time(2 * WAIT_MS)
@@ -108,7 +108,7 @@ def test_an_operator_need_not_wait(asked: str) -> None:
     trio = trio_of(NEW, NEW, NEW, wait_ms=-1)
     trio.pass_time(2 * WAIT_MS)
     assert in_force(trio) == [OLD] * 3
-    assert said(trio) == f"feature level {NEW} waits for RAFT.UPGRADE"
+    assert said(trio) == f"feature level {NEW} is waiting for RAFT.UPGRADE"
     assert upgrade(trio, asked) == Done()
     assert in_force(trio) == [NEW] * 3
     last = trio["n1"].node.core.membership.index
@@ -119,7 +119,7 @@ def test_an_operator_need_not_wait(asked: str) -> None:
 def test_an_older_leader_cannot_raise_it() -> None:
     """It would say that there is nothing to do."""
     trio = trio_of(OLD, NEW, NEW)
-    refused = "not upgraded: n1 leads and runs an earlier release: update it first"
+    refused = "not upgraded: the leader, n1, runs an older release: upgrade it first"
     assert upgrade(trio, "n2") == refused
 
 

@@ -38,7 +38,7 @@ from tests.node.servers import (
     release,
 )
 
-WITHDRAWN = Busy("the rules of the user have changed meanwhile")
+WITHDRAWN = Busy("the user's ACL rules changed while the command was queued")
 N1, N2, N3 = NodeId("n1"), NodeId("n2"), NodeId("n3")
 
 

@@ -126,7 +126,7 @@ def test_entries_out_of_sequence_are_a_peer_error(entry: Entry) -> None:
 
 def test_a_stamp_that_falls_is_a_peer_error() -> None:
     entries = (RUN, Entry(3, 10, 10, EntryKind.BATCH, 69))
-    with pytest.raises(PeerError, match="stamped"):
+    with pytest.raises(PeerError, match="timestamp"):
         messages.decode(messages.encode(AppendRequest(3, N1, N2, 7, 2, 6, 70, entries)))
 
 

@@ -221,7 +221,9 @@ def test_a_chunk_out_of_order_is_refused(offset: int) -> None:
     first = next_chunk(sending, FILE)
     assert first is not None
     receiving.take(first)
-    with pytest.raises(TransferError, match=f"a chunk at {offset}, where {CHUNK} is next"):
+    with pytest.raises(
+        TransferError, match=f"chunk at offset {offset}: the next offset is {CHUNK}"
+    ):
         receiving.take(Chunk(offset, zlib.crc32(b"x"), b"x"))
 
 

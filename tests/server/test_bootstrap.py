@@ -120,12 +120,15 @@ def test_another_uuid_makes_another_cluster() -> None:
     ("kind", "text"),
     [
         ("silent", "n3 at c:13: connection refused"),
-        ("with data", "n3 has data, but belongs to no cluster"),
+        ("with data", "n3 has data, but does not belong to a cluster"),
         ("told of nobody", "n3 was started without --cluster"),
         ("somebody else", "n9 is at c:13 instead of n3"),
         (
             "told of others",
-            "n3 was started with another --cluster: here n3=c:3@13 where it has n4=c:3@13",
+            (
+                "n3 was started with a different --cluster: this node lists n3=c:3@13 where it lists "
+                "n4=c:3@13"
+            ),
         ),
     ],
 )
@@ -179,7 +182,7 @@ def test_every_changed_byte_is_noticed(tmp_path: Path) -> None:
         with pytest.raises(StorageError):
             bootstrap.read_cluster(tmp_path)
     path.write_bytes(b"")
-    with pytest.raises(StorageError, match="damaged"):
+    with pytest.raises(StorageError, match="corrupt"):
         bootstrap.read_cluster(tmp_path)
 
 
@@ -245,8 +248,8 @@ def test_who_began_alone_and_has_company_is_told_to_name_it(asked: str) -> None:
     [
         ("nothing", ""),
         ("a list of itself", ""),
-        ("a list", "--cluster also names n2, n3. To keep its locks, leave out --cluster;"),
-        ("to join", "--join names another node, b:2@12. To keep its locks, leave out --join;"),
+        ("a list", "--cluster also names n2, n3. To keep its locks, omit --cluster;"),
+        ("to join", "--join names another node, b:2@12. To keep its locks, omit --join;"),
     ],
 )
 def test_one_that_began_alone_and_still_is_does_not_start_as_one_of_several(
@@ -257,7 +260,7 @@ def test_one_that_began_alone_and_still_is_does_not_start_as_one_of_several(
         bootstrap.check_alone(tmp_path, cluster_of((ME,), ME), ASKED[asked], ALONE)
     if error is not None:
         assert str(error.value).startswith(
-            f"{tmp_path}: contains a cluster of one, which n1 formed"
+            f"{tmp_path}: contains a single-node cluster, which n1 formed"
         )
         assert "with RAFT.ADD" in str(error.value)
         assert "an empty data directory" in str(error.value)
@@ -375,7 +378,7 @@ async def test_data_without_the_file_may_be_that_of_a_larger_cluster(tmp_path: P
     """Alone, it would grant what the others have granted."""
     async with starting("n1", "n2") as (one, two):
         for settings in (Settings(node_id="n1"), settings_of(one, two)):
-            with pytest.raises(StorageError, match="has locks, but not the file `cluster`"):
+            with pytest.raises(StorageError, match="has data, but no `cluster` file"):
                 await find(one, tmp_path, settings, empty=False)
             assert bootstrap.read_cluster(tmp_path / "n1") is None
 

@@ -120,9 +120,9 @@ async def test_a_claim_outlasts_restarts_until_its_cluster_lets_go(tmp_path: Pat
 
 async def test_a_claim_that_cannot_be_read_is_not_taken_for_none(tmp_path: Path) -> None:
     (tmp_path / "claimed").write_bytes(b'{"cluster_id": ')
-    with pytest.raises(StorageError, match=r"claimed: damaged: .*--alone"):
+    with pytest.raises(StorageError, match=r"claimed: is corrupt: .*--alone"):
         Lone(tmp_path, None).claims.recall()
     (tmp_path / "claimed").unlink()
     (tmp_path / "claimed").mkdir()
-    with pytest.raises(StorageError, match="cannot read the claim to this node"):
+    with pytest.raises(StorageError, match="cannot read the membership claim"):
         Lone(tmp_path, None).claims.recall()

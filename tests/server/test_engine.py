@@ -436,7 +436,7 @@ def test_a_process_that_has_gone_back_in_time_ends(bench: Bench) -> None:
     bench.engine.log_reported("u-n2", LogReport(1, 1, 1, (Mark(uuid, 1, 1),)))
     assert bench.fatal == []
     bench.engine.log_reported("u-n2", LogReport(9, 9, 9, (Mark(uuid, 9, 9),)))
-    assert ["old image of its memory" in str(error) for error in bench.fatal] == [True]
+    assert ["old memory image" in str(error) for error in bench.fatal] == [True]
 
 
 def test_a_snapshot_is_taken_when_commands_have_taken_long(monkeypatch: pytest.MonkeyPatch) -> None:

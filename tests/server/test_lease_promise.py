@@ -27,5 +27,5 @@ def test_a_longer_promise_counts_at_once(tmp_path: Path) -> None:
 
 def test_a_damaged_file_is_named(tmp_path: Path) -> None:
     (tmp_path / "promise").write_text("?")
-    with pytest.raises(StorageError, match="promise: is damaged"):
+    with pytest.raises(StorageError, match="promise: is corrupt"):
         LeasePromise(tmp_path, 0)

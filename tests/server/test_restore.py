@@ -106,7 +106,7 @@ def test_a_command_that_cannot_be_applied(backup: Path, monkeypatch: pytest.Monk
         done = restore(backup, monkeypatch, NEWEST_MS)
     assert (done.locks, done.index) == (0, 2)
     assert [line["event"] for line in lines if line["log_level"] == "error"] == [
-        "a command was left out, because it cannot be applied"
+        "skipped a command that cannot be applied"
     ]
 
 

@@ -121,8 +121,8 @@ class DataDirectory:
         path = path.absolute()
         if os.path.exists(path) and not path.is_dir():
             raise StorageError(
-                f"{path}: is not a directory. Give the path of a directory, which is created if it does "
-                "not exist."
+                f"{path}: is not a directory. Specify the path of a directory, which is created if it "
+                "does not exist."
             )
         with storage_errors(path, "use it as the data directory"):
             make_directory(path)
@@ -286,7 +286,7 @@ def _read_identity(path: Path) -> Identity:
             f"to {FORMAT}. Start the release that wrote it, or a later one."
         )
     raise StorageError(
-        f"{path}: is damaged: it does not match its checksum. Restore it from a backup. {REJOIN}"
+        f"{path}: is corrupt: it does not match its checksum. Restore it from a backup. {REJOIN}"
     )
 
 

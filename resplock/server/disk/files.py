@@ -22,13 +22,13 @@ NOT_PERMITTED = (
     "Give the user that runs resplock (uid {uid}) read and write permission, then start again."
 )
 READ_ONLY = (
-    "This process may only read there. A service of systemd can write below its StateDirectory, and what "
-    "ReadWritePaths adds."
+    "The path is read-only for this process. A systemd service can write only below its StateDirectory "
+    "and ReadWritePaths."
 )
 CHECK_PATH = "Check the path."
 DISK_FAILED = (
-    "The state of the data on disk is now unknown, so the operation is not retried. Check the kernel's "
-    "log for errors of the device, then start again."
+    "The state of the data on disk is now unknown, so the operation is not retried. Check the kernel "
+    "log for device errors, then start again."
 )
 
 

@@ -150,7 +150,7 @@ class Log:
         parts = [path / "rocksdb" / "CURRENT", path / "mark", path / "vote"]
         missing = [str(part) for part in parts if not part.exists()]
         if missing:
-            text = f"{path}: the log is damaged: missing: {', '.join(missing)}."
+            text = f"{path}: the log is corrupt: missing: {', '.join(missing)}."
             raise DamagedLog(f"{text} {DAMAGED}")
         with contextlib.ExitStack() as stack:
             stack.enter_context(located(path))
@@ -319,8 +319,8 @@ class Log:
         """
         self._assert_usable()
         through = Index(meta.index if through is None else min(through, meta.index))
-        assert meta.index >= self._snapshot.index, "an older snapshot"
-        assert self.term_at(Index(meta.index)) == meta.term, "the snapshot is not of this log"
+        assert meta.index >= self._snapshot.index, "the snapshot is older than the current one"
+        assert self.term_at(Index(meta.index)) == meta.term, "the snapshot does not match this log"
         self._snapshot = meta
         if through < self._first_index:
             return
@@ -333,7 +333,7 @@ class Log:
     def install(self, meta: SnapshotMeta) -> None:
         """Replace the whole log with `meta`, a durable snapshot received from the leader."""
         self._assert_usable()
-        assert meta.index >= self._snapshot.index, "an older snapshot"
+        assert meta.index >= self._snapshot.index, "the snapshot is older than the current one"
         try:
             self._replace_by(meta)
         except StorageError as error:
@@ -427,7 +427,7 @@ class Log:
 
     def _put_hard_state(self, hard_state: HardState) -> None:
         """Make the hard state durable in the vote file, and add it to the batch."""
-        assert hard_state.term >= self._hard_state.term, "terms only rise"
+        assert hard_state.term >= self._hard_state.term, "terms must not decrease"
         self._vote.write(hard_state)
         self._unwritten.put(HARD_STATE_KEY, records.encode_hard_state(hard_state))
         self.is_synced = False
@@ -447,7 +447,7 @@ class Log:
     def _encode(self, entry: Entry, previous_index: int, previous_term: int) -> tuple[bytes, bytes]:
         assert entry.first == previous_index + 1, "entries are not contiguous"
         assert entry.first <= entry.last
-        assert entry.term >= previous_term, "terms only rise"
+        assert entry.term >= previous_term, "terms must not decrease"
         return records.encode_entry(entry, previous_term, self._veil)
 
     def _cut(self, index: Index) -> None:
@@ -459,7 +459,7 @@ class Log:
         kept = self.entry_at(index)
         assert kept is None or kept.last == index, "an entry would be split"
         term = self._snapshot.term if kept is None else kept.term
-        assert kept is not None or index == self._snapshot.index, "the entry before them is gone"
+        assert kept is not None or index == self._snapshot.index, "the preceding entry is missing"
         self.mark.write_durably(term, index)
         self._tail.cut(index)
         self._last_index, self._last_term = index, term

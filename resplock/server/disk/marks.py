@@ -87,7 +87,7 @@ def encode_vote(hard_state: HardState) -> bytes:
     """Encode a cell of the vote file. Raises StorageError if the node ID does not fit."""
     body = msgspec.msgpack.encode(hard_state)
     if len(body) > VOTE_BYTES_MAX:
-        raise StorageError(f"the node id {hard_state.vote[:64]!r}... is too long for the vote file")
+        raise StorageError(f"the node ID {hard_state.vote[:64]!r}... is too long for the vote file")
     cell = _VOTE_HEADER.pack(_VOTE_MAGIC, FORMAT, len(body)) + body
     cell = cell.ljust(_VOTE_CELL_BYTES - _CRC_BYTES, b"\0")
     return cell + crc32(cell).to_bytes(_CRC_BYTES, "big")

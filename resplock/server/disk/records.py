@@ -145,7 +145,7 @@ def encode_hard_state(hard_state: HardState) -> bytes:
 
 def decode_hard_state(value: bytes) -> HardState:
     """Decode the hard state. Raises DamagedLog or NewerFormat, to which the caller adds the path."""
-    what = "the record of term and vote"
+    what = "the term and vote record"
     try:
         return _hard_state_decoder.decode(_unseal(HARD_STATE_KEY, value, what))
     except msgspec.MsgspecError as error:

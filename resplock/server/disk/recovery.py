@@ -33,11 +33,11 @@ _log = structlog.get_logger(__name__)
 
 REJOIN = (
     "If other nodes have the data, move this directory away and start this node with an empty one and "
-    "--join: the leader then sends it everything. If this is the only node, `resplock restore` creates "
-    "a new directory from a backup, or, with --accept-data-loss, from what is left in this one."
+    "--join: it then resyncs from the leader. If this is the only node, `resplock restore` creates a "
+    "new directory from a backup, or, with --accept-data-loss, from what is left in this one."
 )
 DAMAGED = (
-    "The disk may be failing: check the kernel's log, and copy the directory before anything else. "
+    "The disk may be failing: check the kernel log, and copy the directory before anything else. "
     f"{REJOIN}"
 )
 _START_NEWER = "Start the release that wrote it, or a later one."
@@ -51,7 +51,7 @@ def located(path: Path) -> Iterator[None]:
     except DamagedLog as error:
         if DAMAGED in str(error):
             raise
-        raise DamagedLog(f"{path}: the log is damaged: {error}. {DAMAGED}") from error
+        raise DamagedLog(f"{path}: the log is corrupt: {error}. {DAMAGED}") from error
     except NewerFormat as error:
         if "Start " in str(error):  # already includes advice
             raise
@@ -139,10 +139,10 @@ def recover(
             text = _loss(log_path, max(entries.last_index, found.meta.index), mark)
             if not accept_loss:
                 raise LostEntries(
-                    f"{text} The disk has lost or damaged them. {REJOIN} Locks that were granted could "
+                    f"{text} The disk has lost or corrupted them. {REJOIN} Locks that were granted could "
                     "then be granted again."
                 )
-            _log.warning("going on without lost entries", reason=text)
+            _log.warning("continuing without the lost entries", reason=text)
         hard_state = newer(in_log, in_file)
     use_snapshot = fit is _Fit.SUPERSEDED or entries.first_index > entries.last_index
     meta = found.meta
@@ -190,11 +190,11 @@ def _read_hard_states(rocks: Rocks, vote_file: VoteFile) -> tuple[HardState, Har
     """Return the hard state in the log and the hard state in the vote file."""
     value = rocks.get(HARD_STATE_KEY)
     if value is None:
-        raise DamagedLog("it has no record of term and vote, which even a new log has")
+        raise DamagedLog("it has no term and vote record, which even a new log has")
     try:
         return records.decode_hard_state(value), vote_file.read()
     except DamagedCell as error:
-        raise DamagedLog(f"the vote file {vote_file.path} is damaged: {error}") from error
+        raise DamagedLog(f"the vote file {vote_file.path} is corrupt: {error}") from error
 
 
 def _newest_whole_snapshot(directory: Path) -> _Snapshots:
@@ -204,7 +204,7 @@ def _newest_whole_snapshot(directory: Path) -> _Snapshots:
             found.meta = snapshot_files.verify(file.path)
             break
         except DamagedSnapshot as error:
-            _log.warning("damaged snapshot", path=str(file.path), reason=str(error))
+            _log.warning("corrupt snapshot", path=str(file.path), reason=str(error))
             found.damage.append(error)
             found.paths.append(file.path)
     return found
@@ -239,10 +239,10 @@ def _read_mark(mark_file: MarkFile, entries: _Entries, accept_loss: bool) -> Mar
         return mark_file.read()
     except DamagedCell as error:
         if accept_loss:
-            _log.warning("damaged mark replaced", path=str(mark_file.path), reason=str(error))
+            _log.warning("replaced a corrupt mark", path=str(mark_file.path), reason=str(error))
             return Mark()
         raise DamagedLog(
-            f"its mark {mark_file.path} is damaged: {error}. It is therefore unknown whether the log, "
+            f"its mark {mark_file.path} is corrupt: {error}. It is therefore unknown whether the log, "
             f"which ends at index {entries.last_index}, still contains everything that was acknowledged"
         ) from error
 
@@ -263,8 +263,12 @@ def _loss(path: Path, last: int, mark: Mark) -> str:
 def _unusable(directory: Path, entries: _Entries, found: _Snapshots) -> DamagedSnapshot:
     what = " ".join(str(error) for error in found.damage) or f"{directory}: a snapshot is missing."
     index = found.meta.index
+    fallback = (
+        f"the newest intact snapshot ends at index {index}"
+        if index
+        else "there is no other snapshot"
+    )
     return DamagedSnapshot(
         f"{what} The log contains the indexes {entries.first_index} to {entries.last_index}, and "
-        f"{f'the newest intact snapshot ends at index {index}' if index else 'there is no other'}: "
-        f"the entries between them are missing. {DAMAGED}"
+        f"{fallback}: the entries between them are missing. {DAMAGED}"
     )

@@ -116,7 +116,7 @@ def _translate(path: Path, doing: str, text: str) -> StorageError:
     if any(words in text for words in _OF_A_NEWER_ROCKSDB):
         text = text.partition("  The file")[0]  # drop the "may be corrupted" sentence
         return NewerFormat(
-            f"it was written by a newer version with another RocksDB. The error is: {text}"
+            f"it was written by a newer version with a different RocksDB version. The error is: {text}"
         )
     known = (*FULL, errno.EACCES, errno.EPERM)
     code = next((code for code in known if os.strerror(code) in text), None)
@@ -158,7 +158,7 @@ class Rocks:
         reader.close()
         if recovered < written:
             raise DamagedLog(
-                f"its write-ahead log is damaged in the middle: it ends at sequence number {written}, "
+                f"its write-ahead log is corrupt in the middle: it ends at sequence number {written}, "
                 f"but can only be read up to {recovered}"
             )
 

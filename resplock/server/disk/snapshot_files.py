@@ -230,7 +230,7 @@ def latest(directory: Path) -> SnapshotMeta | None:
         try:
             return verify(file.path)
         except DamagedSnapshot as error:
-            _log.warning("damaged snapshot", path=str(file.path), reason=str(error))
+            _log.warning("corrupt snapshot", path=str(file.path), reason=str(error))
             damage = damage or error
     if damage is not None:
         raise damage
@@ -274,7 +274,7 @@ def forget_copy(directory: Path) -> None:
 
 def set_aside(path: Path) -> None:
     """Rename a corrupt snapshot so that it is not used. The next completed snapshot deletes it."""
-    with storage_errors(path, "rename the damaged snapshot"):
+    with storage_errors(path, "rename the corrupt snapshot"):
         os.rename(path, path.with_name(path.name + _DAMAGED_SUFFIX))
         sync_directory(path.parent)
 
@@ -295,7 +295,7 @@ def _open(path: Path) -> BinaryIO:
 
 
 def _damaged(path: Path, what: str) -> DamagedSnapshot:
-    return DamagedSnapshot(f"{path}: the snapshot is damaged: {what}.")
+    return DamagedSnapshot(f"{path}: the snapshot is corrupt: {what}.")
 
 
 def _exactly(file: BinaryIO, count: int, path: Path) -> bytes:
@@ -304,7 +304,7 @@ def _exactly(file: BinaryIO, count: int, path: Path) -> bytes:
     except OSError as error:
         raise _damaged(path, f"the disk reports: {error.strerror}") from error
     if len(data) != count:
-        raise _damaged(path, "it ends too early")
+        raise _damaged(path, "it is truncated")
     return data
 
 
@@ -312,7 +312,7 @@ def _read_header(file: BinaryIO, path: Path) -> SnapshotMeta:
     fixed = _exactly(file, _HEADER.size, path)
     magic, version, length = _HEADER.unpack(fixed)
     if magic != _MAGIC or length > _META_BYTES_MAX:
-        raise _damaged(path, "it does not begin like a snapshot")
+        raise _damaged(path, "it has no valid snapshot header")
     body = _exactly(file, length, path)
     if _exactly(file, _U32.size, path) != _U32.pack(zlib.crc32(fixed + body)):
         raise _damaged(path, "its header does not match its checksum")
@@ -347,8 +347,8 @@ def _chunks(file: BinaryIO, path: Path) -> Iterator[bytes]:
             yield chunk
         trailer = prefix + _exactly(file, _TRAILER.size - _U32.size, path)
         if _exactly(file, _U32.size, path) != _U32.pack(zlib.crc32(trailer)):
-            raise _damaged(path, "its end does not match its checksum")
+            raise _damaged(path, "its trailer does not match its checksum")
         if _TRAILER.unpack(trailer) != (0, chunks, chunk_bytes, crc_of_crcs):
-            raise _damaged(path, "it does not have the chunks that its end lists")
+            raise _damaged(path, "its chunks do not match its trailer")
         if file.read(1):
-            raise _damaged(path, "there are bytes after its end")
+            raise _damaged(path, "there is data after its trailer")

@@ -147,7 +147,7 @@ class SnapshotJob:
 
     def _fail(self, error: Exception) -> None:
         if isinstance(error, StorageError) and self._log.abandon_lost_files():
-            logger.error("no snapshot was taken", reason=str(error))
+            logger.error("failed to take a snapshot", reason=str(error))
             self._end(error)
         else:
             self._fatal(error)

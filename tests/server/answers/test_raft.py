@@ -353,7 +353,7 @@ class TestHealth:
         assert self.health(server) == ("SERVING", "following n1")
         server.clients.starting.begin()
         server.engine.node.is_abreast = False
-        text = "following n1, but does not know the present users yet"
+        text = "following n1, but does not know the current ACL users yet"
         assert self.health(server) == ("NOT_SERVING", text)
         server.engine.node.is_abreast = True
         server.context.peers = FakePeers(None)
@@ -376,10 +376,13 @@ class TestHealth:
             ("connection refused", "start the missing nodes: "),
             ("the peer closed the connection", "start the missing nodes: "),
             ("connect or handshake timed out", "start the missing nodes: "),
-            ("certificate verification failed: expired", "mend what keeps the nodes apart: "),
+            (
+                "certificate verification failed: expired",
+                "restore connectivity between the nodes: ",
+            ),
             (
                 "handshake rejected: n1 was removed from the cluster",
-                "mend what keeps the nodes apart: ",
+                "restore connectivity between the nodes: ",
             ),
         ],
     )

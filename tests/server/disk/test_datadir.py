@@ -94,9 +94,9 @@ def test_that_is_a_file_is_refused(tmp_path: Path) -> None:
     ("code", "expected"),
     [
         (errno.EACCES, "Give the user that runs resplock (uid"),
-        (errno.EROFS, "A service of systemd can write below its StateDirectory"),
+        (errno.EROFS, "A systemd service can write only below its StateDirectory"),
         (errno.ENOSPC, "The disk is full"),
-        (errno.EIO, "Check the kernel's log"),
+        (errno.EIO, "Check the kernel log"),
     ],
 )
 def test_that_cannot_be_written_is_refused(
@@ -164,7 +164,7 @@ class TestIdentity:
             with pytest.raises(StorageError):
                 DataDirectory.open(path, NODE)
         (path / "identity").write_bytes(good[:20])
-        assert "is damaged" in refusal(path)
+        assert "is corrupt" in refusal(path)
 
     def test_lost_next_to_a_log_that_was_used_is_refused(self, tmp_path: Path) -> None:
         for number, use in enumerate(

@@ -265,9 +265,9 @@ class TestCompaction:
     def test_by_a_snapshot_of_another_history_is_a_bug(self, path: Path) -> None:
         with opened(path) as log:
             log.save(None, singles(1, 10))
-            with pytest.raises(AssertionError, match="not of this log"):
+            with pytest.raises(AssertionError, match="does not match this log"):
                 log.compact(meta_at(6, term=2))
-            with pytest.raises(AssertionError, match="not of this log"):
+            with pytest.raises(AssertionError, match="does not match this log"):
                 log.compact(meta_at(11))
 
 

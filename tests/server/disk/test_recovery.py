@@ -151,7 +151,7 @@ class TestOverwrittenWriteAheadLog:
     def test_damaged_may_be_accepted(self, overwriting: Path) -> None:
         damage(wal(overwriting))
         text = refusal(overwriting, DamagedLog)
-        assert "its write-ahead log is damaged in the middle" in text
+        assert "its write-ahead log is corrupt in the middle" in text
         hard_state, entries = after(overwriting, accept_loss=True)
         assert hard_state == VOTED
         assert entries == SAVED[: len(entries)]
@@ -190,7 +190,7 @@ class TestWriteAheadLog:
             assert len(entries) < 40
             assert f"{40 - len(entries)} acknowledged commands are missing" in text
             warnings = [each["event"] for each in logs if each["log_level"] == "warning"]
-            assert "going on without lost entries" in warnings
+            assert "continuing without the lost entries" in warnings
             assert after(copy) == (hard_state, entries)  # accepted for good
 
     def test_torn_in_what_was_never_synced_is_accepted(self, path: Path, tmp_path: Path) -> None:

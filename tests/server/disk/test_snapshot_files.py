@@ -193,7 +193,7 @@ class TestDamage:
             with pytest.raises(DamagedSnapshot):
                 snapshot_files.verify(path)
         path.write_bytes(good + b"\0")
-        with pytest.raises(DamagedSnapshot, match="there are bytes after its end"):
+        with pytest.raises(DamagedSnapshot, match="there is data after its trailer"):
             snapshot_files.verify(path)
 
     def test_chunks_that_changed_places_are_noticed(self, directory: Path) -> None:
@@ -202,7 +202,7 @@ class TestDamage:
         good = path.read_bytes()
         at = good.index(b"one") - 8
         path.write_bytes(good[:at] + good[at + 11 : at + 22] + good[at : at + 11] + good[at + 22 :])
-        with pytest.raises(DamagedSnapshot, match="does not have the chunks that its end lists"):
+        with pytest.raises(DamagedSnapshot, match="its chunks do not match its trailer"):
             snapshot_files.verify(path)
 
     def test_one_under_the_name_of_another_is_noticed(self, path: Path) -> None:
