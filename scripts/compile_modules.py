@@ -51,7 +51,7 @@ FLAGS = (
 """C compiler flags, mostly the parts of -O2 that speed up the server. Full -O2 doubles the build time."""
 
 GROUPS = {
-    "consensus": ("raft/*.py", "node/*.py", "operations/encoding.py"),
+    "consensus": ("raft/*.py", "node/**/*.py", "operations/encoding.py"),
     "locks": ("types.py", "state/*.py", "state/views/*.py"),
     "elements": ("state/redis/*.py", "redis/strings.py"),
     "scripts": (
