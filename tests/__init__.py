@@ -1,6 +1,7 @@
-"""The tests and the simulator replace methods, which machine code does not allow: here the sources run.
+"""The test suite. It imports the pure-Python build, because tests and mutants patch methods, which the
+compiled build does not allow.
 
-The servers that they start are processes of their own, and run what users run.
+Servers that the tests start are separate processes, and use the same build as they would for a user.
 """
 
 from resplock import compiled

@@ -1,4 +1,6 @@
-"""Chromium for tests and pictures, through Playwright: the one of this machine, or Playwright's own."""
+"""Launch Chromium through Playwright, for tests and screenshots. Prefers the system's Chromium to
+Playwright's.
+"""
 
 from __future__ import annotations
 
@@ -11,7 +13,7 @@ from pathlib import Path
 from playwright.sync_api import Browser, Playwright, sync_playwright
 
 VARIABLE = "RESPLOCK_CHROMIUM"
-"""Names the program if it is not on PATH."""
+"""The environment variable with the path of Chromium, if it is not on PATH."""
 _NAMES = ("chromium", "chromium-browser", "google-chrome", "google-chrome-stable")
 
 HOW_TO_GET_ONE = (
@@ -23,13 +25,15 @@ _QUIET = (
     *("--disable-background-networking", "--disable-component-update", "--disable-sync"),
     "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE localhost, EXCLUDE 127.0.0.1",
 )
-"""A browser that looks for updates would talk to other hosts than the test's."""
+"""Flags that keep the browser from contacting any host other than localhost, for example to check for
+updates.
+"""
 _START_MS = 90_000
-"""How long Chromium may take to start on a busy machine."""
+"""The startup timeout, which allows for a busy machine."""
 
 
 def find_chromium(playwright: Playwright) -> str | None:
-    """Return the path of the program, or None if there is none."""
+    """Return the path of Chromium, or None if it is not installed."""
     named = os.environ.get(VARIABLE)
     found = named or next(filter(None, map(shutil.which, _NAMES)), None)
     if found is None and Path(playwright.chromium.executable_path).exists():
@@ -39,7 +43,7 @@ def find_chromium(playwright: Playwright) -> str | None:
 
 @contextmanager
 def chromium() -> Iterator[Browser | None]:
-    """Run Chromium without a window; None if there is none on this machine."""
+    """Run headless Chromium. Yields None if it is not installed."""
     with sync_playwright() as playwright:
         program = find_chromium(playwright)
         if program is None:

@@ -1,4 +1,4 @@
-"""Calls of commands, drawn from their syntax: each option is there or is not, and most values are valid."""
+"""Generate random calls from a command's syntax, with random options and mostly valid values."""
 
 from __future__ import annotations
 
@@ -24,25 +24,25 @@ _VALUES = {
     "unix-time-seconds": "99999999999",
     "unix-time-milliseconds": "99999999999999",
 }
-"""Of the other arguments, those that name keys are keys, and all others are numbers."""
+"""Values by argument name. Any other argument is a key if its name says so, and otherwise a number."""
 
 
 def shared_commands() -> list[Command]:
-    """Every command that the nodes of a cluster answer together."""
+    """Return all commands that are not node-local."""
     every = [each for command in COMMANDS.values() for each in command.walk()]
     return [each for each in every if each.route is not Route.LOCAL]
 
 
 def draw(command: Command, rng: random.Random, key: str) -> list[str]:
-    """Draw a call of a command on a key."""
+    """Return a random call of `command` on `key`."""
     parts = deque(_PARTS.findall(command.syntax))
-    bounds = rng.choice((("[a", "[z"), ("0", "1")))  # of names, or of scores
+    bounds = rng.choice((("[a", "[z"), ("0", "1")))  # a lexicographic or a score range
     values = _VALUES | dict(zip(("min", "max"), bounds, strict=True))
     return [_value(part, values, key) if part.islower() else part for part in _sequence(parts, rng)]
 
 
 def _sequence(parts: deque[str], rng: random.Random) -> list[str]:
-    """Read up to the end of a group, and choose one of its alternatives."""
+    """Consume `parts` up to the end of a group, and return one of its alternatives."""
     alternatives: list[list[str]] = [[]]
     while parts and (part := parts.popleft()) not in "]>":
         if part in "[<":

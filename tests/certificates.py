@@ -1,4 +1,4 @@
-"""Certificates for tests: those that `resplock certs` makes, and any others."""
+"""TLS certificates for tests: the ones that `resplock certs` creates, and custom ones."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ from resplock.cli.trial_certificates import make_certificates
 
 
 class ClientFiles(NamedTuple):
-    """What a client needs to connect with TLS."""
+    """The files that a client needs to connect with TLS."""
 
     authority: Path
     certificate: Path
@@ -31,17 +31,16 @@ class ClientFiles(NamedTuple):
 
 
 class Certificates(TrialCertificates):
-    """An authority, and certificates for servers and clients, as files in a directory."""
+    """A directory with a CA, a server certificate and a client certificate."""
 
     @property
     def client_files(self) -> ClientFiles:
-        """The files for a client."""
         names = ("ca.crt", "client.crt", "client.key")
         return ClientFiles(*(self.directory / name for name in names))
 
     @property
     def flags(self) -> tuple[str, ...]:
-        """The flags of a server that uses them for clients."""
+        """The `resplock serve` flags that use these certificates for client connections."""
         return tuple(
             f"--{name.replace('_', '-')}={value}"
             for name, value in self.settings.items()
@@ -50,7 +49,7 @@ class Certificates(TrialCertificates):
 
     @property
     def redis_py(self) -> dict[str, Any]:
-        """The arguments of redis.Redis, with a client's certificate."""
+        """The TLS arguments for `redis.Redis`, including the client certificate."""
         authority, certificate, key = map(str, self.client_files)
         return {
             "ssl": True,
@@ -60,7 +59,7 @@ class Certificates(TrialCertificates):
         }
 
     def context(self, with_certificate: bool = True) -> ssl.SSLContext:
-        """The context of a client, with its certificate or without one."""
+        """Return a client's SSL context, with or without the client certificate."""
         authority, certificate, key = self.client_files
         made = ssl.create_default_context(cafile=authority)
         if with_certificate:
@@ -69,14 +68,14 @@ class Certificates(TrialCertificates):
 
 
 def make(directory: Path, *hosts: str, days: int = 365) -> Certificates:
-    """New certificates in a directory, of the authority that is there or of a new one."""
+    """Create certificates in `directory`, reusing its CA if it has one."""
     make_certificates(directory, hosts, days)
     return Certificates(directory)
 
 
 @functools.cache
 def shared() -> Certificates:
-    """Certificates that all tests of a process may read, and none may change."""
+    """Return certificates that all tests in this process share. Tests must not modify them."""
     directory = Path(tempfile.mkdtemp(prefix="resplock-certificates-"))
     atexit.register(shutil.rmtree, directory, ignore_errors=True)
     return make(directory)
@@ -86,7 +85,7 @@ SERVER, CLIENT = ExtendedKeyUsageOID.SERVER_AUTH, ExtendedKeyUsageOID.CLIENT_AUT
 
 
 class Authority:
-    """Issues certificates with any names, purposes and ends, as files in a directory."""
+    """A CA that writes certificates with arbitrary names, purposes and lifetimes to a directory."""
 
     def __init__(
         self,
@@ -95,7 +94,7 @@ class Authority:
         days: int = 365,
         issuer: Authority | None = None,
     ) -> None:
-        """issuer: the authority above this one; None for a root."""
+        """issuer: the parent CA, or None for a root CA."""
         directory.mkdir(parents=True, exist_ok=True)
         self.directory = directory
         self.name = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, name)])
@@ -111,7 +110,7 @@ class Authority:
         days: int = 365,
         purposes: Iterable[x509.ObjectIdentifier] = (SERVER, CLIENT),
     ) -> dict[str, Any]:
-        """A new certificate for these names, as the settings of a node that has it."""
+        """Issue a certificate for `names`, and return the settings of a node that uses it."""
         key = ec.generate_private_key(ec.SECP256R1())
         subject = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, common_name)])
         certificate = self._sign(subject, key, days, names, purposes)

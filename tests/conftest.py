@@ -1,11 +1,11 @@
-"""Settings that all tests share."""
+"""Hypothesis profiles and pytest hooks for all tests."""
 
 import os
 
 import pytest
 from hypothesis import HealthCheck, settings
 
-# No deadline: a busy machine is not a bug. A failing example is printed so that it can be kept.
+# No deadline, because the machine may be busy. Print failing examples so that they can be reproduced.
 settings.register_profile(
     "default",
     deadline=None,
@@ -19,7 +19,7 @@ _REDIS_FIXTURES = {"redis", "real_redis", "redis_with_keys", "oracle"}
 
 
 def pytest_xdist_auto_num_workers(config: pytest.Config) -> int:
-    """One more than there are cores: many tests wait for an election or for a process."""
+    """Use one more worker than there are cores, because many tests wait for an election or a process."""
     return len(os.sched_getaffinity(0)) + 1
 
 

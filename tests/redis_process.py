@@ -1,4 +1,4 @@
-"""A redis-server of the tests' own, on a Unix socket: what ours is compared with."""
+"""Run a private redis-server on a Unix socket, as the reference for differential tests."""
 
 from __future__ import annotations
 
@@ -14,10 +14,10 @@ from tests.tools import find_tool
 
 
 class RedisProcess:
-    """Runs until `stop`. It opens no port and keeps nothing on disk."""
+    """A redis-server that runs until `stop`. It opens no TCP port and persists nothing."""
 
     def __init__(self) -> None:
-        # Not tmp_path: the path of a Unix socket may have about 100 bytes.
+        # Avoid tmp_path, because Unix socket paths are limited to about 100 bytes.
         self._directory = tempfile.TemporaryDirectory(prefix="resplock-")
         self._path = str(Path(self._directory.name) / "s")
         options = f"--port 0 --unixsocket {self._path} --dir {self._directory.name}"
@@ -35,16 +35,16 @@ class RedisProcess:
         pytest.fail("redis-server did not start:\n" + "".join(log))
 
     def connect(self) -> socket.socket:
-        """A new connection, with a deadline for each answer."""
+        """Open a connection with a read timeout."""
         link = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
         link.settimeout(20)
         link.connect(self._path)
         return link
 
     def answer(self, data: bytes) -> bytes:
-        """All that it replies to these bytes, until it sees that no more come."""
+        """Send `data` on a new connection, half-close it, and return all bytes that the server sends."""
         received = bytearray()
-        # It closes the connection over an error, perhaps with bytes of ours unread.
+        # After a protocol error, Redis may close the connection without reading the rest.
         with self.connect() as link, contextlib.suppress(BrokenPipeError, ConnectionResetError):
             link.sendall(data)
             link.shutdown(socket.SHUT_WR)
@@ -53,7 +53,7 @@ class RedisProcess:
         return bytes(received)
 
     def stop(self) -> None:
-        """End it and remove its directory."""
+        """Stop the server and remove its directory."""
         self._process.terminate()
         self._process.communicate(timeout=20)
         self._directory.cleanup()

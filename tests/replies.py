@@ -1,4 +1,4 @@
-"""Reading replies as clients do, with hiredis, whose two traps are known here and nowhere else."""
+"""Parse replies with hiredis, as clients do, working around two of its pitfalls."""
 
 from __future__ import annotations
 
@@ -8,10 +8,10 @@ import hiredis
 
 
 def parse_replies(data: bytes) -> tuple[list[Any], bool]:
-    """Every reply in these bytes, and whether they end with a whole one."""
+    """Return all replies in `data`, and whether `data` ends at a reply boundary."""
     missing = object()  # hiredis's own sentinel is False, which equals the reply 0
     reader = hiredis.Reader(notEnoughData=missing)
-    end = b"the end of the replies"  # hiredis forgets half an array when asked whether it has data
+    end = b"the end of the replies"  # a sentinel: has_data() misses a partial array
     reader.feed(data)
     replies = []
     while (reply := reader.gets()) is not missing:
@@ -19,5 +19,5 @@ def parse_replies(data: bytes) -> tuple[list[Any], bool]:
     reader.feed(b"+%b\r\n" % end)
     try:
         return replies, reader.gets() == end
-    except hiredis.ProtocolError:  # half an integer went on with the end
+    except hiredis.ProtocolError:  # the sentinel was appended to a partial integer
         return replies, False

@@ -1,4 +1,4 @@
-"""The programs that tests run beside the server: redis-cli, redis-server, strace."""
+"""Locate the external programs that tests use: redis-cli, redis-server and strace."""
 
 import os
 import shutil
@@ -7,11 +7,11 @@ from pathlib import Path
 import pytest
 
 TOOLS = Path(__file__).parent.parent / ".tools" / "bin"
-"""Where scripts/fetch-redis puts what the system does not have."""
+"""The directory in which scripts/fetch-redis installs missing programs."""
 
 
 def find_tool(name: str) -> str:
-    """The path of a program, from PATH or .tools/bin. The test fails when it is in neither."""
+    """Return a program's path, searching PATH and then .tools/bin. Fail the test if it is missing."""
     path = os.pathsep.join([os.environ.get("PATH", os.defpath), str(TOOLS)])
     found = shutil.which(name, path=path)
     if found is None:

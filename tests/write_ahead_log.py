@@ -1,4 +1,4 @@
-"""The files of RocksDB's write-ahead log, for tests that damage them."""
+"""Inspect and corrupt RocksDB's write-ahead log files."""
 
 from __future__ import annotations
 
@@ -10,12 +10,13 @@ import google_crc32c
 
 
 def newest(rocksdb: Path) -> Path:
-    """The file that is being written."""
+    """Return the active write-ahead log file."""
     return max(file for file in rocksdb.glob("*.log") if file.stat().st_size)
 
 
 def end(file: Path) -> int:
-    """Where its records end: behind it zeros follow, or records of the file's earlier life."""
+    """Return the end offset of the file's records. Zeros follow, or stale records if the file was
+    recycled."""
     data, number, found = file.read_bytes(), int(file.stem), 0
     header = re.compile(rb"[\5-\x08]" + re.escape(struct.pack("<I", number)), re.DOTALL)
     for match in header.finditer(data):
@@ -25,7 +26,7 @@ def end(file: Path) -> int:
 
 
 def record(number: int, batch: bytes) -> bytes:
-    """A whole batch as the file of this number would have it."""
+    """Encode a batch as one record of the log file with this number."""
     body = struct.pack("<BI", 5, number) + batch
     crc = google_crc32c.value(body)
     masked = ((crc >> 15 | crc << 17) + 0xA282EAD8) & 0xFFFFFFFF
@@ -33,12 +34,12 @@ def record(number: int, batch: bytes) -> bytes:
 
 
 def damage(file: Path) -> None:
-    """Turn one bit in the middle of its records."""
+    """Flip one bit in the middle of the file's records."""
     data = bytearray(file.read_bytes())
     data[end(file) // 2] ^= 16
     file.write_bytes(data)
 
 
 def cut(file: Path) -> None:
-    """Lose the second half of its records."""
+    """Drop the second half of the file's records."""
     file.write_bytes(file.read_bytes()[: end(file) // 2])

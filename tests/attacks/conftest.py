@@ -1,4 +1,4 @@
-"""Servers to attack. One for all tests of a module, unless a test needs its own."""
+"""Server fixtures for the hostile-input tests. Each is shared by a module."""
 
 from __future__ import annotations
 
@@ -19,6 +19,6 @@ def server(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Server]:
 
 @pytest.fixture(scope="module")
 def guarded(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Server]:
-    """A server with a password."""
+    """A server that requires a password."""
     with Server(tmp_path_factory.mktemp("guarded"), password=PASSWORD) as server:
         yield server

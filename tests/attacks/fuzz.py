@@ -1,14 +1,14 @@
-"""Throw mutated requests at a real server, and look whether it stays what it was.
+"""Send mutated requests to a real server, and check that it stays healthy.
 
     python -m tests.attacks.fuzz --inputs 100000 --seed 7
 
-Input number n of a seed is always the same bytes, cut in the same places: `--only n` sends that one
-alone. For each input a new connection is made; what must hold:
+The seed and the input's number determine its bytes and how they are split; `--only n` replays one input. Each
+input uses a new connection. The checks are:
 
-- the server ends the connection once it has answered and we send no more (no hang);
-- everything that it sent is whole replies, and an error is one line;
-- the same bytes in other pieces get as many replies;
-- another client is served all the time, memory and log stay bounded (`Server.watched`).
+- The server closes the connection after it has replied and the client has half-closed (no hang).
+- The server sends only complete replies, and each error is a single line.
+- The same bytes get the same number of replies when they are split differently.
+- Another client is served throughout, and memory and log output stay bounded (`Server.watched`).
 """
 
 from __future__ import annotations
@@ -30,8 +30,9 @@ from tests.attacks.server import DEADLINE_S, Server, array
 from tests.replies import parse_replies
 
 NEVER = {b"SHUTDOWN", b"KILL", b"PAUSE", b"FLUSHALL", b"FLUSHDB"}
-"""Words of commands that would end the server or the connections that look after it, make others wait,
-or take their locks away."""
+"""Commands that would stop the server, close the monitoring connections, block other clients or delete their
+locks.
+"""
 
 WORDS = [
     *(b"TTL", b"WAIT", b"META", b"REQUEST", b"VERSION", b"VERSIONS", b"MATCH", b"CURSOR", b"COUNT"),
@@ -65,7 +66,7 @@ PIECES = [
 
 
 def calls() -> list[list[bytes]]:
-    """The name of every command that may be called, in words."""
+    """Return the name of every allowed command, as a list of words."""
     names = [
         [word.encode() for word in each.words]
         for command in COMMANDS.values()
@@ -78,7 +79,7 @@ CALLS = calls()
 
 
 def command(rng: random.Random) -> bytes:
-    """A call of a random command with random arguments, mostly well formed."""
+    """Return a random command with random arguments, usually well formed."""
     words = list(rng.choice(CALLS))
     if rng.random() < 0.3:
         words = [word.lower() for word in words]
@@ -89,7 +90,7 @@ def command(rng: random.Random) -> bytes:
 
 
 def mutate(rng: random.Random, data: bytes) -> bytes:
-    """One small change."""
+    """Apply one small random mutation."""
     at = rng.randrange(len(data) + 1)
     to = min(len(data), at + rng.randrange(1, 20))
     match rng.randrange(7):
@@ -113,7 +114,7 @@ def mutate(rng: random.Random, data: bytes) -> bytes:
 
 
 def make(rng: random.Random) -> bytes:
-    """One input: commands and noise, then changed a few times."""
+    """Generate one input: commands and noise, mutated a few times."""
     if rng.random() < 0.05:
         return rng.randbytes(rng.randrange(1, 3_000))
     parts = []
@@ -131,7 +132,7 @@ def make(rng: random.Random) -> bytes:
 
 
 def cut(rng: random.Random, data: bytes) -> list[bytes]:
-    """The same bytes in pieces."""
+    """Split `data` at random positions."""
     places = sorted(rng.randrange(len(data) + 1) for _ in range(rng.choice([0, 1, 2, 5])))
     pieces = [
         data[begin:end] for begin, end in zip([0, *places], [*places, len(data)], strict=True)
@@ -140,13 +141,13 @@ def cut(rng: random.Random, data: bytes) -> list[bytes]:
 
 
 class Finding(Exception):
-    """The server did what it must not do."""
+    """The server misbehaved."""
 
 
 def converse(server: Server, pieces: list[bytes]) -> tuple[list[object], bool]:
-    """Every reply to these bytes, and whether the server may have thrown some away by a reset."""
+    """Send the pieces. Return all replies, and whether a connection reset may have discarded some."""
     with server.connect() as link:
-        link.socket.setsockopt(6, 1, 1)  # TCP_NODELAY: each piece by itself
+        link.socket.setsockopt(6, 1, 1)  # TCP_NODELAY: send each piece separately
         was_reset = False
         received = b""
         for piece in pieces:
@@ -169,7 +170,7 @@ def converse(server: Server, pieces: list[bytes]) -> tuple[list[object], bool]:
 
 
 def replies_in(received: bytes, *, whole: bool) -> list[object]:
-    """Every reply, checked. `whole`: half a reply at the end is a finding too."""
+    """Parse and validate all replies. If `whole` is set, a truncated last reply is also a finding."""
     try:
         replies, is_whole = parse_replies(received)
     except hiredis.ProtocolError as error:
@@ -183,7 +184,7 @@ def replies_in(received: bytes, *, whole: bool) -> list[object]:
 
 
 def answers_in(replies: list[object]) -> int:
-    """How many answer a command. What subscribers are told comes when it happens: locks end by time."""
+    """Count the replies to commands. Messages to subscribers are excluded, because they depend on timing."""
     told = (b"message", b"pmessage", b"smessage")
     return sum(
         not (isinstance(reply, list) and reply[:1] and reply[0] in told) for reply in replies
@@ -191,11 +192,11 @@ def answers_in(replies: list[object]) -> int:
 
 
 _MAY_WAIT = re.compile(rb"\b(?:B[LR]POP|BLM|BZM|BZP|WAIT)", re.IGNORECASE)
-"""Commands that wait. Whoever closes its side before the answer has gone, and is answered no more."""
+"""Matches blocking commands. A client that half-closes while blocked gets no further replies."""
 
 
 def attack(server: Server, seed: int, number: int) -> None:
-    """Send one input, twice. Raises Finding."""
+    """Send one input twice. Raises Finding."""
     rng = random.Random(f"{seed}/{number}")
     data = make(rng)
     pieces, others = cut(rng, data), cut(rng, data)
@@ -211,7 +212,7 @@ def attack(server: Server, seed: int, number: int) -> None:
 
 
 def campaign(server: Server, seed: int, numbers: range, *, grows_mb_max: float = 64) -> None:
-    """Attack with many inputs. Raises Finding or AssertionError at the first that succeeds."""
+    """Send many inputs. Raises Finding or AssertionError at the first failure."""
     for begin in range(numbers.start, numbers.stop, 1_000):
         with server.watched(grows_mb_max=grows_mb_max, lines_max=4):
             for number in range(begin, min(begin + 1_000, numbers.stop)):
@@ -219,7 +220,7 @@ def campaign(server: Server, seed: int, numbers: range, *, grows_mb_max: float =
 
 
 def progress(numbers: range) -> Iterator[range]:
-    """The numbers in parts, with a line about each."""
+    """Yield the input numbers in chunks, printing a progress line for each."""
     begun = time.monotonic()
     for begin in range(numbers.start, numbers.stop, 10_000):
         part = range(begin, min(begin + 10_000, numbers.stop))

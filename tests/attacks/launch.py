@@ -1,11 +1,10 @@
-"""Start the server with other constants, so that no test waits for a real deadline.
+"""Start the server with overridden constants, so that tests need not wait for real timeouts.
 
     python -m tests.attacks.launch '{"limits.PARTIAL_COMMAND_MS_MAX": 300}' serve --port 0 ...
 
-`limits` is changed before anything is imported that copies from it. Other names are modules of
-`resplock.server`, changed once they are there. Two more names are no constants: `descriptors` limits
-the process's file descriptors for good, and `hang` makes every write to the log hang after that many,
-as a broken disk does.
+`limits` is patched before any module copies its values. Other prefixes name modules of `resplock.server`,
+which are patched after they are imported. Two keys are special: `descriptors` sets a hard limit on file
+descriptors, and `hang` makes log writes hang after that many, like a failed disk.
 """
 
 import importlib
@@ -19,7 +18,7 @@ from resplock import limits
 
 
 def change(constants: dict[str, Any]) -> None:
-    """Set each constant, which must be there already."""
+    """Override each constant, which must already exist."""
     for name, value in constants.items():
         module_name, _, constant = name.rpartition(".")
         module: Any = limits
@@ -30,7 +29,7 @@ def change(constants: dict[str, Any]) -> None:
 
 
 def hang_after(writes: int) -> None:
-    """Let the log's writes hang once there were so many."""
+    """Make log writes hang after `writes` successful ones."""
     from resplock.server.disk.log import Log
 
     save, left = Log.save, [writes]
@@ -50,7 +49,7 @@ def main() -> None:
     descriptors = constants.pop("descriptors", None)
     if descriptors is not None:
         resource.setrlimit(resource.RLIMIT_NOFILE, (descriptors, descriptors))
-    # The limits first: other modules copy them when they are imported.
+    # Patch the limits first, because other modules copy them at import time.
     change({name: value for name, value in constants.items() if name.startswith("limits.")})
     change({name: value for name, value in constants.items() if not name.startswith("limits.")})
     if writes is not None:

@@ -1,7 +1,4 @@
-"""Bytes for the peer port that no node sends, all made from a seed.
-
-bytes_for(random.Random("1/7"))     what one attacker sends, and how it is cut
-"""
+"""Generate malformed input for the peer port, deterministically from a seed."""
 
 from __future__ import annotations
 
@@ -28,7 +25,7 @@ STRANGERS = [
 
 
 def hello(rng: random.Random, cluster: str, id: str = "evil") -> bytes:
-    """A greeting as a node of this cluster would send it."""
+    """Return a handshake like that of a node in this cluster."""
     member = Member(NodeId(id), "u", "x:1", "x:2")
     identity = Identity(member, rng.getrandbits(63), cluster)
     kind = rng.choice(
@@ -44,7 +41,7 @@ def hello(rng: random.Random, cluster: str, id: str = "evil") -> bytes:
 
 
 def honest(rng: random.Random, cluster: str, id: str = "evil") -> list[bytes]:
-    """Frames as a node sends them, with claims of every kind."""
+    """Return well-formed frames with arbitrary contents."""
     from_id, to_id = NodeId(id), NodeId(rng.choice(["n1", id, "n2"]))
     term, index = rng.choice([0, 1, 5, 2**40, 2**63 - 1]), rng.choice([0, 1, 9, 2**62])
     entry = Entry(term, index + 1, index + 1, EntryKind.BATCH, 5, rng.randbytes(rng.randrange(300)))
@@ -58,7 +55,7 @@ def honest(rng: random.Random, cluster: str, id: str = "evil") -> list[bytes]:
 
 
 def bytes_for(rng: random.Random, cluster: str, id: str = "evil") -> list[bytes]:
-    """What one attacker sends, piece by piece."""
+    """Return the input for one connection, split into pieces."""
     match rng.randrange(5):
         case 0:
             data = rng.choice(STRANGERS) + rng.randbytes(rng.randrange(200))

@@ -1,11 +1,11 @@
-"""A real server under attack, and what must stay true of it meanwhile.
+"""A real server for the hostile-input tests, and the health checks that run during them.
 
     with Server(tmp_path) as server, server.watched(grows_mb_max=50):
         link = server.connect()
         ...
 
-`watched` has another client work all the time: it must be served within LATENCY_S_MAX at any moment,
-the process must live and not have grown by more than it may, and its log must stay short.
+`watched` runs a well-behaved client in the background, which must always be served within LATENCY_S_MAX. The
+process must also stay alive, stay within its memory allowance, and log only a few lines.
 """
 
 from __future__ import annotations
@@ -27,16 +27,16 @@ from typing import Any
 import hiredis
 
 LATENCY_S_MAX = 2.0
-"""What another client may have to wait. Milliseconds in truth; the machine that tests is busy."""
+"""The latency limit for the background client. It normally sees milliseconds, but CI machines are busy."""
 DEADLINE_S = 20.0
-"""When a test gives up waiting for something that must come."""
+"""The timeout for events that must happen."""
 ROOT = Path(__file__).parent.parent.parent
 
 _STARTED = re.compile(r"ready on \S*:(\d+) \(")
 
 
 class Link:
-    """A client's socket."""
+    """A raw client socket."""
 
     def __init__(self, port: int) -> None:
         self.socket = socket.create_connection(("127.0.0.1", port), timeout=DEADLINE_S)
@@ -53,7 +53,7 @@ class Link:
         self.socket.close()
 
     def reset(self) -> None:
-        """Close it so that the server sees an error, not an end."""
+        """Close the socket with a TCP reset."""
         self.socket.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, b"\1\0\0\0\0\0\0\0")
         self.socket.close()
 
@@ -61,7 +61,8 @@ class Link:
         self.socket.sendall(data)
 
     def push(self, data: bytes, patience_s: float = 0.3) -> int:
-        """Send as much as the server takes; how much that was. It may close the connection."""
+        """Send as much as the server accepts, and return the byte count. The server may close the
+        connection."""
         view = memoryview(data)
         sent = 0
         while sent < len(data):
@@ -80,12 +81,12 @@ class Link:
         return sent
 
     def shut(self) -> None:
-        """Send no more."""
+        """Half-close the connection."""
         with contextlib.suppress(OSError):
             self.socket.shutdown(socket.SHUT_WR)
 
     def read(self) -> Any:
-        """The next reply. Raises ConnectionError when the server closes instead."""
+        """Return the next reply. Raises ConnectionError if the server closes the connection first."""
         while (reply := self._reader.gets()) is self._missing:
             data = self.socket.recv(1 << 20)
             if not data:
@@ -98,18 +99,18 @@ class Link:
         return self.read()
 
     def drain(self) -> bytes:
-        """Everything until the server closes the connection."""
+        """Return all bytes until the server closes the connection."""
         received = bytearray()
         try:
             while data := self.socket.recv(1 << 20):
                 received += data
         except ConnectionResetError:
-            pass  # it closed while bytes of ours were under way
+            pass  # the server closed with unread data
         return bytes(received)
 
     @property
     def closed(self) -> bool:
-        """Whether the server has closed the connection; what it has sent is thrown away."""
+        """Return whether the server has closed the connection. Discards any received data."""
         try:
             while select.select([self.socket], [], [], 0)[0]:
                 if not self.socket.recv(1 << 20):
@@ -120,7 +121,7 @@ class Link:
 
 
 class Bystander:
-    """Another client, who takes and releases a lock and pings all the time."""
+    """A background client that continuously acquires and releases a lock, and sends PING."""
 
     def __init__(self, link: Link) -> None:
         self.slowest_s = 0.0
@@ -148,7 +149,7 @@ class Bystander:
         return reply
 
     def check(self, latency_s_max: float) -> None:
-        """It was served all the time, and is still."""
+        """Assert that the client was served promptly throughout, and is still being served."""
         rounds, deadline = self.rounds, time.monotonic() + DEADLINE_S
         while self.rounds < rounds + 2 and self.error is None:
             assert time.monotonic() < deadline, "another client is no longer served"
@@ -164,7 +165,7 @@ class Bystander:
 
 
 class Server:
-    """A server process of the tests' own."""
+    """A private server process."""
 
     def __init__(
         self,
@@ -205,7 +206,7 @@ class Server:
         self.stop()
 
     def stop(self) -> None:
-        """End it in good order, whoever is connected, unless it has ended by itself."""
+        """Shut the server down gracefully, unless it has already exited."""
         if self._bystander is not None:
             self._bystander.stop()
         lives = self.process.poll() is None
@@ -238,7 +239,7 @@ class Server:
         return self.log_path.read_text(errors="replace")
 
     def memory_mb(self, field: str = "VmRSS") -> float:
-        """Resident memory now, or its peak with `VmHWM`."""
+        """Return the resident memory in MB, or its peak if `field` is `VmHWM`."""
         for line in Path(f"/proc/{self.pid}/status").read_text().splitlines():
             if line.startswith(field + ":"):
                 return int(line.split()[1]) / 1024
@@ -250,21 +251,21 @@ class Server:
 
     @property
     def clients(self) -> int:
-        """How many connections the server has, this one not counted.
+        """Return the number of client connections, excluding the one used to ask.
 
-        A server in need refuses or closes connections, and this may be one of them.
+        An overloaded server may reject or close that connection too.
         """
         for _ in range(50):
             with contextlib.suppress(ConnectionError), self.authenticated() as link:
                 info = link.call(b"INFO", b"clients")
-                if isinstance(info, bytes):  # and no refusal
+                if isinstance(info, bytes):  # not an error reply
                     found = re.search(rb"connected_clients:(\d+)", info)
                     return int(found[1]) - 1  # type: ignore[index]
         raise ConnectionError("the server closes every connection")
 
     @property
     def news(self) -> list[str]:
-        """The lines of the log without the audit trail, which has one for each command of an operator."""
+        """The log lines, excluding the audit log's line for each administrative command."""
         return [line for line in self.log.splitlines() if "[info     ] audit" not in line]
 
     @contextlib.contextmanager
@@ -275,10 +276,10 @@ class Server:
         lines_max: int = 3,
         latency_s_max: float = LATENCY_S_MAX,
     ) -> Iterator[Bystander]:
-        """Check what must stay true of a server under attack."""
+        """Check the server's latency, memory growth and log volume for the duration of the block."""
         if self._bystander is None:
             self._bystander = Bystander(self.authenticated())
-        Path(f"/proc/{self.pid}/clear_refs").write_text("5")  # begin to measure the peak anew
+        Path(f"/proc/{self.pid}/clear_refs").write_text("5")  # reset the peak memory counter
         before_mb, lines = self.memory_mb(), len(self.news)
         self._bystander.slowest_s = 0.0
         yield self._bystander
@@ -292,7 +293,7 @@ class Server:
 
 
 def array(*argv: bytes) -> bytes:
-    """A command as clients send it."""
+    """Encode a command as a RESP array."""
     parts = [b"*%d\r\n" % len(argv)]
     parts += [b"$%d\r\n%b\r\n" % (len(argument), argument) for argument in argv]
     return b"".join(parts)

@@ -1,23 +1,25 @@
-"""Do Redis's clients and lock libraries work with resplock? Their own tests and programs of ours say.
+"""Test Redis clients and lock libraries against resplock, with their own test suites and with our programs.
 
-    make compat                              fetches, runs everything, writes docs/compatibility.md
-    python -m tests.compat --list            what there is to run
-    python -m tests.compat --only ioredis    only that, and prints what came out
-    python -m tests.compat --only ioredis --page     and stores it and writes the page
-    python -m tests.compat.page              writes the page from the stored results
+    make compat                                    fetch and run everything; write docs/compatibility.md
+    python -m tests.compat --list                  list the suites
+    python -m tests.compat --only ioredis          run one library, and print the results
+    python -m tests.compat --only ioredis --page   also store the results and update the page
+    python -m tests.compat.page                    regenerate the page from the stored results
 
-    catalogue.py   what is run: one Suite for each library and way to use it
-    lock_programs.py   the same for lock libraries of other languages, and for replayed commands
-    modes.py       one node or three, the kind of client, the protocol
-    suite.py       what a Suite is, and what comes out of one
-    fetching.py    brings the libraries into .tools/compat, with the clients of their package indexes
-    servers.py     what they run against: one node, three nodes, and Redis to compare with
-    running.py     runs one suite against one server
-    parsing.py     reads what a suite says about its cases
-    results.py     docs/compatibility.json: the result of each suite, so that a run can be made in parts
-    page.py        docs/compatibility.md, made from it and from page.txt
-    programs/      what runs inside: our programs, and what lets a suite find the server. locking.py has the
-                   cases for lock libraries, adapters.py explains how those of other languages are run
+Modules:
 
-Nothing of the libraries is kept in this repository.
+    catalogue.py       the suites: one for each library and way of using it
+    lock_programs.py   the suites for lock libraries in other languages, and for replayed commands
+    modes.py           cluster size, client type and protocol version
+    suite.py           the types of suites and their outcomes
+    fetching.py        downloads the libraries into .tools/compat with their package managers
+    servers.py         the servers under test: one node, three nodes, and Redis as the reference
+    running.py         runs one suite against one server
+    parsing.py         parses test reports
+    results.py         stores the results in docs/compatibility.json, so that suites can run separately
+    page.py            generates docs/compatibility.md from the results and page.txt
+    programs/          our test programs, and shims that point a suite at the server
+
+programs/locking.py has the test cases for lock libraries, and programs/adapters.py describes how they drive
+libraries in other languages. No third-party code is stored in this repository.
 """

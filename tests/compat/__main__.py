@@ -14,7 +14,7 @@ from tests.compat.suite import FAILED, PASSED, SKIPPED, Mode, Outcome, Suite
 
 
 def main() -> int:
-    """Exit status 1 when something fails that Redis passes and nobody has explained."""
+    """Return 1 if a case that passes on Redis fails here without a known reason."""
     arguments = _arguments()
     chosen = list(_chosen(arguments.only, arguments.mode))
     if arguments.list:

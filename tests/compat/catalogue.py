@@ -1,4 +1,4 @@
-"""Every suite that is run, by library."""
+"""All compatibility suites, by library."""
 
 from __future__ import annotations
 
@@ -40,7 +40,7 @@ from tests.compat.suite import (
 
 
 def _pytest(run: Run, *words: str) -> list[str]:
-    """Run tests of a library's own with our pytest, which knows nothing of our settings."""
+    """Return the command that runs a library's own tests with our pytest, but without our configuration."""
     return [
         *(
             sys.executable,
@@ -105,7 +105,7 @@ COMPATIBLE_COMMANDS = frozenset(f"{_STRINGS} {_GENERIC} {_SCRIPTS}".split())
 
 
 def _select_cases(run: Run) -> None:
-    """Keep the cases that use these commands only."""
+    """Keep only the cases that use no other commands."""
     cases = json.loads((run.fetched.source / "cts.json").read_text())
     chosen = [
         case
@@ -194,13 +194,13 @@ DJANGO_REDIS = Suite(
     at_6379=True,
 )
 
-# --- the lock program, with these and with others that bring no tests ------------------------------
+# --- the lock program, for these libraries and those without tests --------------------------------
 
 
 def _lock_library(
     name: str, *packages: str, origin: Origin | None = None, modes: Sequence[Mode] = WITH_SENTINEL
 ) -> Suite:
-    """What programs do with a lock library, see programs/lock_libraries.py."""
+    """Return the lock program's suite for a library. See programs/lock_libraries.py."""
     return Suite(
         library=name,
         origin=origin or Pip(packages),
@@ -242,7 +242,7 @@ _NO_LOCK = "Redlock:test:error"
 
 
 def _without_sets(run: Run) -> None:
-    """A copy of the tests that finds the key which is no lock of theirs, and does not make it a set."""
+    """Write a copy of the tests that creates its non-lock key without using a set."""
     tests = (run.fetched.source / "test.js").read_text()
     added = "sadd(error, 'having a set here should cause a failure', cb)"
     assert added in tests
@@ -277,7 +277,7 @@ NODE_REDLOCK = Suite(
 
 
 def _node_client(name: str, program: str, package: str) -> Suite:
-    """What programs do with a client for Node, and what it does when the leader is killed."""
+    """Return the suite for a Node.js client, which includes a failover."""
     return Suite(
         library=name,
         origin=Npm((package,)),

@@ -1,4 +1,4 @@
-"""Suites in which workers use a library at one node while the leader, another one, is killed many times."""
+"""Suites in which workers use a library on a follower while the leader is killed repeatedly."""
 
 from __future__ import annotations
 
@@ -34,7 +34,8 @@ LIBRARIES: Sequence[Suite] = (
 
 
 def failovers(suite: Suite, kills: int, still_s: float) -> Suite:
-    """The library of this suite in programs/failovers.py, which says what the numbers mean."""
+    """Return a suite that runs this suite's library in programs/failovers.py, which defines the
+    parameters."""
 
     def command(run: Run) -> list[str]:
         python, _, *library = suite.command(run)

@@ -1,4 +1,4 @@
-"""Brings libraries and programs into .tools/compat with their package clients; what is there stays."""
+"""Download libraries and programs into .tools/compat with their package managers, and cache them there."""
 
 from __future__ import annotations
 
@@ -30,13 +30,14 @@ _DEADLINE_S = 300.0
 
 
 class CannotFetch(Exception):
-    """The library is not to be had here; says why."""
+    """The library cannot be fetched on this machine. The message says why."""
 
 
 def fetch(origin: Origin) -> Fetched:
-    """The library, from the cache or else from where it comes from. Raises CannotFetch."""
+    """Return the library from the cache, downloading it if necessary. Raises CannotFetch."""
     name, version = origin.pinned
-    # What else is installed beside it may change while the version stays.
+    # Key the cache on the whole origin, because the other packages can change while the version stays the
+    # same.
     digest = hashlib.sha256(repr(origin).encode()).hexdigest()[:8]
     place = CACHE / f"{name.replace('/', '+')}-{version}-{digest}"
     done = place / "fetched.json"
@@ -72,7 +73,7 @@ def _fetch(origin: Origin, place: Path) -> Fetched:
 
 
 def build(target: Path, sources: Sequence[Path], command: Sequence[str], place: Path) -> None:
-    """Have a program of ours compiled beside its library, unless it is newer than its sources."""
+    """Compile one of our programs next to its library, unless the target is up to date."""
     if not target.exists() or target.stat().st_mtime < max(one.stat().st_mtime for one in sources):
         subprocess.run([*command, *map(str, sources)], cwd=place, check=True)
 
@@ -84,7 +85,7 @@ def _pip_install(packages: Sequence[str], target: Path) -> Path:
 
 
 def _source(origin: Pip, place: Path) -> Path:
-    """The unpacked source distribution."""
+    """Download and unpack the source distribution."""
     name, version = origin.pinned
     _pip(
         *("download", "--no-deps", "--no-binary", name),
@@ -129,7 +130,7 @@ _DEPENDENCY = (
 
 
 def _get_from_go(origin: Go, place: Path) -> Fetched:
-    """A module that wants the packages. They themselves are kept in Go's own cache."""
+    """Create a module that requires the packages. Go stores them in its own cache."""
     if shutil.which("go") is None:
         raise CannotFetch("go is not installed")
     _client(["go", "mod", "init", "compat"], place)
@@ -140,7 +141,7 @@ def _get_from_go(origin: Go, place: Path) -> Fetched:
 def _unpack_from_debian(origin: Debian, place: Path) -> Fetched:
     if shutil.which("apt-get") is None:
         raise CannotFetch("it is taken from Debian's packages, and there is no apt-get")
-    # An extension has to fit the interpreter, so that one is installed, and not unpacked here.
+    # Install the interpreter instead of unpacking it, because extensions must match it.
     if (
         shutil.which("php") is None
         or subprocess.run(["php", "--ri", "redis"], stdout=subprocess.DEVNULL).returncode
@@ -177,7 +178,7 @@ def _pip(*words: str) -> None:
 
 
 def _client(command: list[str], directory: Path) -> None:
-    """Run a package client. Raises CannotFetch with the last line that it wrote."""
+    """Run a package manager. On failure, raise CannotFetch with its last line of output."""
     try:
         done = subprocess.run(
             command, cwd=directory, capture_output=True, text=True, timeout=_DEADLINE_S
@@ -194,9 +195,9 @@ _DEBIAN_KEYS = Path("/usr/share/keyrings/debian-archive-keyring.gpg")
 
 
 def fetch_debian_source(package: str, suite: str, place: Path) -> Path:
-    """What a package of a Debian release is built from, as its authors released it. Raises CannotFetch.
+    """Fetch the upstream source of a Debian package. Raises CannotFetch.
 
-    suite: the release, such as trixie; it need not be the one that runs here, nor need this be Debian.
+    suite: the Debian release, such as trixie. This machine need not run that release, or Debian at all.
     """
     source = place / "source"
     if source.exists():

@@ -1,6 +1,6 @@
-"""The lock program with libraries that are not for Python.
+"""Suites that run the lock program with libraries for languages other than Python.
 
-See programs/locking.py for what it does, and programs/adapters.py for how it uses them.
+programs/locking.py has the test cases, and programs/adapters.py describes how they drive a library.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ LOCK_PROGRAM = "lock program"
 
 
 def _adapter(run: Run, users: str, *command: str) -> list[str]:
-    """Run the lock program with an adapter, see programs/adapters.py."""
+    """Return the command that runs the lock program with an adapter. See programs/adapters.py."""
     return [
         *(sys.executable, str(PROGRAMS / "adapters.py"), users, *command),
         *(run.mode.way, *(f"{host}:{port}" for host, port in run.seeds)),
@@ -32,7 +32,7 @@ def _go_library(
     shares: Sequence[str] = (),
     modes: Sequence[Mode] = EACH_WAY,
 ) -> Suite:
-    """What programs do with a lock library for Go."""
+    """Return the suite for a Go lock library."""
     sources = [PROGRAMS / "go" / f"{each}.go" for each in ("serving", *shares, program)]
 
     def target(run: Run) -> Path:
@@ -78,7 +78,7 @@ GO_LIBRARIES = (
 def _java_library(
     name: str, *packages: str, program: str, shares: Sequence[str] = (), words: Sequence[str] = ()
 ) -> Suite:
-    """What programs do with a lock library for Java."""
+    """Return the suite for a Java lock library."""
     common = ("Locks", "Serving")
     sources = [PROGRAMS / "java" / f"{each}.java" for each in (*common, *shares, program)]
 
@@ -131,7 +131,7 @@ JAVA_LIBRARIES = (
 
 
 def node_library(name: str, *packages: str, program: str) -> Suite:
-    """What programs do with a lock library for Node."""
+    """Return the suite for a Node.js lock library."""
     source = str(PROGRAMS / "node" / f"{program}.cjs")
     return Suite(
         library=name,
@@ -152,7 +152,7 @@ NODE_LIBRARIES = (
 
 
 def _php_library(name: str, *packages: str, program: str) -> Suite:
-    """What programs do with a lock library for PHP."""
+    """Return the suite for a PHP lock library."""
 
     def command(run: Run) -> list[str]:
         source = str(PROGRAMS / "php" / f"{program}.php")
@@ -184,11 +184,11 @@ PHP_LIBRARIES = (
     ),
 )
 
-# --- libraries that are not in these indexes ------------------------------------------------------
+# --- libraries that are not in these package registries -------------------------------------------
 
 
 def _replayed_library(name: str, version: str) -> Suite:
-    """What a library would do, see programs/replayed.py."""
+    """Return a suite that replays a library's commands. See programs/replayed.py."""
     return Suite(
         library=name,
         origin=Replayed((name, version)),

@@ -1,4 +1,4 @@
-"""How libraries reach the server: one node or three, the kind of client, and the protocol."""
+"""The modes in which libraries connect: cluster size, client type and protocol version."""
 
 from __future__ import annotations
 
@@ -22,14 +22,14 @@ EACH_WAY = (
 
 
 WITH_SENTINEL = (*BOTH_SIZES, Mode(f"sentinel, {THREE_NODES}", THREE_NODES, way="sentinel"))
-"""For libraries that take a client of redis-py, which need not be of one server."""
+"""The modes for libraries that accept a redis-py client, which may use Sentinel."""
 
 WITH_TLS = tuple(Mode(f"{way}, {THREE_NODES_TLS}", THREE_NODES_TLS, way=way) for way in WAYS)
-"""For programs that read the files of `tls` in COMPAT_RUN."""
+"""The modes for programs that read the `tls` files in COMPAT_RUN."""
 
 
 def ways(*protocols: int) -> tuple[Mode, ...]:
-    """Each way to use a client against three nodes, and the plain one against one."""
+    """Return a mode for each client type against three nodes, and a standalone mode against one node."""
     three = [
         Mode(f"{way}, {THREE_NODES}, RESP{protocol}", THREE_NODES, protocol, way)
         for way in WAYS
@@ -40,6 +40,6 @@ def ways(*protocols: int) -> tuple[Mode, ...]:
 
 
 def beside_redis(suite: Suite) -> Suite:
-    """The suite with a further mode, in which it is run on a redis-server."""
+    """Return the suite with an additional mode that runs it against redis-server."""
     protocol = suite.modes[0].protocol
     return replace(suite, modes=(Mode(REDIS, REDIS, protocol), *suite.modes))

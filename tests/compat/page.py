@@ -1,6 +1,6 @@
-"""docs/compatibility.md, from docs/compatibility.json and page.txt.
+"""Generate docs/compatibility.md from docs/compatibility.json and page.txt.
 
-python -m tests.compat.page      write the page anew from the stored results
+usage: python -m tests.compat.page
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ PAGE = ROOT / "docs" / "compatibility.md"
 
 _SUITES = "## Redis's own tests\n"
 _TEXT = Path(__file__).with_name("page.txt")
-"""What is written by hand, with places for the rest."""
+"""The page's template."""
 
 
 def write() -> None:
@@ -34,7 +34,7 @@ def write() -> None:
 
 
 def render(every: Sequence[Result]) -> str:
-    """The page. Its last section is kept: `make redis-suites` writes that."""
+    """Return the page. The last section is preserved, because `make redis-suites` writes it."""
     tested = "; ".join(dict.fromkeys(each.tested for each in every if each.tested))
     text = _TEXT.read_text()
     for place, part in (
@@ -47,13 +47,13 @@ def render(every: Sequence[Result]) -> str:
 
 
 def write_suites(section: str) -> None:
-    """Replace what the page says of Redis's own tests."""
+    """Replace the page's section on Redis's own test suites."""
     before = PAGE.read_text().partition(_SUITES)[0]
     PAGE.write_text(f"{before}{_SUITES}{section}")
 
 
 def setting() -> str:
-    """What the suites are run with, and when."""
+    """Describe the software versions and the date of this run."""
     node = _said("node", "--version") if shutil.which("node") else "no Node"
     redis = _said(find_tool("redis-server"), "--version").split()[2].removeprefix("v=")
     java = _said("java", "--version").split()[1] if shutil.which("java") else "no Java"
@@ -69,7 +69,7 @@ def _said(*command: str) -> str:
 
 
 def _table(every: Sequence[Result]) -> str:
-    """A row for each library, and a column for each way to connect."""
+    """Return a table with a row for each library and a column for each client type."""
     rows: dict[tuple[str, str], dict[str, list[Result]]] = {}
     for each in every:
         column = REDIS if each.mode == REDIS else _way(each)
@@ -88,7 +88,7 @@ def _table(every: Sequence[Result]) -> str:
 
 
 def _beside(results: Sequence[Result]) -> str:
-    """What came out of the same suites on a redis-server, which is always used standalone."""
+    """Summarize the results of the same suites on a standalone redis-server."""
     if any(each.not_run for each in results) or not results:
         return "not run"
     failed = sum(len(each.failed) for each in results)
@@ -98,7 +98,7 @@ def _beside(results: Sequence[Result]) -> str:
 
 
 def _way(result: Result) -> str:
-    """How the client finds the server. The nodes and the protocol are left out: all are tried."""
+    """Return the client type. Cluster size and protocol version are omitted, because all are tested."""
     return next((way for way in WAYS if way in result.mode), WAYS[0])
 
 
@@ -115,7 +115,7 @@ def _verdict(group: Sequence[Result]) -> str:
 
 
 def _failures(every: Sequence[Result]) -> str:
-    """Those that nobody has explained, with what the suite says."""
+    """List the unexplained failures, with their messages."""
     lines = [
         f"- {each.library}, {case} ({each.mode}): `{reason.replace('`', chr(39))}`"
         for each in every

@@ -1,4 +1,4 @@
-"""Reads what suites say about their cases."""
+"""Parse the test reports of the compatibility suites."""
 
 from __future__ import annotations
 
@@ -13,23 +13,23 @@ REASON_CHARS_MAX = 240
 
 
 def one_line(text: str) -> str:
-    """The text in one line of bounded length."""
+    """Collapse text into one line of bounded length."""
     line = " ".join(text.split())
     return line if len(line) <= REASON_CHARS_MAX else line[: REASON_CHARS_MAX - 3] + "..."
 
 
 def junit(report: Path, printed: str) -> list[Case]:
-    """What pytest writes with --junit-xml, and JUnit itself."""
+    """Parse the XML report of JUnit or `pytest --junit-xml`."""
     if not report.exists():
         return []
     return [_junit_case(element) for element in ElementTree.parse(report).iter("testcase")]
 
 
 def _junit_case(element: ElementTree.Element) -> Case:
-    # The class tells the synchronous test from its asynchronous namesake.
+    # Include the class, to distinguish synchronous and asynchronous tests of the same name.
     name = f"{element.get('classname')}.{element.get('name')}"
     for child in element:
-        # What JUnit says of a skipped test is a stack trace.
+        # JUnit reports a stack trace for a skipped test.
         reason = one_line(child.get("message") or (child.text or "").partition("\n")[0])
         if child.tag in ("failure", "error"):
             return Case(name, FAILED, reason)
@@ -39,7 +39,7 @@ def _junit_case(element: ElementTree.Element) -> Case:
 
 
 def mocha(report: Path, printed: str) -> list[Case]:
-    """What mocha writes with --reporter json."""
+    """Parse the output of `mocha --reporter json`."""
     if not report.exists():
         return []
     told = json.loads(report.read_text())
@@ -53,8 +53,9 @@ def mocha(report: Path, printed: str) -> list[Case]:
 
 
 def json_lines(report: Path, printed: str) -> list[Case]:
-    """What our programs print: a line `{"case": name, "outcome": ..., "reason": ...}` for each, and
-    `{"end": true}` when nothing is left to do."""
+    """Parse the output of our programs: a line `{"case": name, "outcome": ..., "reason": ...}` for each case,
+    and then `{"end": true}`.
+    """
     cases = []
     lines = printed.splitlines()
     for line in lines:
@@ -75,7 +76,7 @@ _FAILURE = re.compile(r"FailedTest\(name='(?P<name>.*?)', reason=(?P<reason>.*)\
 
 
 def resp_compatibility(report: Path, printed: str) -> list[Case]:
-    """What resp-compatibility prints with --show-failed: verdicts, then reasons."""
+    """Parse the output of `resp-compatibility --show-failed`: verdicts, and then reasons."""
     reasons = {match["name"]: match["reason"] for match in _FAILURE.finditer(printed)}
     cases = []
     for match in _VERDICT.finditer(printed):

@@ -1,9 +1,9 @@
-"""Redis's own suites for hashes, lists, sets, sorted sets, SORT and users, run against one node.
+"""Run Redis's own test suites for hashes, lists, sets, sorted sets, SORT and ACLs against one node.
 
-They are the Tcl tests of Redis 7.2, in the mode for a server that runs already. What they need is fetched:
-Tcl, and the source of Debian's package of Redict, which continues Redis 7.2 and has its tests, unless
---source names a release of Redis. What does not apply here is skipped, and listed with the reason. A run of
-all suites writes the last section of docs/compatibility.md.
+These are the Tcl tests of Redis 7.2, in external server mode. The runner fetches Tcl and, unless --source
+names a Redis release, the Debian source package of Redict, a fork of Redis 7.2 with the same tests. Tests
+that do not apply are skipped and listed with a reason. A run of all suites updates the last section of
+docs/compatibility.md.
 """
 
 from __future__ import annotations
@@ -32,9 +32,9 @@ USERS = ("acl", "acl-v2")
 SUITES = (*TYPES, *USERS)
 ADAPTER = PROGRAMS / "redis_suites.tcl"
 REDICT = ("redict", "bookworm-backports")
-"""The package with the tests, and the release of Debian that has it."""
+"""The Debian package that contains the tests, and its Debian release."""
 SILENCE_S_MAX = 600
-"""How long a suite may take for one test."""
+"""The timeout for a single test."""
 SUITE_S_MAX = 1800
 SUITES_AT_ONCE = 3
 
@@ -58,10 +58,10 @@ INAPPLICABLE = {
     r"still present on update of max len": "a lower limit truncates the ACL log immediately",
     r"empty and omitted pattern": "key permissions require a pattern",
 }
-"""Reasons by a regular expression of Tcl's for the names of tests."""
+"""The reasons for skipping tests, keyed by a Tcl regular expression for test names."""
 
 OF_7_0 = {r"^ZM?SCORE - ": "Redis 7.0 writes 17 digits of a score, and 7.2 as few as it can"}
-"""The same, for the tests of that release alone."""
+"""Additional skips for the tests of Redis 7.0."""
 
 TAGS = {
     "needs:debug": "DEBUG exposes Redis internals",
@@ -70,14 +70,14 @@ TAGS = {
     "needs:reset": "it is about RESET",
     "external:skip": "the test needs a dedicated server",
 }
-"""Reasons by the tags that Redis gives its tests."""
+"""The reasons for skipping tests, keyed by Redis's test tags."""
 
 
 FAILURES = ("err", "exception", "TIMEOUT")
 
 
 class Outcome(NamedTuple):
-    """How one test ended."""
+    """The result of one test."""
 
     name: str
     kind: str
@@ -86,7 +86,7 @@ class Outcome(NamedTuple):
 
 
 def main() -> int:
-    """Exit status 1 when a test fails, or when nothing can be run."""
+    """Return 1 if a test fails or the suites cannot run."""
     parser = argparse.ArgumentParser(
         prog="python -m tests.compat.redis_suites", description=__doc__
     )
@@ -111,7 +111,7 @@ def main() -> int:
 
 
 def _run(source: Path, suite: str) -> list[Outcome]:
-    """Run a suite against a node of its own."""
+    """Run a suite against a new node."""
     with Servers() as servers, tempfile.TemporaryDirectory(prefix="resplock-suites-") as scratch:
         prepare(source, Path(scratch))
         return list(run(suite, Path(scratch), *servers.get(ONE_NODE).address))
@@ -125,12 +125,12 @@ def _require_tcl() -> None:
 
 
 def prepare(source: Path, scratch: Path) -> None:
-    """Copy Redis's tests, with the adapter before each suite."""
+    """Copy Redis's tests, and prepend the adapter to each suite."""
     shutil.copytree(source / "tests", scratch / "tests")
     for name in SUITES:
         suite = scratch / "tests" / f"{_path(name)}.tcl"
         tests = suite.read_text().replace("redict.call", "redis.call")
-        if name in USERS:  # the first block needs a server of its own, which ours is
+        if name in USERS:  # the first block needs a dedicated server, and ours is one
             tests = tests.replace("external:skip", "", 1)
         suite.write_text(f"source {{{ADAPTER}}}\n{tests}")
     version = source / "src" / "version.h"
@@ -144,13 +144,13 @@ def _path(suite: str) -> str:
 
 
 def run(suite: str, scratch: Path, host: str, port: int) -> Iterator[Outcome]:
-    """Run one suite, and yield how its tests ended."""
-    # The tests of users need a server of their own, which ours is.
+    """Run one suite, and yield the result of each test."""
+    # The ACL tests need a dedicated server, and ours is one.
     tags = [tag for tag in TAGS if suite in TYPES or tag != "external:skip"]
     command = [
         *("tclsh", "tests/test_helper.tcl", "--host", host, "--port", str(port)),
         *("--single", _path(suite), "--clients", "1", "--durable"),
-        # Several may run side by side.
+        # Use distinct ports, because suites run concurrently.
         *("--baseport", str(21_000 + os.getpid() % 300 * 100 + SUITES.index(suite) * 10)),
         *("--ignore-encoding", "--ignore-digest", "--timeout", str(SILENCE_S_MAX)),
         *("--skipfile", "skipped", "--tags", " ".join([f"-{tag}" for tag in tags])),
@@ -159,7 +159,7 @@ def run(suite: str, scratch: Path, host: str, port: int) -> Iterator[Outcome]:
         command, cwd=scratch, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, errors="replace"
     ) as process:
         assert process.stdout is not None
-        overdue = threading.Timer(SUITE_S_MAX, process.kill)  # when a client of the tests has died
+        overdue = threading.Timer(SUITE_S_MAX, process.kill)  # in case a test client has died
         overdue.start()
         lines = list(process.stdout)
         overdue.cancel()
@@ -170,7 +170,7 @@ def run(suite: str, scratch: Path, host: str, port: int) -> Iterator[Outcome]:
 
 
 def outcomes_in(lines: Sequence[str]) -> Iterator[Outcome]:
-    """Read the outcomes from what a suite prints. The line after a failure belongs to it."""
+    """Parse the results from a suite's output. The line after a failure has its details."""
     failure: Outcome | None = None
     for line in lines:
         text = _COLOUR.sub("", line).strip()
@@ -184,7 +184,7 @@ def outcomes_in(lines: Sequence[str]) -> Iterator[Outcome]:
             else:
                 yield outcome
         elif text.startswith("*** "):
-            return  # all failures once more
+            return  # the summary repeats all failures
     if failure is not None:
         yield failure
 
@@ -196,7 +196,7 @@ _OUTCOME = re.compile(
 
 
 def _tell(suite: str, outcomes: Sequence[Outcome]) -> None:
-    """Print what came out of a suite."""
+    """Print the results of a suite."""
     failures = [each for each in outcomes if each.kind in FAILURES]
     _say(
         f"{suite}: {_passed(outcomes)} passed, {len(failures)} failed, {_skipped(outcomes)} skipped"
@@ -210,7 +210,7 @@ def _tell(suite: str, outcomes: Sequence[Outcome]) -> None:
 
 
 def section(results: Mapping[str, Sequence[Outcome]]) -> str:
-    """Return what docs/compatibility.md says of each suite, without the title."""
+    """Return the section of docs/compatibility.md on these suites, without its title."""
     rows = [
         f"| `{_path(suite)}` | {_passed(outcomes)} | {_failed(outcomes)} | {_skipped(outcomes)} |"
         for suite, outcomes in results.items()
@@ -245,12 +245,12 @@ def _skipped(outcomes: Sequence[Outcome]) -> int:
 
 
 def _failed(outcomes: Sequence[Outcome]) -> int:
-    """Return the number of failures. A suite of which nothing passes has failed as well."""
+    """Return the number of failures. A suite in which no test passes counts as failed."""
     return sum(each.kind in FAILURES for each in outcomes) + (not _passed(outcomes))
 
 
 _BLOCKED = re.compile(r"(: |^)Tag: .*|^Not supported on external server$")
-"""What stands behind the name of a test that is skipped by its tags, or alone for a group of them."""
+"""Matches the suffix of a test that was skipped by tag, or the line for a skipped group."""
 
 
 def _reasons(outcomes: Sequence[Outcome]) -> dict[str, list[str]]:
@@ -269,7 +269,7 @@ def _reasons(outcomes: Sequence[Outcome]) -> dict[str, list[str]]:
 
 
 def reason_of(name: str) -> str:
-    """Return why a test was skipped."""
+    """Return the reason why a test was skipped."""
     for tag, why in TAGS.items():
         if f"Tag: {tag} " in name:
             return why

@@ -1,7 +1,6 @@
-"""Redisson: a program that uses its lock objects, and its own tests of them, which are those of 4.7.0.
+"""Redisson suites: a program that uses its lock objects, and its own lock tests from release 4.7.0.
 
-Its tests want containers with a Redis of their own. programs/redisson leads them to the tested server
-instead.
+Redisson's tests start Redis containers. programs/redisson redirects them to the server under test.
 """
 
 from __future__ import annotations
@@ -47,9 +46,9 @@ _TRANSPORTS = ("epoll", "kqueue", "io_uring")
 _SHARED = ("BaseConcurrentTest", "BaseReactiveTest", "BaseRxTest", "RedissonRunnable")
 _CHANGED = (
     (r"org\.testcontainers\.shaded\.", ""),
-    # One test leaves a thread behind that takes a whole core.
+    # One test leaks a thread that spins on a core.
     (r"while \(true\) \{\s*// doSomething", "while (!Thread.interrupted()) {"),
-    # What these do in Java 17, which does not have them yet.
+    # Equivalents for methods that Java 17 lacks.
     (r"\.threadId\(\)", ".getId()"),
     (r"Thread\.sleep\((Duration\.\w+\(\d+\))\)", r"Thread.sleep(\1.toMillis())"),
 )
@@ -60,7 +59,7 @@ def _classes(run: Run) -> Path:
 
 
 def _compile(run: Run) -> None:
-    """Compile the tests of locks, with our classes in place of those that start containers."""
+    """Compile the lock tests, with our classes in place of those that start containers."""
     copies = run.scratch / "copies"
     copies.mkdir()
     for file in (run.fetched.source / "redisson" / "src" / "test").rglob("*.java"):
@@ -101,7 +100,7 @@ REDISSON_TESTS = Suite(
             "org.assertj:assertj-core:3.27.7",
             "org.awaitility:awaitility:4.3.0",
             "org.jooq:joor:0.9.15",
-            # Its own client loads these classes, whichever of them it uses then.
+            # Redisson's client loads all of these classes, whichever transport it uses.
             *(f"io.netty:netty-transport-classes-{each}:4.2.18.Final" for each in _TRANSPORTS),
         ),
         Git("https://github.com/redisson/redisson", "0c286e86eb813a26222b3dc281f0ca368dd46561"),
@@ -112,7 +111,7 @@ REDISSON_TESTS = Suite(
     parse=lambda report, printed: parsing.junit(report / "TEST-junit-jupiter.xml", printed),
     prepare=_compile,
     known={
-        # The threads ask for the count when they hear that it may be 0, and the test asks at the same moment.
+        # The threads read the count when notified that it may be 0, and the test reads it concurrently.
         "testMultiAwait": "one test has a race condition",
         "testTokenIncrease": "`RFencedLock` tokens start above 1",
         "testRateValue": "`RRateLimiter` grants fewer permits per second",

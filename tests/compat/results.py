@@ -1,6 +1,6 @@
-"""docs/compatibility.json: what came out of each suite in each mode, one a line.
+"""Store the result of each suite and mode in docs/compatibility.json, one per line.
 
-The page is made from this file, so that the suites can be run in parts.
+The page is generated from this file, so that suites can run separately.
 """
 
 from __future__ import annotations
@@ -16,20 +16,20 @@ from tests.compat.suite import FAILED, PASSED, ROOT, SKIPPED, Case, Mode, Outcom
 
 FILE = ROOT / "docs" / "compatibility.json"
 ON_REDIS_TOO = "fails on Redis too"
-"""The reason of a failure that is none of ours."""
+"""The reason given for a failure that also occurs on Redis."""
 KILLED = ("the leader is killed: ", "the node is killed and comes back: ")
-"""How the names of cases begin whose programs note what they saw."""
+"""The name prefixes of the cases that report what they observed during a failover."""
 
 
 class Result(msgspec.Struct, frozen=True, omit_defaults=True):
-    """What came out of one suite in one mode.
+    """The result of one suite in one mode.
 
-    tested   the releases of resplock and of what it was tested with, and the day
-    failed   by case: the reason, as far as it is known
-    unknown  by case: what the suite says itself of other failures
-    skipped  by reason: how many cases
-    seen     by case: what a program noted while the leader was killed
-    not_run  why there are no cases
+    tested   the versions of resplock and the other software, and the date
+    failed   the known reason for each failed case
+    unknown  the suite's own message for each unexplained failure
+    skipped  the number of skipped cases, by reason
+    seen     what each case observed while the leader was killed
+    not_run  the reason why there are no cases
     """
 
     library: str
@@ -46,7 +46,7 @@ class Result(msgspec.Struct, frozen=True, omit_defaults=True):
 
 
 def result_of(outcome: Outcome, tested: str) -> Result:
-    """The summary of an outcome."""
+    """Summarize an outcome."""
     suite, passed = outcome.suite, outcome.those(PASSED)
     failed = {case.name: _reason(outcome, case) for case in outcome.those(FAILED)}
     return Result(
@@ -66,7 +66,7 @@ def result_of(outcome: Outcome, tested: str) -> Result:
 
 
 def _reason(outcome: Outcome, case: Case) -> str:
-    """Why a case failed, as far as it is known. What fails on Redis itself is none of our failures."""
+    """Return the known reason for a failure, if any. Failing on Redis too counts as a reason."""
     if outcome.mode.server == REDIS:
         return case.reason or "it says no reason"
     also = ON_REDIS_TOO if case.name in outcome.also_on_redis else ""
@@ -78,7 +78,8 @@ def _key(suite: Suite, mode: Mode) -> tuple[str, str, str, str]:
 
 
 def kept(suites: Sequence[Suite], file: Path = FILE) -> list[Result]:
-    """The results of all modes of these suites, in their order. What was never run says so."""
+    """Return the stored results for all modes of these suites, in order, with placeholders for missing
+    ones."""
     lines = file.read_text().splitlines() if file.exists() else []
     results = [msgspec.json.decode(line, type=Result) for line in lines]
     known = {(each.library, each.version, each.what, each.mode): each for each in results}
@@ -87,7 +88,7 @@ def kept(suites: Sequence[Suite], file: Path = FILE) -> list[Result]:
 
 
 def keep(results: Iterable[Result], suites: Sequence[Suite], file: Path = FILE) -> None:
-    """Store these results in place of earlier ones of the same suite and mode."""
+    """Store these results, replacing earlier ones for the same suite and mode."""
     new = {(each.library, each.version, each.what, each.mode): each for each in results}
     every = [
         new.get((each.library, each.version, each.what, each.mode), each)

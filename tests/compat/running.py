@@ -1,7 +1,7 @@
-"""Runs one suite in one mode.
+"""Run one suite in one mode.
 
-A program of ours may ask for a fault on its standard output, with a line `{"ask": "kill leader"}`,
-and goes on when it reads a line from standard input.
+Our programs can request a fault by printing a line such as `{"ask": "kill leader"}`. They continue once they
+read a line from stdin.
 """
 
 from __future__ import annotations
@@ -21,14 +21,14 @@ from tests.compat.suite import FAILED, PROGRAMS, Case, Fetched, Mode, Npm, Outco
 
 
 class Runner:
-    """Runs suites; what Redis makes of one is found out once for each protocol."""
+    """Runs suites, and caches each suite's failures on Redis for each protocol version."""
 
     def __init__(self, servers: Servers) -> None:
         self._servers = servers
         self._on_redis: dict[tuple[str, str, int | None], frozenset[str]] = {}
 
     def run(self, suite: Suite, mode: Mode) -> Outcome:
-        """The cases of the suite against the server of this mode, and which fail on Redis too."""
+        """Run a suite against this mode's server, and determine which failures also occur on Redis."""
         try:
             fetched = fetch(suite.origin)
         except CannotFetch as error:
@@ -44,7 +44,7 @@ class Runner:
         return Outcome(suite, mode, cases, seconds, "", also)
 
     def _fail_on_redis(self, suite: Suite, mode: Mode, fetched: Fetched) -> frozenset[str]:
-        """The names of the cases that Redis fails, if the suite is run on one."""
+        """Return the names of the cases that fail on Redis."""
         if not any(each.server == REDIS for each in suite.modes):
             return frozenset()
         key = _key(suite, mode)
@@ -78,12 +78,12 @@ class Runner:
 
 
 def _key(suite: Suite, mode: Mode) -> tuple[str, str, int | None]:
-    """Under which a result of Redis is remembered: the suite, and the protocol."""
+    """Return the cache key for a result on Redis: the suite and the protocol version."""
     return suite.library, suite.what, mode.protocol
 
 
 def _converse(run: Run, server: Server) -> tuple[str, str]:
-    """What the suite printed, and what was wrong with how it ended."""
+    """Run a suite and serve its requests. Return its output, and a description of any abnormal exit."""
     overdue = threading.Event()
     lines = []
     with subprocess.Popen(
@@ -121,14 +121,14 @@ def _converse(run: Run, server: Server) -> tuple[str, str]:
 
 
 def _asked(line: str) -> str:
-    """What a program asks for in this line; empty when it does not."""
+    """Return the request in a line of output, or "" if there is none."""
     if not line.startswith('{"ask"'):
         return ""
     return str(json.loads(line)["ask"])
 
 
 def _environment(run: Run) -> dict[str, str]:
-    """This process's, with the library in reach and ours as the program needs them."""
+    """Return the suite's environment, which adds the library's path and the run's parameters."""
     variables = {name: value for name, value in os.environ.items() if name[:9] != "RESPLOCK_"}
     variables["COMPAT_RUN"] = json.dumps(
         {
@@ -156,7 +156,7 @@ def _environment(run: Run) -> dict[str, str]:
 
 
 def _tls(run: Run) -> dict[str, str] | None:
-    """The files that a client of this server needs, by their names in most libraries."""
+    """Return the client's TLS files, keyed by the names that most libraries use."""
     if run.mode.server != THREE_NODES_TLS:
         return None
     return dict(

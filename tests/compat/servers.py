@@ -1,4 +1,4 @@
-"""What the suites run against: one node, three nodes, and Redis to compare with."""
+"""The servers under test: one node, three nodes, and Redis as the reference."""
 
 from __future__ import annotations
 
@@ -24,28 +24,28 @@ Address = tuple[str, int]
 
 
 class Server(Protocol):
-    """Runs until `stop`."""
+    """A server that runs until `stop`."""
 
     @property
     def address(self) -> Address:
-        """Where a client that knows one address connects to."""
+        """The address for a client that knows only one node."""
 
     @property
     def addresses(self) -> tuple[Address, ...]:
-        """All nodes."""
+        """The addresses of all nodes."""
 
     def do(self, what: str) -> None:
-        """Carry out what a program asks for: `kill leader` or `restore`. A single node comes back at once."""
+        """Execute a program's request: `kill leader` or `restore`. A single node restarts immediately."""
 
     def restore(self) -> None:
-        """Undo what was done to it."""
+        """Undo all faults."""
 
     def stop(self) -> None:
-        """End it."""
+        """Stop the server."""
 
 
 class OneNode:
-    """resplock on a single node. Its death is that of the service, until it is back."""
+    """A single resplock node. The service is unavailable while the node restarts."""
 
     def __init__(self, directory: Path) -> None:
         self._process = ServerProcess(directory).start()
@@ -77,7 +77,8 @@ class OneNode:
 
 
 class ThreeNodes:
-    """A cluster. Who knows one address talks to a follower, which has the leader answer."""
+    """A three-node cluster. A client with one address connects to a follower, which forwards to the
+    leader."""
 
     def __init__(self, directory: Path) -> None:
         self._cluster = Cluster(directory)
@@ -90,7 +91,7 @@ class ThreeNodes:
         self._entry, *self._others = self._cluster
 
     def _prepare(self, cluster: Cluster) -> None:
-        """Give the nodes further flags."""
+        """A hook for adding flags to the nodes."""
 
     def _address(self, node: ClusterNode) -> Address:
         return node.host, node.port
@@ -106,7 +107,7 @@ class ThreeNodes:
     def do(self, what: str) -> None:
         match what:
             case "kill leader":
-                self._cluster.restore()  # a case that failed has not asked for it
+                self._cluster.restore()  # a failed case may not have requested this
                 self._spared_leader().kill9()
             case "restore":
                 self.restore()
@@ -121,7 +122,7 @@ class ThreeNodes:
         self._cluster.discard()
 
     def _spared_leader(self) -> ClusterNode:
-        """The leader, after the one address that a client may know has become a follower."""
+        """Make the node with the single known address a follower, and return the leader."""
         if (leader := self._cluster.leader()) is not self._entry:
             return leader
         self._entry.call("RAFT.TRANSFER", self._others[0].id)
@@ -130,7 +131,7 @@ class ThreeNodes:
 
 
 class ThreeNodesTls(ThreeNodes):
-    """A cluster that uses TLS among its nodes, and for clients, who need a certificate."""
+    """A cluster that uses TLS between nodes and for clients, and requires client certificates."""
 
     def __init__(self, directory: Path) -> None:
         self._ports = Ports()
@@ -155,7 +156,7 @@ class ThreeNodesTls(ThreeNodes):
 
 
 class Redis:
-    """redis-server, with nothing on disk."""
+    """A redis-server without persistence."""
 
     def __init__(self, directory: Path) -> None:
         directory.mkdir()
@@ -183,7 +184,7 @@ class Redis:
         raise ValueError(what)
 
     def restore(self) -> None:
-        """Nothing was done to it."""
+        """Do nothing, because Redis gets no faults."""
 
     def stop(self) -> None:
         self._process.terminate()
@@ -200,7 +201,7 @@ _KINDS: dict[str, Callable[[Path], Server]] = {
 
 
 class Servers:
-    """The servers of a run, each started when it is first asked for."""
+    """The servers of a run, each started on first use."""
 
     def __init__(self) -> None:
         self._directory = tempfile.TemporaryDirectory(prefix="resplock-compat-")
@@ -215,7 +216,7 @@ class Servers:
         self._directory.cleanup()
 
     def get(self, kind: str) -> Server:
-        """The server of this kind, whole and without a key or a script."""
+        """Return a healthy server of this kind, without keys or scripts."""
         if kind not in self._running:
             path = Path(self._directory.name) / kind.replace(" ", "-")
             self._running[kind] = _KINDS[kind](path)
@@ -225,9 +226,7 @@ class Servers:
         with redis.Redis(*server.address, **more) as client:
             client.flushall()
             client.script_flush()
-        if (
-            kind != REDIS
-        ):  # so that a node that is killed has only this suite's commands to run again
+        if kind != REDIS:  # a killed node then replays only this suite's commands
             for address in server.addresses:
                 with redis.Redis(*address, **more) as client:
                     client.execute_command("RAFT.SNAPSHOT")

@@ -1,4 +1,4 @@
-"""What a suite is: where its library comes from, how it is run, and what came out."""
+"""The types that describe a suite: its library's origin, how it runs, and its outcome."""
 
 from __future__ import annotations
 
@@ -21,16 +21,16 @@ class Case(NamedTuple):
     outcome: str
     """PASSED, FAILED or SKIPPED."""
     reason: str = ""
-    """One line: why it failed or was skipped."""
+    """Why the case failed or was skipped, in one line."""
 
 
 class Pip(NamedTuple):
-    """From PyPI, installed into a directory of its own."""
+    """PyPI packages, installed into a separate directory."""
 
     packages: tuple[str, ...]
-    """Requirements; the first is the library, its version pinned with ==."""
+    """The requirements. The first is the library, pinned with ==."""
     source: bool = False
-    """Whether its source distribution is wanted as well, for the tests in it."""
+    """Whether to fetch the source distribution too, for its tests."""
 
     @property
     def pinned(self) -> tuple[str, str]:
@@ -40,10 +40,10 @@ class Pip(NamedTuple):
 
 
 class Npm(NamedTuple):
-    """From npm, installed into a directory of its own."""
+    """npm packages, installed into a separate directory."""
 
     packages: tuple[str, ...]
-    """The first is the library, its version pinned: name@version."""
+    """The first is the library, pinned as name@version."""
 
     @property
     def pinned(self) -> tuple[str, str]:
@@ -53,12 +53,12 @@ class Npm(NamedTuple):
 
 
 class Maven(NamedTuple):
-    """From Maven Central, copied with their dependencies into a directory of their own."""
+    """Maven Central artifacts, copied with their dependencies into a separate directory."""
 
     packages: tuple[str, ...]
     """group:name:version; the first is the library."""
     source: Git | None = None
-    """The library's repository, for its tests, which Maven Central does not have."""
+    """The library's repository, for the tests, which are not on Maven Central."""
 
     @property
     def pinned(self) -> tuple[str, str]:
@@ -68,10 +68,10 @@ class Maven(NamedTuple):
 
 
 class Go(NamedTuple):
-    """From the Go module proxy, wanted by a module of its own."""
+    """Go modules from the module proxy, required by a generated module."""
 
     packages: tuple[str, ...]
-    """The first is the library, its version pinned: path@version."""
+    """The first is the library, pinned as path@version."""
 
     @property
     def pinned(self) -> tuple[str, str]:
@@ -81,10 +81,10 @@ class Go(NamedTuple):
 
 
 class Debian(NamedTuple):
-    """Debian's packages, unpacked into a directory of their own."""
+    """Debian packages, unpacked into a separate directory."""
 
     packages: tuple[str, ...]
-    """The first is the library, with its version as far as it is pinned: name=version.*"""
+    """The first is the library, pinned as name=version.*"""
 
     @property
     def pinned(self) -> tuple[str, str]:
@@ -94,10 +94,10 @@ class Debian(NamedTuple):
 
 
 class Conda(NamedTuple):
-    """A program from conda-forge, with the libraries that it needs, in a directory of its own."""
+    """A conda-forge program with its dependencies, in a separate directory."""
 
     package: str
-    """Its version is pinned: name=version"""
+    """Pinned as name=version."""
 
     @property
     def pinned(self) -> tuple[str, str]:
@@ -107,7 +107,7 @@ class Conda(NamedTuple):
 
 
 class Git(NamedTuple):
-    """From its repository, for what no package index has, with what it needs from PyPI."""
+    """A Git repository, for a library that is in no package registry, with its PyPI dependencies."""
 
     url: str
     commit: str
@@ -120,14 +120,14 @@ class Git(NamedTuple):
 
 
 class Replayed(NamedTuple):
-    """Not fetched at all: no package index that the others come from has it."""
+    """A library that is not fetched, because none of the supported registries has it."""
 
     pinned: tuple[str, str]
-    """The library's name, and the version whose commands are sent."""
+    """The library's name, and the version whose commands are replayed."""
 
 
 class Installed(NamedTuple):
-    """What the tests themselves use."""
+    """A library that is already installed as a test dependency."""
 
     pinned: tuple[str, str]
     """The library's name and version."""
@@ -137,28 +137,28 @@ Origin = Pip | Npm | Maven | Go | Debian | Conda | Git | Replayed | Installed
 
 
 class Fetched(NamedTuple):
-    """Where a library lies."""
+    """The location of a fetched library."""
 
     packages: Path
-    """What PYTHONPATH, NODE_PATH or the class path has to name."""
+    """The directory for PYTHONPATH, NODE_PATH or the class path."""
     source: Path
     """The unpacked source distribution, the package's directory, or the clone."""
 
 
 class Mode(NamedTuple):
-    """How the library reaches the server."""
+    """How the library connects to the server."""
 
     name: str
     server: str
     """ONE_NODE, THREE_NODES or REDIS: see servers.py."""
     protocol: int | None = None
-    """The RESP version that it is told to speak; None: its own choice."""
+    """The RESP version to use, or None for the library's default."""
     way: str = "standalone"
-    """For programs of ours: standalone, cluster or sentinel."""
+    """The client type for our programs: standalone, cluster or sentinel."""
 
 
 class Run(NamedTuple):
-    """One suite in one mode, about to start."""
+    """The parameters for running one suite in one mode."""
 
     suite: Suite
     mode: Mode
@@ -166,71 +166,71 @@ class Run(NamedTuple):
     host: str
     port: int
     addresses: tuple[tuple[str, int], ...]
-    """All nodes."""
+    """The addresses of all nodes."""
     scratch: Path
-    """An empty directory, where the suite may leave its report."""
+    """An empty directory for the suite's report."""
 
     @property
     def seeds(self) -> tuple[tuple[str, int], ...]:
-        """The addresses that a client of this kind is told: one, or all for a cluster or Sentinel."""
+        """The addresses to give the client: all of them for cluster or Sentinel, and otherwise one."""
         return ((self.host, self.port),) if self.mode.way == "standalone" else self.addresses
 
     @property
     def url(self) -> str:
-        """Where a client that takes a URL connects to."""
+        """The server's URL."""
         return f"redis://{self.host}:{self.port}/0"
 
     @property
     def report(self) -> Path:
-        """Where a command may write a report for its parser."""
+        """The path to which the command may write a report for its parser."""
         return self.scratch / "report"
 
 
 Parser = Callable[[Path, str], list[Case]]
-"""Reads the cases from the report, which may be missing, and from what was printed."""
+"""Parses the cases from the report file, which may be missing, and from the output."""
 
 
 @dataclass(frozen=True)
 class Suite:
-    """What is run with one library."""
+    """The tests to run with one library."""
 
     library: str
-    """Its name in the table."""
+    """The library's name in the table."""
     origin: Origin
     what: str
-    """What is run, for the table."""
+    """A description of the tests, for the table."""
     modes: Sequence[Mode]
     command: Callable[[Run], list[str]]
     parse: Parser
     prepare: Callable[[Run], None] | None = None
-    """Done before the command is run."""
+    """Called before the command runs."""
     environment: Mapping[str, str] = field(default_factory=dict)
     at_6379: bool = False
-    """Whether it connects to localhost:6379 whatever it is told; it is led to the server then."""
+    """Whether the suite hard-codes localhost:6379, which must then be redirected to the server."""
     known: Mapping[str, str] = field(default_factory=dict)
-    """Why cases fail, by a part of their names or reasons, where the reason alone does not tell."""
+    """Explanations of known failures, keyed by a substring of the case's name or message."""
     deadline_s: float = 300.0
 
 
 class Outcome(NamedTuple):
-    """What came out of one suite in one mode."""
+    """The outcome of one suite in one mode."""
 
     suite: Suite
     mode: Mode
     cases: list[Case]
     seconds: float
     not_run: str = ""
-    """Why there are no cases."""
+    """The reason why there are no cases."""
     also_on_redis: frozenset[str] = frozenset()
-    """The names of the cases that Redis fails as well."""
+    """The names of the cases that also fail on Redis."""
 
     def those(self, outcome: str) -> list[Case]:
-        """The cases with this outcome."""
+        """Return the cases with this outcome."""
         return [case for case in self.cases if case.outcome == outcome]
 
     @property
     def unexpected(self) -> list[Case]:
-        """What fails here and not on Redis, and nobody has said why."""
+        """The cases that pass on Redis but fail here, without a known reason."""
         return [
             case
             for case in self.those(FAILED)
@@ -238,6 +238,6 @@ class Outcome(NamedTuple):
         ]
 
     def explain(self, case: Case) -> str:
-        """What is known of this failure; empty when nothing is."""
+        """Return the explanation of a failure, or "" if there is none."""
         said = f"{case.name} {case.reason}"
         return next((why for part, why in self.suite.known.items() if part in said), "")

@@ -1,4 +1,4 @@
-"""A cluster for the console that is not there: replies by command."""
+"""A fake cluster for the console tests, with canned replies."""
 
 from __future__ import annotations
 
@@ -32,12 +32,12 @@ TOTALS = ("acquisitions", "refusals", "releases", "expired", "broken")
 
 
 def stats(total: int = 0) -> dict[bytes, int]:
-    """The reply to LOCK.STATS."""
+    """Return a LOCK.STATS reply."""
     return {b"waiters": 2, b"active_locks": 1, **{name.encode(): total for name in TOTALS}}
 
 
 def lock(key: bytes, owner: bytes | None = b"worker-a", **more: Any) -> dict[bytes, Any]:
-    """A lock as LOCK.GET returns it."""
+    """Return a LOCK.GET reply."""
     fields = {name.encode(): value for name, value in more.items()}
     return {
         b"key": key,
@@ -54,21 +54,21 @@ def lock(key: bytes, owner: bytes | None = b"worker-a", **more: Any) -> dict[byt
 
 
 async def eventually(look: Callable[[], object]) -> None:
-    """Let the tasks run until `look` returns something true."""
+    """Let other tasks run until the function returns a true value."""
     async with asyncio.timeout(DEADLINE_S):
         while not look():  # noqa: ASYNC110 - what it waits for has no event
             await asyncio.sleep(0)
 
 
 class FakeCluster:
-    """Its replies, by the name of the command: a value, an error, or several in turn as an iterator."""
+    """Replies by command name, with a value, an error, or the next item of an iterator."""
 
     def __init__(self, passwords: dict[str, str] | None = None) -> None:
-        """passwords: by user; None lets everybody in."""
+        """passwords: the password of each user, or None to accept any login."""
         self.passwords = passwords
         self.is_up = True
         self.calls: list[tuple[str, tuple[Word, ...]]] = []
-        """Who sent what."""
+        """The user and the words of each command received."""
         self.replies: dict[str, Any] = {
             "RAFT.STATUS": STATUS,
             "INFO": {"connected_clients": 3, "instantaneous_ops_per_sec": 12},
@@ -79,19 +79,19 @@ class FakeCluster:
         }
         self.events: asyncio.Queue[LockMessage | None] = asyncio.Queue()
         self.refusal: Exception | None = None
-        """What a subscriber is told instead of events."""
+        """An error to raise to subscribers instead of sending events."""
         self.subscriptions: list[Collection[bytes] | None] = []
 
     def client(self, login: Login | None) -> FakeClient:
         return FakeClient(self, login)
 
     def sent(self, command: str) -> list[tuple[Word, ...]]:
-        """The arguments of each such command."""
+        """Return the arguments of each call of `command`."""
         return [words[1:] for _, words in self.calls if words[0] == command]
 
 
 class FakeClient:
-    """One person's client of it."""
+    """One logged-in user's client of a `FakeCluster`."""
 
     def __init__(self, cluster: FakeCluster, login: Login | None) -> None:
         self.cluster = cluster

@@ -1,13 +1,13 @@
-"""Drills: nodes fail, or are worked on, while clients are served.
+"""Drills: node failures and maintenance while clients are being served.
 
-outages.py kills, suspends and restarts the nodes of a cluster. works.py has clients that change every kind of
-data, and traces.py compares what they were told with what each node has.
+In outage drills, outages.py kills, suspends and restarts nodes. The clients in workload.py modify every data
+type, and traces.py compares their replies with each node's data.
 
-The other drills are those of operators: the steps of the pages, typed as written, while programs take locks.
+Operator drills run the documented procedures as written, while applications acquire locks. machines.py boots
+machines that each have their own systemd, file system and address. site.py runs a cluster on them that has
+ACL users and accepts only TLS. The applications in programs.py detect a lock that is granted twice or lost,
+and record all errors.
 
-machines.py boots machines, each with systemd, files and an address of its own. site.py runs a cluster on them
-that has users and TLS only, and types the steps. programs.py has the programs, which notice a lock that is
-granted twice or lost, and any error.
-
-`make drills` runs all drills, and `make test-all` those in test_*.py. Operator drills need root and systemd.
+`make drills` runs all drills, and `make test-all` runs those in test_*.py. Operator drills need root and
+systemd.
 """

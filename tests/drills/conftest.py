@@ -1,4 +1,4 @@
-"""Machines or nodes for each drill."""
+"""Fixtures that start machines or nodes for each drill."""
 
 from __future__ import annotations
 
@@ -17,13 +17,13 @@ from tests.e2e.cluster import Cluster
 TIMEOUT_S = 300
 WHY_NOT = machines.why_not()
 FORM = "compiled" if compiled.is_current() else "pure Python"
-"""What nodes run."""
+"""The build that the nodes run."""
 _LOGS = pytest.StashKey[Callable[[], dict[str, str]]]()
 _LOG_CHARACTERS_MAX = 8_000
 
 
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    """Drills start machines, and take their time."""
+    """Mark the drills, and give them a longer timeout."""
     for item in items:
         if Path(__file__).parent in item.path.parents:
             item.add_marker(pytest.mark.e2e)
@@ -32,9 +32,9 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
 
 @pytest.fixture
 def new_site(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Site]:
-    """Three nodes with TLS and one password for all, and a fourth machine.
+    """Three nodes with TLS and one shared password, and a spare machine.
 
-    A drill that fails shows their logs.
+    The report of a failed drill includes their logs.
     """
     if WHY_NOT:
         pytest.skip(WHY_NOT)
@@ -50,7 +50,7 @@ def new_site(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Site]:
 
 @pytest.fixture
 def site(new_site: Site) -> Site:
-    """The same with users, of whom nobody is `default`."""
+    """A site with ACL users, and with the `default` user disabled."""
     new_site.make_users()
     new_site.turn_default_off()
     return new_site
@@ -69,7 +69,7 @@ def pytest_runtest_makereport(
 
 @pytest.fixture
 def nodes(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Cluster]:
-    """Three nodes on this machine. They run machine code if there is any, as `make` sees to."""
+    """Three local nodes. They run the compiled build if there is one, which `make` ensures."""
     made = Cluster(tmp_path / "cluster")
     request.node.stash[_LOGS] = lambda: {node.id: node.log() for node in made}
     try:
@@ -84,5 +84,5 @@ def nodes(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Cluster]:
 
 @pytest.fixture
 def rng() -> random.Random:
-    """RESPLOCK_DRILL_SEED decides what the programs do."""
+    """The applications' random generator, seeded from RESPLOCK_DRILL_SEED."""
     return random.Random(int(os.environ.get("RESPLOCK_DRILL_SEED", "1")))

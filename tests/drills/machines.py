@@ -1,7 +1,7 @@
-"""Machines of their own: systemd, files, a name and an address.
+"""Isolated machines, each with its own systemd, file system, host name and address.
 
-A machine begins with a copy of the files of this one, in memory, and with the resplock of this clone. Nothing
-of it is left when it is lost. It needs Linux, root and the package systemd; `why_not` says what is missing.
+A machine starts with an in-memory copy of the host's files, and with resplock from this clone. Nothing
+survives its loss. Requires Linux, root and systemd; `why_not` reports what is missing.
 """
 
 from __future__ import annotations
@@ -21,11 +21,11 @@ _BOOT = Path(__file__).with_name("boot.sh")
 _SYSTEMD = Path("/lib/systemd/systemd")
 _ENVIRONMENT = ("env", "-i", "PATH=/usr/sbin:/usr/bin:/sbin:/bin", "HOME=/root", "LANG=C.UTF-8")
 _PATIENCE_S = 3 * DEADLINE_S
-"""How long a command may take."""
+"""The timeout for one command."""
 
 
 def why_not() -> str:
-    """Why there can be no such machines here; empty when there can."""
+    """Return the reason why machines cannot run here, or "" if they can."""
     if reason := network.why_not():
         return reason
     if not _SYSTEMD.exists():
@@ -36,13 +36,13 @@ def why_not() -> str:
 
 
 def _control_groups() -> Path | None:
-    """Where the control groups are that systemd keeps its services in."""
+    """Return the cgroup hierarchy in which systemd keeps its services."""
     mounts = [line.split() for line in Path("/proc/mounts").read_text().splitlines()]
     return next((Path(place) for _, place, kind, *_ in mounts if kind == "cgroup2"), None)
 
 
 class Machine:
-    """One machine. `boot` starts it, and `lose` takes it away with all that it had."""
+    """One machine. `lose` destroys it with all its data."""
 
     def __init__(self, network: Network, id: str) -> None:
         self.id = id
@@ -53,16 +53,15 @@ class Machine:
 
     @property
     def host(self) -> str:
-        """Its address."""
+        """The machine's IP address."""
         return self._network.hosts[self.id]
 
     @property
     def is_up(self) -> bool:
-        """Whether it runs."""
         return self._process is not None
 
     def begin(self) -> None:
-        """Start it, with the files of this machine and none of its own, and wait for nothing."""
+        """Boot the machine with a fresh copy of the host's files, without waiting for it."""
         groups = _control_groups()
         assert groups
         self._directory = Path(tempfile.mkdtemp(prefix=f"resplock-{self.id}-"))
@@ -73,7 +72,7 @@ class Machine:
         self._process = subprocess.Popen([*inside, str(_BOOT), *words], stdin=subprocess.DEVNULL)
 
     def wait_until_it_is_up(self) -> None:
-        """Wait until commands can be run."""
+        """Wait until the machine can run commands."""
         assert self._process
         children = Path(f"/proc/{self._process.pid}/task/{self._process.pid}/children")
 
@@ -84,15 +83,15 @@ class Machine:
         eventually(is_up, f"{self.id} has started")
 
     def lose(self) -> None:
-        """Take it away: from one moment to the next nobody hears of it, and its files are gone."""
+        """Destroy the machine: it goes silent immediately, and its files are lost."""
         self._network.unplug(self.id)
         self.discard()
 
     def discard(self) -> None:
-        """End whatever runs."""
+        """Kill all of the machine's processes."""
         if self._process is None:
             return
-        self._process.kill()  # and with it the first process in there, and so all
+        self._process.kill()  # this kills its init, and so every process
         self._process.wait()
         self._process = None
         eventually(self._is_gone, f"the end of all processes of {self.id}")
@@ -103,17 +102,17 @@ class Machine:
             for directory in [*sorted(self._group.rglob("*/"), reverse=True), self._group]:
                 directory.rmdir()
         except OSError:
-            return False  # they are still ending
+            return False  # processes are still exiting
         return True
 
     def path(self, name: str) -> Path:
-        """A file of its own, from outside."""
+        """Return the host's path for a file on the machine."""
         return Path(f"/proc/{self._init}/root") / name.lstrip("/")
 
     def do(self, command: str, expected: object = 0) -> str:
-        """Run a command as root, and return what it has printed.
+        """Run a command as root, and return its output.
 
-        expected: its exit status; `any` for one that nobody cares about.
+        expected: the expected exit status, or `any`.
         """
         done = subprocess.run(
             ["nsenter", "--target", self._init, "--all", *_ENVIRONMENT, "bash", "-c", command],

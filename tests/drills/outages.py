@@ -1,6 +1,6 @@
-"""What happens to the nodes of a cluster while clients work: snapshots, `kill -9`, restarts, standstills.
+"""Outages under load: snapshots, `kill -9`, restarts and pauses.
 
-Afterwards the data of each node are compared with what the clients were told, and the nodes with each other.
+Afterward, each node's data is compared with the clients' replies, and with the other nodes.
 """
 
 from __future__ import annotations
@@ -18,20 +18,20 @@ from tests.e2e.waiting import eventually
 from tests.e2e.wire import Closed
 
 _ITEM = " " * 1000
-"""It has no token."""
+"""A filler item, which contains no token."""
 
 
 GoOn = Callable[[], None]
-"""Lets the clients work for a while."""
+"""Lets the clients run for a while."""
 Outage = Callable[[Cluster, ClusterNode, GoOn], None]
-"""What happens to a node."""
+"""A fault that is applied to one node."""
 
 
 class Outages:
-    """A cluster whose nodes fail, and what its clients were told."""
+    """A cluster under outages, and the replies that its clients received."""
 
     def __init__(self, cluster: Cluster, rng: random.Random, lists: int) -> None:
-        """lists: how many of 10 KB there are, which make a snapshot last."""
+        """lists: the number of 10 KB lists to create, which slow down snapshots."""
         self.cluster = cluster
         self.rng = rng
         self.told = Notes()
@@ -42,9 +42,9 @@ class Outages:
                 assert wire.call("RPUSH", f"bulk/{number}", *[_ITEM] * 10) == 10
 
     def run(self, outages: Iterable[Outage], answers: int) -> None:
-        """Let clients work while this happens to one node after another.
+        """Apply the outages to one node after another, under load.
 
-        answers: how many of them come in between.
+        answers: the number of replies to wait for between steps.
         """
         with Works(list(self.cluster), self.rng, self._clients) as works:
             for happens in outages:
@@ -58,13 +58,13 @@ class Outages:
         self._clients += len(works.clients)
 
     def restart_all(self) -> None:
-        """Start every node from what it has on its disk."""
+        """Restart every node from its disk."""
         for node in self.cluster:
             node.kill9()
         self.cluster.start()
 
     def check(self) -> None:
-        """Compare the data of each node with what the clients were told, and with each other."""
+        """Compare each node's data with the clients' replies, and with the other nodes."""
         eventually(self._has_ended, "the end of what ends by itself")
         self.cluster.wait_until_whole()
         found = {node.id: faults(self.told, data_of(node)) for node in self.cluster}
@@ -78,7 +78,7 @@ class Outages:
 
 
 def snapshot_and_kill(cluster: Cluster, node: ClusterNode, go_on: GoOn) -> None:
-    """The node starts from its snapshot, and from what has come since."""
+    """Restart a node from a new snapshot and the log after it."""
     assert isinstance(node.call("RAFT.SNAPSHOT"), dict)
     go_on()
     node.kill9()
@@ -87,7 +87,7 @@ def snapshot_and_kill(cluster: Cluster, node: ClusterNode, go_on: GoOn) -> None:
 
 
 def kill_during_snapshot(cluster: Cluster, node: ClusterNode, go_on: GoOn) -> None:
-    """The node starts from an earlier one."""
+    """Kill a node while it takes a snapshot, so that it restarts from an earlier one."""
 
     def ask() -> None:
         with suppress(OSError, Closed):
@@ -102,27 +102,27 @@ def kill_during_snapshot(cluster: Cluster, node: ClusterNode, go_on: GoOn) -> No
 
 
 def kill_all(cluster: Cluster, node: ClusterNode, go_on: GoOn) -> None:
-    """Nobody has more than what is on the disks."""
+    """Kill all nodes, so that only the data on disk survives."""
     for each in cluster:
         each.kill9()
     cluster.start_nodes(*cluster)
 
 
 def stand_still(cluster: Cluster, node: ClusterNode, go_on: GoOn) -> None:
-    """The others go on, whether or not it has led them."""
+    """Pause a node, which may be the leader, while the others continue."""
     with paused(node):
         go_on()
 
 
 def stop(cluster: Cluster, node: ClusterNode, go_on: GoOn) -> None:
-    """The node ends in good order."""
+    """Shut a node down gracefully."""
     assert node.terminate() == 0
     go_on()
     node.start()
 
 
 def lead(cluster: Cluster, node: ClusterNode, go_on: GoOn) -> None:
-    """Another node takes over, if it can, and takes a snapshot."""
+    """Transfer leadership if possible, and take a snapshot on the new leader."""
     node.call("RAFT.TRANSFER", node.id)
     assert isinstance(node.call("RAFT.SNAPSHOT"), dict)
 

@@ -1,7 +1,7 @@
-"""Programs that take locks, by redis-py's own lock and by resplock's, while the nodes are worked on.
+"""Applications that use redis-py's and resplock's lock classes during maintenance.
 
-They notice a lock that two of them have, one that is lost, and a version that does not rise. What else goes
-wrong is in `Load.errors`, as their users would see it.
+They detect a lock with two holders, a lost lock, and a fencing token that does not increase. All other errors
+are collected in `Load.errors`, as their users would see them.
 """
 
 from __future__ import annotations
@@ -26,50 +26,50 @@ import resplock
 from tests.e2e.waiting import DEADLINE_S, eventually
 
 TTL_S, KEPT_TTL_S = 10.0, 30.0
-"""How long a lock lasts. One that a program has left behind stands still for so long."""
+"""The lock TTLs. An abandoned lock is unavailable for this long."""
 SOON_S = 3.0
-"""How long a program waits for an answer that tells whether its node is still there."""
+"""The timeout for replies that show whether a node is still reachable."""
 _AGAIN_S = 0.05
-"""The pause after an error."""
+"""The delay after an error."""
 _LOOKS_EVERY_S = 0.1
-"""How often a program looks whether it still has its lock."""
+"""The interval at which an application checks that it still holds its lock."""
 _WORK_S = 0.005
-"""How long a program works with a lock, or without one, at most."""
+"""The maximum time that an application works with or without a lock."""
 
 
 class Access(NamedTuple):
-    """How the programs of a user connect."""
+    """The connection settings of one user's applications."""
 
     hosts: Sequence[str]
     port: int
     user: str
     password: str
     files: Mapping[str, Any]
-    """The arguments of redis.Redis for TLS."""
+    """The TLS arguments for `redis.Redis`."""
 
     @property
     def options(self) -> dict[str, Any]:
-        """What all clients of redis-py need.
+        """The options for all redis-py clients.
 
-        Nothing tells them that a machine has vanished, so they must not be too patient.
+        Timeouts must be short, because nothing else tells a client that a machine has vanished.
         """
         patience = {"socket_timeout": SOON_S, "socket_connect_timeout": SOON_S}
         return {"username": self.user, "password": self.password, **self.files, **patience}
 
     def client(self, host: str, **more: Any) -> redis.Redis:
-        """A client of one node."""
+        """Return a client of one node."""
         return redis.Redis(host, self.port, **self.options, **more)
 
 
 MakeLock = Callable[[str], Any]
-"""Makes a lock with a name. Its methods are those of redis-py's."""
+"""Creates a lock with the given name and redis-py's lock interface."""
 Start = Callable[[Access, random.Random, ExitStack], MakeLock]
-"""Connects a program to the nodes."""
+"""Connects an application to the cluster."""
 
 
 def one_node(access: Access, rng: random.Random, open_: ExitStack) -> MakeLock:
     """redis-py at any one node."""
-    retry = Retry(NoBackoff(), 1)  # then it tries another node
+    retry = Retry(NoBackoff(), 1)  # the application then tries another node
     client = open_.enter_context(access.client(rng.choice(access.hosts), retry=retry))
     return lambda name: client.lock(name, timeout=TTL_S, sleep=0.02)
 
@@ -100,7 +100,7 @@ def our_own(access: Access, rng: random.Random, open_: ExitStack, ttl_s: float =
 
 
 class Resource:
-    """What a lock protects."""
+    """The resource that a lock protects."""
 
     def __init__(self, name: str) -> None:
         self.name = name
@@ -110,7 +110,7 @@ class Resource:
 
     @contextmanager
     def used_by(self, user: str, version: int) -> Iterator[None]:
-        """Fails if somebody else uses it, or has had a later version. version: 0 if it is not known."""
+        """Fail if another user is using the resource, or has used a higher fencing token. 0 means unknown."""
         with self._guard:
             assert self._user is None, f"{self._user} and {user} both have {self.name}"
             assert not version or version > self._newest, f"{version} after {self._newest}"
@@ -123,16 +123,16 @@ class Resource:
 
 
 class Program(Thread):
-    """Takes a lock, works, releases it, and so on. After an error it starts again."""
+    """An application that repeatedly acquires a lock, works, and releases it. It restarts after an error."""
 
     def __init__(self, team: str, start: Start, load: Load, seed: int) -> None:
         super().__init__(name=f"{team}, {(start.__doc__ or '').rstrip('.')}", daemon=True)
         self.team = team
         self.starts = 0
         self.done = 0
-        """How often it has had a lock."""
+        """The number of completed lock cycles."""
         self.longest_s = 0.0
-        """How long it has waited for a lock at most."""
+        """The longest wait for a lock."""
         self.failure: AssertionError | None = None
         self._start = start
         self._load = load
@@ -140,7 +140,7 @@ class Program(Thread):
         self._told_to_leave = Event()
 
     def leave(self) -> None:
-        """Have it release its lock and start again, or end if the load is over."""
+        """Make the application release its lock and restart, or exit if the load has ended."""
         self._told_to_leave.set()
 
     def run(self) -> None:
@@ -180,7 +180,7 @@ class Program(Thread):
 
 
 class Keeper(Program):
-    """Has one lock all the time, which is renewed."""
+    """An application that holds and renews one lock for the whole run."""
 
     def __init__(self, team: str, load: Load) -> None:
         super().__init__(team, partial(our_own, ttl_s=KEPT_TTL_S), load, 0)
@@ -188,25 +188,25 @@ class Keeper(Program):
 
     def _work(self, make_lock: MakeLock) -> None:
         lock = make_lock(f"{self.team}:kept")
-        with lock:  # whose end raises an error if the lock is lost
+        with lock:  # raises on exit if the lock was lost
             self.done += 1
             while not (lock.lost or self._told_to_leave.wait(_LOOKS_EVERY_S)):
                 pass
 
 
 PROGRAMS: Sequence[Start] = (one_node, one_node, cluster, sentinel, our_own, our_own)
-"""Those of each team."""
+"""The applications that each team runs."""
 
 
 class Load:
-    """Several programs of each team. Use it as `with Load(...) as load`; its end looks for violations."""
+    """A context manager that runs several applications per team, and checks for violations on exit."""
 
     def __init__(self, access: Mapping[str, Access], rng: random.Random) -> None:
-        """access: how the programs of each team connect. Its locks begin with the team's name."""
+        """access: each team's connection settings. A team's lock names start with the team's name."""
         self.access = dict(access)
         self.resources = {team: [Resource(f"{team}:{n}") for n in range(3)] for team in access}
         self.errors: list[str] = []
-        """What the programs were told, other than that they have a lock."""
+        """The errors that the applications received."""
         self.is_over = False
         self._programs = [
             Program(team, start, self, rng.getrandbits(64)) for team in access for start in PROGRAMS
@@ -238,7 +238,7 @@ class Load:
                 raise program.failure
 
     def _wait(self, look: Callable[[], object], what: str) -> None:
-        """Wait until something is so, or a program has noticed a violation."""
+        """Wait until a condition holds, or an application detects a violation."""
 
         def is_so() -> object:
             self._check()
@@ -250,22 +250,22 @@ class Load:
             raise AssertionError(f"{error}; errors: {self.errors[-10:]}") from error
 
     def go_on(self, times: int = 5) -> None:
-        """Wait until every program has had so many further locks."""
+        """Wait until every application has completed `times` more lock cycles."""
         for program, enough in [(each, each.done + times) for each in self._programs]:
             self._wait(lambda it=program, n=enough: it.done >= n, f"{program.name} goes on")
 
     def change(self, team: str, **access: Any) -> None:
-        """Start the programs of a team again. access: what is different, such as the password."""
+        """Restart a team's applications with changed settings, such as a new password."""
         self.access[team] = self.access[team]._replace(**access)
         for program, starts in [(each, each.starts) for each in self._all if each.team == team]:
             program.leave()
             self._wait(lambda it=program, n=starts: it.starts > n, f"{program.name} starts again")
 
     def errors_but(self, announced: str) -> list[str]:
-        """The errors that a page does not announce. announced: a pattern for the others."""
+        """Return the errors that do not match `announced`, a pattern for the documented ones."""
         return [each for each in self.errors if not re.search(announced, each)]
 
     @property
     def longest_s(self) -> float:
-        """How long a program has waited for a lock at most."""
+        """The longest time that any application has waited for a lock."""
         return max(program.longest_s for program in self._programs)

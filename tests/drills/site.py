@@ -1,6 +1,6 @@
-"""A cluster on machines of its own that has users and TLS only, and the shell of its operator.
+"""A cluster on isolated machines that has ACL users and accepts only TLS, and its operator's shell.
 
-Each node has a certificate of its own, and nobody is `default`. The operator is `ops`.
+Each node has its own certificate. The `default` user is disabled, and the operator is `ops`.
 """
 
 from __future__ import annotations
@@ -28,18 +28,18 @@ from tests.e2e.waiting import DEADLINE_S, eventually
 
 PORT = 7379
 FILES = "/etc/resplock"
-"""Where a machine has its certificates."""
+"""The directory for a machine's certificates."""
 DOMAIN = "example.com"
 OPERATOR, OPERATORS_PASSWORD = "ops", "a-long-password"
-"""The administrator of the pages."""
+"""The administrator that the documentation uses."""
 FIRST_PASSWORD = "first"
-"""That of `default`, until the operator turns it off."""
+"""The password of `default`, until the operator disables that user."""
 USERS = {"shipping": "a-password", "billing": "another-password"}
-"""Those of the programs. The pages have the first one."""
+"""The applications' users and passwords. The documentation uses the first."""
 
 
 def step(page: str, part: str) -> Example:
-    """The command of a page that has this part. The page may repeat it."""
+    """Return the command on a page that contains `part`. The page may repeat the command."""
     examples = pages.read((ROOT / "docs" / page).read_text()).examples
     found = [each for each in examples if part in each.command]
     assert found, f"{page} has no command with {part!r}"
@@ -48,17 +48,17 @@ def step(page: str, part: str) -> Example:
 
 
 def shell() -> str:
-    """What docs/security.md has the operator's shell do."""
+    """Return the operator's shell setup from docs/security.md."""
     others = pages.read((ROOT / "docs" / "security.md").read_text()).others
     [found] = [each for each in others if "alias redis-cli=" in each]
     return f"shopt -s expand_aliases\n{found}\n"
 
 
 class Site:
-    """The machines n1, n2 and so on. Each is called like that, and `n1.example.com`."""
+    """The machines n1, n2, ..., which are also reachable as `n1.example.com` and so on."""
 
     def __init__(self, directory: Path, size: int = 3, spare: int = 0) -> None:
-        """size: the nodes that the cluster begins with. spare: further machines."""
+        """size: the initial number of nodes. spare: the number of additional machines."""
         self.passwords = {"default": FIRST_PASSWORD, OPERATOR: OPERATORS_PASSWORD, **USERS}
         self.authority = Authority(directory / "certificates")
         self._logs: dict[str, str] = {}
@@ -69,10 +69,10 @@ class Site:
         self._network.up()
         self.machines = {id: Machine(self._network, id) for id in self._network.ids}
         self.nodes = list(self.machines)[:size]
-        """Those that run a node."""
+        """The IDs of the machines that run a node."""
 
     def close(self) -> None:
-        """End and remove everything but the logs."""
+        """Stop and remove everything except the logs."""
         try:
             self._logs = {
                 id: self.log(id) for id, machine in self.machines.items() if machine.is_up
@@ -88,7 +88,7 @@ class Site:
     # --- machines ---
 
     def equip(self, *ids: str) -> None:
-        """Start machines with resplock and a certificate."""
+        """Boot machines, and install resplock and a certificate on each."""
         for id in ids:
             self[id].begin()
         for id in ids:
@@ -110,11 +110,11 @@ class Site:
             machine.path("/etc/hosts").write_text(f"127.0.0.1 localhost\n{names}")
 
     def move(self, id: str) -> None:
-        """Give a machine that does not run an address that none has had."""
+        """Give a stopped machine an address that has not been used before."""
         self._network.move(id)
 
     def certify(self, id: str) -> None:
-        """Put new certificates on a machine, for its node and for the operator."""
+        """Install new certificates on a machine, for its node and for the operator."""
         machine = self[id]
         names = (id, f"{id}.{DOMAIN}", machine.host, "localhost", "127.0.0.1")
         node = self.authority.issue(id, *names)
@@ -129,7 +129,7 @@ class Site:
         machine.do(f"chown resplock {FILES}/node.key; chmod 400 {FILES}/node.key /root/*.key")
 
     def configure(self, id: str, **more: Any) -> None:
-        """Write the settings of a node. more: further ones, or others."""
+        """Write a node's configuration file. `more` adds or overrides settings."""
         settings = {
             "host": "0.0.0.0",
             "port": 0,
@@ -154,7 +154,7 @@ class Site:
     # --- the cluster ---
 
     def start(self) -> None:
-        """Start the cluster. It has no users yet, but a password."""
+        """Start the cluster, with a password but no users yet."""
         self.equip(*self.nodes)
         for id in self.nodes:
             self.configure(id)
@@ -163,7 +163,7 @@ class Site:
         self.wait_until_whole("default", FIRST_PASSWORD)
 
     def make_users(self, password: str = FIRST_PASSWORD) -> None:
-        """Make an administrator and the users of the programs. password: that of `default`."""
+        """Create the administrator and the applications' users. `password` is the default user's."""
         first = self.nodes[0]
         self.type(first, step("users.md", "ACL SETUSER ops on"), "default", password)
         shipping = step("users.md", "ACL SETUSER shipping on")
@@ -171,11 +171,11 @@ class Site:
             self.type(first, shipping, instead={"shipping": user, "a-password": password})
 
     def turn_default_off(self) -> None:
-        """Have nobody use the password that all know."""
+        """Disable the `default` user, whose password is shared."""
         self.type(self.nodes[0], step("users.md", "ACL SETUSER default off"))
 
     def status(self, id: str, user: str = "", password: str = "") -> dict[str, Any]:
-        """RAFT.STATUS of a node, or why it does not answer."""
+        """Return a node's RAFT.STATUS, or the reason why it did not reply."""
         files = self._redis_py(OPERATOR)
         login = {"username": user or OPERATOR, "password": password or self.passwords[OPERATOR]}
         once = {"retry": Retry(NoBackoff(), 0), "protocol": 3, "decode_responses": True}
@@ -187,7 +187,7 @@ class Site:
             return {"error": str(error)}
 
     def wait_until_whole(self, user: str = "", password: str = "") -> None:
-        """Wait until all nodes follow one leader and have applied what was committed."""
+        """Wait until all nodes follow one leader and have applied all committed entries."""
 
         def is_whole() -> bool:
             found = [self.status(id, user, password) for id in self.nodes]
@@ -206,43 +206,43 @@ class Site:
             raise AssertionError(f"{error}: {found}") from None
 
     def restart_nodes(self) -> None:
-        """Restart one node after another, as docs/cluster.md says."""
+        """Do a rolling restart, as documented."""
         for id in self.nodes:
             self[id].do("systemctl restart resplock")
             self.wait_until_whole()
 
     def shows(self, id: str, text: str) -> None:
-        """Wait until the log of a node says this."""
+        """Wait until a node's log contains `text`."""
         eventually(lambda: text in self.log(id), f"{id} says {text!r}")
 
     def log(self, id: str) -> str:
-        """What a node has logged."""
+        """Return a node's log."""
         if not self[id].is_up:
             return self._logs.get(id, "")
         return self[id].do("journalctl --unit resplock --output cat --no-pager", any)
 
-    # --- the programs ---
+    # --- the applications ---
 
     def certify_programs(self) -> None:
-        """Give the programs new certificates."""
+        """Issue new certificates for the applications."""
         for name in (OPERATOR, *USERS):
             files = self.authority.issue(name, purposes=[CLIENT])
             for kind in ("cert", "key"):
                 self._replace(f"{name}.{kind}", files[f"tls_{kind}_file"].read_bytes())
 
     def trust(self, *authorities: Authority) -> None:
-        """Have the programs trust these."""
+        """Make the applications trust these CAs."""
         self._replace("ca", b"".join(each.file.read_bytes() for each in authorities))
 
     def _replace(self, name: str, content: bytes) -> None:
-        """Replace a file of the programs at once: they read it for each connection."""
+        """Replace a file atomically, because the applications read it for each connection."""
         self._files.mkdir(exist_ok=True)
         new = self._files / "new"
         new.write_bytes(content)
         new.replace(self._files / name)
 
     def _redis_py(self, name: str) -> dict[str, Any]:
-        """The arguments of redis.Redis for TLS, with the certificate of this name."""
+        """Return the TLS arguments for `redis.Redis`, with the named certificate."""
         return {
             "ssl": True,
             "ssl_ca_certs": str(self._files / "ca"),
@@ -251,13 +251,13 @@ class Site:
         }
 
     def access(self, team: str, user: str = "", password: str = "") -> Access:
-        """How the programs of a team connect. user: if it is not called like the team."""
+        """Return a team's connection settings. `user` defaults to the team's name."""
         hosts = [self[id].host for id in self.nodes]
         password = password or self.passwords[user or team]
         return Access(hosts, PORT, user or team, password, self._redis_py(team))
 
     def load(self, rng: random.Random) -> Load:
-        """Programs of two teams, each with its user."""
+        """Return a load of two teams, each with its own user."""
         return Load({team: self.access(team) for team in USERS}, rng)
 
     # --- the operator ---
@@ -271,10 +271,11 @@ class Site:
         instead: Mapping[str, str] | None = None,
         expected: object = 0,
     ) -> str:
-        """Type a command of a page at a machine, and compare what it prints with the page.
+        """Run a documented command on a machine, and compare its output with the documentation.
 
-        user, password: who does it, if it is not the operator. instead: what stands in the place of some
-        words. expected: the exit status.
+        user, password: the credentials, if not the operator's.
+        instead: substitutions for words in the command.
+        expected: the expected exit status.
         """
         login = {
             rf"\b{OPERATOR}\b(?!\.)": user or OPERATOR,

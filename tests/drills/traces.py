@@ -1,8 +1,8 @@
-"""What clients were told, beside what each node has.
+"""Compare the replies that clients received with each node's data.
 
-Every change writes a *token*: an element, an owner or a value that no other command writes. So the data of
-a node say of each command whether it was done, done twice, done in part, or undone. For commands that have no
-room for a token, numbers that are only raised tell the same.
+Every write stores a *token*: an element, owner or value that no other command writes. A node's data therefore
+shows whether each command was applied once, twice or partially, or was reverted. Commands that cannot carry a
+token increment counters instead.
 """
 
 from __future__ import annotations
@@ -18,56 +18,56 @@ from resplock.types import key_of
 from tests.e2e.process import ServerProcess
 
 _SHOWN = 5
-"""How many tokens are shown of each fault."""
+"""The number of example tokens shown for each anomaly."""
 
 
 @dataclass
 class Notes:
-    """What one client, or several, were told."""
+    """The outcomes that one or more clients observed."""
 
     written: dict[str, int] = field(default_factory=dict)
-    """In how many places each token is that was written."""
+    """For each written token, the number of places in which it was stored."""
     refused: set[str] = field(default_factory=set)
-    """Tokens of commands that were not done."""
+    """The tokens of rejected commands."""
     unsure: set[str] = field(default_factory=set)
-    """Those of which nobody knows whether they were written."""
+    """The tokens whose write has an unknown outcome."""
     removing: set[str] = field(default_factory=set)
-    """Those of which nobody knows whether they were removed."""
+    """The tokens whose removal has an unknown outcome."""
     removed: set[str] = field(default_factory=set)
-    """Tokens that were removed by name."""
+    """The tokens that were explicitly removed."""
     ending: set[str] = field(default_factory=set)
-    """Tokens that end by themselves, after their TTL or with their connection."""
+    """The tokens that expire, or that end with their connection."""
     versions: dict[str, int] = field(default_factory=dict)
-    """The version of each hold."""
+    """The fencing token of each hold."""
     taken: Counter[str] = field(default_factory=Counter)
-    """Tokens that were handed out to whoever asked, and how often."""
+    """The number of times that each token was popped."""
     open_takes: Counter[str] = field(default_factory=Counter)
-    """For each key, how many tokens may have been handed out without an answer."""
+    """For each key, the number of pops with an unknown outcome."""
     keys: dict[str, str] = field(default_factory=dict)
-    """The key of each token that can be handed out."""
+    """The key of each token that can be popped."""
     raised: Counter[str] = field(default_factory=Counter)
-    """How often each number was raised."""
+    """The number of acknowledged increments of each counter."""
     perhaps_raised: Counter[str] = field(default_factory=Counter)
     told: list[str] = field(default_factory=list)
-    """What is wrong with an answer itself."""
+    """Descriptions of replies that are wrong in themselves."""
 
     def add(self, other: Notes) -> None:
-        """Add what another client was told."""
+        """Merge in another client's observations."""
         for mine, its in zip(vars(self).values(), vars(other).values(), strict=True):
             mine.extend(its) if isinstance(mine, list) else mine.update(its)
 
 
 @dataclass
 class Data:
-    """What a node has."""
+    """The data of one node."""
 
     tokens: dict[str, list[str]] = field(default_factory=lambda: defaultdict(list))
-    """The keys in which each token is, once for each time that it is there."""
+    """The keys that contain each token, with one item per occurrence."""
     versions: dict[str, int] = field(default_factory=dict)
     numbers: dict[str, int] = field(default_factory=dict)
 
     def _add(self, key: str, text: str, number: float = 0) -> None:
-        """Add tokens, or what is called by a number and has one."""
+        """Record the tokens in `text`, or the value of a counter."""
         if text.isdigit():
             self.numbers[f"{key} {text}"] = round(number)
         else:
@@ -92,7 +92,7 @@ class Data:
 
 
 def data_of(node: ServerProcess) -> Data:
-    """Read what a node has, from a snapshot that it takes now."""
+    """Take a snapshot on a node, and read its data from that snapshot."""
     assert isinstance(node.call("RAFT.SNAPSHOT"), dict)
     directory, found = node.data_dir / "snapshots", Data()
     meta = snapshot_files.latest(directory)
@@ -110,7 +110,7 @@ def data_of(node: ServerProcess) -> Data:
 
 
 def faults(told: Notes, data: Data) -> dict[str, list[str]]:
-    """Return what is wrong with the data of a node, with a few examples each; empty if nothing is."""
+    """Return the anomalies in a node's data, with a few examples of each."""
     found: dict[str, list[str]] = defaultdict(list)
     for fault, example in (*_of_tokens(told, data), *_of_numbers(told, data.numbers)):
         found[fault].append(example)
@@ -162,7 +162,7 @@ def _of_numbers(told: Notes, numbers: Mapping[str, int]) -> Iterator[tuple[str, 
 
 
 def merged(notes: Iterable[Notes]) -> Notes:
-    """Return what all clients were told."""
+    """Merge the observations of all clients."""
     all_of_them = Notes()
     for each in notes:
         all_of_them.add(each)

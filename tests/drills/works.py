@@ -1,7 +1,7 @@
-"""Clients that change every kind of data, by every kind of command, and note what they were told.
+"""Clients that modify every data type with every kind of command, and record the replies.
 
-Each client draws some works, sends their commands in one write, and reads the replies. When its node fails,
-it goes on at another one. No command is sent twice, but those with a REQUEST.
+Each client picks several actions, pipelines their commands, and reads the replies. If its node fails, it
+continues on another node. Only commands with a REQUEST are retried.
 """
 
 from __future__ import annotations
@@ -18,18 +18,20 @@ from tests.e2e.wire import Closed, Failure, Wire, by_field, command
 
 CLIENTS = 8
 DEPTHS = (1, 1, 4, 16)
-"""How many works a client begins at once."""
+"""The number of actions that a client pipelines."""
 REFUSALS = frozenset({"CLUSTERDOWN", "LOADING", "BUSY", "MOVED", "EXECABORT", "UNBLOCKED"})
-"""The codes of errors that promise that nothing was done."""
+"""The error codes that guarantee that a command had no effect."""
 PATIENCE_S = 5.0
-"""How long a client waits for a reply before it goes to another node."""
+"""How long a client waits for a reply before it switches to another node."""
 _AGAIN_S = 0.02
 _KEYS = 8
-"""How many keys of each kind are in use at a time."""
+"""The number of keys of each type that are in use at a time."""
 _KEY_TOKENS = 1_000
-"""After so many tokens a client uses other keys. Some may be locked by an owner who does not know it."""
+"""A client switches keys after this many tokens, because some keys may be held without their owner's
+knowledge.
+"""
 _KEPT = 50
-"""How many tokens a client remembers, to remove them later."""
+"""The number of tokens that a client keeps for later removal."""
 _WAIT_MS, _TTL_MS = 30, 300
 
 
@@ -63,29 +65,29 @@ def _first(reply: Any) -> Sequence[bytes]:
 
 
 class Work(NamedTuple):
-    """Some commands, and what is so once they are done. The last reply counts."""
+    """A few commands and their effect. The last reply determines whether they succeeded."""
 
     commands: Sequence[Sequence[object]]
     is_done: Callable[[Any], bool] = _is_true
     writes: str = ""
-    """A token."""
+    """The token that the commands write."""
     places: int = 1
-    """In how many places it is written."""
+    """The number of places in which the token is stored."""
     key: str = ""
-    """The key that may hand it out to others."""
+    """The key from which other clients may pop the token."""
     undo: Sequence[Sequence[object]] = ()
-    """What removes it."""
+    """The commands that remove the token."""
     is_undone: Callable[[Any], bool] = _is_true
     ends: bool = False
-    """Whether it ends by itself."""
+    """Whether the token expires."""
     removes: str = ""
-    """A token."""
+    """The token that the commands remove."""
     takes: str = ""
-    """The key that hands out tokens."""
+    """The key from which the commands pop tokens."""
     taken: Callable[[Any], Sequence[bytes]] = _nothing
-    """Those that a reply hands out."""
+    """Extracts the popped tokens from a reply."""
     raises: str = ""
-    """The number that is raised by one."""
+    """The counter that the commands increment."""
 
 
 LIBRARY = """#!lua name=traces
@@ -111,7 +113,7 @@ _REMOVE = (
 
 
 class Client(Thread):
-    """One client. `notes` says what it was told."""
+    """One client. `notes` records its replies."""
 
     def __init__(self, number: int, nodes: Sequence[ServerProcess], rng: random.Random) -> None:
         super().__init__(name=f"client {number}", daemon=True)
@@ -124,10 +126,10 @@ class Client(Thread):
         self._stopped = Event()
         self._tokens = 0
         self._kept: list[Work] = []
-        """What was written, and can be removed."""
+        """The completed writes that can be removed later."""
 
     def stop(self) -> None:
-        """Have it end after its next answers."""
+        """Make the client stop after its next replies."""
         self._stopped.set()
 
     def run(self) -> None:
@@ -143,7 +145,7 @@ class Client(Thread):
         except Exception as error:  # noqa: BLE001 - raised where the thread is joined
             self.failure = error
 
-    # --- doing, and noting ---
+    # --- executing and recording ---
 
     def _do(self, wire: Wire, works: Sequence[Work]) -> None:
         for work in works:
@@ -155,7 +157,7 @@ class Client(Thread):
             self.answered += 1
 
     def _begin(self, work: Work) -> None:
-        """Note that nobody knows whether it is done."""
+        """Record an action as having an unknown outcome."""
         notes, token = self.notes, work.writes
         if token:
             notes.written[token], notes.keys[token] = work.places, work.key
@@ -167,19 +169,19 @@ class Client(Thread):
         self._count(work, 1)
 
     def _count(self, work: Work, change: int) -> None:
-        """Count works that nobody knows to be done."""
+        """Adjust the count of actions with an unknown outcome."""
         if work.takes:
             self.notes.open_takes[work.takes] += change
         if work.raises:
             self.notes.perhaps_raised[work.raises] += change
 
     def _end(self, work: Work, replies: Sequence[Any]) -> None:
-        """Note what the replies say."""
+        """Record an action's outcome from its replies."""
         reply, notes, token = replies[-1], self.notes, work.writes
         code = reply.code if isinstance(reply, Failure) else ""
         is_refused = code in REFUSALS
         if code == "INDOUBT" or (is_refused and "REQUEST" in work.commands[0]):
-            return  # a repeated request may be refused after it was done
+            return  # a retry can be rejected although the original took effect
         assert is_refused or not code or work.is_done is _is_released, (work, replies)
         self._count(work, -1)
         notes.unsure.discard(token)
@@ -201,7 +203,7 @@ class Client(Thread):
         if work.undo and len(self._kept) < _KEPT:
             self._kept.append(work)
 
-    # --- drawing ---
+    # --- choosing actions ---
 
     def _draw(self) -> Work:
         if len(self._kept) > self._rng.randrange(2 * _KEPT):
@@ -220,7 +222,7 @@ class Client(Thread):
         return [f"{kind}/{number}" for number in range(_KEYS)]
 
     def lock(self) -> Work:
-        """Take a lock, with some of the options."""
+        """Acquire a lock with random options."""
         rng, key, owner = self._rng, self._key("lock"), self._token()
         words: list[object] = ["LOCK.ACQUIRE", key, owner, "TTL", 0]
         if rng.random() < 0.3:
@@ -239,7 +241,7 @@ class Client(Thread):
     def _held(
         self, commands: Sequence[Sequence[object]], owner: str, *keys: str, ends: bool = False
     ) -> Work:
-        """Work that takes locks."""
+        """Return an action that acquires locks."""
         undo: list[tuple[object, ...]] = [("LOCK.RELEASE", key, owner) for key in keys]
         if len(keys) > 1:
             undo = [("MULTI",), *undo, ("EXEC",)]
@@ -247,31 +249,31 @@ class Client(Thread):
         return work if ends else work._replace(undo=undo, is_undone=_is_released)
 
     def shared(self) -> Work:
-        """Take a lock with others."""
+        """Acquire a shared lock."""
         key, owner = self._key("readers"), self._token()
         return self._held([("LOCK.ACQUIRE", key, owner, "SHARED", "TTL", 0)], owner, key)
 
     def permits(self) -> Work:
-        """Take permits of a semaphore."""
+        """Acquire permits of a semaphore."""
         key, owner = self._key("semaphore"), self._token()
         limit = ("LIMIT", 20, "PERMITS", self._rng.randint(1, 3))
         return self._held([("LOCK.ACQUIRE", key, owner, *limit, "TTL", 0)], owner, key)
 
     def several(self) -> Work:
-        """Take two locks, or none."""
+        """Acquire two locks atomically."""
         owner = self._token()
         keys = list(dict.fromkeys((self._key("pair"), self._key("pair"))))
         words = ("LOCK.MACQUIRE", len(keys), *keys, owner, "TTL", 0, "WAIT", _WAIT_MS)
         return self._held([words], owner, *keys)
 
     def again(self) -> Work:
-        """Take the own lock once more."""
+        """Acquire the client's own lock again."""
         key = f"reentrant/{self._number}/{self._rng.randrange(_KEYS)}"
         words = ("LOCK.ACQUIRE", key, self._number, "REENTRANT", "TTL", 0)
         return Work([words], raises=f"{key} {self._number}")
 
     def count(self) -> Work:
-        """Raise a number."""
+        """Increment a counter."""
         key, field = self._rng.choice(self._all_keys("count")), self._rng.randrange(_KEYS)
         words: Sequence[object] = self._rng.choice(
             (
@@ -291,7 +293,7 @@ class Client(Thread):
         )
 
     def values(self) -> Work:
-        """Write values that nobody else replaces."""
+        """Write values that no other client replaces."""
         token = self._token()
         keys = [f"own/{token}/{place}" for place in range(self._rng.randint(1, 3))]
         words = ("MSET", *(word for key in keys for word in (key, token)))
@@ -308,12 +310,12 @@ class Client(Thread):
         return Work([("APPEND", key, f" {token}")], writes=token)
 
     def item(self) -> Work:
-        """Add an item to a list that hands it out."""
+        """Push an item to a list that clients pop from."""
         key, token = self._rng.choice(self._all_keys("jobs")), self._token()
         return Work([(self._rng.choice(("LPUSH", "RPUSH")), key, token)], writes=token, key=key)
 
     def take_item(self) -> Work:
-        """Take an item, or wait for one."""
+        """Pop an item, possibly blocking."""
         key = self._rng.choice(self._all_keys("jobs"))
         if self._rng.random() < 0.2:
             words = ("BLPOP", key, _WAIT_MS / 1000)
@@ -322,13 +324,13 @@ class Client(Thread):
         return Work([words], lambda _: True, takes=key, taken=_all_of)
 
     def moved_item(self) -> Work:
-        """Add an item to a list from which others move it."""
+        """Push an item to a list that clients move items from."""
         keys, token = self._all_keys("moved"), self._token()
         undo = [("EVAL", _REMOVE, len(keys), *keys, token)]
         return Work([("RPUSH", self._rng.choice(keys), token)], writes=token, undo=undo)
 
     def move_item(self) -> Work:
-        """Move an item, or wait for one."""
+        """Move an item, possibly blocking."""
         keys = self._rng.choices(self._all_keys("moved"), k=2)
         if self._rng.random() < 0.2:
             return Work([("BLMOVE", *keys, "LEFT", "RIGHT", _WAIT_MS / 1000)], lambda _: True)
@@ -345,12 +347,12 @@ class Client(Thread):
         return Work([("SADD", key, token)], writes=token, undo=[("SREM", key, token)])
 
     def scored_member(self) -> Work:
-        """Add a member to a sorted set that hands it out."""
+        """Add a member to a sorted set that clients pop from."""
         key, token = self._key("queue"), self._token()
         return Work([("ZADD", key, self._rng.random(), token)], writes=token, key=key)
 
     def take_scored_member(self) -> Work:
-        """Take the first member of a sorted set, or wait for one."""
+        """Pop the first member of a sorted set, possibly blocking."""
         key = self._key("queue")
         if self._rng.random() < 0.2:
             words = ("BZPOPMIN", key, _WAIT_MS / 1000)
@@ -358,7 +360,7 @@ class Client(Thread):
         return Work([("ZPOPMIN", key)], lambda _: True, takes=key, taken=_first)
 
     def together(self) -> Work:
-        """Write to several keys, by a script, a function or a transaction."""
+        """Write several keys atomically, with a script, a function or a transaction."""
         token = self._token()
         keys = [self._key(f"together/{kind}") for kind in ("list", "set", "hash", "sorted set")]
         how = self._rng.choice(("EVAL", "FCALL", "MULTI"))
@@ -405,10 +407,10 @@ _WORKS: Sequence[Callable[[Client], Work]] = (
 
 
 class Works:
-    """Several clients. Use it as `with Works(nodes, rng) as works`."""
+    """A context manager that runs several clients."""
 
     def __init__(self, nodes: Sequence[ServerProcess], rng: random.Random, first: int = 0) -> None:
-        """first: the number of the first client. No two may have the same on the same data."""
+        """first: the number of the first client. Client numbers must be unique within a data set."""
         self.clients = [
             Client(first + number, nodes, random.Random(rng.getrandbits(64)))
             for number in range(CLIENTS)
@@ -428,7 +430,7 @@ class Works:
         self._answered()
 
     def go_on(self, more: int) -> None:
-        """Wait for so many further answers."""
+        """Wait for `more` additional replies."""
         enough = self._answered() + more
         what, patience_s = f"{more} answers under load", 3 * DEADLINE_S
         eventually(lambda: self._answered() >= enough, what, deadline_s=patience_s)

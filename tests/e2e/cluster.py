@@ -1,11 +1,7 @@
-"""A cluster of `resplock serve` processes: starting it, finding its leader, and what a test does to
-its nodes.
+"""Start a cluster of `resplock serve` processes, find its leader, and inject faults into its nodes.
 
-    cluster.leader()            the node that a majority follows, as soon as there is one
-    cluster.wait_until_whole()  every node runs, votes, follows, and has applied what is committed
-
-Waiting is by polling RAFT.STATUS over connections that give up soon, because a node may be stopped,
-paused or cut off.
+The `wait_*` methods and `leader` poll RAFT.STATUS with a short timeout, because a node may be stopped, paused
+or partitioned.
 """
 
 from __future__ import annotations
@@ -24,15 +20,15 @@ from tests.e2e.wire import Closed, Failure, by_field
 
 ELECTION_TIMEOUT_MS = 500
 GLANCE_S = 1.0
-"""How long a look at a node may take before the node counts as not there."""
+"""The time after which a node that does not reply counts as unavailable."""
 VOTERS = ("leader", "follower", "candidate")
 
 Status = dict[str, Any]
-"""RAFT.STATUS, its words as text."""
+"""A RAFT.STATUS reply, with bytes decoded to strings."""
 
 
 class ClusterNode(ServerProcess):
-    """One node. `address` is `host:port@peerport`, as its cluster knows it."""
+    """One node of a `Cluster`. `address` is its `host:port@peerport`."""
 
     def __init__(
         self, directory: Path, id: str, host: str, port: int, peer_port: int, **more: Any
@@ -46,15 +42,15 @@ class ClusterNode(ServerProcess):
     def address(self) -> str:
         return f"{self.host}:{self.port}@{self.peer_port}"
 
-    # --- what happens to it ---
+    # --- faults ---
 
     def pause(self) -> None:
-        """SIGSTOP: it is there, and does nothing."""
+        """Suspend the process with SIGSTOP."""
         self.signal(signal.SIGSTOP)
         self.paused = True
 
     def resume(self) -> None:
-        """SIGCONT."""
+        """Resume the process with SIGCONT."""
         self.signal(signal.SIGCONT)
         self.paused = False
 
@@ -63,19 +59,19 @@ class ClusterNode(ServerProcess):
         self.paused = False
 
     def wipe(self) -> None:
-        """Lose the data directory. The node must not run."""
+        """Delete the data directory. The node must be stopped."""
         assert not self.running
         if self.data_dir.exists():
             shutil.rmtree(self.data_dir)
 
-    # --- looking at it ---
+    # --- inspection ---
 
     def status(self) -> Status | None:
-        """RAFT.STATUS, or None when the node does not answer."""
+        """Return RAFT.STATUS, or None if the node does not reply."""
         return self.glance("RAFT.STATUS")
 
     def glance(self, *words: object) -> Status | None:
-        """A command whose reply is a map, or None when the node does not answer soon."""
+        """Return a command's map reply, or None if the node replies with an error or not in time."""
         if not self.running or self.paused:
             return None
         try:
@@ -88,7 +84,7 @@ class ClusterNode(ServerProcess):
         return {name: _as_text(value) for name, value in by_field(reply).items()}
 
     def shows(self, text: str, deadline_s: float = DEADLINE_S) -> None:
-        """Wait until the log says this."""
+        """Wait until the node's log contains `text`."""
         eventually(lambda: text in self.log(), f"{self.id} says {text!r}", deadline_s=deadline_s)
 
 
@@ -97,7 +93,7 @@ def _as_text(value: Any) -> Any:
 
 
 class Cluster:
-    """Nodes n1, n2, ... each in a directory of its own."""
+    """Nodes n1, n2, ..., each with its own directory."""
 
     def __init__(
         self,
@@ -107,10 +103,11 @@ class Cluster:
         hosts: Mapping[str, str] | None = None,
         through: Mapping[str, Sequence[str]] | None = None,
     ) -> None:
-        """A cluster that begins with `size` nodes; `start` starts it.
+        """Configure a cluster of `size` nodes, without starting it.
 
-        options: further flags of every node. hosts, through: for each id where it is reached, and
-        the program that it is run by, see ServerProcess; without them it is here on this machine.
+        options: additional flags for every node.
+        hosts, through: each node's address and command prefix, by ID (see `ServerProcess`). By default, nodes
+        run on 127.0.0.1.
         """
         self.directory = directory
         self.options = (f"--election-timeout-ms={ELECTION_TIMEOUT_MS}", *options)
@@ -143,16 +140,16 @@ class Cluster:
     def __getitem__(self, id: str) -> ClusterNode:
         return self.nodes[id]
 
-    # --- starting and ending ---
+    # --- starting and stopping ---
 
     def start(self) -> Cluster:
-        """Start the nodes that do not run; returns once there is a leader and all follow."""
+        """Start all stopped nodes, and wait until they all follow one leader."""
         self.start_nodes(*self)
         self.wait_until_whole()
         return self
 
     def start_nodes(self, *nodes: ClusterNode) -> None:
-        """Start these at the same time, as far as they do not run; returns once they answer."""
+        """Start these nodes concurrently, unless they are running, and wait until they reply."""
         starting = [node for node in nodes if not node.running]
         for node in starting:
             node.begin()
@@ -160,7 +157,7 @@ class Cluster:
             node.wait_until_it_answers()
 
     def join(self, id: str, settings: Mapping[str, str] | None = None) -> ClusterNode:
-        """Start a new node that waits to be added. settings: variables of its environment."""
+        """Start a new node with --join. `settings` are its environment variables."""
         contact = next(node for node in self if node.running)
         node = self._make(id)
         node.options += (f"--join={contact.address}", f"--host={node.host}")
@@ -170,36 +167,36 @@ class Cluster:
         return node
 
     def forget(self, node: ClusterNode) -> None:
-        """The node is no longer part of the cluster: nobody waits for it."""
+        """Kill a node and stop tracking it, so that later waits ignore it."""
         node.discard()
         del self.nodes[node.id]
 
     def restore(self) -> None:
-        """Undo every fault: resume what is paused, start what does not run, wait until all is well."""
+        """Resume paused nodes, start stopped ones, and wait until the cluster is healthy."""
         for node in self:
             if node.paused:
                 node.resume()
         self.start()
 
     def discard(self) -> None:
-        """End whatever runs, and give the ports back."""
+        """Kill all nodes and release their ports."""
         for node in self:
             node.discard()
         self._ports.release()
 
-    # --- looking at it ---
+    # --- inspection ---
 
     def statuses(self) -> dict[str, Status]:
-        """RAFT.STATUS of the nodes that answer."""
+        """Return RAFT.STATUS of each node that replies, by ID."""
         found = {node.id: node.status() for node in self}
         return {id: status for id, status in found.items() if status is not None}
 
     def leader(self, deadline_s: float = DEADLINE_S) -> ClusterNode:
-        """The node that leads, as soon as a majority of all nodes follows it in its term."""
+        """Wait until a majority follows one leader in its term, and return that leader."""
         return self[eventually(self._led_by, "a leader", deadline_s=deadline_s)]
 
     def followers(self) -> list[ClusterNode]:
-        """Every node but the leader."""
+        """Return all nodes except the leader."""
         leader = self.leader()
         return [node for node in self if node is not leader]
 
@@ -214,7 +211,8 @@ class Cluster:
         return None
 
     def wait_until_whole(self, deadline_s: float = DEADLINE_S) -> None:
-        """Wait until every node votes in one leader's term and has applied what was committed."""
+        """Wait until every node is a voter, follows the same leader, and has applied all committed
+        entries."""
 
         def whole() -> bool:
             committed = max((each["commit_index"] for each in self.statuses().values()), default=0)
@@ -235,7 +233,7 @@ class Cluster:
             raise AssertionError(f"{error}: {self.describe()}") from None
 
     def wait_for_newest_level(self) -> None:
-        """Wait until all features are switched on, which a new cluster does soon after its start."""
+        """Wait for the newest feature level, which a new cluster reaches shortly after it starts."""
 
         def is_newest() -> bool:
             found = self.statuses().values()
@@ -244,7 +242,7 @@ class Cluster:
         eventually(is_newest, "the newest feature level")
 
     def describe(self) -> str:
-        """What each node says of itself, for a failure's message."""
+        """Return every node's status, for a failure message."""
         lines = []
         for node in self:
             status = node.status() or {}
@@ -254,7 +252,7 @@ class Cluster:
         return "\n".join(lines)
 
     def assert_clean_logs(self) -> None:
-        """No traceback in any node's log."""
+        """Assert that no node has logged a traceback."""
         for node in self:
             node.assert_clean_log()
 
@@ -265,7 +263,7 @@ def _view(status: Status) -> tuple[str | None, int]:
 
 @contextmanager
 def paused(*nodes: ClusterNode) -> Iterator[None]:
-    """They are there, and do nothing."""
+    """Suspend the nodes with SIGSTOP for the duration of the block."""
     for node in nodes:
         node.pause()
     try:

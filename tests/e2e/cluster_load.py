@@ -1,9 +1,9 @@
-"""redis-py clients on all nodes of a cluster, which write down what they did and saw.
+"""redis-py clients on all nodes of a cluster, which record a history of their commands and replies.
 
-Each client is one connection at a time. When its node fails it, it notes what it does not know and
-goes on at another node, as a program with a list of nodes does. Nothing is sent twice.
+Each client uses one connection at a time. If its node fails, it records the pending commands as unknown and
+continues on another node. No command is retried.
 
-With RESPLOCK_PORCUPINE=1 in the environment, porcupine judges every history after our own checker.
+With RESPLOCK_PORCUPINE=1 in the environment, porcupine also checks every history.
 """
 
 from __future__ import annotations
@@ -30,18 +30,19 @@ from tests.e2e.waiting import DEADLINE_S, eventually
 from tests.e2e.wire import Failure, by_field
 
 PATIENCE_S = 2.5
-"""How long a client waits for a reply before it goes to another node: longer than a node holds a
-command while there is no leader."""
+"""How long a client waits for a reply before it switches nodes. This exceeds the time for which a node
+without a leader holds a command.
+"""
 PACE_S = 0.002
-"""How long a client pauses between two batches, on average."""
+"""The mean delay between a client's batches."""
 REFUSALS = frozenset({"CLUSTERDOWN", "LOADING", "BUSY", "MOVED"})
-"""The codes of errors that promise that nothing was done."""
+"""The error codes that guarantee that a command had no effect."""
 DEPTHS = (1, 1, 4, 1, 1, 16)
-"""How deep each client's pipeline is."""
+"""The pipeline depth of each client."""
 
 
 class Key(NamedTuple):
-    """A key, and the TTL that all its holds have, in seconds."""
+    """A key, and the TTL of all its holds in seconds."""
 
     name: str
     ttl_s: float
@@ -55,11 +56,11 @@ KEYS = [Key(f"long/{number}", float("inf")) for number in range(20)] + [
     Key(f"short/{number}", 0.3 + 0.1 * number) for number in range(8)
 ]
 _SHORT_WEIGHTS = (10, 2, 2, 0, 4)
-"""Holds that end by themselves are rarely released."""
+"""Command weights for keys with a short TTL, whose holds mostly expire instead of being released."""
 
 
 class Session(Thread):
-    """One client, in a thread, until it is stopped."""
+    """One client thread, which runs until it is stopped."""
 
     def __init__(
         self,
@@ -68,7 +69,7 @@ class Session(Thread):
         depth: int,
         rng: random.Random,
     ) -> None:
-        """`nodes`: where it may go, as it is at the moment."""
+        """`nodes` returns the nodes that the client may currently use."""
         super().__init__(name=f"client {number}", daemon=True)
         self.number = number
         self.owner = f"owner{number}"
@@ -76,7 +77,7 @@ class Session(Thread):
         self.codes: Counter[str] = Counter()
         self.answered = 0
         self.granted_at = 0.0
-        """When the last command was sent that got a new hold."""
+        """The send time of the latest command that was granted a new hold."""
         self.failure: Exception | None = None
         self._stopped = Event()
         self._nodes = nodes
@@ -128,7 +129,7 @@ class Session(Thread):
             self._connection = None
 
     def _batch(self) -> None:
-        """Send some commands and note their replies, or that there are none."""
+        """Send a pipeline of commands, and record their replies or the lack of them."""
         connection, begin = self._connection, len(self.commands)
         assert connection is not None
         self.commands += [self._choose(begin + place) for place in range(self._depth)]
@@ -180,7 +181,7 @@ _TTLS_MS = {key.name: key.ttl_ms for key in KEYS}
 
 
 def _read(connection: redis.Connection) -> Any:
-    """The next reply, an error reply as Wire gives it."""
+    """Return the next reply, with errors represented as in `Wire`."""
     try:
         return connection.read_response()
     except redis.RedisError as error:
@@ -204,26 +205,26 @@ class ClusterLoad:
 
     @property
     def answered(self) -> int:
-        """How many commands were answered so far, refusals apart."""
+        """The number of replies so far, excluding rejections."""
         return sum(session.answered for session in self.sessions)
 
     @property
     def codes(self) -> Counter[str]:
-        """How often each code of an error came, `OK` for replies that are none."""
+        """The number of replies by error code, with `OK` for successful ones."""
         return sum((session.codes for session in self.sessions), Counter())
 
     def run_until_answered(self, more: int) -> None:
-        """Wait for so many further replies."""
+        """Wait for `more` additional replies."""
         enough = self.answered + more
         eventually(lambda: self._well() and self.answered >= enough, f"{more} replies under load")
 
     def run_for(self, seconds: float) -> None:
-        """Let the clients go on for a while, whether they are answered or not."""
+        """Let the clients run for a while, whether or not they get replies."""
         until = time.monotonic() + seconds
         eventually(lambda: self._well() and time.monotonic() >= until, "a while under load")
 
     def wait_for_grant(self, deadline_s: float = DEADLINE_S) -> float:
-        """Wait for a new hold that was asked for from now on; returns how many seconds it took."""
+        """Wait for the grant of a request that is sent after this call, and return the elapsed seconds."""
         began = time.monotonic()
 
         def granted() -> bool:
@@ -234,7 +235,7 @@ class ClusterLoad:
         return time.monotonic() - began
 
     def end(self) -> list[Command]:
-        """Stop the clients, and return all that they did."""
+        """Stop the clients, and return all their commands."""
         for session in self.sessions:
             session.stop()
         for session in self.sessions:
@@ -254,10 +255,10 @@ JUDGES = (check, porcupine.check) if os.environ.get("RESPLOCK_PORCUPINE") else (
 
 
 class Trial:
-    """A cluster under load, time and again; after each time its history is checked.
+    """Runs a cluster under load repeatedly, and checks the history after each run.
 
-    Use it as `with trial.load() as load: ...`. The body may do anything to the nodes; what it has not
-    undone is undone at the end, and then every node must know what was acknowledged.
+    The body of `with trial.load() as load:` may inject any fault. On exit, remaining faults are healed, and
+    every node must then reflect all acknowledged commands.
     """
 
     def __init__(
@@ -267,7 +268,7 @@ class Trial:
         heal: Callable[[], None] = lambda: None,
         judges: Iterable[Callable[[History], None]] = JUDGES,
     ) -> None:
-        """`heal` undoes what was done to anything but the nodes. judges: they are given each history."""
+        """`heal` undoes faults outside the nodes, such as partitions. Each checker receives every history."""
         self.cluster = cluster
         self.rng = rng
         self._heal = heal
@@ -277,7 +278,7 @@ class Trial:
 
     @contextmanager
     def load(self, nodes: Sequence[ClusterNode] = ()) -> Iterator[ClusterLoad]:
-        """Clients on these nodes, or on whatever nodes the cluster has."""
+        """Run clients on these nodes, or by default on the cluster's current nodes."""
         load = ClusterLoad(lambda: nodes or list(self.cluster), self.rng)
         try:
             yield load
@@ -289,7 +290,7 @@ class Trial:
         self._check()
 
     def _check(self) -> None:
-        """Compare the nodes, and explain the history."""
+        """Check that the replicas are consistent, and that the history is linearizable."""
         for node in self.cluster:
             _flush(node)
         self.stretch.after = holds_at(self.cluster.leader())
@@ -305,14 +306,14 @@ class Trial:
 
 
 def _flush(node: ClusterNode) -> None:
-    """Have the node finish what it was asked before: clients that went away may have left much."""
+    """Wait until the node has processed all earlier commands, including those of disconnected clients."""
     with node.wire() as wire:
         assert by_field(wire.call("LOCK.ACQUIRE", f"flush/{node.id}", "me"))["status"] == b"granted"
         assert by_field(wire.call("LOCK.RELEASE", f"flush/{node.id}", "me"))["released"] == 1
 
 
 def holds_at(node: ClusterNode, *, own: bool = False) -> State:
-    """Every lock that is held, asked of this node. own: as its own table has it, perhaps behind."""
+    """Return all held locks according to this node. With `own`, read its local, possibly stale, state."""
     found: State = {}
     with node.wire(protocol=3) as wire:
         if own:

@@ -1,12 +1,12 @@
-"""Real servers for the end-to-end tests.
+"""Fixtures that start real servers for the end-to-end tests.
 
-    server        one that the tests of a module share: they use keys of their own and leave it be
-    make_server   makes one of the test's own, to kill and restart
-    make_cluster  makes a cluster of the test's own
-    ports         finds free ports
-    cluster       three nodes that the tests of a module share, whole again after each of them
+    server        a server shared by a module; tests use their own keys and must not disturb it
+    make_server   creates a private server, which the test may kill and restart
+    make_cluster  creates a private cluster
+    ports         reserves free ports
+    cluster       three nodes shared by a module, and restored to health before each test
 
-A test that fails shows the logs of the servers that it used.
+The report of a failed test includes the logs of its servers.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ MakeCluster = Callable[..., Cluster]
 
 
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    """Everything here starts the real server."""
+    """Mark all tests in this directory as end-to-end tests."""
     for item in items:
         if Path(__file__).parent in item.path.parents:
             item.add_marker(pytest.mark.e2e)
@@ -63,7 +63,7 @@ def server(tmp_path_factory: pytest.TempPathFactory) -> Iterator[ServerProcess]:
 
 @pytest.fixture
 def make_server(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[MakeServer]:
-    """Makes a server that is not started yet; see ServerProcess for the arguments."""
+    """A factory for servers that are not started yet. See `ServerProcess` for the arguments."""
     made: list[ServerProcess] = []
     request.node.stash[_SERVERS] = made
 
@@ -80,13 +80,13 @@ def make_server(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Make
 
 @pytest.fixture
 def own_server(make_server: MakeServer) -> ServerProcess:
-    """A running server of the test's own, with the usual settings."""
+    """A private running server with default settings."""
     return make_server().start()
 
 
 @pytest.fixture
 def make_cluster(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[MakeCluster]:
-    """Makes a cluster that is not started yet; see Cluster for the arguments."""
+    """A factory for clusters that are not started yet. See `Cluster` for the arguments."""
     made: list[Cluster] = []
     shown = request.node.stash.setdefault(_SERVERS, [])
 
@@ -103,7 +103,7 @@ def make_cluster(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Mak
 
 
 class SharedCluster:
-    """A cluster for a module's tests. One that a test has failed on is given up for a new one."""
+    """A cluster that a module's tests share. It is replaced after a test fails."""
 
     def __init__(self, directories: pytest.TempPathFactory, options: tuple[str, ...]) -> None:
         self._directories = directories
@@ -123,7 +123,7 @@ class SharedCluster:
 
 @pytest.fixture(scope="module")
 def cluster_options() -> tuple[str, ...]:
-    """Further flags of each node of `cluster`, for a module to override."""
+    """Additional flags for each node of `cluster`. Modules can override this fixture."""
     return ()
 
 
@@ -138,7 +138,7 @@ def shared_cluster(
 
 @pytest.fixture
 def cluster(request: pytest.FixtureRequest, shared_cluster: SharedCluster) -> Iterator[Cluster]:
-    """Three nodes, whole at the beginning."""
+    """A healthy three-node cluster."""
     taken = shared_cluster.take()
     request.node.stash[_SERVERS] = list(taken)
     try:
@@ -153,7 +153,7 @@ def cluster(request: pytest.FixtureRequest, shared_cluster: SharedCluster) -> It
 
 @pytest.fixture
 def ports() -> Iterator[Ports]:
-    """Ports that nobody else uses, until the end of the test."""
+    """Reserves free ports until the end of the test."""
     taken = Ports()
     yield taken
     taken.release()

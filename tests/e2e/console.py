@@ -1,4 +1,4 @@
-"""`resplock console` in a process of its own."""
+"""Run `resplock console` as a separate process."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from tests.e2e.waiting import DEADLINE_S
 
 @contextmanager
 def console(url: str, directory: Path) -> Iterator[str]:
-    """Run a console that is told of one node, and give its address. Its log goes into the directory."""
+    """Run a console for the node at `url`, and yield its address. It logs to `directory`."""
     words = [*COMMAND, "console", f"--url={url}", "--port=0"]
     log = directory / "console.log"
     with log.open("w") as stderr:

@@ -1,4 +1,4 @@
-"""What a failing disk does to a node's log."""
+"""Corrupt a node's log, as a failing disk would."""
 
 from __future__ import annotations
 
@@ -12,5 +12,5 @@ DAMAGES: dict[str, Callable[[Path], None]] = {"a flipped bit": damage, "the end 
 
 
 def write_ahead_log(node: ServerProcess) -> Path:
-    """The file of the log that is being written, which has the last of the load."""
+    """Return the node's active write-ahead log file, which has the latest writes."""
     return newest(node.data_dir / "log" / "rocksdb")

@@ -1,11 +1,11 @@
-"""Starts `resplock` for the tests by forking: this process has imported it once, for all of them.
+"""A fork server that imports `resplock` once and forks a process for each start.
 
-Importing takes a second of CPU time, which is most of what a short end-to-end test would cost. Otherwise each
-start is like `python -m resplock`, but for the seed of Python's hashes, which all of them share.
+The imports take a second of CPU time, which would dominate a short end-to-end test. A forked process behaves
+like `python -m resplock`, except that all of them share one hash seed.
 
-`forking.py` runs this file and sends it requests on standard input, a socket. A request is a command line, a
-directory and an environment in JSON. With it come four files: the process's standard input, output and error,
-and the one to which its id and, at its end, its exit status are written.
+`forking.py` runs this file and sends requests to its stdin, which is a socket. A request is JSON with a
+command line, a directory and an environment. It carries four file descriptors: stdin, stdout, stderr, and a
+pipe for reporting the process ID and later the exit status.
 """
 
 import json
@@ -20,12 +20,12 @@ import resplock.server.app  # noqa: F401 - what a server imports when it starts
 
 
 def next_process() -> tuple[bytes, list[int]]:
-    """Fork for each request. Returns in the new process, with the request and its files."""
+    """Fork for each request. Return the request and its file descriptors, in the child only."""
     requests = socket.socket(fileno=os.dup(0))
     while True:
         request, files, _, _ = socket.recv_fds(requests, 1 << 20, 4)
         if not request:
-            sys.exit()  # whoever ran the tests has ended
+            sys.exit()  # the test process has exited
         if os.fork() == 0:
             requests.close()
             return request, files
@@ -34,16 +34,16 @@ def next_process() -> tuple[bytes, list[int]]:
 
 
 def watch(pid: int, report: int) -> None:
-    """Write the process's id, and its exit status when it has ended."""
+    """Report the process ID, and then the exit status once the process exits."""
     os.write(report, b"%d\n" % pid)
     _, status = os.waitpid(pid, 0)
     os.write(report, b"%d\n" % os.waitstatus_to_exitcode(status))
 
 
 def main() -> None:
-    """Serve requests; in a process that was asked for, run `resplock` and end with it."""
+    """Serve requests. In each forked process, run `resplock` and then exit."""
     signal.signal(signal.SIGINT, signal.SIG_DFL)
-    signal.signal(signal.SIGCHLD, signal.SIG_IGN)  # nobody waits for those that watch
+    signal.signal(signal.SIGCHLD, signal.SIG_IGN)  # reap the watcher processes automatically
     request, (*streams, report) = next_process()
     signal.signal(signal.SIGCHLD, signal.SIG_DFL)
     pid = os.fork()

@@ -1,4 +1,4 @@
-"""Starts `resplock` in a process of its own, without importing it anew each time: see fork_server.py."""
+"""Start `resplock` processes through fork_server.py, which saves the import time."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ _PROGRAM = Path(__file__).with_name("fork_server.py")
 
 
 class Forked:
-    """A process that was forked. It has what these tests use of `subprocess.Popen`."""
+    """A forked process, with the subset of `subprocess.Popen` that the tests use."""
 
     def __init__(
         self,
@@ -31,7 +31,7 @@ class Forked:
         stdout: IO[str] | None,
         stderr: IO[str],
     ) -> None:
-        """arguments: those of `resplock`. stdout: None for a pipe, which becomes `self.stdout`."""
+        """`arguments` follow the program name. If `stdout` is None, `self.stdout` is a pipe."""
         self.stdout: IO[str] | None = None
         self.returncode: int | None = None
         self._report, reported = _pipe()
@@ -53,7 +53,7 @@ class Forked:
             return None
 
     def wait(self, timeout: float | None = None) -> int:
-        """Wait for the end; return the exit status. Raises TimeoutExpired."""
+        """Wait for the process to exit, and return its exit status. Raises TimeoutExpired."""
         if self.returncode is None:
             if not select.select([self._report], [], [], timeout)[0]:
                 raise subprocess.TimeoutExpired("resplock", timeout or 0)
@@ -62,7 +62,7 @@ class Forked:
         return self.returncode
 
     def send_signal(self, number: signal.Signals) -> None:
-        """Send a signal, unless the process has ended."""
+        """Send a signal, unless the process has exited."""
         if self.poll() is None:
             os.kill(self.pid, number)
 
@@ -74,7 +74,7 @@ def _pipe() -> tuple[IO[str], IO[str]]:
 
 @functools.cache
 def _fork_server() -> socket.socket:
-    """Start this process's fork server; return the socket that takes requests."""
+    """Start this process's fork server, and return its request socket."""
     ours, theirs = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
     command = [sys.executable, "-P", _PROGRAM]
     with theirs:

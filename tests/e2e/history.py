@@ -1,23 +1,20 @@
-"""What clients did and saw, and whether one lock table can explain it.
+"""Check that a history of commands to real servers is linearizable.
 
-A history is of one life of the server, from one start to the next, or of one stretch of a cluster's
-life; the table was observed at both ends, when nothing was under way. Each connection is sequential:
-its commands take effect in the order in which they were sent (pipelined or not), and those that were
-not answered before the end took effect up to some point, or not at all. In a cluster a connection is
-one client's, whatever nodes it talks to, and two replies need care: what was certainly not done
-("refused") must have had no effect, and what has an unknown fate ("unknown") may take effect at any
-time after it was sent, or never, whatever became of its client's other commands.
+A history covers one lifetime of a server, or one period of a cluster's life. The state was observed at both
+ends, with no commands in flight. A connection's commands take effect in the order in which they were sent,
+pipelined or not, and some prefix of its unanswered commands took effect. In a cluster, a "connection" is one
+client, on whichever nodes it uses. A "refused" command must have had no effect. An "unknown" command may take
+effect at any time after it was sent, or never, regardless of its client's other commands.
 
-`check` raises Violation unless, for each key, there is an order of the commands, and of the ends that
-holds come to by themselves, that
+`check` raises Violation unless each key has an order of its commands and expirations that:
 
-- keeps each connection's order, and puts nothing before what had returned when it was sent;
-- gives each command the reply that it got;
-- ends no hold before the time that its owner was promised;
-- begins and ends with the observed states;
+- respects each connection's order, and real time;
+- gives each command the reply that it received;
+- expires no hold before the time that its owner was promised;
+- starts and ends with the observed states.
 
-and unless the versions are as they must be over the whole table: each belongs to one grant for ever, and a
-grant that began after another had returned, or after an earlier life, has a higher one.
+Across all keys, each fencing token must belong to exactly one grant. A grant that was requested after another
+returned, or in a later history, must have a higher token.
 """
 
 from __future__ import annotations
@@ -33,15 +30,15 @@ from tests.sim.linearizable import NEVER, Step
 
 
 class Violation(AssertionError):
-    """No lock table can have done this."""
+    """No correct lock server can produce this history."""
 
 
 class Undecided(AssertionError):
-    """The search for an order was given up."""
+    """The search reached its step limit."""
 
 
 class Hold(NamedTuple):
-    """A hold as a client sees it. `until`: it does not end by itself before this time, in seconds."""
+    """A hold as a client sees it. `until` is the earliest time, in seconds, at which it can expire."""
 
     owner: str
     version: int
@@ -50,15 +47,19 @@ class Hold(NamedTuple):
 
 @dataclass(frozen=True)
 class Command:
-    """A command of one connection, `number`-th there.
+    """One command. `number` is its position on its connection.
 
-    version: the VERSION that was given, 0 for none. invoked, returned: seconds of one clock; without
-    a reply `returned` is infinite. ttl: the TTL that was given, in seconds.
+    `version` is the VERSION argument, or 0 for none. `invoked` and `returned` are seconds on one clock, and
+    `returned` is infinite if there was no reply. `ttl` is the TTL argument in seconds. The possible replies
+    are:
 
-    reply: ACQUIRE ("granted", version) ("held", owner, version); RELEASE ("released",); RENEW ("renewed",
-    version); both of them ("NOTHELD",) ("NOTOWNER", holder, version) ("STALE", version); BREAK ("broken",)
-    ("NOTHELD",); GET ("nil",) ("info", owner, version). Each of them in a cluster: ("refused", code)
-    ("unknown",).
+        ACQUIRE          ("granted", version), ("held", owner, version)
+        RELEASE          ("released",)
+        RENEW            ("renewed", version)
+        RELEASE, RENEW   ("NOTHELD",), ("NOTOWNER", holder, version), ("STALE", version)
+        BREAK            ("broken",), ("NOTHELD",)
+        GET              ("nil",), ("info", owner, version)
+        all, in cluster  ("refused", code), ("unknown",)
     """
 
     connection: int
@@ -77,39 +78,39 @@ class Command:
         return self.reply is not None
 
     def granted_version(self) -> int:
-        """The version of the hold that it was granted, or 0."""
+        """The fencing token that the command was granted, or 0."""
         if self.kind == "ACQUIRE" and self.reply is not None and self.reply[0] == "granted":
             return int(self.reply[1])
         return 0
 
 
 State = dict[str, Hold]
-"""Who holds which key."""
+"""The hold of each held key."""
 
 
 @dataclass
 class History:
-    """One life of the server."""
+    """The commands between two observed states."""
 
     before: State
     commands: list[Command]
     after: State
     highest_before: int = 0
-    """The highest version that was seen in any earlier life."""
+    """The highest fencing token in any earlier history."""
     grants_before: dict[int, tuple[str, str]] = field(default_factory=dict)
-    """Every version of earlier lives, with its key and owner."""
+    """The key and owner of every fencing token in earlier histories."""
     looked: float = inf
-    """When `after` was seen, on the clock of the commands."""
+    """When `after` was observed, on the commands' clock."""
 
 
 # --- one key ---------------------------------------------------------------------------------------
 
 STATES_MAX = 1_000_000
-"""How many ways to order the commands of one key the search tries before it gives up."""
+"""The step limit of the search for one key."""
 
 
 class Part(NamedTuple):
-    """What happened to one key. last: its highest version in earlier lives."""
+    """The history of one key. `last` is its highest fencing token in earlier histories."""
 
     key: str
     commands: list[Command]
@@ -119,9 +120,9 @@ class Part(NamedTuple):
 
 
 def explain(part: Part, looked: float = inf) -> bool:
-    """Whether one key's commands have an order that explains them (see the module's docstring).
+    """Return whether one key's history is linearizable.
 
-    Raises Undecided when there are too many orders to try.
+    Raises Undecided if the search reaches its step limit.
     """
     begin = linearizable.State(last=part.last)
     if part.before:
@@ -135,9 +136,9 @@ def explain(part: Part, looked: float = inf) -> bool:
 
 
 def steps_of(part: Part, looked: float) -> list[Step]:
-    """The commands that may have an effect or tell something, and what was found after them.
+    """Return the steps for the commands that may have an effect or reveal state, and for the final state.
 
-    One whose fate is unknown waits for nothing, and nothing for it.
+    A command with an unknown outcome is not ordered relative to its client's other commands.
     """
     steps: list[Step] = []
     latest: dict[int, int] = {}
@@ -178,7 +179,7 @@ def _us(seconds: float) -> int:
 
 
 def check(history: History) -> None:
-    """Raise Violation unless the history can be explained."""
+    """Raise Violation unless the history is linearizable and its fencing tokens are valid."""
     _check_versions(history)
     for each in by_key(history):
         if not explain(each, history.looked):
@@ -189,7 +190,7 @@ def check(history: History) -> None:
 
 
 def by_key(history: History) -> Iterator[Part]:
-    """Take a history apart."""
+    """Split a history by key."""
     commands: dict[str, list[Command]] = defaultdict(list)
     for command in history.commands:
         commands[command.key].append(command)
@@ -202,7 +203,7 @@ def by_key(history: History) -> Iterator[Part]:
 
 
 def grants(history: History) -> Iterator[tuple[int, str, str]]:
-    """Every version that anybody saw, with its key and owner; some more than once."""
+    """Yield every observed fencing token with its key and owner, possibly more than once."""
     for command in history.commands:
         if version := command.granted_version():
             yield version, command.key, command.owner
@@ -226,10 +227,9 @@ def _check_versions(history: History) -> None:
 
 
 def _check_that_versions_rise(history: History) -> None:
-    """A grant that was asked for after another had returned has the higher version.
+    """Check that a grant that was requested after another returned has a higher fencing token.
 
-    A grant that its owner was told of when asking again may be that of an earlier command, whose fate
-    was unknown.
+    A repeated acquire may report the grant of an earlier command whose outcome was unknown.
     """
     asked: dict[tuple[str, str], float] = {}
     for command in history.commands:
@@ -258,7 +258,7 @@ def _check_that_versions_rise(history: History) -> None:
 
 
 def next_life(history: History, after: State | None = None) -> History:
-    """The beginning of the history that follows, with the state that was found."""
+    """Return an empty history that starts from this one's final state."""
     whose = dict(history.grants_before)
     whose.update({version: (key, owner) for version, key, owner in grants(history)})
     return History(
@@ -271,7 +271,7 @@ def next_life(history: History, after: State | None = None) -> History:
 
 
 def _table(commands: Iterable[Command]) -> str:
-    """The commands in the order in which they were sent, for people."""
+    """Format the commands as a readable table, in the order in which they were sent."""
     lines = []
     ordered = sorted(commands, key=lambda each: each.invoked)
     begin = ordered[0].invoked if ordered else 0.0

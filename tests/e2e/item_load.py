@@ -1,4 +1,4 @@
-"""Clients that move items between lists. Each item exists once, so that losses and copies are seen."""
+"""Clients that move items between lists. Items are unique, so that losses and duplicates are detectable."""
 
 from __future__ import annotations
 
@@ -20,15 +20,15 @@ _AGAIN_S = 0.02
 
 
 class Client(Thread):
-    """One client, which goes on at another node when its own one fails."""
+    """One client, which switches to another node when its node fails."""
 
     def __init__(self, number: int, nodes: Sequence[ServerProcess], rng: random.Random) -> None:
         super().__init__(name=f"client {number}", daemon=True)
         self.answered = 0
         self.pushed: set[str] = set()
-        """Every item that it has pushed, or tried to."""
+        """Every item that the client has tried to push."""
         self.unsure: set[str] = set()
-        """Those of which it does not know."""
+        """The items whose push has an unknown outcome."""
         self.popped: list[str] = []
         self.unanswered_pops = 0
         self._number = number
@@ -73,12 +73,12 @@ class Client(Thread):
             connection.lmove(name, self._rng.choice(LISTS), "LEFT", "RIGHT")
 
     def stop(self) -> None:
-        """Have it end after its next answer."""
+        """Make the client stop after its next reply."""
         self._stopped.set()
 
 
 class ItemLoad:
-    """Several clients. Use it as `with ItemLoad(nodes, rng) as load`."""
+    """A context manager that runs several clients."""
 
     def __init__(self, nodes: Sequence[ServerProcess], rng: random.Random) -> None:
         self._clients = [
@@ -98,7 +98,7 @@ class ItemLoad:
             assert not client.is_alive(), f"{client.name} hangs"
 
     def run_until_answered(self, more: int) -> None:
-        """Wait for so many further answers."""
+        """Wait for `more` additional replies."""
         enough = self._answered() + more
         eventually(lambda: self._answered() >= enough, f"{more} answers under load")
 
@@ -107,7 +107,7 @@ class ItemLoad:
         return sum(client.answered for client in self._clients)
 
     def faults(self, node: ServerProcess) -> dict[str, int]:
-        """What is wrong with the lists of a node, now that the clients have ended; empty if nothing is."""
+        """Count the anomalies in a node's lists, by kind. Call this after the clients have stopped."""
         with redis.Redis(node.host, node.port, decode_responses=True) as connection:
             items = [item for name in LISTS for item in connection.lrange(name, 0, -1)]
         there, clients = set(items), self._clients

@@ -1,4 +1,4 @@
-"""Clients that keep a server busy, and write down what they did and saw."""
+"""Clients that put one server under load, and record a history of their commands and replies."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ _CURRENT = re.compile(r"is held with version (?P<version>\d+), not")
 
 
 def outcome_of(kind: str, reply: Any) -> tuple[Any, ...]:
-    """A reply as `history` writes it."""
+    """Convert a reply to the form that `history` uses."""
     if isinstance(reply, Failure):
         match reply.code:
             case "NOTHELD":
@@ -58,7 +58,7 @@ def outcome_of(kind: str, reply: Any) -> tuple[Any, ...]:
 
 
 def words_of(each: Command, ttl_ms: int) -> tuple[object, ...]:
-    """The command as it is sent; `ttl_ms` is for those that set one."""
+    """Return the command's arguments. `ttl_ms` applies to commands that set a TTL."""
     words: list[object] = [f"LOCK.{each.kind}", each.key]
     if each.kind in ("ACQUIRE", "RELEASE", "RENEW"):
         words.append(each.owner)
@@ -70,8 +70,7 @@ def words_of(each: Command, ttl_ms: int) -> tuple[object, ...]:
 
 
 class Client(Thread):
-    """One connection, in a thread: sends `depth` commands, reads their replies, and so on, until it
-    is stopped or the connection ends."""
+    """A client thread that sends pipelines of `depth` commands until it is stopped or disconnected."""
 
     def __init__(
         self, wire: Wire, number: int, keys: list[str], depth: int, rng: random.Random
@@ -127,7 +126,7 @@ class Client(Thread):
 
 
 DEPTHS = (1, 1, 4, 16)
-"""How deep each client's pipeline is."""
+"""The pipeline depth of each client."""
 
 
 class Load:
@@ -149,11 +148,11 @@ class Load:
 
     @property
     def answered(self) -> int:
-        """How many commands were answered so far."""
+        """The number of replies so far."""
         return sum(client.answered for client in self.clients)
 
     def run_until_answered(self, count: int) -> None:
-        """Wait for so many replies."""
+        """Wait for `count` replies."""
 
         def enough() -> bool:
             self._assert_well()
@@ -162,7 +161,9 @@ class Load:
         eventually(enough, f"{count} replies under load")
 
     def end(self, ending: Callable[[], object]) -> list[Command]:
-        """End the server under the load, wait for the clients, and return all that they did."""
+        """Stop the server under load by calling `ending`, wait for the clients, and return all their
+        commands.
+        """
         ending()
         for client in self.clients:
             client.stopped = True
@@ -179,7 +180,7 @@ class Load:
 
 
 def holds_of(server: ServerProcess) -> State:
-    """Every lock that is held, from LOCK.LIST."""
+    """Return all held locks, according to LOCK.LIST."""
     found: State = {}
     with server.wire(protocol=3) as wire:
         cursor = b"0"

@@ -1,4 +1,4 @@
-"""Reading the port for monitoring systems of a server."""
+"""Query a server's HTTP metrics port."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from prometheus_client.parser import text_string_to_metric_families
 
 
 def fetch(port: int, path: str) -> tuple[int, str]:
-    """Return the status and the text of a page."""
+    """Return the HTTP status and body for `path`."""
     connection = http.client.HTTPConnection("127.0.0.1", port, timeout=10)
     try:
         connection.request("GET", path)
@@ -19,7 +19,7 @@ def fetch(port: int, path: str) -> tuple[int, str]:
 
 
 def scrape(port: int) -> dict[str, float]:
-    """Return the samples by name. Those with labels have the labels' values after the name."""
+    """Return the samples from /metrics, keyed by the name followed by any label values."""
     status, text = fetch(port, "/metrics")
     assert status == 200, text
     return {

@@ -1,4 +1,4 @@
-"""Workers that share numbers, and write down when they use which: see `test_numbers`.
+"""Workers that share semaphore slots, and record when they use each. See `test_numbers`.
 
 usage: python -m tests.e2e.number_workers FILE SEED PORT...
 """
@@ -23,13 +23,13 @@ TTL_S = 1.0
 
 
 def now_us() -> int:
-    """The time on a clock that all processes of this machine share."""
+    """Return the time on a clock that all processes on this machine share."""
     return time.clock_gettime_ns(time.CLOCK_BOOTTIME) // 1000
 
 
 def work(path: Path, seed: str, ports: list[int]) -> None:
-    """Take numbers for ever, and write `number version time` at each use, and `number version -1` before
-    the release."""
+    """Acquire slots forever. Write `slot token time` for each use, and `slot token -1` before each
+    release."""
     rng = random.Random(seed)
     clients = [redis.Redis(port=port, retry=Retry(NoBackoff(), 0)) for port in ports]
     with path.open("a", buffering=1) as file:
@@ -42,7 +42,7 @@ def work(path: Path, seed: str, ports: list[int]) -> None:
                     number, version = worker.slot, worker.version
                     for _ in range(rng.randrange(1, 8)):
                         at_us = now_us()
-                        if worker.lost:  # asked afterwards: it had the number at that time
+                        if worker.lost:  # checked afterward, to prove that the slot was held then
                             break
                         file.write(f"{number} {version} {at_us}\n")
                         time.sleep(0.02)

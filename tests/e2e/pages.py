@@ -1,11 +1,11 @@
-"""What the pages of the documentation show: commands with their output, programs, and other text.
+"""Extract the code blocks of a documentation page: commands with their output, programs, and other text.
 
-A block is indented by four spaces or stands between fences. It is one of these:
+A block is fenced or indented by four spaces. Its start determines its kind:
 
-    $ command       a transcript: what follows a command is its output
-    make ...        commands alone, one a line
-    import redis    a program in Python; a block after the word "prints" is its output
-    anything else   such as a file of settings
+    $ command       a transcript, in which each command is followed by its output
+    make ...        commands without output, one per line
+    import redis    a Python program; a block after the word "prints" is its output
+    anything else   other text, such as a configuration file
 """
 
 from __future__ import annotations
@@ -22,39 +22,39 @@ ROOT = Path(__file__).parents[2]
 _BLOCK = re.compile(r"^(?: {4}.*\n+)+|^```\w*\n(?:.*\n)*?```\n", re.MULTILINE)
 PROGRAMS = "apt|docker|git|kubectl|make|pip|podman|redis-benchmark|redis-cli|resplock|systemctl"
 _COMMANDS = re.compile(rf"(?:[\d*]+ +){{5}}|(?:{PROGRAMS}) |\w+\(\) \{{|RESPLOCK_\w+=")
-"""How blocks without a prompt begin: with a time for cron, a program, a function, or a variable."""
+"""Matches the start of commands without a prompt: a cron schedule, a program, a function or a variable."""
 
 _READERS = """
 def write(order, version): assert version > 0
 def schedule(version): raise SystemExit
 order = 42
 """
-"""What the programs expect of their reader."""
+"""Stubs for the names that the examples expect the reader to define."""
 _BEGUN = """
 import redis
 import resplock
 client = redis.Redis(port=7379)
 """
-"""What a program that imports nothing goes on from, if one before it on its page imports something."""
+"""The preamble for an example without imports that continues an earlier example on its page."""
 
 
 class Example(NamedTuple):
-    """A command of a page, and what the page shows that it prints."""
+    """A documented command and its documented output."""
 
     command: str
     output: list[str]
 
 
 class Page(NamedTuple):
-    """The blocks of a page."""
+    """The code blocks of one page."""
 
     examples: list[Example]
-    """Its commands and programs. A program is a command that gives it to Python."""
+    """The commands. A Python program is represented as a command that pipes it to the interpreter."""
     others: list[str]
 
 
 def read(text: str) -> Page:
-    """Return the blocks of a page."""
+    """Parse the code blocks of a page."""
     page, end, has_begun = Page([], []), 0, False
     for match in _BLOCK.finditer(text):
         block = dedent(re.sub(r"^```.*\n", "", match[0], flags=re.MULTILINE)).strip()
@@ -75,7 +75,7 @@ def read(text: str) -> Page:
 
 
 def rules_on_page(name: str, user: str) -> list[str]:
-    """Return the rules with which a page in docs/ creates a user."""
+    """Return the ACL rules with which a page in docs/ creates a user."""
     wanted = f"ACL SETUSER {user} "
     for each in read((ROOT / "docs" / name).read_text()).examples:
         if wanted in each.command:

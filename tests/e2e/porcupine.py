@@ -1,8 +1,7 @@
-"""Porcupine's opinion of a history: a checker that others wrote, for Go.
+"""Cross-check a history with porcupine, a third-party linearizability checker written in Go.
 
-The rules of the lock table are written once more in porcupine.go, and porcupine searches for the order.
-It judges what `history.explain` does, each key by itself, holds that end by themselves included. That
-versions rise over the whole table is left to `history.check`.
+porcupine.go reimplements the lock model. Like `history.explain`, it checks each key separately, including
+expirations. Only `history.check` verifies that fencing tokens increase across keys.
 """
 
 from __future__ import annotations
@@ -24,11 +23,12 @@ SOURCE = Path(__file__).with_suffix(".go")
 PORCUPINE = Go(("github.com/anishathalye/porcupine@v1.3.1",))
 _ENDLESS_NS = 2**62
 _LAST_NS = 2**61
-"""When something returns that never does: after all else, and before the end of an endless hold."""
+"""The return time of an unanswered call: after all other calls, but before the end of a hold without a
+TTL."""
 
 
 def check(history: History) -> None:
-    """Raise Violation unless porcupine explains every key. Raises CannotFetch without porcupine."""
+    """Raise Violation unless every key is linearizable. Raises CannotFetch if porcupine is unavailable."""
     keys = json.dumps([_written(part, history.looked) for part in by_key(history)])
     done = subprocess.run([program()], input=keys, capture_output=True, text=True)
     assert done.returncode == 0, done.stderr
@@ -41,7 +41,7 @@ def check(history: History) -> None:
 
 @cache
 def program() -> Path:
-    """The compiled checker, made once for all processes. Raises CannotFetch where it cannot be had."""
+    """Return the checker's binary, which is built once for all processes. Raises CannotFetch."""
     CACHE.mkdir(parents=True, exist_ok=True)
     with (CACHE / "porcupine.lock").open("w") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)
@@ -52,7 +52,7 @@ def program() -> Path:
 
 
 def _written(part: Part, looked: float) -> dict[str, Any]:
-    """One key as porcupine.go reads it, without what was refused."""
+    """Encode one key's history for porcupine.go, omitting rejected commands."""
     hold = part.before or Hold("", 0)
     places: dict[int, int] = defaultdict(int)
     commands = []
@@ -76,7 +76,7 @@ def _written(part: Part, looked: float) -> dict[str, Any]:
 
 
 def _last_look(part: Part, looked: float) -> dict[str, Any]:
-    """What was found when all was over, as a command that follows all that were answered."""
+    """Encode the final state as a read that follows all answered commands."""
     begin = max((each.returned for each in part.commands if each.returned < inf), default=0.0)
     reply = ("info", part.after.owner, part.after.version) if part.after else ("nil",)
     look = _command(Command(0, 0, "GET", "", "", begin, 0, looked, reply), -1)
@@ -99,7 +99,7 @@ def _command(command: Command, place: int) -> dict[str, Any]:
 
 
 def _reply(reply: tuple[Any, ...] | None) -> dict[str, Any]:
-    """What it says, and the owner and the version that it names."""
+    """Encode a reply's kind, owner and fencing token."""
     if reply in (None, ("unknown",)):
         return {}
     says, *rest = reply

@@ -1,4 +1,4 @@
-"""TCP ports for servers that are stopped and started again, and must find their own free each time."""
+"""Reserve TCP ports, so that a restarted server finds its port still free."""
 
 from __future__ import annotations
 
@@ -11,13 +11,12 @@ from pathlib import Path
 from typing import TextIO
 
 PORTS = range(11_000, 20_000)
-"""Below those that bench/ uses, and that the kernel gives to outgoing connections: either would take one
-in between."""
+"""Below the ports of bench/ and the kernel's ephemeral range, which could take a port during a restart."""
 _ADDRESS = "127.0.0.1"
 
 
 class Ports:
-    """Ports that nobody uses, kept from all other tests of this user until `release`."""
+    """Reserves free ports against all other tests of this user, until `release`."""
 
     def __init__(self) -> None:
         self._locks: list[TextIO] = []
@@ -25,7 +24,7 @@ class Ports:
         self._directory.mkdir(exist_ok=True)
 
     def take(self) -> int:
-        """A free port."""
+        """Reserve and return a free port."""
         for port in random.Random().sample(PORTS, len(PORTS)):
             lock = (self._directory / str(port)).open("w")
             try:
@@ -39,14 +38,14 @@ class Ports:
         raise AssertionError("no port is free")
 
     def release(self) -> None:
-        """Let others have them."""
+        """Release all reserved ports."""
         for lock in self._locks:
             lock.close()
         self._locks.clear()
 
 
 def _bind(port: int) -> None:
-    """Raises OSError when somebody listens there."""
+    """Raise OSError if the port is in use."""
     with socket.socket() as probe:
         probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
         probe.bind((_ADDRESS, port))

@@ -1,6 +1,6 @@
-"""`resplock serve` in a process of its own, as a person or a supervisor runs it.
+"""Run `resplock serve` as a separate process, as a user or a supervisor would.
 
-Processes of `resplock` are forked where they can be, which saves them the imports: see fork_server.py.
+Where possible, processes are forked from fork_server.py to save import time.
 """
 
 from __future__ import annotations
@@ -27,13 +27,13 @@ START_LINE = re.compile(
     r"resplock (?P<version>\S+) ready on (?P<host>\S+):(?P<port>\d+) "
     r"\(data (?P<data>\S+), pid (?P<pid>\d+)\); try: (?P<try>redis-cli .*)\n"
 )
-"""The one line on standard output."""
+"""Matches the only line that the server writes to stdout."""
 
 
 def environment(settings: Mapping[str, str] | None = None) -> dict[str, str]:
-    """This process's environment with none of resplock's variables but these.
+    """Return this process's environment, with `settings` in place of any RESPLOCK_ variables.
 
-    Python keeps what it has compiled, even if this process was told not to: most of a start is that.
+    Bytecode caching is always enabled, because compiling would otherwise dominate startup time.
     """
     kept = {
         name: value
@@ -44,7 +44,7 @@ def environment(settings: Mapping[str, str] | None = None) -> dict[str, str]:
 
 
 def limited(file_bytes_max: int) -> tuple[str, ...]:
-    """Run a program with a limit on the size of its files: like a disk that is full."""
+    """Return a command prefix that limits file sizes, to simulate a full disk."""
     code = (
         "import os, resource, sys; most = int(sys.argv[1]); "
         "resource.setrlimit(resource.RLIMIT_FSIZE, (most, most)); "
@@ -54,7 +54,7 @@ def limited(file_bytes_max: int) -> tuple[str, ...]:
 
 
 def unprivileged() -> tuple[str, ...]:
-    """Run a program without root's right to write where it may not, which CI often has."""
+    """Return a command prefix that makes root subject to file permissions. CI often runs as root."""
     code = (
         "import ctypes, os, sys; "
         "drop = ctypes.CDLL(None).prctl; "
@@ -73,7 +73,7 @@ def begin(
     stderr: IO[str],
     stdin: IO[str] | None = None,
 ) -> subprocess.Popen[str] | Forked:
-    """Start a program. stdin: None for nothing to read. stdout: None for a pipe."""
+    """Start a program. By default, stdin is /dev/null. If `stdout` is None, it is a pipe."""
     env = environment(settings)
     is_the_same_python = not any(name.startswith("PYTHON") for name in settings or {})
     with open(os.devnull) as nothing:
@@ -94,10 +94,10 @@ def begin(
 
 
 class ServerProcess:
-    """A server and its data directory, which outlives the process.
+    """A server process and its data directory, which outlives the process.
 
-    `start` waits for the start line and for PONG. After `kill9`, `terminate` or `wait`, `start`
-    begins another process on the same port and directory.
+    `start` waits for the start line and for PONG. After `kill9`, `terminate` or `wait`, `start` runs a new
+    process with the same port and directory.
     """
 
     def __init__(
@@ -109,11 +109,13 @@ class ServerProcess:
         host: str = "127.0.0.1",
         port: int = 0,
     ) -> None:
-        """`directory` is made when it is missing; the data are in `data` there, the log in `log`.
+        """Create `directory` if necessary. It contains the data directory `data` and the log file `log`.
 
-        options: further flags. settings: RESPLOCK_ variables. through: a program that takes the
-        server's command line as its last arguments and execs it, such as `limited`. host: where
-        the server is reached. port: 0 for one that the first start finds.
+        options: additional flags.
+        settings: RESPLOCK_ environment variables.
+        through: a command prefix that execs the server's command line, such as `limited`.
+        host: the address to connect to.
+        port: the client port, or 0 to pick a free one at the first start.
         """
         directory.mkdir(parents=True, exist_ok=True)
         self.directory = directory
@@ -130,7 +132,7 @@ class ServerProcess:
     # --- starting ---
 
     def start(self) -> ServerProcess:
-        """Start the server; returns once it answers."""
+        """Start the server, and wait until it replies."""
         self.begin()
         self.wait_until_it_answers()
         return self
@@ -147,7 +149,7 @@ class ServerProcess:
         assert answer == "PONG" or answer.code == "NOAUTH"
 
     def begin(self) -> None:
-        """Start the process, and wait for nothing."""
+        """Start the process without waiting for it to be ready."""
         assert self._process is None, "it runs already"
         with self.log_file.open("a") as log:
             self._process = begin(
@@ -166,7 +168,7 @@ class ServerProcess:
             )
 
     def wait_for_start_line(self) -> str:
-        """The line on standard output. Fails when the process ends or stays silent."""
+        """Return the start line. Fail if the process exits or prints nothing in time."""
         assert self._process is not None
         assert self._process.stdout is not None
         readable, _, _ = select.select([self._process.stdout], [], [], DEADLINE_S)
@@ -177,40 +179,37 @@ class ServerProcess:
         return line
 
     def restart(self) -> ServerProcess:
-        """`kill -9`, then start again."""
+        """Kill the server with SIGKILL, and start it again."""
         self.kill9()
         return self.start()
 
-    # --- ending ---
+    # --- stopping ---
 
     @property
     def pid(self) -> int:
-        """The process's id."""
         assert self._process is not None
         return self._process.pid
 
     @property
     def running(self) -> bool:
-        """Whether there is a process that has not ended."""
         return self._process is not None and self._process.poll() is None
 
     def signal(self, number: signal.Signals) -> None:
-        """Send a signal."""
         assert self._process is not None
         self._process.send_signal(number)
 
     def kill9(self) -> None:
-        """`kill -9`: the process gets no chance to do anything."""
+        """Kill the process with SIGKILL, and wait for it to exit."""
         self.signal(signal.SIGKILL)
         self.wait()
 
     def terminate(self) -> int:
-        """SIGTERM; returns the exit status."""
+        """Send SIGTERM, and return the exit status."""
         self.signal(signal.SIGTERM)
         return self.wait()
 
     def wait(self, deadline_s: float = DEADLINE_S) -> int:
-        """Wait for the process's end; returns the exit status."""
+        """Wait for the process to exit, and return its exit status."""
         process = self._process
         assert process is not None
         try:
@@ -223,7 +222,7 @@ class ServerProcess:
         return status
 
     def ends_within(self, seconds: float) -> bool:
-        """Whether the process ends by itself within so long. It still has to be waited for."""
+        """Return whether the process exits within `seconds`. The caller must still call `wait`."""
         assert self._process is not None
         try:
             self._process.wait(seconds)
@@ -232,36 +231,37 @@ class ServerProcess:
         return True
 
     def discard(self) -> None:
-        """End whatever runs. The directory stays, for a look at it after a failure."""
+        """Kill the process if it is running. Keep the directory, for debugging a failure."""
         if self._process is not None:
             if self.running:
                 self.signal(signal.SIGKILL)
             self.wait()
 
-    # --- talking to it ---
+    # --- connections ---
 
     def wire(self, **options: Any) -> Wire:
-        """A connection of our own making, see `Wire`."""
+        """Open a raw RESP connection. See `Wire` for the options."""
         return Wire(self.port, host=self.host, **options)
 
     def call(self, *words: object) -> Any:
-        """One command over a connection of its own, in RESP3."""
+        """Send one command on a new RESP3 connection, and return the reply."""
         with self.wire(protocol=3) as wire:
             return wire.call(*words)
 
-    # --- looking at it ---
+    # --- inspection ---
 
     def log(self) -> str:
-        """Everything that was written to standard error so far, by all its processes."""
+        """Return the stderr output of all of this server's processes so far."""
         return self.log_file.read_text(errors="replace") if self.log_file.exists() else ""
 
     def assert_clean_log(self) -> None:
-        """No traceback, ever: each is a bug, or something that ought to be said in words."""
+        """Assert that the log has no traceback. Each one is a bug, or an error that needs a proper
+        message."""
         assert "Traceback" not in self.log(), self.log()
 
 
 class Ended:
-    """How a process ended: its exit status, and what it wrote."""
+    """The exit status, output and duration of a finished process."""
 
     def __init__(self, status: int, output: str, errors: str, took_ms: int) -> None:
         self.status = status
@@ -279,7 +279,7 @@ def run(
     settings: Mapping[str, str] | None = None,
     given: str | None = None,
 ) -> Ended:
-    """Run a program to its end."""
+    """Run a program to completion."""
     began = now_ms()
     with (
         tempfile.TemporaryFile("w+") as stdin,

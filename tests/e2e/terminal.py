@@ -1,4 +1,4 @@
-"""A program on a terminal, as a person runs it."""
+"""Run an interactive program on a pseudo-terminal."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from tests.e2e.waiting import DEADLINE_S
 
 
 class Terminal:
-    """Runs a program on a pseudo-terminal without line editing. Use it as a context manager."""
+    """A context manager that runs a program on a pseudo-terminal without line editing."""
 
     def __init__(self, *words: str) -> None:
         self._ours, theirs = pty.openpty()
@@ -46,11 +46,11 @@ class Terminal:
         os.close(self._ours)
 
     def type(self, line: str) -> None:
-        """Type a line, and Enter."""
+        """Type a line and press Enter."""
         os.write(self._ours, line.encode() + b"\n")
 
     def read_until(self, pattern: str) -> str:
-        """What it prints up to the end of a match of the pattern, with plain line ends."""
+        """Return the output through the first match of `pattern`, with LF line endings."""
         until = time.monotonic() + DEADLINE_S
         while not (match := re.search(pattern, self._unread, re.MULTILINE)):
             left = until - time.monotonic()
@@ -58,7 +58,7 @@ class Terminal:
             assert readable, f"no {pattern!r} in {self._unread!r}"
             try:
                 data = os.read(self._ours, 65_536)
-            except OSError:  # the program is gone
+            except OSError:  # the program has exited
                 data = b""
             assert data, f"it ended without {pattern!r}: {self._unread!r}"
             self._unread = (self._unread + data.decode(errors="replace")).replace("\r\n", "\n")

@@ -1,8 +1,8 @@
-"""A terminal that runs the commands on a page of the documentation as they are written.
+"""A terminal that runs the documentation's commands exactly as written.
 
-It has a network of its own, in which the ports and addresses that the pages name are free, and an empty
-directory, which also takes the place of /tmp and /var. Servers and commands with `&` go on in the background,
-and all of them end with the terminal. It needs Linux and root.
+It has its own network namespace, in which the documented ports and addresses are free, and an empty directory
+that also stands in for /tmp and /var. Servers and commands that end with `&` run in the background until the
+terminal closes. Requires Linux and root.
 """
 
 from __future__ import annotations
@@ -33,7 +33,7 @@ _DONE = re.compile(r"\[done (\d+)\]\n")
 _COLOURS = re.compile(r"\x1b\[\d*m")
 _CHANGING = re.compile(r"\b(?:version|pid)\b\D{0,16}(\d+)")
 _REPEATING = re.compile(r"^(kill -9 |.* LOCK.CHECK \S+ )(\d+)$")
-"""Numbers that are different each time, and the commands that repeat them."""
+"""Patterns for numbers that differ between runs, and for the commands that reuse them."""
 _COUNTS = re.compile(
     r"(?:released|holds|waiters|position|waiter_count|(?<!=> )(?<!\d\) )\(integer\)) \d+$"
 )
@@ -41,7 +41,7 @@ _DIFFERENT = re.compile(r"'\w+:\d+:[0-9a-f]+'|[0-9a-f]{24,}|\bn\d\b|\d[\d.,]*")
 
 
 class Terminal:
-    """A shell. `run` types a command and compares what it prints."""
+    """A shell on a pseudo-terminal. `run` executes a command and checks its output."""
 
     def __init__(self, directory: Path) -> None:
         self.directory = directory
@@ -73,16 +73,16 @@ class Terminal:
             while data := os.read(self._screen, 1 << 16):
                 self.text += _COLOURS.sub("", data.decode(errors="replace")).replace("\r", "")
         except OSError:
-            pass  # everything in the terminal has ended
+            pass  # all processes on the terminal have exited
 
     def close(self) -> None:
-        """End the shell and all that it has started."""
+        """Kill the shell and everything that it started."""
         self._process.kill()
         self._process.wait()
         os.close(self._commands)
 
     def do(self, command: str) -> str:
-        """Run a command to its end, which must be a good one, and return what it has printed."""
+        """Run a command, assert that it succeeds, and return its output."""
         begin = len(self.text)
         status = self._type(command)
         printed = _DONE.split(self.text[begin:])[0]
@@ -96,9 +96,9 @@ class Terminal:
         eventually(lambda: "ready" in self.text[begin:], command)
 
     def run(self, example: Example, meanwhile: str = "") -> None:
-        """Run a command, and wait until it has printed what the page shows.
+        """Run a command, and wait until it has printed the documented output.
 
-        meanwhile: for a command that goes on until it is interrupted: what to do while it runs.
+        meanwhile: a command to run concurrently, if the example runs until it is interrupted.
         """
         command = self._typed(example)
         shown = [self._here(line) for line in example.output]
@@ -134,7 +134,7 @@ class Terminal:
         self._numbers.update(zip(numbers, _CHANGING.findall(printed()), strict=False))
 
     def _typed(self, example: Example) -> str:
-        """Return a command as it is typed here: with our directories, and the numbers of this time."""
+        """Return the command with this session's directories and numbers substituted."""
         command = re.sub(r"\s+#\s.*", "", example.command)
         if _CRON.match(command):
             command = _CRON.sub("", command).replace("\\%", "%")
@@ -155,10 +155,10 @@ class Terminal:
 
 
 def is_as_shown(shown: list[str], printed: str) -> bool:
-    """Whether a command has printed what its page shows.
+    """Return whether the printed output matches the documented output.
 
-    Numbers other than counts may differ, and so may the names of nodes and processes. Lines may come in
-    another order, because some are printed by processes in the background. A page may break a long line.
+    Numbers other than counts may differ, as may the names of nodes and processes. Lines may be reordered,
+    because background processes print some of them. The documentation may wrap long lines.
     """
     lines = [" ".join(line.split()) for line in printed.splitlines() if line.strip()]
     if re.fullmatch(_pattern(" ".join(shown)), " ".join(lines)):

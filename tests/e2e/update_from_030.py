@@ -1,7 +1,7 @@
-"""Updating nodes of 0.3.0 that run machine code, by the steps of docs/upgrading.md, while lists change.
+"""Upgrade compiled 0.3.0 nodes by following docs/upgrading.md, while clients modify lists.
 
-Only `make test-update` runs this, because it needs the compiled build of 0.3.0. That build takes inconsistent
-snapshots, as the page explains.
+Only `make test-update` runs this file, because it needs the compiled build of 0.3.0. That build takes
+inconsistent snapshots, as the page explains.
 """
 
 from __future__ import annotations
@@ -32,21 +32,21 @@ from tests.releases import machine_code
 
 OLD = "0.3.0"
 RELEASED = {"PYTHONPATH": str(machine_code.path_of(OLD))}
-"""What makes a node run the old release."""
+"""The environment that makes a node run the old release."""
 TOKEN = "redisson_lock_token:a"
 WARM_UP = 500
 RESTARTS_MAX = 60
-"""On a fast machine, most snapshots are right."""
+"""Many restarts may be needed, because most snapshots are consistent on a fast machine."""
 DAMAGE = re.compile(
     r"there twice|back again|lost: \d|holds? (something else|different things)|\d differences? in \d"
     r"|(has|have) diverged"
 )
-"""What a drill says of it, or `resplock compare` before."""
+"""Matches the corruption as a drill or `resplock compare` reports it."""
 EXAMPLES = pages.read((pages.ROOT / "docs" / "upgrading.md").read_text()).examples
 
 
 def of_page(beginning: str) -> list[pages.Example]:
-    """The commands of the page that begin like this."""
+    """Return the page's commands that start with this prefix."""
     return [each for each in EXAMPLES if each.command.startswith(beginning)]
 
 
@@ -57,7 +57,7 @@ UPDATE, REPLACE = of_page("resplock restart")
 
 
 def cluster_of(size: int, make_cluster: MakeCluster) -> Cluster:
-    """Nodes of the old release, with lists that make a snapshot last."""
+    """Start nodes of the old release, with enough lists to slow down snapshots."""
     cluster = make_cluster(size)
     for node in cluster:
         node.settings = RELEASED
@@ -71,12 +71,12 @@ def cluster_of(size: int, make_cluster: MakeCluster) -> Cluster:
 
 
 def runs(cluster: Cluster) -> set[tuple[str, str]]:
-    """The releases that the nodes run, with their builds."""
+    """Return the releases and builds that the nodes run."""
     return {(status["version"], status["build"]) for status in cluster.statuses().values()}
 
 
 class Terminal:
-    """Types the commands of the page. What they run by `ssh` is done to the nodes of a cluster."""
+    """Runs the page's commands, and applies their `ssh` commands to the nodes of a cluster."""
 
     def __init__(self, directory: Path, cluster: Cluster) -> None:
         self._cluster = cluster
@@ -92,9 +92,9 @@ class Terminal:
     def type(
         self, example: pages.Example, at: ClusterNode, names: Mapping[str, str] | None = None
     ) -> None:
-        """Type a command, and compare what it prints with the page.
+        """Run a documented command, and compare its output with the page.
 
-        at: the node that the page calls n1. names: what stands in the place of other words.
+        at: the node that the page calls n1. names: substitutions for other words.
         """
         command = example.command.replace("--host n1", f"--port {at.port}")
         for name, instead in {"-h n1": f"-p {at.port}", **(names or {})}.items():
@@ -135,7 +135,7 @@ class Terminal:
 def test_nodes_are_updated_under_load(
     make_cluster: MakeCluster, tmp_path: Path, size: int, seed: int
 ) -> None:
-    """No item is lost, there twice, or back after it was taken."""
+    """No item is lost, duplicated, or restored after it was popped."""
     cluster, rng = cluster_of(size, make_cluster), random.Random(seed)
     terminal, nodes = Terminal(tmp_path, cluster), list(cluster)
     with ItemLoad(nodes, rng) as load:
@@ -149,7 +149,7 @@ def test_nodes_are_updated_under_load(
     assert runs(cluster) == {(__version__, "Git checkout, compiled")}
     if size > 1:
         terminal.type(EQUAL, cluster["n1"])
-    for node in nodes:  # now from their own snapshots
+    for node in nodes:  # restart from their own snapshots
         node.restart()
     cluster.wait_until_whole()
     assert load.faults(cluster.leader()) == {}
@@ -168,7 +168,7 @@ def test_other_restarts_damage_lists_and_the_page_puts_them_right(
             load.run_until_answered(WARM_UP)
             assert isinstance(
                 wrong.call("RAFT.SNAPSHOT"), dict
-            )  # as it does by itself, now and then
+            )  # a node also does this periodically by itself
             wrong.restart()
             cluster.wait_until_whole()
             found = compare(right)
@@ -186,7 +186,7 @@ def test_other_restarts_damage_lists_and_the_page_puts_them_right(
 
 
 def compare(node: ClusterNode) -> str:
-    """What differs."""
+    """Return the output of `resplock compare`."""
     done = subprocess.run(
         ["resplock", "compare", f"--port={node.port}"],
         env=environment(SETTINGS),
@@ -201,7 +201,7 @@ def compare(node: ClusterNode) -> str:
 def test_drills_notice_what_its_snapshots_do(
     make_cluster: MakeCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """So they would notice it of any later release."""
+    """The drills detect the 0.3.0 snapshot bug, so they would detect it in a later release too."""
     monkeypatch.setattr(
         works, "REFUSALS", works.REFUSALS | {"ERR"}
     )  # from a node that has just started
@@ -219,18 +219,18 @@ def test_drills_notice_what_its_snapshots_do(
 
 @pytest.mark.parametrize("size", [1, 3])
 def test_nodes_that_a_command_has_ended_start_again(make_cluster: MakeCluster, size: int) -> None:
-    """The old release ends when it applies this command, and again at each start."""
+    """The old release crashes when it applies this command, and again at every restart."""
     cluster = cluster_of(size, make_cluster)
     assert cluster["n1"].call("RPUSH", "jobs", "a", "b") == 2
     with suppress(Closed, OSError):
         assert isinstance(cluster["n1"].call("INCR", TOKEN), Failure)
     eventually(lambda: sum(not node.running for node in cluster) > size // 2, "the end of most")
     for node in cluster:
-        if node.running:  # it has not heard that the command is committed
+        if node.running:  # it has not learned that the command is committed
             node.kill9()
         else:
             assert node.wait() == 1
-        node.log_file.unlink()  # it has a traceback
+        node.log_file.unlink()  # the log contains a traceback
         node.settings = None
     cluster.start()
     assert runs(cluster) == {(__version__, "Git checkout, compiled")}
@@ -239,7 +239,7 @@ def test_nodes_that_a_command_has_ended_start_again(make_cluster: MakeCluster, s
 
 
 def test_a_node_can_go_back(make_cluster: MakeCluster) -> None:
-    """The old release opens what the new one has stored, and works with the nodes that stay."""
+    """The old release opens the new release's data, and works with the nodes that are not rolled back."""
     cluster = cluster_of(3, make_cluster)
     for node in cluster:
         assert node.terminate() == 0
@@ -248,7 +248,7 @@ def test_a_node_can_go_back(make_cluster: MakeCluster) -> None:
     assert cluster["n1"].call("ACL", "SETUSER", "team", "on", ">secret", "~*", "+@all") == "OK"
     assert cluster["n1"].call("RPUSH", "jobs", "a", "b") == 2
     assert isinstance(cluster["n1"].call("INCR", TOKEN), int)
-    cluster.wait_until_whole()  # and all have applied that, so that it is in their snapshots
+    cluster.wait_until_whole()  # once applied, it is in every node's snapshots
     for node in cluster:
         assert isinstance(node.call("RAFT.SNAPSHOT"), dict)
         assert node.terminate() == 0
@@ -256,7 +256,7 @@ def test_a_node_can_go_back(make_cluster: MakeCluster) -> None:
         node.start()
         cluster.wait_until_whole()
         if node.id != "n3":
-            cluster["n3"].call("RAFT.TRANSFER", "n3")  # the last that can refuse it
+            cluster["n3"].call("RAFT.TRANSFER", "n3")  # the last node that can reject it
             eventually(lambda: cluster.leader().id == "n3", "the leader")
             assert "crashes 0.3.0 nodes" in str(cluster["n1"].call("INCR", TOKEN))
     assert runs(cluster) == {(OLD, "a clone, machine code")}

@@ -1,5 +1,4 @@
-"""Waiting, the only way that these tests do it: until something is so, and never for longer than a
-deadline."""
+"""Poll for a condition with a deadline. End-to-end tests wait in no other way."""
 
 from __future__ import annotations
 
@@ -10,14 +9,14 @@ from typing import TypeVar
 Value = TypeVar("Value")
 
 DEADLINE_S = 20.0
-"""How long anything may take on a busy machine before it counts as never."""
+"""The default timeout, which allows for a busy machine."""
 _POLL_EVERY_S = 0.005
 
 
 def eventually(
     look: Callable[[], Value], what: str = "", *, deadline_s: float = DEADLINE_S
 ) -> Value:
-    """What `look` returns as soon as that is true; fails when it is not by the deadline."""
+    """Poll until the function returns a true value, and return it. Fail after `deadline_s`."""
     until = time.monotonic() + deadline_s
     while not (value := look()):
         if time.monotonic() > until:
@@ -27,5 +26,5 @@ def eventually(
 
 
 def now_ms() -> int:
-    """This machine's monotonic clock."""
+    """Return the monotonic clock in milliseconds."""
     return time.monotonic_ns() // 1_000_000

@@ -1,5 +1,6 @@
-"""A Redis connection that hides nothing: it tells a simple string from a bulk string and a map from
-an array, sends any bytes, and sees the connection's end."""
+"""A raw RESP connection. Unlike a client library, it preserves reply types, sends arbitrary bytes, and
+reports when the server closes the connection.
+"""
 
 from __future__ import annotations
 
@@ -23,7 +24,7 @@ class Failure(str):
 
 
 class Verbatim(bytes):
-    """A verbatim string, its format taken off."""
+    """A verbatim string, without its format prefix."""
 
 
 class Map(dict[Any, Any]):
@@ -31,7 +32,7 @@ class Map(dict[Any, Any]):
 
 
 class Members(list[Any]):
-    """A RESP3 set, in the order in which it came."""
+    """A RESP3 set, in wire order."""
 
 
 class Pushed(list[Any]):
@@ -46,7 +47,7 @@ NIL = None
 
 
 def command(*words: object) -> bytes:
-    """A command as clients encode it. Words that are not bytes are written as text."""
+    """Encode a command as a RESP array. Arguments other than bytes are converted with `str`."""
     encoded = [word if isinstance(word, bytes) else str(word).encode() for word in words]
     return b"*%d\r\n%b" % (
         len(encoded),
@@ -55,7 +56,7 @@ def command(*words: object) -> bytes:
 
 
 def by_field(reply: Any) -> dict[str, Any]:
-    """A map in either protocol, with its fields as text."""
+    """Convert a RESP2 or RESP3 map reply to a dict with string keys."""
     if isinstance(reply, list):
         reply = dict(zip(reply[::2], reply[1::2], strict=True))
     assert isinstance(reply, dict), reply
@@ -63,7 +64,7 @@ def by_field(reply: Any) -> dict[str, Any]:
 
 
 class Wire:
-    """A connection. Every read has a deadline, after which it raises TimeoutError."""
+    """A connection to a server. Reads raise TimeoutError after the timeout."""
 
     def __init__(
         self,
@@ -100,37 +101,35 @@ class Wire:
         self.close()
 
     def close(self) -> None:
-        """Close the connection."""
         self._file.close()
         self._socket.close()
 
     @property
     def port(self) -> int:
-        """Our end's."""
+        """The local port."""
         return int(self._socket.getsockname()[1])
 
     def fileno(self) -> int:
-        """The socket's number, to wait for it."""
+        """Return the socket's file descriptor, for `select`."""
         return self._socket.fileno()
 
     # --- sending ---
 
     def send(self, *words: object) -> None:
-        """Send a command."""
+        """Send a command without reading its reply."""
         self._socket.sendall(command(*words))
 
     def send_bytes(self, data: bytes) -> None:
-        """Send these bytes."""
         self._socket.sendall(data)
 
     def send_no_more(self) -> None:
-        """Close our half of the connection."""
+        """Half-close the connection."""
         self._socket.shutdown(socket.SHUT_WR)
 
     # --- receiving ---
 
     def receive(self) -> Any:
-        """The next reply. Raises Closed at the end of the connection."""
+        """Return the next reply. Raises `Closed` if the server has closed the connection."""
         line = self._line()
         kind, rest = line[:1], line[1:]
         match kind:
@@ -188,7 +187,7 @@ class Wire:
         return data[:-2]
 
     def receive_until_closed(self) -> list[Any]:
-        """Every reply up to the end of the connection."""
+        """Return all replies until the server closes the connection."""
         replies = []
         while True:
             try:
@@ -196,7 +195,7 @@ class Wire:
             except Closed:
                 return replies
 
-    # --- both ---
+    # --- round trips ---
 
     def call(self, *words: object) -> Any:
         """Send a command and return its reply."""

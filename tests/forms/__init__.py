@@ -1,16 +1,15 @@
-"""The same work on machine code and on the sources: all that comes of it must be equal.
+"""Differential tests: the compiled and pure-Python builds must give identical results.
 
-    python -m tests.forms --seeds 500            a campaign; exit status 1 says where the forms part
-    python -m tests.forms tables --start 17      one program, from this seed on
+    python -m tests.forms --seeds 500            run a campaign; exits with status 1 if the builds differ
+    python -m tests.forms tables --start 17      run one program, starting at this seed
 
-A program is a module with a function `run(seed)`, which yields whatever users, other nodes or disks would
-see.
+A program is a module whose `run(seed)` yields everything that clients, peers or disks would observe:
 
-    commands     random calls of all commands, from their words to the bytes of the replies
-    tables       random logs: at once and in pieces, with snapshots, restores and dry runs meanwhile
-    requests     what the parser makes of random bytes, cut anywhere
-    scripts      random Lua, with its steps
+    commands     random calls of all commands, from their arguments to the encoded replies
+    tables       random logs, applied whole and in pieces, with snapshots, restores and dry runs
+    requests     the parser's output for random bytes, split at random positions
+    scripts      random Lua, with its step counts
     clusters     the simulator
 
-`calls` draws the words of commands. `child` runs a program in one form, and `comparing` two of them.
+`calls` generates the commands. `child` runs a program on one build, and `comparing` compares two such runs.
 """

@@ -1,4 +1,4 @@
-"""`python -m tests.forms`: see the package."""
+"""The entry point of `python -m tests.forms`. See the package's docstring."""
 
 from tests.forms.comparing import main
 

@@ -1,4 +1,4 @@
-"""Random calls of commands, drawn from their declarations: mostly valid ones, on few keys."""
+"""Generate random calls from the command declarations. Most are valid, and they use only a few keys."""
 
 from __future__ import annotations
 
@@ -26,10 +26,10 @@ KEYS = {
     Group.SORTED_SET: (b"z", b"{z}", b"{z}b"),
     Group.LIST: (b"l", b"{l}", b"{l}b"),
 }
-"""Keys that most calls of a group use, so that they seldom find another type."""
+"""The usual keys of each command group, so that WRONGTYPE errors are rare."""
 OTHER_KEYS = (b"a", b"b", b"{a}", b"{a}b")
 SPECIAL = (b"", b"redisson_lock_token:", b"redisson_lock_queue:", b"redisson_lock_timeout:")
-"""Beginnings of keys that the lock table knows, each with the endings below."""
+"""Key prefixes that the state machine treats specially. Each is combined with the suffixes below."""
 ENDINGS = (b"", b"a", b"ab", b"{}", b"{a}", b"{a}b", b"a:UUID:1:rwlock_timeout:1")
 KEYS_OF_LIBRARIES = tuple(first + last for first in SPECIAL for last in ENDINGS if first + last)
 TEXTS = (b"a", b"b", b"1", b"10", b"-5", b"3.0", b"", b"\xff\x00", b"x" * 1_100, b"9" * 19)
@@ -41,19 +41,19 @@ PATTERNS = (b"*", b"a*", b"[ab]", b"?", b"\\")
 
 @cache
 def scripts() -> list[bytes]:
-    """All scripts and libraries of functions in the tests, those of lock libraries among them."""
+    """Return all scripts and function libraries in the tests, including those of lock libraries."""
     return [*scripts_in(TESTS / "script"), *scripts_in(TESTS / "state")]
 
 
 class Calls:
-    """Draws the words of calls."""
+    """Generates random command calls."""
 
     def __init__(self, rng: random.Random) -> None:
         self._rng = rng
         self._keys = OTHER_KEYS
 
     def call(self, command: Command) -> list[bytes]:
-        """Return a call of the command, with its name."""
+        """Return a random call of the command, including its name."""
         self._keys = KEYS.get(command.group, OTHER_KEYS)
         if self._rng.random() < 0.2:
             self._keys = self._rng.choice((*[KEYS_OF_LIBRARIES] * 3, *KEYS.values()))

@@ -1,4 +1,4 @@
-"""Runs a program in the form that this process has: see `comparing`."""
+"""Run a program on this process's build. See `comparing`."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ MODULES = (
 
 
 def main(form: str, program: str, seeds: range, is_shown: bool) -> None:
-    """Print a line for each seed, or all that comes of them. Exit status 1 if a seed failed."""
+    """Print one line per seed, or each seed's full output. Exit with status 1 if a seed failed."""
     for module in MODULES:
         assert module.__file__.endswith(".py") == (form == "sources"), module.__file__
     run = import_module(f"tests.forms.{program}").run

@@ -1,4 +1,4 @@
-"""Calls as clients send them: the operations, the answers of the lock table, and the bytes of the replies."""
+"""Random client calls, with the resulting operations, state machine results and encoded replies."""
 
 from __future__ import annotations
 
@@ -29,12 +29,12 @@ from tests.state.twin import image
 
 CALLS = 300
 FOCUS = 12
-"""So many commands of one seed get most of the calls, so that they meet each other's keys."""
+"""The number of commands that get most of a seed's calls, so that they interact on the same keys."""
 
 
 @cache
 def commands() -> list[Command]:
-    """All that reach the lock table by themselves."""
+    """Return all commands that go directly to the state machine."""
     every = [each for command in COMMANDS.values() for each in command.walk()]
     return [each for each in every if each.route is not Route.LOCAL and each.name != "EXEC"]
 

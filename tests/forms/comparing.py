@@ -1,4 +1,4 @@
-"""Runs a program in both forms, each in a process of its own, and finds the first difference."""
+"""Run a program on both builds, in separate processes, and find the first difference."""
 
 from __future__ import annotations
 
@@ -26,13 +26,13 @@ from tests.forms.child import main
 main(form, program, range(int(first), int(first) + int(count)), is_shown == "shown")
 """
 _AROUND = 300
-"""So many characters are shown on each side of a difference."""
+"""The number of characters shown on each side of a difference."""
 _AT_ONCE = 10
-"""So many seeds have one process."""
+"""The number of seeds per process."""
 
 
 def difference(program: str, seeds: range) -> str:
-    """Return where the forms part for these seeds, or how the program failed; "" if all is well."""
+    """Describe the first difference or failure for these seeds, or return "" if there is none."""
     try:
         for seed, (one, other) in zip(seeds, zip_longest(*_run(program, seeds)), strict=True):
             if one != other:
@@ -44,7 +44,7 @@ def difference(program: str, seeds: range) -> str:
 
 
 def _run(program: str, seeds: range, shown: str = "counted") -> list[list[str]]:
-    """Return the lines that the two forms print. Raises ChildProcessError if one fails."""
+    """Return the output lines of both builds. Raises ChildProcessError if one fails."""
     words = [program, str(seeds.start), str(len(seeds)), shown]
     processes = [
         subprocess.Popen(
@@ -73,7 +73,7 @@ def _explain(compiled: Sequence[str], sources: Sequence[str]) -> str:
 
 
 def main() -> None:
-    """The command line. Exit status 1 says that the forms part."""
+    """Run the command line. Exit with status 1 if the builds differ."""
     parser = argparse.ArgumentParser(prog="python -m tests.forms", description=__doc__)
     parser.add_argument("programs", nargs="*", choices=("all", *PROGRAMS), default="all")
     parser.add_argument("--seeds", type=int, default=100, help="how many (default 100)")

@@ -1,5 +1,4 @@
-"""The bytes of clients: what the parser makes of them however they are cut, and the shortcut for commands
-that are repeated with another key."""
+"""Random client input, split at random positions, for the parser and its fast path for repeated commands."""
 
 from __future__ import annotations
 
@@ -37,7 +36,7 @@ def run(seed: int) -> Iterator[object]:
 
 
 def _parse(pieces: list[bytes], authenticated: bool, rng: random.Random) -> Iterator[object]:
-    """Yield each command, and what the parser says of itself."""
+    """Yield each parsed command, and the parser's state."""
     parser = Parser(authenticated=authenticated)
     for piece in pieces:
         lone = parser.lone(piece) if parser.idle else None
@@ -60,7 +59,7 @@ def _commands(things: list[object]) -> list[object]:
 
 
 def _repeat(rng: random.Random, words: list[bytes]) -> Iterator[object]:
-    """Send a call again with other keys, whole and cut off."""
+    """Repeat a call with other keys, both complete and truncated."""
     try:
         operation = BINDERS[words[0]](words, 0)
     except CommandError as error:

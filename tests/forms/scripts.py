@@ -1,4 +1,4 @@
-"""Random Lua: replies, the commands that it calls, and the steps that it takes, which count for limits."""
+"""Random Lua scripts, with their replies, the commands that they call, and their step counts."""
 
 from __future__ import annotations
 
@@ -43,7 +43,7 @@ EXPRESSIONS = [
         struct.unpack('I', struct.pack('I', %n));({pcall(struct.unpack, 'Ic0', %t, %n)})[2]
     """),
 ]
-"""%n is a number, %t a text, and %s anything."""
+"""%n is a number, %t is a string, and %s is any expression."""
 STATEMENTS = (
     *lua.STATEMENTS,
     "table.insert(t, %e, %e)",
@@ -107,7 +107,7 @@ def _expression(rng: random.Random, depth: int, leaves: Sequence[str] = ANY) -> 
 
 
 def _caught(rng: random.Random) -> str:
-    """An expression whose error is a value, too."""
+    """Return an expression that catches its error and yields it as a value."""
     return f"select(2, pcall(function() return {_expression(rng, 3)} end))"
 
 

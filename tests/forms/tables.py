@@ -1,7 +1,8 @@
-"""Random logs of the lock table.
+"""Random logs for the state machine.
 
-Two replicas apply each entry, one at once and the other in pieces. The second is restored from a snapshot now
-and then, and more entries are applied while a snapshot is encoded: it must hold the moment at which it began.
+Two replicas apply each entry, one whole and the other in pieces. The second is occasionally restored from a
+snapshot. Entries continue to be applied while a snapshot is encoded, and the snapshot must reflect the state
+at its start.
 """
 
 from __future__ import annotations
@@ -44,7 +45,7 @@ from tests.state.twin import image
 ENTRIES = 150
 CLIENTS = b"", pack_sender(b"default", b"", "h:1"), pack_sender(b"team", b"importer", "h:2")
 LONG = tuple(lock_name(0, b"long%d" % number) for number in range(6))
-"""Lists that are longer than a chunk of a snapshot, so that the table changes between two of them."""
+"""Lists that exceed a snapshot chunk, so that the state changes between two of their chunks."""
 SMALLER = {
     "ENDS_PER_ENTRY": (1, 3, 1_000),
     "OPERATIONS_PIECE": (1, 3, 100),
@@ -52,12 +53,12 @@ SMALLER = {
     "HOLDS_INDEXED_MIN": (2, 32),
     "HOLDS_PER_BLOCK": (1, 2),
 }
-"""Limits that some seeds have smaller, to reach them."""
+"""Reduced limits that some seeds use, so that the limits are reached."""
 
 
 @cache
 def probes() -> list[str]:
-    """Commands that scripts may ask for and do not get."""
+    """Return the commands that scripts may try but cannot call."""
     return sorted({name.decode() for name in unsupported.WHY if b" " not in name})
 
 
@@ -83,7 +84,7 @@ class Log:
         self._index, self._stamp_ms = 1, 1
         self._snapshot: TableSnapshot | None = None
         self._moment: list[bytes] = []
-        """What the snapshot that is being taken must have."""
+        """The expected contents of the snapshot in progress."""
         self._chunks: list[bytes] = []
 
     def run(self) -> Iterator[object]:
@@ -111,12 +112,12 @@ class Log:
             try:
                 found += decode_batch(encode_batch([operation]))
             except ValidationError:
-                pass  # no client can send it
+                pass  # no client can send this
         level = self._at_once.feature_level
         return [each for each in found if level_of(each) <= max(level, levels.RELEASE_0_3)]
 
     def _senders(self, count: int) -> Senders | None:
-        """Who has sent so many commands."""
+        """Return random senders for `count` commands."""
         if self._at_once.feature_level < levels.RELEASE_0_4 or self._rng.random() < 0.3:
             return None
         return Senders(tuple([self._rng.choice(CLIENTS) for _ in range(count)]))
@@ -145,7 +146,7 @@ class Log:
         yield self._at_once.soonest_end_ms, self._at_once.end_due(self._stamp_ms + 50)
 
     def _try(self, entry: Sequence[Operation]) -> Iterator[object]:
-        """Do what the leader does with tries that may be refused without an entry."""
+        """Dry-run the tries that a leader could reject without a log entry."""
         trial = DryRun(self._at_once)
         trial.begin(StampMs(self._stamp_ms))
         for operation in filter(is_try, entry):
@@ -159,7 +160,7 @@ class Log:
             yield query, str(error)
 
     def _take_snapshot(self) -> None:
-        """Encode a little of a snapshot, and restore the second replica from it at times."""
+        """Encode part of a snapshot, and sometimes restore the second replica from the result."""
         if self._snapshot is not None:
             for _ in range(self._rng.randrange(4)):
                 chunk = self._snapshot.next_chunk()
@@ -179,7 +180,7 @@ class Log:
 
 
 def digests_of(table: LockTable) -> object:
-    """By which nodes compare their tables."""
+    """Return the state hashes that consistency checks compare."""
     digest = TableDigest(table, (0, 1))
     while digest.step():
         pass
@@ -187,6 +188,6 @@ def digests_of(table: LockTable) -> object:
 
 
 def _has_query(operation: Operation) -> bool:
-    """Return whether replicas may answer differently: some queries ask for what a node has counted."""
+    """Return whether replicas may reply differently, because some queries read node-local counters."""
     steps = operation.steps if isinstance(operation, Execute) else (operation,)
     return any(isinstance(step, Look) for step in steps)

@@ -1,4 +1,4 @@
-"""What most tests of several nodes begin with."""
+"""Fixtures for tests with several nodes."""
 
 from __future__ import annotations
 

@@ -1,21 +1,19 @@
-"""Random schedules of three whole nodes and their clients: one seed is one run.
+"""Randomized tests of three nodes and their clients. Each seed determines one run.
 
-First faults, then all is healed. Checked is what clients rely on:
+A run injects faults, heals them, and then checks the guarantees that clients rely on:
 
-- every command is answered, each once, in the order in which its client asked;
-- NoLeader, Loading, Busy and Moved are true: such a command is never in the committed log;
-- every other result is what a replay of the committed log gives, and no command is in it twice;
-- a try that was refused and is not in the log was refused by what held the lock meanwhile, after all
-  that its client had asked before;
-- one client's commands are in the log in the order in which it asked;
-- a query sees the state somewhere between what was committed when it was asked and when it was
-  answered;
-- a client that waits in line is answered once, as its place ended in that replay, and nothing that it
-  is granted after it has left stays held;
-- nothing stays attached to processes that are over;
-- all replicas apply one log, and end with one state.
+- Every command gets exactly one reply, in its client's order.
+- A command that was rejected with NoLeader, Loading, Busy or Moved is not in the committed log.
+- Every other result matches a replay of the committed log, which has no command twice.
+- A try that was rejected without a log entry names a hold that existed during the call, after its client's
+  earlier commands.
+- Each client's commands are in the log in submission order.
+- A query sees a state between the commit indexes at its submission and at its reply.
+- A waiter gets one reply, which matches the replay. A grant to a disconnected waiter is released.
+- Nothing stays attached to a dead process.
+- All replicas apply the same log and converge to the same state.
 
-Each command's encoding occurs once in a run, so that it can be found in the log.
+Each command has a unique encoding, which identifies it in the log.
 """
 
 from __future__ import annotations
@@ -65,32 +63,32 @@ from tests.node.servers import TICK_MS, Server, image, member_of, name
 NAMES = ("n1", "n2", "n3")
 KEYS = ("a", "b", "c")
 CLIENTS = 3
-"""Of each server."""
+"""The number of clients per server."""
 HEALED_MS_MAX = 3 * limits.ANSWER_MS_MAX
 GONE_MS_MAX = limits.WAITER_GRACE_MS + 2 * limits.NODE_GONE_MS
-"""Within so long after all is healed, nothing is left of who has gone."""
+"""The time after healing within which all state of disconnected clients must be gone."""
 CERTAIN = (NoLeader, Busy, Moved, Loading)
-"""Answers that say that nothing was done."""
+"""The errors that guarantee that a command had no effect."""
 
 
 class Asked:
-    """What one client asked at once, and what came of it."""
+    """The commands that a client submitted together, and their results."""
 
     def __init__(
         self, commands: Sequence[Operation] | Query, committed: int, waits: bool = False
     ) -> None:
         self.commands = commands
         self.waits = waits
-        """It is one operation that may wait in line."""
+        """Whether this is a single operation that may block."""
         self.since = committed
-        """What was committed when it was asked."""
+        """The commit index at submission."""
         self.results: list[Result] = []
         self.until = 0
-        """And when it was answered."""
+        """The commit index at the reply."""
 
 
 class Asker:
-    """A client, which goes when its server's process does."""
+    """A client. It disconnects when its server's process exits."""
 
     sender = b""
 
@@ -123,7 +121,7 @@ class Asker:
         self.outstanding.append(asked)
 
     def deliver(self, results: Sequence[Result]) -> None:
-        """What was submitted together is answered together."""
+        """Record the results. Commands that were submitted together get their results together."""
         assert self.outstanding, f"{self.label} was answered twice: {results}"
         asked = self.outstanding.popleft()
         wanted = 1 if isinstance(asked.commands, Query) else len(asked.commands)
@@ -136,7 +134,7 @@ class Asker:
 
 
 class Operator:
-    """Whoever wants a transfer: answered once, whatever the answer is."""
+    """The client that requests a leadership transfer. It expects exactly one reply, of any kind."""
 
     sender = b""
 
@@ -151,7 +149,7 @@ class Operator:
 
 
 class Machine(Server):
-    """A server of a schedule: its process may be restarted, and its directory lost."""
+    """A server whose process can be restarted and whose data directory can be wiped."""
 
     def __init__(
         self,
@@ -225,7 +223,7 @@ class Machine(Server):
 
 
 class Schedule:
-    """One run. `run` raises AssertionError when something is wrong."""
+    """One randomized run. `run` raises AssertionError on a violation."""
 
     def __init__(self, seed: int, steps: int = 500) -> None:
         self.rng = rng = random.Random(seed)
@@ -243,14 +241,14 @@ class Schedule:
         self.transfers: list[tuple[Machine, NodeId]] = []
         self.met: Counter[str] = Counter()
         self.has_installed: set[str] = set()
-        """Servers that have seen a snapshot instead of a stretch of the log."""
+        """The servers that installed a snapshot, and so skipped part of the log."""
         self.serial = 0
         self.lives = 1
         self.servers = {id: Machine(self, id, NAMES, f"u-{id}") for id in NAMES}
         self.wires: dict[tuple[str, str], deque[Message | NodeMessage]] = {}
-        """Of the links that are up, one way each."""
+        """The messages in flight on each open link, by direction."""
         self.mutes: set[str] = set()
-        """Servers of whom nobody hears, though their links are up."""
+        """The servers whose outgoing messages are not delivered, although their links are up."""
         self.pairs = [("n1", "n2"), ("n1", "n3"), ("n2", "n3")]
         for pair in self.pairs:
             self.link(*pair)
@@ -301,7 +299,7 @@ class Schedule:
             server.node.submit(client, commands)
 
     def command(self) -> Operation:
-        """One that was never given before."""
+        """Return a random command that is unique in this run."""
         rng, serial = self.rng, self.next_serial()
         key, owner = rng.choice(KEYS), rng.choice(("me", "you"))
         match rng.randrange(4):
@@ -319,7 +317,7 @@ class Schedule:
         return self.serial
 
     def wait(self) -> None:
-        """Wait in line, under a name of its own; or take over the wait of one that has that name."""
+        """Submit a blocking acquire for a new owner, or take over an existing owner's wait."""
         server = self.server()
         client = self.rng.choice(server.clients)
         if not client.may_submit:
@@ -345,7 +343,7 @@ class Schedule:
         server.node.submit_waiting(client, operation)
 
     def leave(self) -> None:
-        """A client closes its connection, and another comes."""
+        """Disconnect a client, and connect a new one."""
         server = self.server()
         waiting = [client for client in server.clients if client.waits]
         candidates = waiting if waiting and self.rng.random() < 0.5 else server.clients
@@ -374,7 +372,7 @@ class Schedule:
             client.begin(query)
             server.node.ask(client, query)
 
-    # --- what nodes do ---------------------------------------------------------------------------
+    # --- nodes -----------------------------------------------------------------------------------
 
     def server(self) -> Machine:
         return self.servers[self.rng.choice(NAMES)]
@@ -383,7 +381,7 @@ class Schedule:
         self.server().turn()
 
     def move(self) -> None:
-        """Put on the wire what servers send, and let some of it arrive."""
+        """Collect outgoing messages, and deliver some of those in flight."""
         for _ in range(self.rng.choice((1, 1, 4))):
             self.collect()
             ways = [way for way, wire in self.wires.items() if wire and way[0] not in self.mutes]
@@ -416,7 +414,7 @@ class Schedule:
             node.receive(NodeId(from_id), message)
 
     def lose(self) -> None:
-        """A Raft message on its way is lost: unlike a node's, it may be."""
+        """Drop a Raft message in flight. Node messages are never dropped on an open link."""
         wire = self.rng.choice(list(self.wires.values()) or [deque()])
         for position, message in enumerate(wire):
             if isinstance(message, Message):
@@ -428,14 +426,14 @@ class Schedule:
             server.pass_tick()
 
     def pass_time(self) -> None:
-        """One server is alone with the time, or nobody hears anything."""
+        """Advance time on one server, or on all of them without delivering messages."""
         servers = self.rng.choice((list(self.servers.values()), [self.server()]))
         for _ in range(self.rng.choice((5, 30, 60))):
             for server in servers:
                 server.pass_tick()
 
     def saw(self, entries: Sequence[Entry]) -> None:
-        """A server applies these: they are what any other has applied there."""
+        """Record the entries that a server applies, and check that they match those of other servers."""
         for entry in entries:
             known = self.history.setdefault(entry.first, entry)
             assert known == entry, f"two entries at {entry.first}: {known} and {entry}"
@@ -465,15 +463,17 @@ class Schedule:
             self.link(*self.rng.choice(down))
 
     def mute(self) -> None:
-        """A server hears the others, and is not heard, until `unmute`."""
+        """Stop delivering a server's outgoing messages until `unmute`. It still receives messages."""
         self.mutes.add(self.server().id)
 
     def unmute(self) -> None:
         self.mutes.clear()
 
     def flap(self) -> None:
-        """One of a link's connections breaks, and one end has noticed that long ago: what it asked
-        since came over the other connection, and what it is answered is lost."""
+        """Break one connection of a link, with one end noticing much earlier than the other.
+
+        That end's later requests arrive over the other connection, but the replies are lost.
+        """
         one, two = self.rng.choice(self.pairs)
         if (one, two) in self.wires:
             self.collect()
@@ -524,7 +524,7 @@ class Schedule:
         sender.node.core.report_snapshot(to_id, Index(meta.index), ok)
 
     def restart(self) -> None:
-        """Lose what was not synced, and whoever was connected."""
+        """Restart a server, which loses its unsynced writes and its clients."""
         server = self.server()
         pairs = self.pairs_of(server)
         for pair in pairs:
@@ -535,7 +535,7 @@ class Schedule:
             self.link(*pair)
 
     def wipe(self) -> None:
-        """Lose a directory, when the last one that was lost has its place again."""
+        """Wipe a server's data directory, provided that the previously wiped server has rejoined."""
         server = self.server()
         members = {each.member for each in self.servers.values()}
         if not any(self.has_committed(leader, members) for leader in self.leaders()):
@@ -565,10 +565,10 @@ class Schedule:
     def pairs_of(self, server: Machine) -> list[tuple[str, str]]:
         return [pair for pair in self.pairs if server.id in pair and pair in self.wires]
 
-    # --- the end ---------------------------------------------------------------------------------
+    # --- final checks ----------------------------------------------------------------------------
 
     def quieten(self) -> None:
-        """Turn, and carry everything, until nothing moves."""
+        """Run turns and deliver messages until the cluster is idle."""
         for _ in range(2_000):
             for server in self.servers.values():
                 server.turn()
@@ -585,7 +585,9 @@ class Schedule:
         raise AssertionError("it never comes to rest")
 
     def heal(self) -> None:
-        """Mend everything: in bounded time all are answered, and all have applied one log."""
+        """Heal all faults. Within a bounded time, all commands must get replies and all servers must
+        converge.
+        """
         self.unmute()
         for pair in self.pairs:
             if pair not in self.wires:
@@ -600,7 +602,7 @@ class Schedule:
         raise AssertionError(f"it does not recover: waiting {waiting}, leaders {leaders}")
 
     def wait_for_the_gone(self) -> None:
-        """Time passes, until nothing is left of clients and processes that have gone."""
+        """Advance time until no state of disconnected clients and dead processes remains."""
         for _ in range(GONE_MS_MAX // (10 * TICK_MS)):
             for server in self.servers.values():
                 server.pass_tick(10 * TICK_MS)
@@ -625,7 +627,7 @@ class Schedule:
         )
 
     def judge(self) -> None:
-        """Compare what clients were told with the log."""
+        """Check the clients' results against the log."""
         tables = [image(server.node.table) for server in self.servers.values()]
         assert tables[0] == tables[1] == tables[2], "the replicas differ"
         assert all(operator.answers == 1 for operator in self.operators)
@@ -672,7 +674,8 @@ class Schedule:
         replay: Replay,
         last: int,
     ) -> None:
-        """A try that is not in the log was refused by a hold of that time, or for who comes first."""
+        """Check that a try without a log entry was rejected because of a hold or a waiter that existed
+        then."""
         self.met["refused by a read"] += 1
         said = f"{client.label}: {held} for {command}, after {last}"
         assert isinstance(command, Acquire), said
@@ -684,9 +687,9 @@ class Schedule:
             assert held.waiters, said
 
     def judge_the_gone(self, client: Asker, asked: Asked, replay: Replay) -> None:
-        """The log knows that it has gone, and that it was not told of what it was granted.
+        """Check that the log records the client's disconnect, and that its grant was not delivered.
 
-        A process that is over cannot say so; nor can one that has seen only a snapshot of the grant.
+        A dead process cannot report this, and neither can one that saw the grant only in a snapshot.
         """
         assert not isinstance(asked.commands, Query)
         where = replay.places.get(encode_batch(asked.commands), 0)
@@ -726,19 +729,19 @@ class Schedule:
 
 
 class Replay:
-    """What a table makes of the committed log."""
+    """The result of replaying the committed log on a new state machine."""
 
     def __init__(self, history: dict[int, Entry]) -> None:
         self.table = LockTable()
         self.places: dict[bytes, int] = {}
-        """Where a command is, by its encoding."""
+        """The log index of each command, by its encoding."""
         self.outcomes: dict[int, Result] = {}
         self.ends: dict[int, Result] = {}
-        """How the wait with each ticket ended."""
+        """The outcome of each wait, by ticket."""
         self.gone: set[ClientId] = set()
-        """Who has left, as the log knows."""
+        """The clients whose disconnect is in the log."""
         self.undelivered: set[int] = set()
-        """Versions of grants that found nobody."""
+        """The fencing tokens of grants that were reported as undelivered."""
         self._ends: list[int] = [0]
         self._states: list[dict[bytes, tuple[bytes, int]]] = [{}]
         last = 0
@@ -774,7 +777,7 @@ class Replay:
         )
 
     def between(self, since: int, until: int) -> list[dict[bytes, tuple[bytes, int]]]:
-        """The states that were reached in that stretch of the log, its beginning's too."""
+        """Return the states in this range of the log, including the state at its start."""
         pairs = list(zip(self._ends, self._states, strict=True))
         begin = [state for end, state in pairs if end <= since][-1:]
         return begin + [state for end, state in pairs if since < end <= until]

@@ -1,4 +1,5 @@
-"""Nodes for tests: the real core and table, a log in memory, and clocks and a network of the test's."""
+"""Test nodes: the real Raft core and state machine, with an in-memory log and a simulated clock and
+network."""
 
 from __future__ import annotations
 
@@ -31,22 +32,22 @@ from resplock.types import Index, LockName, NodeId, lock_name
 from tests.raft.memory import MemoryLog
 
 TICK_MS = 10
-"""How often the runtime lets time pass."""
+"""The interval between ticks."""
 UNIX_MS = 1_800_000_000_000
 
 
 def member_of(name: str, uuid: str = "") -> Member:
-    """A server of the test, by default with its first uuid."""
+    """Return the member with this name, by default with its original UUID."""
     return Member(NodeId(name), uuid or f"u-{name}", f"host-{name}:1", f"host-{name}:2")
 
 
 class Caller:
-    """Whoever waits for answers."""
+    """A client that collects its results."""
 
     sender = b""
 
     def __init__(self, user: bytes = b"") -> None:
-        """user: who it is; empty for somebody who may do everything."""
+        """user: the client's ACL user, or empty for a client with all permissions."""
         self.user = user
         self.results: list[Result] = []
 
@@ -59,7 +60,7 @@ class Caller:
 
 
 class Server:
-    """A node, its disk, and the loop that drives it."""
+    """A node with its disk and a minimal event loop."""
 
     def __init__(self, voters: Sequence[str] = ("n1",), id: str = "n1", **config: Any) -> None:
         self.id = NodeId(id)
@@ -76,22 +77,22 @@ class Server:
             compare_every_ms=config.pop("compare_every_ms", 0),
         )
         self.unapplied_from = 0
-        """What the disk says of `Fitness.unapplied_from`."""
+        """The persisted value of `Fitness.unapplied_from`."""
         self.takes_snapshots = config.pop("takes_snapshots", False)
-        """Whether it takes one whenever it is due, at once."""
+        """Whether to take a snapshot as soon as one is due."""
         self.recipients: list[NodeId] = []
-        """Who is to get the newest snapshot."""
+        """The peers that need the newest snapshot."""
         self.outbox: deque[Any] = deque()
         self.mail: deque[tuple[NodeId, NodeMessage]] = deque()
         self.incarnation = config.pop("incarnation", 1)
         self.release = config.pop("release", __version__)
         self.level = config.pop("level", levels.FIRST)
-        """The feature level that the cluster begins with."""
+        """The cluster's initial feature level."""
         self.config = RaftConfig(id=self.id, **config)
         self.start()
 
     def start(self) -> None:
-        """Recover from the disk, as a process does."""
+        """Recover from the disk, as at process startup."""
         meta = self.log.snapshot
         table = restore(iter(self.chunks)) if meta.index else LockTable()
         table.raise_level(max(table.feature_level, self.level))
@@ -108,14 +109,14 @@ class Server:
         self.follow_users()
 
     def follow_users(self) -> None:
-        """Withdraw what was checked by former rules, as the runtime does."""
+        """Withdraw commands that were authorized under outdated permissions, as the server does."""
         changed_at = self.node.table.users.changed_at
         if changed_at != self.follows_users_at:
             self.follows_users_at = changed_at
             self.node.follow_rules(partial(rules_changed_at, self.node), by_present_rules)
 
     def work(self) -> None:
-        """Do what is ready, and answer."""
+        """Process each pending `Ready`, and deliver the results."""
         node = self.node
         while node.has_ready() and not node.has_applied_enough:
             ready = node.ready()
@@ -139,7 +140,7 @@ class Server:
         self.recipients += node.take_recipients()
 
     def rebuild(self) -> None:
-        """Make the table anew, at once."""
+        """Rebuild the state machine synchronously."""
         meta = self.log.snapshot
         table = restore(iter(self.chunks)) if meta.index else LockTable()
         table.raise_level(max(table.feature_level, self.level))
@@ -148,17 +149,17 @@ class Server:
         self.node.rebuilt(rebuilding)
 
     def sync(self) -> None:
-        """What was written becomes durable, though no Ready asks for it."""
+        """Sync the log, although no `Ready` requires it."""
         self.log.sync()
         self.node.core.synced()
 
     def turn(self) -> None:
-        """One turn of the loop."""
+        """Run one turn of the event loop."""
         self.node.gather(self.now_ms, self.unix_ms)
         self.work()
 
     def settle(self) -> None:
-        """Turn until nothing waits for another turn."""
+        """Run turns until the node is idle."""
         self.turn()
         for _ in range(100):
             if not self.node.busy:
@@ -173,7 +174,7 @@ class Server:
         return self
 
     def pass_time(self, duration_ms: int, *, tick_ms: int = TICK_MS) -> None:
-        """Let time pass as the runtime does."""
+        """Advance the clock in ticks."""
         for _ in range(duration_ms // tick_ms):
             self.now_ms += tick_ms
             self.unix_ms += tick_ms
@@ -181,7 +182,7 @@ class Server:
             self.turn()
 
     def do(self, *operations: Operation) -> list[Result]:
-        """Submit as one client, and wait for the outcomes."""
+        """Submit operations as one client, and return their results."""
         caller = Caller()
         self.node.submit(caller, operations)
         self.settle()
@@ -199,7 +200,7 @@ class Server:
         return self.log.kept
 
     def commands(self) -> list[Operation]:
-        """Every command in the log."""
+        """Return all commands in the log."""
         runs = [entry for entry in self.entries if entry.kind is EntryKind.BATCH]
         return [operation for entry in runs for operation in decode_batch(entry.payload)]
 
@@ -207,7 +208,7 @@ class Server:
         return [entry.kind for entry in self.entries]
 
     def snapshot(self) -> None:
-        """Take a snapshot, at once."""
+        """Take a snapshot synchronously."""
         meta, chunks = self.node.begin_snapshot()
         self.chunks = list(iter(chunks.next_chunk, None))
         self.log.compact(meta, keep=meta.index - self.node.dispensable)
@@ -215,7 +216,7 @@ class Server:
 
 
 def rules_changed_at(node: Node, client: Any) -> int:
-    """When the rules of a client's user changed last. Who was deleted may do nothing from then on."""
+    """Return the log index at which the client's user last changed. A deleted user has no permissions."""
     name = getattr(client, "user", b"")
     users = node.table.users
     found = users.get(name)
@@ -223,14 +224,14 @@ def rules_changed_at(node: Node, client: Any) -> int:
 
 
 def by_present_rules(client: Any, operation: Operation) -> Operation:
-    """A KEEPALIVE as it is when its user may not do everything."""
+    """Restrict a KEEPALIVE to the permissions of the client's user."""
     if isinstance(operation, KeepAlive) and (user := getattr(client, "user", b"")):
         return replace(operation, user=user)
     return operation
 
 
 def image(table: LockTable) -> list[bytes]:
-    """All of a table's state."""
+    """Serialize the whole state machine, for comparison."""
     return list(iter(TableSnapshot(table).next_chunk, None))
 
 
@@ -247,19 +248,19 @@ def release(key: str, owner: str = "me") -> Release:
 
 
 class Trio:
-    """Three servers and a network that a test can cut."""
+    """Three servers, on a network that the test can partition."""
 
     def __init__(self, **config: Any) -> None:
         names = ("n1", "n2", "n3")
         self.servers = {name: Server(names, name, **config) for name in names}
         self.alone: set[str] = set()
-        """Servers whose messages get lost, both ways, though their links are up."""
+        """The servers whose messages are dropped in both directions, although their links are up."""
         self.loses_entries = False
         for server in self.servers.values():
             self.link(server)
 
     def link(self, server: Server) -> None:
-        """Have the server's links come up, with the incarnations as they are."""
+        """Bring up the server's links, with the current incarnations."""
         for other in self.servers.values():
             if other is not server:
                 for one, its_peer in ((server, other), (other, server)):
@@ -267,7 +268,7 @@ class Trio:
                     one.node.link_up(its_peer.id, its_peer.incarnation, newest, its_peer.release)
 
     def wipe(self, name: str) -> Member:
-        """Start the server anew with an empty disk, another uuid, and no configuration."""
+        """Restart a server with an empty disk, a new UUID and no configuration."""
         old = self.servers[name]
         self.unlink(old)
         server = self.servers[name] = Server((), name, incarnation=old.incarnation + 1)
@@ -276,7 +277,7 @@ class Trio:
         return member_of(name, f"u-{name}-wiped")
 
     def update(self, name: str, newest_level: int) -> Server:
-        """Start the server anew with another release."""
+        """Restart a server with another release."""
         server = self.servers[name]
         self.unlink(server)
         server.settings = replace(server.settings, newest_level=newest_level)
@@ -286,7 +287,7 @@ class Trio:
         return server
 
     def unlink(self, server: Server) -> None:
-        """Break the server's links: what is on its way is lost."""
+        """Break the server's links, dropping the messages in flight."""
         for other in self.servers.values():
             if other is not server:
                 server.node.link_down(other.id)
@@ -298,7 +299,7 @@ class Trio:
         return self.servers[name]
 
     def carry(self) -> bool:
-        """Take every message that was sent to where it goes."""
+        """Deliver all messages that were sent."""
         moved = False
         for name, server in self.servers.items():
             while server.outbox:
@@ -319,7 +320,7 @@ class Trio:
         return moved
 
     def send_snapshot(self, server: Server, to: Server) -> None:
-        """Bring a server's newest snapshot to another one, at once."""
+        """Transfer a server's newest snapshot to another server synchronously."""
         meta = server.node.snapshot
         if server.node.may_send_snapshot and to.node.wants_snapshot(meta):
             to.chunks = server.chunks
@@ -355,7 +356,7 @@ class Trio:
 
 
 def led_by_n1(**config: Any) -> Trio:
-    """Three nodes in good order."""
+    """Return three healthy nodes, with n1 as the leader."""
     trio = Trio(**config)
     trio.elect("n1")
     trio.pass_time(100)
@@ -363,7 +364,7 @@ def led_by_n1(**config: Any) -> Trio:
 
 
 def lose_leadership(trio: Trio, leader: Server) -> None:
-    """Cut everybody off until the leader steps down; nobody is elected meanwhile."""
+    """Isolate all servers until the leader steps down. No new leader is elected in the meantime."""
     trio.alone = {"n1", "n2", "n3"}
     while leader.node.core.is_leader:
         for server in trio.servers.values():

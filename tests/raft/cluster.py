@@ -1,8 +1,8 @@
-"""A cluster in memory: cores, their disks and state machines, and a network that a test controls.
+"""An in-memory Raft cluster: cores, disks, state machines, and a network that the test controls.
 
-Nothing here knows time or chance of its own: ticks are given, and one seeded generator decides what
-the network loses, repeats and reorders. What is synced survives `crash`, nothing else does. Every
-message goes over the wire format. `safety.Safety` looks at everything that happens.
+The cluster is deterministic. The test supplies ticks, and one seeded generator decides which messages are
+lost, duplicated or reordered. Only synced writes survive `crash`. Every message is encoded and decoded, and
+`safety.Safety` checks every step.
 
     cluster = Cluster(3, seed=1)
     cluster.elect("n1")
@@ -37,7 +37,7 @@ from tests.raft.safety import Safety
 
 
 class Snapshot(msgspec.Struct, frozen=True):
-    """A snapshot on its way: all that was applied, and where that stands in the log."""
+    """A snapshot in transit: the applied entries and their log position."""
 
     from_id: NodeId
     to_id: NodeId
@@ -46,23 +46,23 @@ class Snapshot(msgspec.Struct, frozen=True):
 
 
 class Server:
-    """One server: what is durable, what runs, and what it has applied."""
+    """One server's disk, Raft core and applied entries."""
 
     def __init__(self, id: NodeId, configuration: Configuration | None) -> None:
         self.id = id
         self.uuid = f"u-{id}"
         self.disk = MemoryLog(configuration)
         self.saved: tuple[Entry, ...] = ()
-        """The state in the newest durable snapshot: that of `disk.snapshot`."""
+        """The state in the newest durable snapshot, `disk.snapshot`."""
         self.received: dict[int, Snapshot] = {}
-        """By index. One may come while another is being installed."""
+        """The received snapshots, by index. One can arrive while another is being installed."""
         self.core: RaftCore | None = None
-        """None while it is down."""
+        """None while the server is down."""
         self.open: Ready | None = None
         """A Ready whose batch is being written."""
         self.applied: list[Entry] = []
         self.checked = 0
-        """How many of these `Safety` has looked at."""
+        """The number of applied entries that `Safety` has checked."""
         self.answered: dict[int, Index] = {}
         self.lost: list[int] = []
 
@@ -75,13 +75,14 @@ class Server:
 
 
 class Cluster:
-    """See the module. Servers are called n1, n2, ..., and learners continue the count."""
+    """An in-memory cluster. Voters are named n1, n2, ..., and learners continue the numbering."""
 
     def __init__(self, voters: int, seed: int = 1, learners: int = 0, **settings: object) -> None:
         self.quorum_first = False
-        """Let leaders feed no more followers at once than they need."""
+        """Whether leaders replicate eagerly only to the followers that they need for a quorum."""
         self.syncs_late = False
-        """Sync what no Ready asks to have synced with the next tick, instead of at once."""
+        """Whether writes that no `Ready` requires to be synced are synced at the next tick, not
+        immediately."""
         self.rng = random.Random(seed)
         self.settings = settings
         names = [NodeId(f"n{number + 1}") for number in range(voters + learners)]
@@ -91,7 +92,7 @@ class Cluster:
         self.safety = Safety(self)
         self.flying: list[Message | Snapshot] = []
         self.sent: list[Message] = []
-        """Every message ever sent, for tests that look at one."""
+        """Every message ever sent, for tests to inspect."""
         self.cut: set[tuple[NodeId, NodeId]] = set()
         self.loses: Callable[[Message | Snapshot], bool] = lambda _: False
         self.loss = self.repeat = self.reorder = 0.0
@@ -100,7 +101,7 @@ class Cluster:
         for name in names:
             self.restart(name)
 
-    # --- looking ---------------------------------------------------------------------------------
+    # --- inspection ------------------------------------------------------------------------------
 
     def core(self, id: str) -> RaftCore:
         core = self.servers[NodeId(id)].core
@@ -117,23 +118,23 @@ class Cluster:
         return [core for core in self.cores() if core.is_leader]
 
     def leader(self) -> RaftCore:
-        """The leader of the latest term."""
+        """Return the leader with the highest term."""
         leaders = self.leaders()
         assert leaders, "nobody leads"
         return max(leaders, key=lambda core: core.term)
 
     def log_of(self, id: str) -> list[Entry]:
-        """The whole log as the core sees it: what is on disk before the tail, and the tail."""
+        """Return the whole log as the core sees it: the entries on disk, followed by the in-memory tail."""
         log = self.core(id).log
         before = self.disk(id).kept if not log._replaced else []
         return [entry for entry in before if entry.first < log.tail_first] + log.tail
 
     def shape(self, id: str) -> list[tuple[int, int, int]]:
-        """The log as (term, first, last), to compare with."""
+        """Return the log as (term, first, last) tuples, for assertions."""
         return [(entry.term, entry.first, entry.last) for entry in self.log_of(id)]
 
     def of_kind(self, kind: type[Message], from_id: str = "", to_id: str = "") -> list[Message]:
-        """The messages that were sent, of a kind, from and to somebody."""
+        """Return the sent messages of one type, optionally filtered by sender and recipient."""
         return [
             message
             for message in self.sent
@@ -145,12 +146,12 @@ class Cluster:
     # --- servers ---------------------------------------------------------------------------------
 
     def add_server(self, id: str) -> None:
-        """A new, empty server that nobody has told anything."""
+        """Add an empty server without a configuration."""
         self.servers[NodeId(id)] = Server(NodeId(id), None)
         self.restart(id)
 
     def crash(self, id: str) -> None:
-        """It loses all that was not synced. What it has sent flies on."""
+        """Crash a server, which loses its unsynced writes. Its sent messages stay in flight."""
         server = self.servers[NodeId(id)]
         server.core = server.open = None
         server.disk.crash()
@@ -171,7 +172,7 @@ class Cluster:
         server.core.quorum_first = self.quorum_first
 
     def wipe(self, id: str) -> None:
-        """Its directory is lost, and it starts with an empty one: it is another server now."""
+        """Restart a server with an empty data directory, and therefore a new identity."""
         if self.servers[NodeId(id)].core is not None:
             self.crash(id)
         wiped = Server(NodeId(id), None)
@@ -180,7 +181,7 @@ class Cluster:
         self.restart(id)
 
     def compact(self, id: str, keep: int = 0) -> None:
-        """Take a snapshot of what is applied, and drop the log before it."""
+        """Take a snapshot of the applied state, and compact the log."""
         server, core = self.servers[NodeId(id)], self.core(id)
         index = core.applied_index
         term = core.log.term_at(index)
@@ -191,7 +192,7 @@ class Cluster:
         core.compacted(meta)
 
     def take_over(self, server: Server, other: Server) -> bool:
-        """Replace a server's state machine by that of another one, if its log goes so far."""
+        """Replace a server's state machine with a copy of another's, if its log reaches that far."""
         core, source = server.core, other.core
         assert core is not None
         assert source is not None
@@ -207,7 +208,7 @@ class Cluster:
     # --- the work of one server ------------------------------------------------------------------
 
     def begin(self, id: str) -> bool:
-        """Take a Ready, send what may go now, and leave its batch unwritten."""
+        """Take a `Ready` and send its immediate messages, but do not write its batch yet."""
         server, core = self.servers[NodeId(id)], self.core(id)
         if server.open is not None or not core.has_ready():
             return False
@@ -216,7 +217,7 @@ class Cluster:
         return True
 
     def finish(self, id: str, crash_after: str = "") -> None:
-        """Write the batch, send the rest, apply. crash_after: "persist" or "send"."""
+        """Write the batch, send the remaining messages, and apply. `crash_after` is "persist" or "send"."""
         server, core = self.servers[NodeId(id)], self.core(id)
         ready = server.open
         assert ready is not None
@@ -242,7 +243,7 @@ class Cluster:
         return None
 
     def work(self, id: str) -> None:
-        """All that one server has to do."""
+        """Process all of one server's pending work."""
         if self.servers[NodeId(id)].open is not None:
             self.finish(id)
         while self.begin(id):
@@ -278,12 +279,12 @@ class Cluster:
             self._report(message, False)
 
     def send_snapshot(self, id: str, to_id: NodeId) -> None:
-        """The newest one is on its way."""
+        """Start sending the server's newest snapshot."""
         server = self.servers[NodeId(id)]
         self._launch(Snapshot(server.id, to_id, server.disk.snapshot, server.saved))
 
     def deliver(self, position: int = 0) -> None:
-        """Let one message arrive, also at a server that is writing its batch."""
+        """Deliver one message, even if its recipient is writing a batch."""
         message = self.flying.pop(position)
         server = self.servers.get(message.to_id)
         is_cut = (message.from_id, message.to_id) in self.cut
@@ -306,7 +307,7 @@ class Cluster:
             sender.report_snapshot(snapshot.to_id, Index(snapshot.meta.index), ok)
 
     def deliver_some(self, paused: Container[NodeId] = ()) -> None:
-        """Let one arrive, the oldest unless the network reorders, or its addressee is paused."""
+        """Deliver one message: the oldest, unless the network reorders or its recipient is paused."""
         position = 0
         if self.rng.random() < self.reorder:
             position = self.rng.randrange(len(self.flying))
@@ -314,7 +315,7 @@ class Cluster:
             self.deliver(position)
 
     def settle(self, limit: int = 10_000) -> None:
-        """Deliver and work until nothing is left to do. Time stands still."""
+        """Deliver messages and process work until the cluster is idle, without advancing time."""
         for _ in range(limit):
             for server in self.servers.values():
                 if server.core is not None:
@@ -325,11 +326,11 @@ class Cluster:
         raise AssertionError("the cluster does not come to rest")
 
     def isolate(self, id: str) -> None:
-        """Nothing goes to or from it."""
+        """Drop all messages to and from a server."""
         self.partition([id])
 
     def partition(self, *groups: Iterable[str]) -> None:
-        """Nothing goes between these groups, nor between them and the rest."""
+        """Drop all messages between these groups, and between them and the other servers."""
         side = {NodeId(id): number for number, group in enumerate(groups, 1) for id in group}
         self.cut = {
             (a, b) for a in self.servers for b in self.servers if side.get(a, 0) != side.get(b, 0)
@@ -341,7 +342,7 @@ class Cluster:
     # --- links -----------------------------------------------------------------------------------
 
     def break_links(self, id: str) -> None:
-        """All others see their links to it break, and it sees the same if it is up."""
+        """Report the server's links as broken to all its peers, and to the server itself if it is up."""
         for server in self.servers.values():
             if server.core is not None and server.id != id:
                 server.core.report_link_down(NodeId(id))
@@ -352,7 +353,7 @@ class Cluster:
                     down.report_link_down(other)
 
     def stand_early(self, limit: int = 50) -> int:
-        """Let early pre-votes come due, in order, settling after each. How many ms that took."""
+        """Trigger the early pre-votes in order, settling after each. Return the elapsed milliseconds."""
         now_ms = 0
         due_ms: dict[NodeId, int] = {}
         for _ in range(limit):
@@ -368,10 +369,10 @@ class Cluster:
             self.settle()
         raise AssertionError("early pre-votes without end")
 
-    # --- what tests do ---------------------------------------------------------------------------
+    # --- test actions ----------------------------------------------------------------------------
 
     def tick(self, *ids: str, count: int = 1) -> None:
-        """Let ticks pass at these servers, or at all, with everything settled after each."""
+        """Tick these servers, or all of them, settling after each tick."""
         for _ in range(count):
             for id in ids or [server.id for server in self.servers.values() if server.core]:
                 self.core(id).tick()
@@ -379,19 +380,19 @@ class Cluster:
             self.settle()
 
     def sync(self, id: str) -> None:
-        """What was written becomes durable, though no Ready asks for it."""
+        """Sync the log, although no `Ready` requires it."""
         self.servers[NodeId(id)].disk.sync()
         self.core(id).synced()
 
     def advance_clocks(self, by_ms: int) -> None:
-        """Let the nodes that lead advance the replicated clock."""
+        """Advance the replicated clock on each leader."""
         for core in self.leaders():
             core.clock_ms = StampMs(core.clock_ms + by_ms)
 
     def elect(self, id: str) -> RaftCore:
-        """Make it leader: the others have not heard one for long enough.
+        """Make a server the leader, as if the others' election timeouts had elapsed.
 
-        The first attempt may do no more than bring it to a later term that others know of.
+        The first attempt may only bring the server up to a higher term that others have seen.
         """
         for core in self.cores():
             if not core.is_leader:
@@ -404,7 +405,7 @@ class Cluster:
         return self.core(id)
 
     def propose(self, id: str, commands: int = 1, size: int = 8) -> Entry | None:
-        """Propose a run of commands, each time another payload. Nothing is sent yet."""
+        """Propose a batch of commands with a unique payload. No message is sent yet."""
         core = self.core(id)
         self.payloads += 1
         payload = b"%*d" % (size, self.payloads)
@@ -419,7 +420,7 @@ class Cluster:
         return entry
 
     def read(self, id: str) -> int | None:
-        """Ask for a read; its read_id, or None if it was refused."""
+        """Request a linearizable read. Return its read ID, or None if it was rejected."""
         self.read_ids += 1
         if not self.core(id).read_index(self.read_ids):
             return None

@@ -1,4 +1,4 @@
-"""Storage in memory: a LogReader that keeps, over a crash, exactly what was synced to it."""
+"""An in-memory `LogReader` in which exactly the synced writes survive a crash."""
 
 from __future__ import annotations
 
@@ -11,16 +11,16 @@ from resplock.types import Index, Term
 
 
 class MemoryLog:
-    """What a server finds again after a crash."""
+    """A server's persistent state: term, vote, snapshot metadata and log."""
 
     def __init__(self, configuration: Configuration | None = None) -> None:
         self.hard_state = HardState()
         self.snapshot = SnapshotMeta(configuration=configuration or Configuration())
         self.kept: list[Entry] = []
         self.unsynced: list[Entry] = []
-        """Of `kept`, the last ones, which a crash may lose."""
+        """The suffix of `kept` that a crash can lose."""
         self.reads = 0
-        """How often the core came here for an entry."""
+        """The number of times that the core has read entries."""
 
     # --- LogReader -------------------------------------------------------------------------------
 
@@ -58,10 +58,10 @@ class MemoryLog:
             page.append(entry)
         return page
 
-    # --- the runtime's side ----------------------------------------------------------------------
+    # --- writes ----------------------------------------------------------------------------------
 
     def persist(self, ready: Ready) -> None:
-        """One batch, synced if it has to be."""
+        """Write one batch, and sync it if the `Ready` requires that."""
         if ready.installed is not None:
             self.snapshot = ready.installed
             self.kept.clear()
@@ -76,11 +76,11 @@ class MemoryLog:
             self.sync()
 
     def sync(self) -> None:
-        """What was written is durable."""
+        """Make all writes durable."""
         self.unsynced.clear()
 
     def crash(self) -> None:
-        """Lose what was not synced."""
+        """Lose the unsynced writes."""
         if self.unsynced:
             self.cut(Index(self.unsynced[0].first))
             self.unsynced.clear()
@@ -94,7 +94,7 @@ class MemoryLog:
             self.unsynced = [entry for entry in self.unsynced if entry.last < first]
 
     def compact(self, meta: SnapshotMeta, keep: int = 0) -> None:
-        """A snapshot is durable: drop what is before it, but for about `keep` indexes."""
+        """Compact the log after a durable snapshot, keeping about `keep` indexes before it."""
         self.snapshot = meta
         self.kept = [entry for entry in self.kept if entry.last > meta.index - keep]
         self.unsynced = [entry for entry in self.unsynced if entry.last > meta.index - keep]

@@ -1,5 +1,6 @@
-"""What must hold in every run (Raft paper, figure 3; thesis 3, 6.4). Any test that uses the cluster
-checks it."""
+"""Raft's safety properties (paper, figure 3; thesis, chapter 3 and section 6.4), checked in every cluster
+test.
+"""
 
 from __future__ import annotations
 
@@ -14,25 +15,26 @@ if TYPE_CHECKING:
 
 
 class Violation(AssertionError):
-    """The cluster did what Raft says can never happen."""
+    """A Raft safety property was violated."""
 
 
 class Safety:
-    """The cluster's history, as somebody who sees everything remembers it."""
+    """An omniscient record of the cluster's history, and the checks against it."""
 
     def __init__(self, cluster: Cluster) -> None:
         self.cluster = cluster
         self.leaders: dict[Term, NodeId] = {}
         self.history: list[Entry] = []
-        """What was applied anywhere, in order."""
+        """Every entry that any server has applied, in order."""
         self.applied_in: list[Term] = []
-        """The term of the server that applied it first: it was committed in this term or before."""
+        """For each entry, the term of the first server to apply it. It was committed in that term or
+        earlier."""
         self.high_commit = Index(0)
         self.reads: dict[int, Index] = {}
         self.checks = 0
 
     def check(self, server: Server) -> None:
-        """Look at a server that has just finished some work."""
+        """Check a server that has just finished some work."""
         core = server.core
         assert core is not None
         self._check_applied(server, core)
@@ -44,7 +46,7 @@ class Safety:
             self.check_logs()
 
     def _check_applied(self, server: Server, core: RaftCore) -> None:
-        """State machine safety: all apply the same, in the same order."""
+        """State machine safety: all servers apply the same entries in the same order."""
         history = self.history
         for position in range(server.checked, len(server.applied)):
             entry = server.applied[position]
@@ -68,7 +70,7 @@ class Safety:
                     raise Violation(f"leader {core.id} lacks the committed entry {entry.first}")
 
     def check_logs(self) -> None:
-        """Log matching: logs that have an entry in common are alike before it."""
+        """Log matching: logs that share an entry are identical before it."""
         ids = [server.id for server in self.cluster.servers.values() if server.core]
         logs = {id: {entry.last: entry for entry in self.cluster.log_of(id)} for id in ids}
         for number, a in enumerate(ids):
@@ -94,7 +96,7 @@ class Safety:
         self.reads[read_id] = self.high_commit
 
     def read_answered(self, read_id: int, index: Index) -> None:
-        """Linearizable: it shows all that was committed anywhere when it was asked for."""
+        """Linearizability: a read reflects every entry that was committed when it was requested."""
         if index < self.reads.pop(read_id):
             raise Violation(f"read {read_id} is stale")
 

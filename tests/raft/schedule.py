@@ -1,7 +1,7 @@
-"""Random schedules: one seed is one run of everything that may happen to a cluster.
+"""Randomized Raft tests. Each seed determines one sequence of events, and the fault rates.
 
-First faults, with safety checked all the way; then all is healed, and the cluster must come to one
-leader and one log in bounded time. How faulty a run is varies with its seed.
+A run first injects faults, checking safety at every step. Then all faults are healed, and the cluster must
+converge to one leader and one log within a bounded time.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ TICK_MS = 50
 
 
 class Schedule:
-    """One run. `run` raises AssertionError, or a Violation, when something is wrong."""
+    """One randomized run. `run` raises AssertionError or Violation on failure."""
 
     def __init__(self, seed: int, steps: int = 300) -> None:
         self.rng = rng = random.Random(seed)
@@ -48,9 +48,9 @@ class Schedule:
         cluster.reorder = rng.choice((0.0, 0.3))
         self.pace = rng.choice((1, 2, 4))
         self.paused: set[NodeId] = set()
-        self.down: set[tuple[NodeId, NodeId]] = set()  # who sees the link to whom as broken
+        self.down: set[tuple[NodeId, NodeId]] = set()  # (server, peer): links seen as broken
         self.incarnations = dict.fromkeys(cluster.servers, 0)
-        self.seen = dict(self.incarnations)  # when a link to it was last reported as broken
+        self.seen = dict(self.incarnations)  # as of the last reported link failure
         self.wiped: NodeId | None = None
         self.disk_speeds = {id: rng.choice((0.2, 1.0, 1.0, 1.0)) for id in cluster.servers}
         events: list[tuple[Callable[[], None], float]] = [
@@ -89,14 +89,14 @@ class Schedule:
         return self.rng.choice([core.id for core in self.cluster.cores()])
 
     def victim(self) -> NodeId:
-        """Somebody who is up, and often leads."""
+        """Pick a running server, favoring leaders."""
         leaders = self.cluster.leaders()
         return self.rng.choice(leaders).id if leaders and self.rng.random() < 0.5 else self.up()
 
-    # --- what goes on all the time ---------------------------------------------------------------
+    # --- continuous activity ---------------------------------------------------------------------
 
     def work(self) -> None:
-        """Each server takes up work, or comes to the end of writing a batch."""
+        """Let each server start a `Ready`, or finish writing its batch."""
         for core in self.cluster.cores():
             if core.id in self.paused:
                 continue
@@ -113,10 +113,10 @@ class Schedule:
             elif flying:
                 self.cluster.deliver_some(self.paused)
 
-    # --- what may happen -------------------------------------------------------------------------
+    # --- random events ---------------------------------------------------------------------------
 
     def tick(self) -> None:
-        """A tick of real time, which a process that counts ticks may miss, and a clock never does."""
+        """Advance real time by one tick. A process may miss the tick, but its clock still advances."""
         self.cluster.advance_clocks(TICK_MS)
         for core in self.cluster.cores():
             if self.rng.random() < 0.7 and core.id not in self.paused:
@@ -124,7 +124,7 @@ class Schedule:
                 self.cluster.sync(core.id)
 
     def campaign(self) -> None:
-        """One or two at once."""
+        """Start an election on one server, or on two simultaneously."""
         for _ in range(self.rng.randrange(1, 3)):
             self.cluster.core(self.up()).campaign()
 
@@ -139,19 +139,21 @@ class Schedule:
                 self.cluster.read(leader.id)
 
     def crash(self) -> None:
-        """Gone until `restart`."""
+        """Crash a server until `restart`."""
         if len(self.cluster.cores()) == 1:
             return
         self.stop(self.victim())
 
     def crash_briefly(self) -> None:
-        """Gone and back before anybody has noticed."""
+        """Crash a server, and restart it before its peers notice."""
         id = self.victim()
         self.stop(id)
         self.start(id)
 
     def stop(self, id: NodeId) -> None:
-        """At any moment: before the batch is synced, after it, or after what it lets go is sent."""
+        """Crash a server at a random point: before the sync, after it, or after sending the dependent
+        messages.
+        """
         self.paused.discard(id)
         moment = self.rng.choice(("", "persist", "send"))
         if moment and (self.cluster.servers[id].open or self.cluster.begin(id)):
@@ -165,7 +167,7 @@ class Schedule:
             self.start(self.rng.choice(down))
 
     def start(self, id: NodeId) -> None:
-        """It knows of no links, and some of the others see it come back."""
+        """Start a server without links. Some of its peers notice the restart."""
         self.cluster.restart(id)
         self.began(id)
         started = self.cluster.core(id)
@@ -182,7 +184,9 @@ class Schedule:
         self.down = {(observer, peer) for observer, peer in self.down if observer != id}
 
     def cut(self) -> None:
-        """One direction between two servers, or two sides, often with a leader in the minority."""
+        """Block one direction between two servers, or partition the cluster, often with a leader in the
+        minority.
+        """
         ids = list(self.cluster.servers)
         if self.rng.random() < 0.2:
             self.cluster.cut.add((self.rng.choice(ids), self.rng.choice(ids)))
@@ -200,7 +204,7 @@ class Schedule:
             self.cluster.compact(id, keep=self.rng.choice((0, 5)))
 
     def suspend(self) -> None:
-        """A state machine cannot be used; another time, it is replaced by that of another server."""
+        """Make a state machine unusable. It is later replaced with another server's."""
         id = self.victim()
         core = self.cluster.core(id)
         if core.is_suspended:
@@ -209,7 +213,7 @@ class Schedule:
             core.is_suspended = core.is_unfit = True
 
     def resume(self, id: NodeId) -> None:
-        """Take the state machine of another server, or go on with one's own."""
+        """Resume with another server's state machine, or with the server's own."""
         server, core = self.cluster.servers[id], self.cluster.core(id)
         if server.open is None:
             other = self.cluster.servers[self.up()]
@@ -217,12 +221,12 @@ class Schedule:
             core.is_suspended = core.is_unfit = False
 
     def transfer(self) -> None:
-        """To anybody, also to who cannot lead."""
+        """Request a leadership transfer to any server, even an ineligible one."""
         for leader in self.cluster.leaders():
             leader.transfer(self.rng.choice([None, *self.cluster.servers]))
 
     def pause(self) -> None:
-        """A process stands still and its clock does not; or it goes on, and what waited is read."""
+        """Pause a process while its clock keeps running, or resume it and deliver its queued messages."""
         if self.paused:
             self.paused.clear()
             self.read()
@@ -232,7 +236,7 @@ class Schedule:
             self.paused.add(self.victim())
 
     def break_links(self) -> None:
-        """Some see their link to somebody break, rightly or not: messages may arrive all the same."""
+        """Report links to a server as broken, possibly spuriously: messages may still arrive."""
         peer = self.victim()
         self.seen[peer] = self.incarnations[peer]
         for core in self.cluster.cores():
@@ -248,15 +252,15 @@ class Schedule:
                 self.down.discard((observer, peer))
 
     def campaign_early(self) -> None:
-        """Early, or too early."""
+        """Start an early election, possibly too early."""
         core = self.cluster.core(self.up())
         if core.take_early_campaign_ms() is not None or self.rng.random() < 0.2:
             core.campaign_early()
 
     def wipe(self) -> None:
-        """One directory at a time is lost, and only where the others are a majority without it.
+        """Wipe one data directory at a time, and only if the other servers form a quorum.
 
-        The links to the server that was are gone with it, and what it had sent.
+        The old server's links and messages in flight are dropped.
         """
         id = self.up()
         if self.wiped is not None or not self.can_do_without(id):
@@ -272,7 +276,9 @@ class Schedule:
                 core.report_link_up(id, same_incarnation=False)
 
     def can_do_without(self, id: NodeId) -> bool:
-        """Whether every configuration that may be in effect has three voters, and it is one."""
+        """Return whether every configuration that may be active has at least three voters, including this
+        one.
+        """
         cores = [server.core for server in self.cluster.servers.values()]
         return all(
             core is not None
@@ -305,7 +311,7 @@ class Schedule:
         return configurations.with_learner(old, Member(id, f"u-{id}"))
 
     def with_wiped(self, old: Configuration, id: NodeId) -> Configuration:
-        """It is taken in again, and nothing else is changed until it votes."""
+        """Return the next configuration that readmits a wiped server. Nothing else changes until it votes."""
         member = Member(id, self.cluster.servers[id].uuid)
         if member in old.voters:
             self.wiped = None
@@ -314,10 +320,10 @@ class Schedule:
             return configurations.with_voter(old, id)
         return configurations.with_replacement(old, member)
 
-    # --- and how it must end ---------------------------------------------------------------------
+    # --- convergence -----------------------------------------------------------------------------
 
     def recover(self, rounds: int = 300) -> None:
-        """Once nothing fails any more, all members come to the same log."""
+        """Check that all members converge to the same log once the faults stop."""
         cluster = self.cluster
         cluster.loss = cluster.repeat = cluster.reorder = 0.0
         cluster.heal()
@@ -333,7 +339,7 @@ class Schedule:
         self.pass_time(rounds, self.is_even)
         assert self.is_even(), "the cluster does not recover"
         for core in cluster.cores():
-            core.quorum_first = False  # everybody is to be even without a tick now
+            core.quorum_first = False  # all followers must now catch up without a tick
         goal = cluster.leader().last_index
         self.pass_time(rounds, lambda: self.go_on(goal))
         assert self.go_on(goal), "the cluster has recovered, but does not go on"
@@ -356,9 +362,9 @@ class Schedule:
                 leader.propose_configuration(self.with_wiped(leader.configuration, self.wiped))
 
     def go_on(self, goal: Index) -> bool:
-        """Propose. Whether something behind `goal` has reached everybody.
+        """Propose an entry, and return whether all members have an entry after `goal`.
 
-        A removed server may depose the leader meanwhile, unless voters ignore it.
+        A removed server may depose the leader in the meantime, unless voters ignore it.
         """
         for leader in self.cluster.leaders():
             self.cluster.propose(leader.id)
@@ -368,7 +374,7 @@ class Schedule:
         return self.is_even() and self.cluster.leader().last_index > goal
 
     def is_even(self) -> bool:
-        """Whether there is a leader, and every member has applied all that it has."""
+        """Return whether there is a leader, and every member has applied the leader's whole log."""
         if not self.cluster.leaders():
             return False
         leader = self.cluster.leader()

@@ -1,26 +1,26 @@
-"""Scripts: commands to a cluster in memory, and what came of each, as text.
+"""Golden scripts: commands to an in-memory cluster, each followed by its effects as text.
 
-A script is a file of blocks, each a command, a line `----`, and its output up to an empty line.
-`#` begins a comment. Nothing happens that no command asks for: no time passes, no message arrives.
-A server does its work (writes its batch, sends, applies) after every command that concerns it.
+A script is a sequence of blocks. Each has a command, a `----` line, and the output up to an empty line. `#`
+starts a comment. Time passes and messages arrive only on command. After each command, the affected servers
+write their batches, send messages and apply entries.
 
-    cluster 3 learners=1 pre_vote=false     servers n1, n2, ..., with settings of RaftConfig
-    elect n1                                let n1 stand when nobody hears a leader; settle
+    cluster 3 learners=1 pre_vote=false     create servers n1, n2, ..., with RaftConfig settings
+    elect n1                                campaign after the election timeout, and settle
     campaign n1 | tick n1 5 | step_down n1
-    propose n1 3 | commit n1 3              a run of 3 commands; `commit` settles
-    begin n1 | finish n1                    take a Ready, sending what may go now; do the rest of it
-    deliver n1 n2 append | ... all          the oldest message of a kind from n1 to n2; every one
-    snapshot n1 n3                          n1's newest snapshot is on its way, asked for or not
-    drop n1 n2 append | copy n1 n2 append   lose the oldest; put a copy of it behind all others
-    lose append n2 | lose nothing           all of a kind to n2 are lost from now on; none any more
-    hold n3 | release n3                    n3 takes messages, and works only at begin and finish
-    settle                                  deliver and work until nothing is left
-    cut n1 n2 | partition n1,n2 n3 | heal   nothing is sent between them
+    propose n1 3 | commit n1 3              propose a batch of 3 commands; `commit` also settles
+    begin n1 | finish n1                    take a Ready and send its early messages; complete it
+    deliver n1 n2 append | ... all          deliver the oldest such message from n1 to n2, or all
+    snapshot n1 n3                          send n1's newest snapshot, even if unrequested
+    drop n1 n2 append | copy n1 n2 append   drop the oldest such message; queue a duplicate of it
+    lose append n2 | lose nothing           start dropping all such messages to n2; stop dropping
+    hold n3 | release n3                    n3 receives messages, but works only on begin and finish
+    settle                                  deliver and process until the cluster is idle
+    cut n1 n2 | partition n1,n2 n3 | heal   block traffic between servers or groups; unblock it
     crash n1 | restart n1 | wipe n1 | compact n1 | join n4
     change n1 learner n4                    also: voter n4, remove n4, replace n4
     transfer n1 n2 | read n1 | clock n1 350
-    link down n2 n1 | link up n2 n1 same    n2 sees its link to n1; `new` is another incarnation
-    stand n2                                the time of an early pre-vote has come
+    link down n2 n1 | link up n2 n1 same    report n2's link to n1; `new` means a new incarnation
+    stand n2                                trigger an early pre-vote
     show n1 | show | flying | log n1
 """
 
@@ -62,7 +62,7 @@ NAMES = {kind: name for name, kind in KINDS.items()}
 
 
 def rewrite(script: str) -> str:
-    """The script with the output that its commands have now."""
+    """Return the script with each command's current output."""
     runner = _Runner()
     return "\n".join(_blocks(script, runner))
 
@@ -95,7 +95,7 @@ class _Runner:
         self.states: dict[NodeId, str] = {}
 
     def run(self, line: str) -> list[str]:
-        """Do what the line says; what came of it, a line each."""
+        """Run one command, and return its output lines."""
         name, *words = line.split()
         command: Callable[..., str | list[str] | None] | None = getattr(self, f"do_{name}", None)
         if command is None:
@@ -153,11 +153,11 @@ class _Runner:
         self._begins_with(self.cluster.servers[NodeId(id)])
 
     def _begins_with(self, server: Server) -> None:
-        """Its state as of its snapshot is no news."""
+        """Exclude the state in the server's snapshot from the reported changes."""
         self.applied[server.id] = list(server.applied)
         self.bases[server.id] = server.disk.snapshot.index
 
-    # --- what is asked of a server ---------------------------------------------------------------
+    # --- requests --------------------------------------------------------------------------------
 
     def do_propose(self, id: str, commands: str = "1") -> str:
         entry = self.cluster.propose(id, int(commands))
@@ -217,7 +217,7 @@ class _Runner:
         self.cluster.finish(id)
 
     def do_deliver(self, from_id: str, to_id: str, kind: str) -> None:
-        """And let the addressee work, unless it is held."""
+        """Deliver messages, and let the recipient process them unless it is held."""
         positions = self._positions(from_id, to_id, kind)
         for _ in positions if kind == "all" else positions[:1]:
             self.cluster.deliver(self._positions(from_id, to_id, kind)[0])
@@ -233,7 +233,7 @@ class _Runner:
         self.cluster.flying.append(self.cluster.flying[position])
 
     def _positions(self, from_id: str, to_id: str, kind: str) -> list[int]:
-        """Where among the messages under way those are that a command speaks of: at least one."""
+        """Return the positions of the matching messages in flight. There must be at least one."""
         kinds = tuple(KINDS.values()) if kind == "all" else (KINDS[kind],)
         found = [
             position
@@ -277,7 +277,7 @@ class _Runner:
     def do_heal(self) -> None:
         self.cluster.heal()
 
-    # --- looking ---------------------------------------------------------------------------------
+    # --- inspection ------------------------------------------------------------------------------
 
     def do_show(self, *shown: str) -> list[str]:
         servers = self.cluster.servers
@@ -307,16 +307,16 @@ class _Runner:
         entries = map(_entry, self.cluster.log_of(id))
         return " ".join([f"{id} behind {self.cluster.core(id).log.base.index}:", *entries])
 
-    # --- what came of it -------------------------------------------------------------------------
+    # --- effects ---------------------------------------------------------------------------------
 
     def _work(self) -> None:
-        """All servers do what they have to do, but for those that are held."""
+        """Process the pending work of all servers that are not held."""
         for server in self.cluster.servers.values():
             if server.core is not None and server.id not in self.held:
                 self.cluster.work(server.id)
 
     def _news(self) -> list[str]:
-        """Who has changed, what was sent, and what was applied and answered."""
+        """Describe the state changes, sent messages, applied entries and completed reads."""
         cluster, lines = self.cluster, []
         for message in cluster.sent[self.seen :]:
             is_cut = (message.from_id, message.to_id) in cluster.cut
@@ -353,11 +353,11 @@ class _Runner:
         return lines
 
 
-# --- how things are shown ------------------------------------------------------------------------
+# --- formatting ----------------------------------------------------------------------------------
 
 
 def _entry(entry: Entry) -> str:
-    """As 4..6/t2 for a run, and 7/t2:noop for what is none."""
+    """Format an entry as 4..6/t2 for a batch of commands, or as 7/t2:noop for other kinds."""
     span = f"{entry.first}..{entry.last}" if entry.last > entry.first else f"{entry.first}"
     kind = "" if entry.kind is EntryKind.BATCH else f":{entry.kind.name.lower()}"
     return f"{span}/t{entry.term}{kind}"

@@ -1,16 +1,16 @@
-"""The recipes of docs/recipes.md, with the programs that they name, while hosts die.
+"""Test the recipes in docs/recipes.md with the real tools that they name, while hosts fail.
 
-    hosts.py      runs a command as a host does, and kills a host with all that runs on it
-    referee.py    is called by the work: notes in a file when it begins and ends, and if two do it at once
-    recipes.py    finds the commands on the page, so that what is tested is what it shows
+    hosts.py      runs a command on a simulated host, and kills a host with all its processes
+    referee.py    records when each job starts and ends, and detects overlapping jobs
+    recipes.py    extracts the commands from the page, so that the tests run what it shows
     postgres.py   starts a PostgreSQL server
     s3.py         starts an S3 server
-    dapr.go       uses the lock component of Dapr
-    provider.go   creates things for Terraform
-    relay.py      is a network that can be cut
+    dapr.go       uses Dapr's lock component
+    provider.go   a Terraform provider that creates test resources
+    relay.py      a TCP proxy that simulates a network partition
 
-recipe_languages.py has the programs of examples/ for other languages.
+recipe_languages.py tests the programs in examples/ for other languages.
 
-`make recipes` runs them, and so does `make compat`. The programs are those of this machine, or else come from
-package indexes and conda-forge. A recipe is skipped when one cannot be had, and says why.
+`make recipes` and `make compat` run these tests. They use the installed tools, or else fetch them from
+package registries and conda-forge. If a tool is unavailable, its recipe is skipped with a reason.
 """

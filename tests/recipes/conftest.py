@@ -1,4 +1,4 @@
-"""Three nodes for all recipes, and hosts and a port for each."""
+"""Fixtures: one three-node cluster for all recipes, and hosts and a port for each."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ TIMEOUT_S = 300
 
 
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    """Recipes fetch programs, and wait for locks of hosts that have died."""
+    """Allow a longer timeout, because recipes fetch programs and wait for the locks of dead hosts."""
     for item in items:
         if Path(__file__).parent in item.path.parents:
             item.add_marker(pytest.mark.e2e)
@@ -24,7 +24,7 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
 
 @pytest.fixture(scope="session")
 def nodes(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
-    """Three nodes."""
+    """A three-node cluster."""
     made = Cluster(tmp_path_factory.mktemp("cluster"))
     try:
         made.start().wait_for_newest_level()
@@ -36,9 +36,9 @@ def nodes(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
 
 @pytest.fixture
 def site(nodes: Cluster, tmp_path: Path) -> Iterator[Site]:
-    """Hosts that know all nodes."""
+    """Hosts that are configured with all nodes."""
     nodes.restore()
-    nodes.leader().call("FLUSHALL")  # among others, what has succeeded once
+    nodes.leader().call("FLUSHALL")  # also clears the --once markers
     made = Site(tmp_path, [f"redis://{node.host}:{node.port}" for node in nodes])
     try:
         yield made

@@ -1,4 +1,4 @@
-"""Hosts on which a command of a recipe runs: groups of processes that die together."""
+"""Simulated hosts for the recipes. Each is a group of processes that can be killed together."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ _BIN = Path(sys.executable).parent
 
 
 class Host:
-    """A command, typed into the shell of a host."""
+    """A host that runs one shell command."""
 
     def __init__(self, command: str, directory: Path, variables: Mapping[str, str]) -> None:
         self._log = directory / f"host-{len(list(directory.glob('host-*')))}.log"
@@ -38,16 +38,16 @@ class Host:
             )
 
     def die(self) -> None:
-        """End everything on this host at once, as a power cut does."""
+        """Kill all of the host's processes simultaneously, as in a power failure."""
         os.killpg(self._process.pid, signal.SIGKILL)
         self._process.wait()
 
     def suspend(self) -> None:
-        """Stop everything on this host, until `resume`."""
+        """Suspend all of the host's processes until `resume`."""
         os.killpg(self._process.pid, signal.SIGSTOP)
 
     def resume(self) -> None:
-        """Let it go on."""
+        """Resume the host's processes."""
         os.killpg(self._process.pid, signal.SIGCONT)
 
     def tell(self, number: signal.Signals) -> None:
@@ -55,7 +55,7 @@ class Host:
         self._process.send_signal(number)
 
     def ends(self) -> int:
-        """Wait until the command has ended. Return its exit status."""
+        """Wait for the command to exit, and return its exit status."""
         eventually(
             lambda: self._process.poll() is not None, self.printed() or "it ends", deadline_s=90
         )
@@ -63,16 +63,16 @@ class Host:
 
     @property
     def is_up(self) -> bool:
-        """Whether the command still runs."""
+        """Whether the command is still running."""
         return self._process.poll() is None
 
     def printed(self) -> str:
-        """Return what the command has printed until now."""
+        """Return the command's output so far."""
         return self._log.read_text()
 
 
 class Site:
-    """All hosts of a recipe. They share a directory, in which the referee's file is, too."""
+    """All hosts of a recipe. They share one directory, which also contains the referee's file."""
 
     def __init__(self, directory: Path, urls: Sequence[str]) -> None:
         self.directory = directory
@@ -87,45 +87,45 @@ class Site:
         self._hosts: list[Host] = []
 
     def install(self, *packages: str) -> None:
-        """Have packages from PyPI, the first of them pinned, on all hosts."""
+        """Install PyPI packages for all hosts. The first must be pinned."""
         place = fetched(Pip(packages)).packages
         self.variables["PYTHONPATH"] += f":{place}"
         self.variables["PATH"] = f"{place / 'bin'}:{self.variables['PATH']}"
 
     def need(self, program: str, package: str) -> None:
-        """Have a program on all hosts: that of this machine, or else one from conda-forge.
+        """Make a program available to all hosts, fetching it from conda-forge if it is not installed.
 
-        package: the one that has it, pinned: name=version.
+        package: the package that provides it, pinned as name=version.
         """
         if shutil.which(program, path=self.variables["PATH"]) is None:
             self.variables["PATH"] += f":{fetched(Conda(package)).packages}"
 
     def program(self, name: str, text: str) -> None:
-        """Write a program that all hosts have on their path."""
+        """Write an executable to the PATH of all hosts."""
         path = self.directory / "bin" / name
         path.parent.mkdir(exist_ok=True)
         path.write_text(text)
         path.chmod(0o755)
 
     def write(self, name: str, text: str) -> None:
-        """Write a file in the directory of all hosts."""
+        """Write a file in the shared directory."""
         (self.directory / name).write_text(text)
 
     def host(self, command: str, **variables: str) -> Host:
-        """Have another host run a command."""
+        """Start a new host that runs `command`."""
         made = Host(command, self.directory, {**self.variables, **variables})
         self._hosts.append(made)
         return made
 
     @property
     def noted(self) -> list[str]:
-        """What the referee has noted. Fails if two have worked at once."""
+        """Return the referee's records. Fail if two jobs overlapped."""
         return referee.noted(self.file)
 
     def worker(self, *, after: int = 0) -> int:
-        """Wait until somebody works who has not ended. Return the process that does.
+        """Wait until a job is running, and return its process ID.
 
-        after: one that was killed, which takes a moment.
+        after: the ID of a killed process to ignore, because it may take a moment to exit.
         """
 
         def look() -> int:
@@ -143,14 +143,14 @@ class Site:
         return next(each for each in self._hosts if each._process.pid in (group, session))
 
     def close(self) -> None:
-        """End all hosts."""
+        """Kill all hosts."""
         for host in self._hosts:
             if host.is_up:
                 host.die()
 
 
 def fetched(origin: Origin) -> Fetched:
-    """Fetch a library or a program, or skip the test and say why it cannot be had."""
+    """Fetch a library or a program, or skip the test with the reason why that failed."""
     try:
         return fetch(origin)
     except CannotFetch as error:

@@ -1,4 +1,4 @@
-"""A PostgreSQL server of a test's own."""
+"""A private PostgreSQL server."""
 
 from __future__ import annotations
 
@@ -11,13 +11,14 @@ from tests.e2e.pages import ROOT
 from tests.recipes.hosts import Site
 
 _DEBIAN = Path("/usr/lib/postgresql")
-"""Debian's programs are not on the path."""
+"""Debian does not put the server programs on PATH."""
 
 
 def install(site: Site) -> Path:
-    """Have PostgreSQL on all hosts. Return the directory of its programs.
+    """Make PostgreSQL available to all hosts, and return the directory of its programs.
 
-    It is this machine's, or else Debian's if this is root, or else that of conda-forge.
+    Use the installed version if there is one. Otherwise, fetch it from Debian as root, or else from
+    conda-forge.
     """
     if os.geteuid() == 0 and not _DEBIAN.exists() and shutil.which("pg_ctl") is None:
         subprocess.run([ROOT / "scripts" / "apt-install", "postgresql"])
@@ -29,10 +30,10 @@ def install(site: Site) -> Path:
 
 
 class Postgres:
-    """Listens in its directory only."""
+    """A PostgreSQL server that listens only on a Unix socket in its directory."""
 
     def __init__(self, directory: Path, bin: Path) -> None:
-        """Make a database and start it. PostgreSQL does not run as root."""
+        """Create a database and start the server, as an unprivileged user because PostgreSQL rejects root."""
         self._user = ["runuser", "-u", "nobody", "--"] if os.geteuid() == 0 else []
         self._bin = bin
         self._directory = directory
@@ -50,9 +51,8 @@ class Postgres:
 
     @property
     def variables(self) -> dict[str, str]:
-        """How psql finds it."""
+        """The environment variables with which psql connects."""
         return {"PGHOST": str(self._directory), "PGUSER": "me", "PGDATABASE": "postgres"}
 
     def stop(self) -> None:
-        """Stop it."""
         self._do("pg_ctl", "-D", f"{self._directory}/data", "-m", "immediate", "stop")

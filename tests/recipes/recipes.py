@@ -1,4 +1,4 @@
-"""What docs/recipes.md shows: the blocks below each heading."""
+"""Extract the code blocks of docs/recipes.md."""
 
 from __future__ import annotations
 
@@ -12,17 +12,14 @@ _BLOCK = re.compile(r"^```\w+\n((?:.*\n)*?)```$", re.MULTILINE)
 
 
 def block(part: str) -> str:
-    """Return the only block of the page that has `part` in it."""
+    """Return the only block that contains `part`."""
     found = [text for text in _BLOCK.findall(_PAGE) if part in text]
     (only,) = found
     return only.strip()
 
 
 def cron_command(part: str) -> str:
-    """Return the command of a crontab, as cron runs it.
-
-    Of PATH and RESPLOCK_URL it gets what the crontab sets.
-    """
+    """Return a crontab's command as cron would run it, with the crontab's PATH and RESPLOCK_URL."""
     *settings, line = block(part).splitlines()
     command = line.split(maxsplit=5)[-1].replace(r"\%", "%")
     names = [setting.partition("=")[0] for setting in settings]
@@ -31,6 +28,6 @@ def cron_command(part: str) -> str:
 
 
 def quick(command: str) -> str:
-    """Return a command of `resplock run` whose lock is free soon after its host has died."""
+    """Return the `resplock run` command with a short TTL, so that a dead host's lock expires soon."""
     made = re.sub(r" --ttl \S+", "", command)
     return made.replace("resplock run ", "resplock run --ttl 2 --grace 1 ")

@@ -1,7 +1,7 @@
-"""Called by work that only one may do at a time: notes in a file when it begins and ends.
+"""Record when mutually exclusive jobs start and end, and detect overlaps.
 
-The judge is the kernel: whoever works has a lock on the file, which ends with the process, however it ends.
-This needs nothing but the standard library, because it runs inside Alembic, Celery and others.
+A running job holds a file lock, which the kernel releases however the process exits. This module uses only
+the standard library, because it runs inside Alembic, Celery and other tools.
 """
 
 from __future__ import annotations
@@ -16,12 +16,12 @@ from pathlib import Path
 
 BEGUN, ENDED, TWO = "begun", "ended", "TWO AT ONCE"
 FILE = "REFEREE_FILE"
-"""The variable with the path of the file."""
+"""The environment variable with the file's path."""
 _held: list[int] = []
 
 
 def begin(*words: str) -> None:
-    """Note that the work begins, until `end` or the end of this process."""
+    """Record the start of a job, which lasts until `end` or until this process exits."""
     descriptor = os.open(os.environ[FILE], os.O_RDWR | os.O_CREAT | os.O_APPEND | os.O_CLOEXEC)
     _held.append(descriptor)
     try:
@@ -32,14 +32,14 @@ def begin(*words: str) -> None:
 
 
 def end(*words: str) -> None:
-    """Note that the work ends."""
+    """Record the end of a job."""
     _note(ENDED, *words)
     os.close(_held.pop())
 
 
 @contextmanager
 def working(*words: str) -> Iterator[None]:
-    """Note when the work in this block begins and ends."""
+    """Record the block as a job."""
     begin(*words)
     yield
     end(*words)
@@ -51,12 +51,12 @@ def _note(*words: str) -> None:
 
 
 def noted(file: Path) -> list[str]:
-    """Return what happened, as BEGUN and ENDED. Fails if two have worked at once."""
+    """Return the recorded BEGUN and ENDED events. Fail if two jobs overlapped."""
     lines = file.read_text().splitlines() if file.exists() else []
     assert not [line for line in lines if line.startswith(TWO)], lines
     return [line.split()[0] for line in lines]
 
 
-if __name__ == "__main__":  # work that takes some seconds
+if __name__ == "__main__":  # a job that takes a few seconds
     with working():
         time.sleep(float(sys.argv[1]))

@@ -1,4 +1,4 @@
-"""Passes on what comes to one port to another. Suspended, it is a network that loses everything silently."""
+"""A TCP proxy. Suspending it simulates a network that silently drops all packets."""
 
 from __future__ import annotations
 
@@ -7,14 +7,14 @@ import sys
 
 
 async def serve(port: int, target: int) -> None:
-    """Pass on for ever."""
+    """Forward connections from `port` to `target` forever."""
 
     async def copy(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         try:
             while data := await reader.read(1 << 16):
                 writer.write(data)
         except OSError:
-            pass  # the other direction ends, too
+            pass  # the other direction is closing too
         writer.close()
 
     async def connected(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:

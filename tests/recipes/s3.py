@@ -1,4 +1,4 @@
-"""An S3 server of a test's own: MinIO, which ends with the hosts."""
+"""A private S3 server (MinIO), which is stopped with the hosts."""
 
 from __future__ import annotations
 
@@ -10,14 +10,14 @@ _USER, _PASSWORD = "recipes", "only for tests"
 
 
 def serve(site: Site, port: int) -> None:
-    """Start a server with an empty bucket, and tell all hosts how to reach it."""
+    """Start a server with an empty bucket, and configure all hosts to use it."""
     site.need("minio", "minio-server=2025.01.20.14.49.07")
     site.variables |= {
         "AWS_ENDPOINT_URL_S3": f"http://127.0.0.1:{port}",
         "AWS_ACCESS_KEY_ID": _USER,
         "AWS_SECRET_ACCESS_KEY": _PASSWORD,
         "AWS_REGION": "us-east-1",
-        "AWS_DEFAULT_REGION": "us-east-1",  # as boto3 calls it
+        "AWS_DEFAULT_REGION": "us-east-1",  # boto3's name for the variable
         "AWS_EC2_METADATA_DISABLED": "true",
     }
     (site.directory / "s3" / BUCKET).mkdir(parents=True)

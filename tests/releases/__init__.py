@@ -1,9 +1,9 @@
-"""What earlier releases wrote and answered, and the means to run one beside the present code.
+"""Recorded behavior of earlier releases, and helpers to run a release alongside the current code.
 
-    kept/<version>.msgpack.xz   a log of a release's lock table, with what came of every command
-    record.py                   writes it, by running the release
-    commands.py                 random commands, from the types that a release declares
-    checkout.py                 a release's source, from the history of the repository
+    kept/<version>.msgpack.xz   a log that a release applied, with the result of every command
+    record.py                   writes that file by running the release
+    commands.py                 generates random commands from the types that a release declares
+    checkout.py                 extracts a release's source from the Git history
 
-A release that can log something new gets a file of its own, once, before the next level or format is begun.
+Record each release that can log something new, once, before work on the next feature level or format starts.
 """

@@ -1,4 +1,4 @@
-"""A release's source, from the history of the repository."""
+"""Extract a release's source from the Git history."""
 
 from __future__ import annotations
 
@@ -6,12 +6,12 @@ import subprocess
 from pathlib import Path
 
 COMMITS = {"0.1.0": "eb5a9a4", "0.3.0": "3bedaaf", "0.4.0": "8f96a43"}
-"""The commit of each release that nodes may still run beside those of the present one."""
+"""The commit of each release that can still run in a cluster with the current one."""
 _ROOT = Path(__file__).parents[2]
 
 
 def check_out(version: str, into: Path, *parts: str) -> Path:
-    """Put a release's files, or some `parts` of them, into a directory, and return it."""
+    """Extract a release's files, or only `parts` of them, into a directory, and return the directory."""
     commit = COMMITS[version]
     made = subprocess.run(
         ["git", "-C", str(_ROOT), "archive", "--format=tar", commit, *parts],

@@ -1,7 +1,7 @@
-"""Random commands of the lock table, from the types that the imported release declares.
+"""Generate random state machine commands from the types that the imported release declares.
 
-Imports nothing of the tests, so that it runs beside the source of any release. Whatever operation a release
-adds is generated without a word here; what its fields may hold goes by their names.
+This module imports nothing from the tests, so that it runs with the source of any release. New operations are
+covered automatically, and field values are chosen by field name.
 """
 
 from __future__ import annotations
@@ -54,7 +54,7 @@ UNUSUAL_KEYS = (
     b"redisson_lock_token:k1",
     b"redisson_lock_token:{k2}",
 )
-"""Short ones, and those that mean something to `apply`."""
+"""Very short keys, and keys that `apply` treats specially."""
 ELEMENT_KEYS = {
     b"h": "SetFields IncrementField IncrementFieldDecimal GetFields GetFieldLength",
     b"s": "AddMembers MoveMember PopMembers StoreMembers CombineMembers CountCommon",
@@ -66,8 +66,9 @@ ELEMENT_KEYS = {
     b"hsz": "RemoveElements CountElements HasElements GetElements ScanElements DrawElements",
     b"slz": "SortElements GetSorted",
 }
-"""How the keys of some types begin, and what is asked of them mostly. Else nearly all would have another
-type."""
+"""Key prefixes for some data types, and the operations that mostly use them. Otherwise, almost every call
+would get WRONGTYPE.
+"""
 OWNERS = (b"a", b"b", b"c", b"worker-1", *NUMBERS)
 TIMES = (0, 0, 1, 40, 1_000, 5_000, 30_000, 90_000)
 SCRIPTS_OF_NUMBERS = tuple(
@@ -95,11 +96,11 @@ _NEVER_WITHIN = (
     "Undelivered",
     "SetUnixOffset",
 )
-"""Operations that no transaction has as a step."""
+"""The operations that cannot be part of a transaction."""
 
 
 def scripts_in(directory: Path) -> list[bytes]:
-    """Every text in the Python files of a directory that may be a script."""
+    """Return every string in a directory's Python files that may be a Lua script."""
     found = set()
     for path in sorted(directory.glob("*.py")):
         for node in ast.walk(ast.parse(path.read_text())):
@@ -111,12 +112,12 @@ def scripts_in(directory: Path) -> list[bytes]:
 
 
 class Commands:
-    """Draws operations for a table."""
+    """Generates random operations for a state machine."""
 
     def __init__(
         self, rng: random.Random, table: LockTable, scripts: Sequence[bytes], calls: Sequence[str]
     ) -> None:
-        """scripts: sources, of libraries of functions too. calls: commands that scripts probe for."""
+        """scripts: the sources of scripts and function libraries. calls: the commands that scripts try."""
         self.rng = rng
         self.table = table
         self.libraries = [source for source in scripts if source.startswith(b"#!lua")]
@@ -139,13 +140,13 @@ class Commands:
         }
 
     def draw(self) -> Any:
-        """One operation."""
+        """Return a random operation."""
         if self.rng.random() < 0.02:
             return self._struct(self.kinds[self.rng.choice(_RARE)])
         return self._struct(self.rng.choice([*self.usual, *self.often]))
 
     def draw_query(self) -> Any:
-        """One question to the table."""
+        """Return a random query."""
         return self._struct(self.rng.choice(inspect.type_info(operations.Query).types))
 
     def _struct(self, kind: Any) -> Any:
@@ -165,7 +166,7 @@ class Commands:
         return named(self) if named is not None else self._value(field.type, owner)
 
     def _value(self, kind: Any, owner: str = "") -> Any:
-        """A value by its type alone."""
+        """Return a random value of this type."""
         rng = self.rng
         match kind:
             case inspect.BoolType():
@@ -250,7 +251,7 @@ class Commands:
         )
 
     def _with_more_options(self, values: dict[str, Any]) -> None:
-        """Ask for a number or a shortest time: otherwise clients send an Acquire."""
+        """Request a semaphore slot or a minimum hold time. Without either, a client would send an Acquire."""
         former = values.get("options")
         if former is not None:
             numbered = bool(former.limit) and former.permits == 1 and self.rng.random() < 0.7
@@ -307,7 +308,7 @@ class Commands:
         "error": lambda self: "",
     }
 
-    # --- fields that hang together ---------------------------------------------------------------
+    # --- interdependent fields -------------------------------------------------------------------
 
     def _set_all(self, values: dict[str, Any]) -> None:
         values["values"] = tuple(self.rng.choice(OWNERS) for _ in values["names"])

@@ -1,8 +1,8 @@
-"""A release as machine code, as its packages have it.
+"""Compile a release with mypyc, as its packages were built.
 
 usage: .venv/bin/python -m tests.releases.machine_code VERSION
 
-Compiling takes one to two minutes, and is done once.
+Compiling takes one to two minutes, and the result is cached.
 """
 
 from __future__ import annotations
@@ -19,12 +19,12 @@ _PLACE = Path(__file__).parents[2] / ".tools" / "releases"
 
 
 def path_of(version: str) -> Path:
-    """The directory of a release for this Python, whether or not it is there yet."""
+    """Return the directory of a release's build for this Python version. It may not exist yet."""
     return _PLACE / f"{version}-{sys.implementation.cache_tag}"
 
 
 def compile_release(version: str) -> None:
-    """Compile a release, unless that was done before."""
+    """Compile a release, unless it is already cached."""
     if path_of(version).exists():
         return
     _PLACE.mkdir(parents=True, exist_ok=True)

@@ -1,8 +1,8 @@
-"""Keeps what a release's lock table makes of a random log.
+"""Record how a release's state machine applies a random log.
 
 usage: .venv/bin/python -m tests.releases.record VERSION
 
-The release runs from the history, on its own source: `checkout.COMMITS` names it.
+The release runs from its own source, at the commit in `checkout.COMMITS`.
 """
 
 from __future__ import annotations
@@ -21,14 +21,14 @@ import msgspec
 
 KEPT = Path(__file__).parent / "kept"
 _OF_APPLY = ("state/**/*.py", "script/*.py", "redis/*.py", "operations/*.py", "glob.py")
-"""The modules whose constants count. Release 0.1.0 had others, and is not recorded again."""
+"""The modules whose constants affect `apply`. Release 0.1.0 had different ones, and is not recorded again."""
 SEED, ENTRIES = 20_261_221, 4_000
 SENDERS = (b"", b"default\0\x00192.0.2.1:50000", b"team\0worker\x00192.0.2.2:50001")
 """Clients as `pack_sender` encodes them: user, client name and address. Empty means unknown."""
 
 
 class Applied(msgspec.Struct, array_like=True):
-    """One entry of the log, and what came of it."""
+    """One log entry and its results."""
 
     first: int
     stamp_ms: int
@@ -38,13 +38,13 @@ class Applied(msgspec.Struct, array_like=True):
 
 
 class Kept(msgspec.Struct):
-    """What is kept of a release."""
+    """The recording of a release."""
 
     limits: dict[str, int]
-    """The bounds that `apply` reads."""
+    """The limits that `apply` reads."""
     entries: list[Applied]
     snapshot: list[bytes]
-    """The table behind the last entry."""
+    """The state after the last entry."""
 
 
 def path_of(version: str) -> Path:
@@ -52,7 +52,7 @@ def path_of(version: str) -> Path:
 
 
 def load(version: str) -> Kept:
-    """What was kept of a release."""
+    """Load the recording of a release."""
     return msgspec.msgpack.decode(lzma.decompress(path_of(version).read_bytes()), type=Kept)
 
 
@@ -67,7 +67,7 @@ def ended_waits(table: Any) -> list[tuple[Any, ...]]:
 
 
 def record(seed: int, entries: int, tests: Path) -> Kept:
-    """Apply random entries with the release that is imported; `tests` are its tests."""
+    """Apply random entries with the imported release. `tests` is that release's test directory."""
     from tests_releases_commands import Commands, scripts_in
 
     import resplock

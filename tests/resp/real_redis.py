@@ -1,4 +1,4 @@
-"""A redis-server of the tests' own, to compare with."""
+"""A private redis-server, as the reference for differential tests."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from tests.replies import parse_replies
 
 
 class RealRedis:
-    """A running redis-server, and one connection to it for each version of the protocol."""
+    """A running redis-server, with one connection for each protocol version."""
 
     def __enter__(self) -> RealRedis:
         self._process = RedisProcess()
@@ -31,7 +31,7 @@ class RealRedis:
         self._process.stop()
 
     def ask(self, *words: str | bytes, protocol: int = 2) -> Any:
-        """The reply to one command, as hiredis reads it. An error is returned, not raised."""
+        """Return a command's reply as hiredis parses it. Error replies are returned, not raised."""
         link, reader = self._links[protocol]
         link.sendall(hiredis.pack_command(words))
         while (reply := reader.gets()) is False:
@@ -39,12 +39,12 @@ class RealRedis:
         return reply
 
     def answer(self, *words: str | bytes) -> bytes:
-        """The bytes of the reply to one command, on a connection of its own."""
+        """Return a command's raw reply, using a new connection."""
         return self._process.answer(hiredis.pack_command(words))
 
 
 def parsed(reply: bytes) -> Any:
-    """One reply as a client sees it. Fails unless the bytes are exactly one reply."""
+    """Parse one reply as a client would. Fail unless the bytes are exactly one reply."""
     [value], whole = parse_replies(reply)
     assert whole
     return value

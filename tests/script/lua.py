@@ -1,4 +1,4 @@
-"""The parts of which tests put random Lua together."""
+"""Building blocks for random Lua scripts."""
 
 NUMBERS = ("3", "1", "2", "-1", "2.5", "10", "1e3", "0.1", "1e15", "0x1F", "1e300")
 STRINGS = ("''", "'a'", "'b'", "'10'", "' 7 '", "'1e1'", "'0x1f'", "[[a\\n]]", "'abc'")
@@ -11,7 +11,7 @@ OPERATORS = ("+", "-", "*", "/", "..", "==", "~=", "<", "<=", ">", ">=", "and", 
 
 
 def split(forms: str) -> list[str]:
-    """Return the forms between semicolons and line ends."""
+    """Split `forms` at semicolons and newlines."""
     return [form.strip() for line in forms.split("\n") for form in line.split(";") if form.strip()]
 
 
@@ -47,7 +47,7 @@ STATEMENTS = (
     "local n = 0 repeat n = n + 1 local z = %e until n > 2 or z",
     "do local x = %e %b end",
     "local function g(a, b) %b return a, %e end x, y = g(x, %e)",
-    "table.insert(t, 1, (%e) or 0)",  # with nil there, Lua leaves open how long it is
+    "table.insert(t, 1, (%e) or 0)",  # inserting nil would leave the length undefined
     "s = 'x' .. tostring(x == %e)",
     "redis.call('SET', KEYS[2], %e)",
     "local ok, e = pcall(function() %b return %e end) x = ok",
@@ -56,4 +56,4 @@ STATEMENTS = (
 """%e is any expression, and %b any statement."""
 
 BEFORE = "local x, y, s, t = 1, 'z', 'str', {5, 'six', k = 7} local f = function(a, b) return b, a, x end "
-"""What they rely on."""
+"""The declarations that the expressions and statements rely on."""

@@ -1,4 +1,4 @@
-"""The few commands that lock scripts call, on a dict: what `redis.call` reaches in these tests."""
+"""A dict-backed target for `redis.call`, with the few commands that lock scripts use."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ from resplock.script import ErrorReply, Program, Reply, StatusReply
 
 
 class Store:
-    """Strings and their TTLs in milliseconds; time stands still. `calls` keeps what was called."""
+    """Strings with TTLs in milliseconds, which never count down. `calls` records every command."""
 
     def __init__(self, **values: bytes) -> None:
         self.values = {key.encode(): value for key, value in values.items()}
@@ -14,12 +14,12 @@ class Store:
         self.calls: list[list[bytes]] = []
 
     def run(self, source: str, *keys: str, argv: tuple[str, ...] = ()) -> Reply:
-        """What a script answers."""
+        """Run a script, and return its reply."""
         words = [each.encode() for each in argv]
         return Program(source.encode()).run([key.encode() for key in keys], words, self.call)[0]
 
     def call(self, words: list[bytes]) -> Reply:
-        """One command."""
+        """Execute one command."""
         self.calls.append(words)
         name, arguments = words[0].lower().decode(), words[1:]
         if name == "mget":

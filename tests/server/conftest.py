@@ -1,4 +1,4 @@
-"""What several tests of the server use."""
+"""Fixtures for the server tests."""
 
 from __future__ import annotations
 
@@ -13,19 +13,21 @@ from tests.server.fakes import FakeServer
 
 @pytest.fixture(autouse=True)
 def endless_turns(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Let no turn of the event loop seem long on a busy machine. test_turn_budget has a clock of its own."""
+    """Disable the time budget per turn, which a busy machine could exceed. test_turn_budget has its own
+    clock.
+    """
     monkeypatch.setattr(turn_budget, "monotonic", lambda: 1.0)
 
 
 @pytest.fixture
 def server() -> FakeServer:
-    """A server whose engine answers when it is told to."""
+    """A server whose engine runs only when the test drives it."""
     return FakeServer()
 
 
 @pytest.fixture(scope="module")
 def redis() -> Iterator[RedisProcess]:
-    """A real redis-server to compare with."""
+    """A real redis-server, as the reference."""
     server = RedisProcess()
     yield server
     server.stop()

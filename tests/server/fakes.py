@@ -1,15 +1,15 @@
-"""What a connection touches, in a test's hands: a loop, a socket and an engine that never act alone.
+r"""A fake event loop, transport and engine for testing connections. They act only when the test drives them.
 
     server = FakeServer()
     client = server.connect()
-    client.send(b"PING\\r\\nLOCK.ACQUIRE a me\\r\\n")     bytes reach the connection at once
-    server.engine.answer()                              the lock table answers when it is told to
-    server.loop.run()                                   what the connection has put off
+    client.send(b"PING\r\nLOCK.ACQUIRE a me\r\n")     the connection receives the bytes immediately
+    server.engine.answer()                            the state machine executes the pending commands
+    server.loop.run()                                 deferred callbacks run
     assert client.take() == [...]
 
-The transport behaves like uvloop's: `pause_writing` comes from within `write`, `connection_lost` in a
-later turn, no bytes come in while reading is paused, and after `close` what was written is still sent.
-The lock table is the real one, so replies are real replies.
+The transport behaves like uvloop's: `write` calls `pause_writing` synchronously, `connection_lost` comes in a
+later turn, no data arrives while reading is paused, and buffered data is still sent after `close`. The state
+machine is real, and so are its replies.
 """
 
 from __future__ import annotations
@@ -62,7 +62,7 @@ STAMP_MS = StampMs(1_000)
 
 
 class FakeTimer:
-    """A callback for later."""
+    """A cancelable timer of a `FakeLoop`."""
 
     def __init__(self, delay_s: float, callback: Callable[[], None]) -> None:
         self.delay_s = delay_s
@@ -74,7 +74,7 @@ class FakeTimer:
 
 
 class FakeLoop:
-    """Callbacks that a test runs when it wants to."""
+    """An event loop that runs callbacks only when the test asks it to."""
 
     def __init__(self) -> None:
         self.soon: deque[tuple[Callable[..., None], tuple[Any, ...]]] = deque()
@@ -89,13 +89,13 @@ class FakeLoop:
         return timer
 
     def turn(self) -> None:
-        """Run what is there now; what it puts off waits for the next turn."""
+        """Run the pending callbacks. Callbacks that they schedule wait for the next turn."""
         for _ in range(len(self.soon)):
             callback, arguments = self.soon.popleft()
             callback(*arguments)
 
     def run(self, turns_max: int = 10_000) -> int:
-        """Turn until nothing is put off any more; how many turns it took."""
+        """Run turns until no callback is pending, and return the number of turns."""
         for turns in range(turns_max):
             if not self.soon:
                 return turns
@@ -103,7 +103,7 @@ class FakeLoop:
         raise AssertionError("the loop never comes to rest")
 
     def fire(self) -> None:
-        """Let every timer that is set go off."""
+        """Fire all pending timers, regardless of their delays."""
         timers, self.timers = self.timers, []
         for timer in timers:
             if not timer.cancelled:
@@ -111,30 +111,30 @@ class FakeLoop:
 
 
 class FakeTransport:
-    """A socket whose other end is a test."""
+    """A transport whose remote end is controlled by the test."""
 
     def __init__(
         self, loop: FakeLoop, protocol: Connection, peer: Any, local: Any, socket: Any = None
     ) -> None:
         self.sent = bytearray()
-        """What has reached the client."""
+        """The bytes that have reached the client."""
         self.reading = True
         self.closing = False
         self.closed = False
         self.aborted = False
         self.ended = False
-        """The client is told that nothing more comes."""
+        """Whether the server has called `write_eof`."""
         self.stalled = False
-        """The client does not read, and the kernel takes no more."""
+        """Whether the client has stopped reading and the kernel's buffer is full."""
         self._extra = {"peername": peer, "sockname": local, "socket": socket}
         self._loop = loop
         self._protocol = protocol
         self._buffer = bytearray()
         self._high = 65_536
         self._paused = False
-        self._incoming: deque[bytes | None] = deque()  # None: it sends no more
+        self._incoming: deque[bytes | None] = deque()  # None means EOF
 
-    # --- what the connection calls ---------------------------------------------------------------
+    # --- called by the connection ----------------------------------------------------------------
 
     def get_extra_info(self, name: str, default: Any = None) -> Any:
         return self._extra.get(name, default)
@@ -157,7 +157,7 @@ class FakeTransport:
         assert not self.closed, "written after connection_lost"
         assert not self.ended, "written after write_eof"
         if self.aborted or (self.closing and not self._buffer):
-            return  # as uvloop: dropped without a word
+            return  # silently dropped, as in uvloop
         if not self.stalled and not self._buffer:
             self.sent += data
             return
@@ -191,15 +191,15 @@ class FakeTransport:
         self.reading = True
         self._loop.call_soon(self.pump)
 
-    # --- what the test does ----------------------------------------------------------------------
+    # --- called by the test ----------------------------------------------------------------------
 
     def feed(self, data: bytes | None) -> None:
-        """The client sends; None: it shuts its side down."""
+        """Send data from the client, or EOF if `data` is None."""
         self._incoming.append(data)
         self.pump()
 
     def pump(self) -> None:
-        """Give the connection what has come in, as long as it reads."""
+        """Pass incoming data to the connection, unless it has paused reading."""
         while self._incoming and self.reading:
             data = self._incoming.popleft()
             if data is not None:
@@ -209,11 +209,11 @@ class FakeTransport:
 
     @property
     def held_back(self) -> int:
-        """Bytes that the connection has not read yet."""
+        """The number of bytes that the connection has not read yet."""
         return sum(len(data) for data in self._incoming if data is not None)
 
     def drain(self, most: int | None = None) -> None:
-        """The client reads what waits for it, `most` bytes of it."""
+        """Let the client read the buffered output, up to `most` bytes."""
         count = len(self._buffer) if most is None else most
         self.sent += self._buffer[:count]
         del self._buffer[:count]
@@ -224,7 +224,7 @@ class FakeTransport:
             self._loop.call_soon(self.lose)
 
     def lose(self, error: Exception | None = None) -> None:
-        """The connection is gone."""
+        """Report to the protocol that the connection is lost."""
         if not self.closed:
             self.closed = self.closing = True
             self.reading = False
@@ -232,7 +232,7 @@ class FakeTransport:
 
 
 class FakeEngine:
-    """Executes in the order of submission, and answers when a test says so."""
+    """An engine that executes commands in submission order, when the test calls `answer`."""
 
     sender = b""
 
@@ -294,14 +294,14 @@ class FakeEngine:
         self._index = 0
         self._ends: list[Ended] = []
         self.blocked: dict[int, Client] = {}
-        """Who waits in line, by ticket."""
+        """The blocked clients, by ticket."""
         self.gone: list[ClientId] = []
         self.given_back: list[tuple[Acquire | AcquireAll, Granted]] = []
         self.returned: list[int] = []
-        """The tickets of items that came too late."""
+        """The tickets of items that were returned because they arrived too late."""
 
     def raise_level(self, level: int) -> None:
-        """Put a feature level in force, as if it came with a configuration."""
+        """Raise the feature level, as a configuration entry would."""
         self.table.raise_level(level)
         core = self.node.core
         core.configuration = replace(core.configuration, level=level)
@@ -339,7 +339,7 @@ class FakeEngine:
         self.snapshot_waiters.append(then)
 
     def answer(self, most: int | None = None) -> int:
-        """Execute and answer up to `most` of what waits; how many these were."""
+        """Execute up to `most` pending commands, deliver their results, and return their number."""
         count = len(self.waiting) if most is None else min(most, len(self.waiting))
         answered = 0
         while answered < count:
@@ -358,7 +358,7 @@ class FakeEngine:
         return answered
 
     def _tell_of_ends(self) -> None:
-        """Answer those whose wait has ended."""
+        """Deliver the outcomes of waits that have ended."""
         ends, self._ends = self._ends, []
         for ended in ends:
             client = self.blocked.pop(ended.ticket, None)
@@ -366,7 +366,7 @@ class FakeEngine:
                 client.deliver([ended.outcome])
 
     def deliver(self, results: Sequence[Result]) -> None:
-        """Answer the oldest command with this."""
+        """Complete the oldest pending commands with these results, without executing them."""
         client = self.waiting[0][0]
         for _ in results:
             assert self.waiting.popleft()[0] is client
@@ -375,9 +375,7 @@ class FakeEngine:
     def _execute(self, command: Any, is_operation: bool) -> Result:
         if is_operation:
             users_changed_at = self.table.users.changed_at
-            self._index += not isinstance(
-                command, Look
-            )  # versions are as if it had been asked alone
+            self._index += not isinstance(command, Look)  # a read uses no log index
             [outcome] = self.table.apply(Index(self._index), STAMP_MS, [command])
             self._ends += self.table.take_ended()
             if self.table.users.changed_at != users_changed_at:
@@ -390,7 +388,7 @@ class FakeEngine:
 
 
 class FakeClient:
-    """The other end of one connection."""
+    """The client side of one connection."""
 
     def __init__(self, server: FakeServer, peer: Any, local: Any) -> None:
         self.connection = server.clients.connect()
@@ -408,16 +406,16 @@ class FakeClient:
         self.send(array(*argv))
 
     def shut(self) -> None:
-        """Send no more, but read on."""
+        """Half-close the connection."""
         self.transport.feed(None)
 
     @property
     def received(self) -> bytes:
-        """Everything that was received so far."""
+        """All bytes received so far."""
         return bytes(self.transport.sent)
 
     def take(self) -> list[Any]:
-        """The replies since the last call."""
+        """Return the replies received since the last call."""
         replies, whole = parse_replies(self.received[self._read :])
         assert whole, "half a reply"
         self._read = len(self.transport.sent)
@@ -429,7 +427,7 @@ class FakeClient:
 
 
 class FakeServer:
-    """Clients, connections and local commands, all real, on a loop and an engine that are not."""
+    """Real connections and local command handlers, on a fake event loop and engine."""
 
     def __init__(self, **settings: Any) -> None:
         self.loop = FakeLoop()
@@ -458,27 +456,27 @@ class FakeServer:
         return FakeClient(self, peer, local)
 
     def settle(self) -> None:
-        """Answer and turn until nothing is left to do."""
+        """Run the engine and the event loop until both are idle."""
         while self.engine.waiting or self.loop.soon:
             self.engine.answer()
             self.loop.run()
 
 
 def array(*argv: bytes) -> bytes:
-    """A command as clients send it."""
+    """Encode a command as a RESP array."""
     parts = [b"*%d\r\n" % len(argv)]
     parts += [b"$%d\r\n%b\r\n" % (len(argument), argument) for argument in argv]
     return b"".join(parts)
 
 
 def ask(server: FakeServer, client: FakeClient, *argv: bytes) -> list[Any]:
-    """Everything that the client is sent when it has called this."""
+    """Send a command, settle the server, and return all new replies."""
     client.call(*argv)
     server.settle()
     return client.take()
 
 
 def call(server: FakeServer, client: FakeClient, line: str) -> Any:
-    """The one reply to a command that is given as a line."""
+    """Send a space-separated command, and return its only reply."""
     [reply] = ask(server, client, *line.encode().split(b" "))
     return reply

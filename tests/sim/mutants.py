@@ -1,12 +1,12 @@
-"""Planted bugs: whole nodes with one thing wrong, each to be noticed by the simulator.
+"""Mutation testing: each mutant adds one bug to the server, and the simulator must detect it.
 
-    python -m tests.sim.mutants                    the table: which seed catches which bug, and how
-    python -m tests.sim.mutants --search [NAME]    look for seeds anew, and record them
+    python -m tests.sim.mutants                    list the mutants and the seeds that detect them
+    python -m tests.sim.mutants --search [NAME]    find and record new seeds
 
-A bug is a function that patches the code under test; its docstring says what it breaks. The seeds are
-kept in `mutants.json` beside this file. The tests replay each: with the bug it must end in a
-violation, without it must be clean. Every change of the code under test changes all runs, so that a
-recorded seed may notice its bug no more: the tests then try others, which takes longer. Record anew.
+A mutant is a function that patches the code under test, and its docstring names the rule that it violates.
+`mutants.json` records a seed for each. With the mutant, the seed must end in a violation; without it, the
+seed must pass. Any change to the code under test changes every run, so a recorded seed may stop detecting its
+mutant. The tests then try other seeds, which is slower, so record new ones.
 """
 
 from __future__ import annotations
@@ -102,15 +102,15 @@ RECORD = Path(__file__).with_name("mutants.json")
 CRASHES = {"kill": 1500 * MS, "partition": 1500 * MS}
 SEEDS_MAX = 2000
 SEEDS_TRIED = 40
-"""Where the recorded seed notices nothing any more, the tests try these before they fail."""
+"""The number of seeds that the tests try if the recorded seed no longer detects its mutant."""
 SEEDS_COMPARED = 8
-"""Of so many, the one that notices a bug first is recorded: it costs least to replay."""
+"""The search compares this many seeds, and records the one that detects the mutant earliest."""
 SOON_US = 4 * S
-"""That is soon enough."""
+"""The search stops at a seed that detects the mutant within this virtual time."""
 
 
 class Caught(msgspec.Struct):
-    """A seed that notices a bug, and when it does, in virtual time."""
+    """A seed that detects a mutant, with the violation and its virtual time."""
 
     seed: int
     violation: str
@@ -126,7 +126,7 @@ def _has(*faults: str) -> Callable[[Knobs], bool]:
 
 @mutant
 def the_vote_is_not_persisted(patch: Patch) -> None:
-    """Pitfall 2: a restarted server votes a second time in its term."""
+    """Pitfall 2: a restarted server votes twice in one term."""
     real = RaftCore.unsaved_hard_state
 
     def without_vote(core: RaftCore) -> HardState | None:
@@ -138,7 +138,7 @@ def the_vote_is_not_persisted(patch: Patch) -> None:
 
 @mutant_in(servers=5, faults={"partition": 1500 * MS, "kill": 2000 * MS})
 def a_server_votes_twice(patch: Patch) -> None:
-    """Raft paper 5.2: the vote of this term is not looked at."""
+    """Raft paper 5.2: a server ignores its existing vote in this term."""
     real = elections.on_vote_request
 
     def on_vote_request(replica: Replica, message: VoteRequest) -> None:
@@ -151,7 +151,7 @@ def a_server_votes_twice(patch: Patch) -> None:
 
 @mutant_in(servers=5, repeat=0.3, faults={"kill": 2000 * MS})
 def a_repeated_vote_counts_again(patch: Patch) -> None:
-    """The same voter's answer is counted each time that it arrives."""
+    """A duplicated vote reply is counted again."""
     answers: dict[tuple[str, int, str], int] = {}
     real_count, real_won = elections.count_vote, elections.is_won
 
@@ -171,7 +171,7 @@ def a_repeated_vote_counts_again(patch: Patch) -> None:
 
 @mutant
 def half_of_the_votes_is_enough(patch: Patch) -> None:
-    """Raft paper 5.2: half of an even number of voters is no majority."""
+    """Raft paper 5.2: half of an even number of voters counts as a quorum."""
     real = Membership.take_effect
 
     def take_effect(self: Membership) -> None:
@@ -183,13 +183,13 @@ def half_of_the_votes_is_enough(patch: Patch) -> None:
 
 @mutant_in(servers=3, faults={"partition": 1500 * MS, "kill": 2000 * MS})
 def anybody_gets_the_vote(patch: Patch) -> None:
-    """Raft paper 5.4.1: the candidate's log is not looked at."""
+    """Raft paper 5.4.1: voters do not check that the candidate's log is up to date."""
     patch.setattr(elections, "is_up_to_date", lambda replica, last_term, last_index: True)
 
 
 @mutant_of(_has("damage"))
 def who_has_lost_entries_votes(patch: Patch) -> None:
-    """Pitfall 26: a log that ends before its mark is taken for whole, and nobody says otherwise."""
+    """Pitfall 26: a log that ends before its end-of-log mark is treated as complete."""
     real = RaftCore.__init__
 
     def init(self: RaftCore, *arguments: Any, **options: Any) -> None:
@@ -207,13 +207,13 @@ def who_has_lost_entries_votes(patch: Patch) -> None:
     is_former=False,
 )
 def an_old_copy_of_a_disk_votes(patch: Patch) -> None:
-    """Pitfall 26: what others remember of this server does not count."""
+    """Pitfall 26: the ack watermarks that peers keep for this server are ignored."""
     patch.setattr(recollection, "may_elect", lambda replica: True)
 
 
 @mutant
 def a_new_leader_appends_no_no_op(patch: Patch) -> None:
-    """Raft paper 8: what earlier terms left stays uncommitted, and reads wait for ever."""
+    """Raft paper 8: entries of earlier terms stay uncommitted, and reads wait forever."""
     patch.setattr(replication, "begin_term", lambda replica: None)
 
 
@@ -228,7 +228,7 @@ def entries_of_earlier_terms_are_committed_by_counting(patch: Patch) -> None:
 
 @mutant_of(lambda knobs: knobs.overlaps and knobs.servers > 2)
 def the_leader_counts_itself_before_its_sync(patch: Patch) -> None:
-    """Pitfall 2: entries that only the followers have are committed."""
+    """Pitfall 2: entries that only the followers have synced are committed."""
 
     def majority_match(replica: Replica) -> Index:
         matches = (peer.match_index for peer in replica.voting_peers)
@@ -239,7 +239,7 @@ def the_leader_counts_itself_before_its_sync(patch: Patch) -> None:
 
 @mutant
 def answers_leave_before_the_sync(patch: Patch) -> None:
-    """Pitfall 2: votes and acknowledgements promise what a crash can take back."""
+    """Pitfall 2: votes and acknowledgments are sent before they are durable."""
 
     def take_messages(core: RaftCore, hard_state: HardState | None) -> Any:
         messages = (*core.to_send_now, *core.to_send_after_persist)
@@ -252,13 +252,13 @@ def answers_leave_before_the_sync(patch: Patch) -> None:
 
 @mutant_in(servers=3, faults=CRASHES)
 def acknowledgements_do_not_wait_for_the_sync(patch: Patch) -> None:
-    """Pitfall 2: a follower acknowledges entries that it has written and not synced."""
+    """Pitfall 2: a follower acknowledges entries that it has written but not synced."""
     patch.setattr(RaftCore, "must_sync", lambda core, hard_state, _: hard_state is not None)
 
 
 @mutant_in(**BUSY, lease=True, drift_permille=0, faults={**PAUSES, "kill": 2000 * MS})
 def the_leader_counts_what_it_has_only_written(patch: Patch) -> None:
-    """Pitfall 2: a crash can take back what is committed."""
+    """Pitfall 2: the leader counts its unsynced entries, so a crash can lose committed ones."""
 
     def majority_match(replica: Replica) -> Index:
         matches = (peer.match_index for peer in replica.voting_peers)
@@ -269,7 +269,7 @@ def the_leader_counts_what_it_has_only_written(patch: Patch) -> None:
 
 @mutant_in(servers=3, faults=CRASHES)
 def who_is_sent_entries_later_is_never_sent_them(patch: Patch) -> None:
-    """Liveness: a majority has the entries, and the other followers stay behind."""
+    """Liveness: followers outside the quorum never receive the entries."""
     real = replication.choose_eager_followers
 
     def choose_eager_followers(replica: Replica) -> None:
@@ -281,13 +281,13 @@ def who_is_sent_entries_later_is_never_sent_them(patch: Patch) -> None:
 
 @mutant_of(lambda knobs: knobs.reorders and knobs.servers > 1)
 def a_short_append_truncates_the_log(patch: Patch) -> None:
-    """Pitfall 3: a late, shorter append drops what came after it."""
+    """Pitfall 3: a delayed, shorter append truncates the entries after it."""
     patch.setattr(follower, "first_missing", lambda replica, entries: 0)
 
 
 @mutant
 def conflicting_entries_are_kept(patch: Patch) -> None:
-    """Raft paper 5.3: an entry counts as present by its index alone."""
+    """Raft paper 5.3: entries are matched by index alone, ignoring their terms."""
 
     def first_missing(replica: Replica, entries: Sequence[Entry]) -> int:
         last = replica.log.last_index
@@ -305,7 +305,7 @@ def conflicting_entries_are_kept(patch: Patch) -> None:
     faults={"partition": 1000 * MS, "kill": 2000 * MS},
 )
 def a_heartbeat_commits_whatever_is_there(patch: Patch) -> None:
-    """Pitfall 4: the entry at the leader's commit index is not compared by its term."""
+    """Pitfall 4: a follower commits without checking the term at the leader's commit index."""
     real = follower.on_heartbeat
 
     def on_heartbeat(replica: Replica, message: Heartbeat) -> None:
@@ -319,7 +319,7 @@ def a_heartbeat_commits_whatever_is_there(patch: Patch) -> None:
 
 @mutant
 def a_sent_entry_counts_as_acknowledged(patch: Patch) -> None:
-    """The leader takes what is under way to a follower for what it has."""
+    """The leader treats entries in flight to a follower as acknowledged."""
     real = Progress.sent
 
     def sent(self: Progress, last: Index, size: int) -> None:
@@ -332,7 +332,7 @@ def a_sent_entry_counts_as_acknowledged(patch: Patch) -> None:
 
 @mutant_of(_has("damage"))
 def a_restarted_follower_keeps_its_match_index(patch: Patch) -> None:
-    """A follower that lost the end of its log is believed to have it still, and never gets it."""
+    """The leader keeps the match index of a follower that lost its log's tail, and never resends it."""
     patch.setattr(replication, "peer_restarted", lambda replica, id: None)
 
 
@@ -341,7 +341,7 @@ def a_restarted_follower_keeps_its_match_index(patch: Patch) -> None:
 
 @mutant_in(**BUSY, lease=False, faults=PAUSES)
 def reads_need_no_round(patch: Patch) -> None:
-    """Pitfall 9: a leader that was deposed answers from its old state."""
+    """Pitfall 9: a deposed leader serves stale reads."""
     patch.setattr(
         replication, "confirm_reads", lambda replica: replica.reads.confirm(replica.reads.round)
     )
@@ -349,7 +349,7 @@ def reads_need_no_round(patch: Patch) -> None:
 
 @mutant_in(**BUSY, lease=False, delay=10 * MS, faults=PAUSES)
 def an_old_answer_confirms_a_new_read(patch: Patch) -> None:
-    """Pitfall 9: an answer to an older heartbeat proves a newer read."""
+    """Pitfall 9: the reply to an older heartbeat confirms a newer read."""
     real = ReadQueue.confirm
 
     def confirm(self: ReadQueue, round: int) -> None:
@@ -360,7 +360,7 @@ def an_old_answer_confirms_a_new_read(patch: Patch) -> None:
 
 @mutant_of(_has("kill"))
 def reads_do_not_wait_for_the_no_op(patch: Patch) -> None:
-    """Pitfall 8: a new leader does not know what is committed."""
+    """Pitfall 8: a new leader serves reads before it knows the commit index."""
 
     def read_index(core: RaftCore, read_id: int) -> bool:
         if core.role is Role.LEADER:
@@ -372,7 +372,7 @@ def reads_do_not_wait_for_the_no_op(patch: Patch) -> None:
 
 @mutant_in(**BUSY, lease=True, drift_permille=0, faults=PAUSES)
 def the_lease_outlasts_the_election_timeout(patch: Patch) -> None:
-    """Pitfall 10: another leader may be elected while the old one reads without a round."""
+    """Pitfall 10: a new leader can be elected while the old one still serves lease reads."""
     real = Lease.__init__
 
     def init(self: Lease, lease_ms: int) -> None:
@@ -383,7 +383,7 @@ def the_lease_outlasts_the_election_timeout(patch: Patch) -> None:
 
 @mutant
 def followers_answer_queries_themselves(patch: Patch) -> None:
-    """A query is answered from what this node has applied, however old that is."""
+    """A follower serves queries from its own, possibly stale, state."""
     real = Forwarder.forward
 
     def forward(self: Forwarder, leader: Peer) -> None:
@@ -401,7 +401,7 @@ def followers_answer_queries_themselves(patch: Patch) -> None:
 
 @mutant_in(servers=3, jitter=10 * MS, faults={"membership": 2000 * MS, "slow-disk": 500 * MS})
 def learners_count(patch: Patch) -> None:
-    """Pitfall 16: who only listens helps to commit."""
+    """Pitfall 16: learners count toward the commit quorum."""
     real = Replica.update_peers
 
     def update_peers(self: Replica) -> None:
@@ -413,7 +413,7 @@ def learners_count(patch: Patch) -> None:
 
 @mutant_of(_has("membership"))
 def membership_changes_at_any_time(patch: Patch) -> None:
-    """Pitfall 14: several changes in flight, and none of this term committed."""
+    """Pitfall 14: membership changes overlap, and do not wait for a commit in the current term."""
     patch.setattr(
         proposals,
         "refusal_of",
@@ -428,7 +428,7 @@ def membership_changes_at_any_time(patch: Patch) -> None:
 
 @mutant_in(servers=3, faults={"membership": 200 * MS, "partition": 700 * MS})
 def a_truncated_configuration_stays(patch: Patch) -> None:
-    """Pitfall 15: truncation does not take the configuration back."""
+    """Pitfall 15: truncating a configuration entry does not revert the configuration."""
 
     def truncate(self: Membership, first: Index) -> None:
         kept = self.configuration
@@ -441,7 +441,7 @@ def a_truncated_configuration_stays(patch: Patch) -> None:
 
 @mutant_of(_has("membership"))
 def a_configuration_waits_for_its_commit(patch: Patch) -> None:
-    """Pitfall 15: it takes effect when it is applied, not when it is appended."""
+    """Pitfall 15: a configuration takes effect when it is applied instead of when it is appended."""
     real = Node.apply
 
     def append(self: Replica, entry: Entry) -> None:
@@ -460,7 +460,7 @@ def a_configuration_waits_for_its_commit(patch: Patch) -> None:
 
 @mutant_in(servers=3, faults={"wipe": 2000 * MS, "kill": 2000 * MS, "partition": 2000 * MS})
 def a_wiped_server_votes(patch: Patch) -> None:
-    """Pitfall 19: the uuid of whom the candidate means is not compared."""
+    """Pitfall 19: a voter does not check the UUID that the candidate addressed."""
     real = elections.may_vote
 
     def may_vote(replica: Replica, voter_uuid: str = "") -> bool:
@@ -471,7 +471,7 @@ def a_wiped_server_votes(patch: Patch) -> None:
 
 @mutant_of(_has("membership"))
 def learners_are_promoted_before_they_have_caught_up(patch: Patch) -> None:
-    """Pitfall 16: an empty voter makes a majority that has nothing."""
+    """Pitfall 16: a voter with an empty log can complete a quorum that lacks committed entries."""
     patch.setattr(proposals, "refusal_of_new_voter", lambda replica, configuration: None)
     patch.setattr(elections, "is_up_to_date", _nearly_up_to_date)
 
@@ -486,7 +486,7 @@ def _nearly_up_to_date(replica: Replica, last_term: int, last_index: int) -> boo
 
 @mutant_in(servers=3, snapshot_entries=20, faults={"membership": 2000 * MS, "wipe": 4000 * MS})
 def a_snapshot_forgets_the_membership(patch: Patch) -> None:
-    """Pitfall 17: whoever installs it goes by the membership that it knew before."""
+    """Pitfall 17: a server that installs a snapshot keeps its previous configuration."""
 
     def restart(self: Membership, index: Index, configuration: Configuration) -> None:
         known = self.configuration
@@ -498,7 +498,7 @@ def a_snapshot_forgets_the_membership(patch: Patch) -> None:
 
 @mutant
 def a_snapshot_forgets_the_last_version(patch: Patch) -> None:
-    """I3: versions may be given again."""
+    """I3: fencing tokens can be reissued."""
 
     def change(table: LockTable) -> None:
         table.last_version = 0
@@ -529,7 +529,7 @@ def a_snapshot_forgets_a_lock(patch: Patch) -> None:
 
 @mutant
 def a_snapshot_forgets_the_timers(patch: Patch) -> None:
-    """Pitfall 23: holds that came with it never end by themselves."""
+    """Pitfall 23: holds that were restored from a snapshot never expire."""
 
     def change(table: LockTable) -> None:
         table.timers = Timers(table.deadline_of)
@@ -539,7 +539,7 @@ def a_snapshot_forgets_the_timers(patch: Patch) -> None:
 
 @mutant
 def a_snapshot_is_dated_too_late(patch: Patch) -> None:
-    """Pitfall 22: it claims the last entry of the log, which is not applied yet."""
+    """Pitfall 22: a snapshot claims the log's last index, which is not applied yet."""
     real = Node.begin_snapshot
 
     def begin_snapshot(self: Node) -> Any:
@@ -552,7 +552,7 @@ def a_snapshot_is_dated_too_late(patch: Patch) -> None:
 
 @mutant_of(_has("wipe"))
 def an_installed_snapshot_leaves_the_table(patch: Patch) -> None:
-    """Pitfall 20: the log is replaced, and the table is not."""
+    """Pitfall 20: installing a snapshot replaces the log but not the state machine."""
     real = Node.install
 
     def install(self: Node, meta: SnapshotMeta) -> None:
@@ -585,7 +585,7 @@ def an_installed_snapshot_leaves_the_table(patch: Patch) -> None:
     healed=25 * S,
 )
 def the_log_is_cut_while_a_snapshot_is_on_its_way(patch: Patch) -> None:
-    """Whoever has it needs another one, and never catches up."""
+    """The recipient immediately needs another snapshot, and never catches up."""
     patch.setattr(Retention, "dispensable", lambda self, snapshot, _: snapshot)
 
 
@@ -594,7 +594,7 @@ def the_log_is_cut_while_a_snapshot_is_on_its_way(patch: Patch) -> None:
 
 @mutant
 def the_clock_goes_back_on_a_change_of_leader(patch: Patch) -> None:
-    """A new leader begins where its own clock stood, not at the last stamp."""
+    """A new leader continues from its own clock instead of the last timestamp in the log."""
     real = ReplicatedClock.start
 
     def start(self: ReplicatedClock, term: int, stamp_ms: int, now_ms: int) -> None:
@@ -605,7 +605,7 @@ def the_clock_goes_back_on_a_change_of_leader(patch: Patch) -> None:
 
 @mutant
 def time_without_a_leader_is_taken_from_holders(patch: Patch) -> None:
-    """The clock jumps ahead on a change of leader: holds end early."""
+    """The replicated clock jumps ahead on a leader change, so holds expire early."""
     real = ReplicatedClock.start
 
     def start(self: ReplicatedClock, term: int, stamp_ms: int, now_ms: int) -> None:
@@ -616,7 +616,7 @@ def time_without_a_leader_is_taken_from_holders(patch: Patch) -> None:
 
 @mutant
 def unix_time_decides(patch: Patch) -> None:
-    """Pitfall 31: the leader stamps with wall-clock time, which jumps."""
+    """Pitfall 31: the leader timestamps entries with the wall clock, which can jump."""
     real = Node.gather
     first: dict[int, int] = {}
 
@@ -629,7 +629,7 @@ def unix_time_decides(patch: Patch) -> None:
 
 @mutant
 def each_replica_ends_holds_by_its_own_clock(patch: Patch) -> None:
-    """I8, I12: a hold ends when this replica thinks so, not when the log says it."""
+    """I8, I12: holds expire by the replica's local clock instead of the replicated clock."""
     real = releases.end_due
     skews: dict[int, int] = {}
 
@@ -648,7 +648,7 @@ def each_replica_ends_holds_by_its_own_clock(patch: Patch) -> None:
 
 @mutant
 def in_doubt_is_reported_as_failed(patch: Patch) -> None:
-    """H5: a client is told that nothing was done, and it was."""
+    """H5: a command that took effect is reported as rejected."""
     real = Pipeline.mark_in_doubt
 
     def mark_in_doubt(self: Pipeline, **_: bool) -> None:
@@ -662,7 +662,7 @@ def in_doubt_is_reported_as_failed(patch: Patch) -> None:
 
 @mutant
 def in_doubt_is_reported_as_granted(patch: Patch) -> None:
-    """A client is told that it has a lock, and nobody knows."""
+    """An acquire with an unknown outcome is reported as granted."""
     real = Pipeline.mark_in_doubt
 
     def mark_in_doubt(self: Pipeline, **_: bool) -> None:
@@ -679,7 +679,7 @@ def in_doubt_is_reported_as_granted(patch: Patch) -> None:
 
 @mutant
 def what_is_in_doubt_is_proposed_again(patch: Patch) -> None:
-    """Pitfall 33: commands whose link broke are forwarded a second time."""
+    """Pitfall 33: commands are forwarded again after their link breaks."""
 
     def mark_in_doubt(self: Pipeline, **_: bool) -> None:
         for run in self.batches:
@@ -692,7 +692,7 @@ def what_is_in_doubt_is_proposed_again(patch: Patch) -> None:
 
 @mutant
 def a_forwarded_command_is_proposed_twice(patch: Patch) -> None:
-    """The leader takes every forwarded run twice, and answers once."""
+    """The leader proposes every forwarded batch twice, and replies once."""
     real = Leader.serve
 
     def serve(self: Leader, link: Peer, message: Any) -> None:
@@ -705,7 +705,7 @@ def a_forwarded_command_is_proposed_twice(patch: Patch) -> None:
 
 @mutant_in(servers=3, redirects=False, faults={**PAUSES, "partition": 1500 * MS})
 def an_overwritten_run_counts_as_applied(patch: Patch) -> None:
-    """A proposal is recognised by its index alone: another entry's outcomes answer it."""
+    """A proposal is matched by index alone, so it gets the results of the entry that overwrote it."""
 
     def take(self: Pipeline, entry: Entry) -> Any:
         runs = self.batches
@@ -722,7 +722,7 @@ def an_overwritten_run_counts_as_applied(patch: Patch) -> None:
 
 @mutant_in(servers=3, faults={"partition": 1500 * MS, **PAUSES})
 def proposals_are_given_back_with_the_leadership(patch: Patch) -> None:
-    """A deposed leader proposes again what its successor may have committed."""
+    """A deposed leader resubmits proposals that its successor may have committed."""
     real = Leader.step_down
 
     def step_down(self: Leader) -> None:
@@ -737,7 +737,7 @@ def proposals_are_given_back_with_the_leadership(patch: Patch) -> None:
 
 @mutant
 def answers_are_crossed(patch: Patch) -> None:
-    """RedisRaft 26: an answer goes to the oldest run that waits, whichever it is of."""
+    """RedisRaft issue 26: a reply goes to the oldest pending batch, regardless of which it is for."""
 
     def position_of(self: Pipeline, serial: int) -> int:
         return len(self.batches) - 1
@@ -749,7 +749,7 @@ def answers_are_crossed(patch: Patch) -> None:
     servers=3, redirects=False, delay=30 * MS, operations_per_s=40, faults={"transfer": 3000 * MS}
 )
 def a_former_leader_takes_forwarded_commands(patch: Patch) -> None:
-    """A forwarded run is proposed in another term than the one that it names, or given back too."""
+    """A forwarded batch is proposed in a term other than the one it names, and may also be returned."""
     real = Leader.serve
 
     def serve(self: Leader, link: Peer, message: Any) -> None:
@@ -765,7 +765,7 @@ def a_former_leader_takes_forwarded_commands(patch: Patch) -> None:
 
 @mutant
 def versions_begin_again_on_a_free_lock(patch: Patch) -> None:
-    """I2: a version is that of the lock's last holder plus one, not above all before it."""
+    """I2: a fencing token is the lock's previous token plus one, instead of exceeding all earlier tokens."""
     real = LockTable.grant
 
     def _grant(self: LockTable, slot: Any, operation: Acquire, index: int) -> Granted:
@@ -777,7 +777,7 @@ def versions_begin_again_on_a_free_lock(patch: Patch) -> None:
 
 @mutant
 def a_renewal_changes_the_version(patch: Patch) -> None:
-    """A renewal keeps the version of the hold."""
+    """A renewal changes the hold's fencing token."""
     real = LockTable.set_ttl
 
     def _set_ttl(self: LockTable, name: Any, lock: Any, hold: Hold, ttl_ms: int) -> int:
@@ -796,7 +796,7 @@ def a_renewal_changes_the_version(patch: Patch) -> None:
 
 @mutant
 def release_does_not_look_at_the_version(patch: Patch) -> None:
-    """I7: a stale version releases a newer hold of the same owner."""
+    """I7: a stale fencing token releases a newer hold of the same owner."""
     real = LockTable.release
     patch.setattr(
         LockTable, "release", lambda self, op, index: real(self, replace(op, version=0), index)
@@ -805,7 +805,7 @@ def release_does_not_look_at_the_version(patch: Patch) -> None:
 
 @mutant
 def anybody_may_release(patch: Patch) -> None:
-    """I7: the owner is not looked at."""
+    """I7: a release does not check the owner."""
     real = LockTable.release
 
     def _release(self: LockTable, operation: Release, index: int) -> Any:
@@ -818,7 +818,7 @@ def anybody_may_release(patch: Patch) -> None:
 
 @mutant
 def an_expiry_ends_a_newer_hold(patch: Patch) -> None:
-    """I8, pitfall 34: the end of an earlier hold of the same lock ends this one."""
+    """I8, pitfall 34: the expiry of an earlier hold ends a later hold of the same lock."""
     real, real_add = releases.end_due, Timers.add
     watched: dict[int, list[tuple[int, Any]]] = {}
 
@@ -841,14 +841,14 @@ def an_expiry_ends_a_newer_hold(patch: Patch) -> None:
 
 @mutant
 def holds_never_end(patch: Patch) -> None:
-    """A TTL means nothing."""
+    """TTLs are ignored."""
     patch.setattr(releases, "end_due", lambda ledger, index: None)
     patch.setattr(releases, "end_overdue", lambda ledger, name, until_ms, index: None)
 
 
 @mutant
 def asking_again_shortens_the_ttl(patch: Patch) -> None:
-    """The holder asks again with a smaller TTL, and its hold ends sooner."""
+    """A repeated acquire with a smaller TTL shortens the hold."""
 
     def extend(
         self: LockTable, name: LockName, lock: Lock, hold: Hold, operation: Acquire, *, counts: bool
@@ -871,13 +871,13 @@ def requests_are_not_remembered(patch: Patch) -> None:
 
 @mutant_in(**BUSY | {"requests": 0.9, "redirects": False, "faults": {"partition": 1 * S}})
 def a_repeated_grant_hides_that_it_is_over(patch: Patch) -> None:
-    """etcd 11456: a repeated REQUEST is told of a grant whose hold has ended."""
+    """etcd issue 11456: a repeated REQUEST reports a grant whose hold has ended."""
     patch.setattr(LockTable, "same_answer", lambda self, earlier, operation, index: earlier.outcome)
 
 
 @mutant
 def keep_alive_forgets_all_but_one_lock(patch: Patch) -> None:
-    """I11: the index of owners has one lock of each."""
+    """I11: the owner index records only one lock per owner."""
 
     real_add, real_remove = Groups.add, Groups.remove
 
@@ -895,7 +895,7 @@ def keep_alive_forgets_all_but_one_lock(patch: Patch) -> None:
 
 @mutant
 def break_does_not_look_at_the_version(patch: Patch) -> None:
-    """An operator who means an earlier hold takes away a newer one."""
+    """A LOCK.BREAK for an earlier hold breaks a newer one."""
     real = LockTable.break_lock
     patch.setattr(
         LockTable, "break_lock", lambda self, op, index: real(self, replace(op, version=0), index)
@@ -904,7 +904,7 @@ def break_does_not_look_at_the_version(patch: Patch) -> None:
 
 @mutant
 def advice_is_drawn_at_random(patch: Patch) -> None:
-    """I12: what is answered is not a function of the log."""
+    """I12: a reply is not a deterministic function of the log."""
     real = LockTable.refuse
     counts = iter(range(10**9))
 
@@ -915,24 +915,24 @@ def advice_is_drawn_at_random(patch: Patch) -> None:
     patch.setattr(LockTable, "refuse", _refuse)
 
 
-# --- looking for them ----------------------------------------------------------------------------
+# --- seed search ---------------------------------------------------------------------------------
 
 
 def replay(name: str, seed: int) -> Report:
-    """One seed with one bug."""
+    """Run one seed with one mutant."""
     with planted(name):
         return Simulation(seed, knobs=knobs_of(name, seed)).run()
 
 
 def record() -> dict[str, Caught]:
-    """The seeds that were found, by bug."""
+    """Return the recorded seeds, by mutant name."""
     if not RECORD.exists():
         return {}
     return msgspec.json.decode(RECORD.read_bytes(), type=dict[str, Caught])
 
 
 def find(name: str) -> Caught | None:
-    """A seed that notices a bug: the recorded one, or, as the code changes, one of the next best."""
+    """Return a seed that detects the mutant: the recorded one, or else the first other seed that does."""
     recorded = record()[name].seed
     report = replay(name, recorded)
     if report.violation:
@@ -941,7 +941,7 @@ def find(name: str) -> Caught | None:
 
 
 def search(name: str, seeds_max: int = SEEDS_MAX, soon_us: int = SOON_US) -> Caught | None:
-    """A seed that notices a bug: one of the first that does so soon, or else the soonest of them."""
+    """Return the first seed that detects the mutant within `soon_us`, or else the fastest of those tried."""
     needs = NEEDS.get(name, lambda knobs: True)
     found: list[Caught] = []
     for seed in range(1, seeds_max + 1):
@@ -973,7 +973,7 @@ def _print_table(found: dict[str, Caught]) -> None:
 
 
 def main(argv: list[str] | None = None) -> None:
-    """Exit status 1 when a bug is not caught."""
+    """Run the command line. Exit with status 1 if a mutant is not detected."""
     parser = argparse.ArgumentParser(prog="python -m tests.sim.mutants")
     parser.add_argument("--search", action="store_true", help="look for seeds anew")
     parser.add_argument("names", nargs="*", help="only these (default: all)")

@@ -1,4 +1,4 @@
-"""Planted bugs of waiting in line and of the kinds of locks: see `tests.sim.mutants`."""
+"""Mutants of wait queues and lock types. See `tests.sim.mutants`."""
 
 from __future__ import annotations
 
@@ -32,14 +32,14 @@ QUIET = LINES | {
     "on_close": 0.8,
     "faulty": 15_000 * MS,
 }
-"""A world in which what has leaked is not soon broken by somebody."""
+"""Knobs for a run in which a leaked hold is unlikely to be broken by a client."""
 
 # --- snapshots -----------------------------------------------------------------------------------
 
 
 @mutant_in(**LINES | {"snapshot_entries": 20, "faults": KILLS})
 def a_snapshot_forgets_who_waits(patch: Patch) -> None:
-    """Pitfall 23: a place in line is missing on this replica."""
+    """Pitfall 23: a waiter is missing on this replica."""
 
     def change(table: LockTable) -> None:
         for place in list(table.queues.places.values())[:1]:
@@ -50,7 +50,7 @@ def a_snapshot_forgets_who_waits(patch: Patch) -> None:
 
 @mutant_in(**LINES | {"snapshot_entries": 20, "faults": KILLS})
 def a_snapshot_forgets_when_waits_run_out(patch: Patch) -> None:
-    """Pitfall 23: places that came with it are never given up by time."""
+    """Pitfall 23: waits that were restored from a snapshot never time out."""
 
     def change(table: LockTable) -> None:
         table.queues.timers = Timers(table.queues.ends_ms)
@@ -60,7 +60,7 @@ def a_snapshot_forgets_when_waits_run_out(patch: Patch) -> None:
 
 @mutant_in(**LINES | {"snapshot_entries": 20, "faults": KILLS})
 def a_snapshot_forgets_what_is_tied_to_clients(patch: Patch) -> None:
-    """Holds ONCLOSE that came with it outlive their connections."""
+    """ONCLOSE holds that were restored from a snapshot outlive their connections."""
 
     def change(table: LockTable) -> None:
         table.tied = type(table.tied)()
@@ -73,19 +73,19 @@ def a_snapshot_forgets_what_is_tied_to_clients(patch: Patch) -> None:
 
 @mutant_in(**LINES)
 def the_last_in_line_is_served_first(patch: Patch) -> None:
-    """I6: a queue is a stack."""
+    """I6: waiters are served in LIFO order."""
     patch.setattr(Queue, "front", lambda self: list(self.indexes())[-1])
 
 
 @mutant_in(**LINES)
 def priority_means_nothing(patch: Patch) -> None:
-    """I6: first come, first served, whatever was asked for."""
+    """I6: waiters are served in FIFO order, regardless of priority."""
     patch.setattr(queues, "sort_key", lambda priority, index: index)
 
 
 @mutant_in(**LINES)
 def readers_pass_a_writer_that_waits(patch: Patch) -> None:
-    """I6: a writer starves while readers come and go."""
+    """I6: readers overtake a waiting writer, which starves."""
     real = grants.is_free_for
 
     def is_free_for(ledger: Ledger, name: LockName, options: Options) -> bool:
@@ -99,7 +99,7 @@ def readers_pass_a_writer_that_waits(patch: Patch) -> None:
 
 @mutant_in(**LINES)
 def who_gives_up_is_not_followed_by_the_next(patch: Patch) -> None:
-    """I4: a place in front is given up, and nobody looks who could be granted the lock now."""
+    """I4: the next waiter is not promoted when the first one leaves the queue."""
     patch.setattr(
         handover,
         "leave",
@@ -113,7 +113,7 @@ def who_gives_up_is_not_followed_by_the_next(patch: Patch) -> None:
 
 @mutant_in(**LINES)
 def one_end_makes_room_for_one_only(patch: Patch) -> None:
-    """I4: of several readers in front, the first is granted the lock, and the others wait on."""
+    """I4: only the first of several readers at the head of the queue is granted the lock."""
     real = handover.promote
 
     def promote(ledger: Ledger, names: Any, index: int, before_ms: int) -> bytes | None:
@@ -133,12 +133,12 @@ def one_end_makes_room_for_one_only(patch: Patch) -> None:
         patch.setattr(module, "promote", promote)
 
 
-# --- who may hold a lock beside whom -------------------------------------------------------------
+# --- compatibility of holds ----------------------------------------------------------------------
 
 
 @mutant_in(**LINES)
 def a_reader_is_let_in_beside_a_writer(patch: Patch) -> None:
-    """I1: a shared hold beside an exclusive one."""
+    """I1: a shared hold is granted alongside an exclusive one."""
     real = grants.fits
 
     def fits(lock: Lock | None, options: Options) -> bool:
@@ -149,7 +149,7 @@ def a_reader_is_let_in_beside_a_writer(patch: Patch) -> None:
 
 @mutant_in(**LINES)
 def permits_are_counted_as_one(patch: Patch) -> None:
-    """I1: holds of a semaphore are counted, not their permits."""
+    """I1: a semaphore counts its holds instead of their permits."""
     real = grants.fits
 
     def fits(lock: Lock | None, options: Options) -> bool:
@@ -162,7 +162,7 @@ def permits_are_counted_as_one(patch: Patch) -> None:
 
 @mutant_in(**LINES | {"several": 0.5})
 def several_locks_are_granted_by_halves(patch: Patch) -> None:
-    """A MACQUIRE that waits is granted the first of its locks, and told that it has all."""
+    """A waiting MACQUIRE is granted only its first lock, but reports all of them."""
     real = handover.grant
 
     def grant(ledger: Ledger, names: Sequence[LockName], *arguments: Any, **options: Any) -> Any:
@@ -173,7 +173,7 @@ def several_locks_are_granted_by_halves(patch: Patch) -> None:
 
 @mutant_in(**LINES | {"several": 0.5})
 def several_locks_are_granted_when_the_first_is_free(patch: Patch) -> None:
-    """I1: a MACQUIRE that waits looks at one of its locks only."""
+    """I1: a waiting MACQUIRE checks only one of its locks."""
     real = grants.can_be_granted
 
     def is_up(ledger: Ledger, place: Place) -> bool:
@@ -188,7 +188,7 @@ def several_locks_are_granted_when_the_first_is_free(patch: Patch) -> None:
 
 @mutant_in(**LINES | {"delays": 0.8, "kinds": ("exclusive",)})
 def a_delay_is_ignored_when_a_hold_expires(patch: Patch) -> None:
-    """DELAY counts after a BREAK only."""
+    """DELAY applies only after a BREAK, not after an expiry."""
     real = releases.left_by_lost
 
     def left_by_lost(ledger: Ledger, lock: Lock, lost: Sequence[Hold]) -> list[SpentHold]:
@@ -200,7 +200,7 @@ def a_delay_is_ignored_when_a_hold_expires(patch: Patch) -> None:
 
 @mutant_in(**LINES | {"kinds": ("reentrant",)})
 def a_re_entrant_hold_ends_with_the_first_release(patch: Patch) -> None:
-    """Its acquisitions are not counted."""
+    """A reentrant hold does not count its acquisitions."""
     real = releases.release
 
     def release(ledger: Ledger, name: LockName, lock: Lock, hold: Hold, index: int) -> Any:
@@ -215,7 +215,7 @@ def a_re_entrant_hold_ends_with_the_first_release(patch: Patch) -> None:
 
 @mutant_in(**LINES | {"waits": 0.9})
 def a_deadlock_is_admitted(patch: Patch) -> None:
-    """Nobody looks whether a wait closes a cycle."""
+    """Deadlock detection is disabled."""
     patch.setattr(acquire.deadlocks, "cycle", lambda ledger, place: None)
 
 
@@ -225,7 +225,7 @@ def a_deadlock_is_admitted(patch: Patch) -> None:
     | {"wait_ms": (2_000, 5_000), "delays": 0.0, "several": 0.0}
 )
 def a_wait_that_is_refused_keeps_the_place_that_it_had(patch: Patch) -> None:
-    """I5: who comes back into a cycle is told so, and is granted the lock later, unheard."""
+    """I5: a retry that is rejected as a deadlock stays queued, and is later granted the lock silently."""
 
     def refuse(ledger: Ledger, place: Place, reason: bytes, index: int) -> None:
         ledger.queues.replace(place, replace(place, ticket=0))
@@ -238,7 +238,7 @@ def a_wait_that_is_refused_keeps_the_place_that_it_had(patch: Patch) -> None:
 
 @mutant_in(**LINES)
 def a_wait_ends_twice(patch: Patch) -> None:
-    """I5: it is told twice that a wait has run out."""
+    """I5: a wait's timeout is reported twice."""
     real = Ledger.end_ticket
 
     def end_ticket(self: Ledger, place: Place, outcome: Any) -> None:
@@ -251,7 +251,7 @@ def a_wait_ends_twice(patch: Patch) -> None:
 
 @mutant_in(**LINES)
 def an_answer_to_a_wait_is_given_twice(patch: Patch) -> None:
-    """A client is told the end of its wait, and then told it once more."""
+    """A client gets the outcome of its wait twice."""
     real = Waiters.end
 
     def end(self: Waiters, wait: Any, ended: Any) -> Any:
@@ -264,7 +264,7 @@ def an_answer_to_a_wait_is_given_twice(patch: Patch) -> None:
 
 @mutant_in(**LINES)
 def that_it_waits_is_taken_for_the_answer(patch: Patch) -> None:
-    """A client is told Blocked, which is no answer."""
+    """A client gets the internal Blocked result as its reply."""
 
     def answers(
         self: Waiters, run: Batch, results: Sequence[Any], *, is_applied: bool
@@ -276,13 +276,13 @@ def that_it_waits_is_taken_for_the_answer(patch: Patch) -> None:
 
 @mutant_in(**LINES | {"disturbs": 0.7})
 def who_is_replaced_is_not_told(patch: Patch) -> None:
-    """I5: the owner asks again, and its older connection stays blocked for ever."""
+    """I5: when an owner retries on a new connection, its old connection stays blocked forever."""
     patch.setattr(acquire, "answer_former", lambda ledger, place, newer, index: None)
 
 
 @mutant_in(**LINES)
 def waits_run_out_by_each_replica_s_own_clock(patch: Patch) -> None:
-    """I8, I12: a wait ends when this replica thinks so, not when the log says it."""
+    """I8, I12: waits time out by the replica's local clock instead of the replicated clock."""
     real = Place.__dict__["ends_ms"].fget
     skews: dict[int, int] = {}
 
@@ -301,18 +301,18 @@ def waits_run_out_by_each_replica_s_own_clock(patch: Patch) -> None:
     patch.setattr(Queues, "track", _watch)
 
 
-# --- clients that come back, and clients that do not ---------------------------------------------
+# --- reconnects and disconnects ------------------------------------------------------------------
 
 
 @mutant_in(**LINES | {"disturbs": 0.7, "requests": 0.9, "faults": KILLS})
 def the_end_of_a_wait_is_not_remembered(patch: Patch) -> None:
-    """I9: whoever asks again after a failover, with the same REQUEST, is answered anew."""
+    """I9: a retry with the same REQUEST after a failover is executed again."""
     patch.setattr(handover, "remember", lambda ledger, place, outcome, index: None)
 
 
 @mutant_in(**LINES | {"disturbs": 0.7, "requests": 0.9})
 def a_place_stays_with_the_client_that_it_was_taken_over_from(patch: Patch) -> None:
-    """Who asks again elsewhere loses its place when its former connection closes."""
+    """A waiter that retried elsewhere loses its queue position when its old connection closes."""
     real = Queues.replace
 
     def replace_place(self: Queues, old: Place, new: Place) -> None:
@@ -325,19 +325,19 @@ def a_place_stays_with_the_client_that_it_was_taken_over_from(patch: Patch) -> N
 
 @mutant_in(**LINES | {"on_close": 0.8, "vanishes": 0.2})
 def a_hold_outlives_its_connection(patch: Patch) -> None:
-    """ONCLOSE RELEASE: places end with a client, and holds do not."""
+    """ONCLOSE RELEASE: a disconnect ends the client's waits, but not its holds."""
     patch.setattr(releases, "end_tied", lambda ledger, name, owner, index: None)
 
 
 @mutant_in(**LINES | {"disturbs": 0.9, "requests": 0.0, "delay": 5 * MS, "sync": 10 * MS})
 def a_grant_to_who_has_left_is_kept(patch: Patch) -> None:
-    """H9: nobody gives back what a client that has gone was granted meanwhile."""
+    """H9: a grant to a client that has disconnected is never released."""
     patch.setattr(Disconnects, "add_undelivered", lambda self, operation: None)
 
 
 @mutant_in(**LINES | {"disturbs": 0.9, "requests": 0.9, "delay": 5 * MS})
 def a_grant_that_nobody_comes_back_for_is_kept(patch: Patch) -> None:
-    """H9: a client left, and its REQUEST was granted what it waits for; it is not given up."""
+    """H9: a grant to a disconnected client's REQUEST is never released, even if it stays unclaimed."""
     real = handover.grant
 
     def grant(*arguments: Any, claim_ms: int = 0, **options: Any) -> Any:
@@ -348,7 +348,7 @@ def a_grant_that_nobody_comes_back_for_is_kept(patch: Patch) -> None:
 
 @mutant_in(**QUIET | {"vanishes": 0.4, "node_gone_ms": 8_000, "faults": CHANGES})
 def who_left_during_a_change_of_leader_is_forgotten(patch: Patch) -> None:
-    """H9: that a client has gone is proposed once, and lost with the leader."""
+    """H9: a disconnect is proposed only once, and is lost with the leader."""
 
     def deliver(self: Disconnects, results: Sequence[Any]) -> None:
         self.submitted = []
@@ -358,7 +358,7 @@ def who_left_during_a_change_of_leader_is_forgotten(patch: Patch) -> None:
 
 @mutant_in(**QUIET | {"faults": KILLS})
 def a_node_that_has_died_still_holds_for_its_clients(patch: Patch) -> None:
-    """H9: nobody tells the log that a node is gone."""
+    """H9: a node's death is never recorded in the log."""
     patch.setattr(FailureDetector, "find_gone", lambda self, attached, linked, now_ms: [])
 
 
@@ -367,7 +367,7 @@ def a_node_that_has_died_still_holds_for_its_clients(patch: Patch) -> None:
     | {"waits": 0.9, "wait_ms": (300,), "disturbs": 0.9, "node_gone_ms": 8_000, "faults": CHANGES}
 )
 def who_leaves_is_told_of_before_what_it_asked(patch: Patch) -> None:
-    """Its last command is applied after its Disconnect, and what that takes is held for ever."""
+    """A client's last command is applied after its Disconnect, so its hold leaks."""
     real = Leader.propose
 
     def propose(self: Leader, run: Batch, stamp_ms: Any) -> None:
@@ -387,7 +387,7 @@ def _tells_of_disconnects(operations: Sequence[Operation]) -> bool:
 
 @mutant_in(**LINES)
 def who_waited_is_named_like_who_released(patch: Patch) -> None:
-    """I22: a hold out of a queue names the client whose command has made room for it."""
+    """I22: a promoted waiter's hold is attributed to the client that freed the lock."""
     real = handover.grant
 
     def grant(

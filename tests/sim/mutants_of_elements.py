@@ -1,4 +1,4 @@
-"""Planted bugs in locks that are hashes and sorted sets, and in the scripts that take and release them."""
+"""Mutants of locks in hashes and sorted sets, and of the scripts that acquire and release them."""
 
 from __future__ import annotations
 
@@ -36,12 +36,12 @@ def _set_versions(found: Collection, version: int) -> None:
         found.put(name, replace(element, version=version))
 
 
-# --- versions ------------------------------------------------------------------------------------
+# --- fencing tokens ------------------------------------------------------------------------------
 
 
 @mutant_in(**LIBRARIES)
 def a_renewal_of_a_hash_has_a_new_version(patch: Patch) -> None:
-    """I17: whoever writes under the lock is refused after its watchdog has renewed it."""
+    """I17: a watchdog's renewal changes the fencing token, so the holder's writes are rejected."""
     real = strings.set_deadline
 
     def set_deadline(ledger: Ledger, name: LockName, *others: Any) -> None:
@@ -56,7 +56,7 @@ def a_renewal_of_a_hash_has_a_new_version(patch: Patch) -> None:
 
 @mutant_in(**LIBRARIES)
 def an_element_with_another_value_has_a_new_version(patch: Patch) -> None:
-    """I17: a holder that takes its lock again, or a member with a new score, counts as another one."""
+    """I17: reentering a lock, or changing a member's score, issues a new fencing token."""
     real = elements.put
 
     def put(
@@ -73,7 +73,7 @@ def an_element_with_another_value_has_a_new_version(patch: Patch) -> None:
 
 @mutant_in(**LIBRARIES)
 def who_returns_to_a_sorted_set_has_its_former_version(patch: Patch) -> None:
-    """I2: what it wrote late under its former hold is taken for the present one's."""
+    """I2: a re-added member keeps its old fencing token, so delayed writes of its old hold are accepted."""
     real = Collection.put
     former: dict[bytes, int] = {}
 
@@ -87,7 +87,7 @@ def who_returns_to_a_sorted_set_has_its_former_version(patch: Patch) -> None:
 
 @mutant_in(**LIBRARIES, snapshot_entries=20)
 def a_snapshot_forgets_the_versions_of_elements(patch: Patch) -> None:
-    """Pitfall 23: the holders of a lock have no version after a restart."""
+    """Pitfall 23: elements lose their fencing tokens after a restart."""
 
     def forget(table: LockTable) -> None:
         for name in sorted(table.collections.names()):
@@ -111,13 +111,13 @@ def a_snapshot_sees_later_changes_of_elements(patch: Patch) -> None:
 
 @mutant_in(**LIBRARIES)
 def the_message_of_a_release_is_lost(patch: Patch) -> None:
-    """I18: whoever waits for the lock learns of it when the TTL is over."""
+    """I18: waiters are not notified of a release, and must wait for the TTL."""
     patch.setattr(messages, "publish", lambda ledger, operation: None)
 
 
 @mutant_in(**LIBRARIES)
 def a_release_is_published_though_the_lock_is_held_still(patch: Patch) -> None:
-    """I18: its holder had it several times, and all others try in vain."""
+    """I18: a release is published while a reentrant lock is still held."""
     shape = Program(library_scripts.RELEASE).shape
     real = NATIVES[shape]
 
@@ -131,12 +131,12 @@ def a_release_is_published_though_the_lock_is_held_still(patch: Patch) -> None:
     patch.setitem(NATIVES, shape, release)
 
 
-# --- the short path of Redisson's scripts --------------------------------------------------------
+# --- the native fast path for Redisson's scripts -------------------------------------------------
 
 
 @mutant_in(**LIBRARIES)
 def the_short_path_releases_a_lock_that_is_held_twice(patch: Patch) -> None:
-    """I7: the interpreter would count."""
+    """I7: the fast path ignores the hold count, which the interpreter would decrement."""
     real = native_hashes._end_last
 
     def end_last(ledger: Ledger, operation: Evaluate, index: int) -> bool:
@@ -152,13 +152,13 @@ def the_short_path_releases_a_lock_that_is_held_twice(patch: Patch) -> None:
 
 @mutant_in(**LIBRARIES | {"faults": {"kill": 700 * MS, "partition": 900 * MS}})
 def the_short_path_leaves_no_latch(patch: Patch) -> None:
-    """I7: a release that is sent again is answered as if the lock had been lost."""
+    """I7: a retried release gets the reply for a lost lock."""
     patch.setattr(native_hashes, "_leave_latch", lambda *_: None)
 
 
 @mutant_in(**LIBRARIES)
 def the_short_path_does_not_count_its_grants(patch: Patch) -> None:
-    """I10: INFO differs from that of a node that has run the script."""
+    """I10: INFO differs from that of a node that interpreted the script."""
     real = native_hashes._create
 
     def create(ledger: Ledger, *others: Any) -> bool:
@@ -171,17 +171,17 @@ def the_short_path_does_not_count_its_grants(patch: Patch) -> None:
 
 @mutant_in(**LIBRARIES)
 def the_short_path_reads_a_ttl_as_seconds(patch: Patch) -> None:
-    """I8: a lock whose holder has died stays for a thousand times as long."""
+    """I8: a dead holder's lock lasts 1,000 times too long."""
     real = native_hashes._usual_ttl
     patch.setattr(native_hashes, "_usual_ttl", lambda word: 1_000 * real(word))
 
 
-# --- whose they are, and until when --------------------------------------------------------------
+# --- ownership and expiry ------------------------------------------------------------------------
 
 
 @mutant_in(**LIBRARIES)
 def anybody_renews_a_lock_that_is_a_hash(patch: Patch) -> None:
-    """I7: HEXISTS finds a field by the key alone."""
+    """I7: HEXISTS checks only the key, not the field."""
 
     def has(ledger: Ledger, query: HasElements) -> Number:
         return Number(int(ledger.collections.get(query.name) is not None))
@@ -191,7 +191,7 @@ def anybody_renews_a_lock_that_is_a_hash(patch: Patch) -> None:
 
 @mutant_in(**LIBRARIES)
 def a_keepalive_renews_hashes_too(patch: Patch) -> None:
-    """I8: the owner's name may be that of a program that has died."""
+    """I8: LOCK.KEEPALIVE renews hash locks, whose holder may be a dead client with the same name."""
     real = LockTable.keep_alive
 
     def keep_alive(self: LockTable, operation: KeepAlive, index: int) -> Any:
@@ -207,7 +207,7 @@ def a_keepalive_renews_hashes_too(patch: Patch) -> None:
 
 @mutant_in(**LIBRARIES)
 def one_member_that_is_over_stays_in_its_sorted_set(patch: Patch) -> None:
-    """I1: nobody else gets the lock."""
+    """I1: an expired member is not removed, so no other client gets the lock."""
     real = elements.remove_ranked
 
     def remove_ranked(
@@ -220,7 +220,7 @@ def one_member_that_is_over_stays_in_its_sorted_set(patch: Patch) -> None:
 
 @mutant_in(**_CLOCKS)
 def the_end_of_a_sorted_set_follows_the_wall_clock(patch: Patch) -> None:
-    """I8: a script takes the time of day from TIME, and its expiry is read by another clock."""
+    """I8: TIME follows the wall clock, while expiry follows the replicated clock."""
     real = scripts.Caller._time
 
     def time(self: scripts.Caller) -> Any:
@@ -233,13 +233,13 @@ def the_end_of_a_sorted_set_follows_the_wall_clock(patch: Patch) -> None:
 
 @mutant_in(**LIBRARIES)
 def the_elements_of_a_key_outlast_it(patch: Patch) -> None:
-    """I17: who takes the lock next finds its former holder there."""
+    """I17: a deleted key keeps its elements, so the next holder finds the previous one."""
     patch.setattr(Collections, "remove", lambda self, name: self.get(name))
 
 
 @mutant_in(**LIBRARIES | {"clients": 1, "faults": {"sever": 1 * S}})
 def a_deposed_leader_refuses_scripts_by_what_it_remembers(patch: Patch) -> None:
-    """H1: the lock is a hash, and was given back elsewhere."""
+    """H1: a deposed leader rejects a script for a hash lock that was released under the new leader."""
     real = Pipeline.refused_without_entry
 
     def refused_without_entry(pipeline: Pipeline, run: Batch, *arguments: Any) -> None:

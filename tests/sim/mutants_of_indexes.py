@@ -9,7 +9,7 @@ from resplock.state.ledger import Ledger
 from tests.sim.planting import LINES, Patch, mutant_in
 
 SHARED = LINES | {"several": 0.0, "keys": 2, "kinds": ("shared", "semaphore")}
-"""A world in which locks have several holders."""
+"""Knobs for a run in which locks have several holders."""
 
 
 @mutant_in(**SHARED)
@@ -31,7 +31,7 @@ def a_renewal_keeps_the_indexed_end_time(patch: Patch) -> None:
 
 @mutant_in(**SHARED)
 def a_released_owner_stays_in_the_hold_index(patch: Patch) -> None:
-    """I11: the owner is found with the hold of another one."""
+    """I11: a lookup of the released owner returns another owner's hold."""
     real = HoldIndex._remove
 
     def remove(self: HoldIndex[Any], key: int) -> None:
@@ -44,5 +44,5 @@ def a_released_owner_stays_in_the_hold_index(patch: Patch) -> None:
 
 @mutant_in(**LINES | {"disturbs": 0.8, "vanishes": 0.2})
 def a_disconnected_waiter_is_not_indexed(patch: Patch) -> None:
-    """I11: its place stays in the queue, and is granted the lock."""
+    """I11: a disconnected waiter stays in the queue, and is granted the lock."""
     patch.setattr(Ledger, "_add_departing_places", lambda self, places: None)

@@ -1,4 +1,4 @@
-"""Planted bugs of locks that are string keys, and of scripts: see `tests.sim.mutants`."""
+"""Mutants of string keys, scripts and transactions. See `tests.sim.mutants`."""
 
 from __future__ import annotations
 
@@ -43,7 +43,7 @@ KILLS = {"kill": 1500 * MS}
 
 
 def _number_of() -> Callable[[Ledger], int]:
-    """Tells replicas apart: they are numbered as they are first seen."""
+    """Return a function that numbers replicas in the order in which it first sees them."""
     numbers: dict[int, int] = {}
     serial = count()
     return lambda ledger: numbers.setdefault(id(ledger), next(serial))
@@ -54,7 +54,7 @@ def _number_of() -> Callable[[Ledger], int]:
 
 @mutant_in(**STRINGS)
 def set_nx_takes_a_held_lock(patch: Patch) -> None:
-    """SET NX overwrites, as SET does."""
+    """SET NX overwrites an existing key."""
     real = LockTable.set_string
 
     def _set_string(self: LockTable, operation: SetString, index: int) -> Any:
@@ -66,7 +66,7 @@ def set_nx_takes_a_held_lock(patch: Patch) -> None:
 
 @mutant_in(**STRINGS)
 def set_nx_passes_who_waits(patch: Patch) -> None:
-    """I6: a lock that is free for a moment goes to a try, not to who is in front of its queue."""
+    """I6: SET NX overtakes the queue of a lock that is briefly free."""
 
     def is_free_for(ledger: Ledger, name: LockName, options: Options) -> bool:
         return grants.fits(ledger.locks.get(name), options)
@@ -77,7 +77,7 @@ def set_nx_passes_who_waits(patch: Patch) -> None:
 
 @mutant_in(**STRINGS)
 def set_xx_makes_a_key(patch: Patch) -> None:
-    """SET XX takes a lock that has ended meanwhile."""
+    """SET XX recreates a lock that has ended."""
     real = LockTable.set_string
 
     def _set_string(self: LockTable, operation: SetString, index: int) -> Any:
@@ -89,7 +89,7 @@ def set_xx_makes_a_key(patch: Patch) -> None:
 
 @mutant_in(**STRINGS)
 def a_lock_by_set_has_no_fencing_version(patch: Patch) -> None:
-    """I2: it begins with version 1, whatever was granted before."""
+    """I2: SET always grants fencing token 1."""
     real = LockTable.set_string
 
     def _set_string(self: LockTable, operation: SetString, index: int) -> Any:
@@ -103,7 +103,7 @@ def a_lock_by_set_has_no_fencing_version(patch: Patch) -> None:
 
 @mutant_in(**STRINGS)
 def another_value_keeps_the_version(patch: Patch) -> None:
-    """I2: who overwrites a lock has the version of whom it was taken from."""
+    """I2: a client that overwrites a lock gets the previous holder's fencing token."""
     real = strings.take_away
 
     def _take_away(ledger: Ledger, name: LockName, lock: Lock, reason: bytes) -> Lock:
@@ -122,7 +122,7 @@ def _next_version(self: Ledger, index: int) -> int:
 
 @mutant_in(**STRINGS)
 def who_overwrites_tells_nobody(patch: Patch) -> None:
-    """No event says that the former holder has lost the lock."""
+    """No event reports that the previous holder lost the lock."""
     real = strings.take_away
 
     def _take_away(ledger: Ledger, name: LockName, lock: Lock, reason: bytes, *spent: Any) -> Lock:
@@ -137,13 +137,13 @@ def who_overwrites_tells_nobody(patch: Patch) -> None:
 
 @mutant_in(**STRINGS | {"strings": 0.5, "waits": 0.1, "enqueues": 0.8, "keys": 2})
 def who_has_taken_a_key_still_waits_for_it(patch: Patch) -> None:
-    """A waiter takes the lock by SET, and keeps its place: it is granted the lock once more."""
+    """A waiter that takes the lock with SET stays queued, and is granted the lock again."""
     patch.setattr(strings, "unqueue", lambda ledger, place, reason, index: None)
 
 
 @mutant_in(**STRINGS)
 def several_keys_are_set_as_far_as_they_are_free(patch: Patch) -> None:
-    """MSETNX says that it has set all of them, and has set some."""
+    """MSETNX sets only the free keys, but reports success."""
 
     def _set_all(ledger: Ledger, operation: SetAll, index: int) -> Any:
         free = [
@@ -161,7 +161,7 @@ def several_keys_are_set_as_far_as_they_are_free(patch: Patch) -> None:
 
 @mutant_in(**STRINGS | {"renames": 0.8})
 def a_lock_keeps_its_version_under_another_name(patch: Patch) -> None:
-    """I2: what its holder had written before may come behind what a later one writes."""
+    """I2: a renamed lock keeps its fencing token, which may be lower than the destination's earlier ones."""
     real = strings.hand_on
 
     def hand_on(
@@ -177,7 +177,7 @@ def a_lock_keeps_its_version_under_another_name(patch: Patch) -> None:
 
 @mutant_in(**STRINGS | {"renames": 0.8})
 def a_renamed_lock_has_both_names(patch: Patch) -> None:
-    """RENAME does what COPY does: whoever waits for the old name waits for nobody."""
+    """RENAME acts like COPY, so the waiters for the old name stay blocked."""
 
     def _rename(ledger: Ledger, operation: Rename, index: int) -> Any:
         copied = strings.HANDLERS[Copy](
@@ -188,18 +188,18 @@ def a_renamed_lock_has_both_names(patch: Patch) -> None:
     patch.setitem(strings.HANDLERS, Rename, _rename)
 
 
-# --- deleting, and when they end -----------------------------------------------------------------
+# --- deletion and expiry -------------------------------------------------------------------------
 
 
 @mutant_in(**STRINGS)
 def del_does_not_serve_who_waits(patch: Patch) -> None:
-    """I4: the lock is free, and its queue waits for the next release."""
+    """I4: DEL frees the lock, but its waiters stay queued until the next release."""
     patch.setattr(strings, "promote", lambda ledger, names, index, before_ms: None)
 
 
 @mutant_in(**STRINGS)
 def delifeq_does_not_compare(patch: Patch) -> None:
-    """I7: whoever comes late deletes the next holder's lock."""
+    """I7: a delayed DELIFEQ deletes the next holder's lock."""
     real = strings.delete_if
 
     def _delete_if(ledger: Ledger, operation: DeleteIf, index: int) -> Any:
@@ -213,7 +213,7 @@ def delifeq_does_not_compare(patch: Patch) -> None:
 
 @mutant_in(**STRINGS | {"strings": 0.9, "kinds": ("exclusive",), "operations_per_s": 80})
 def getdel_leaves_the_key(patch: Patch) -> None:
-    """H1: it is told the value, and the lock is held on."""
+    """H1: GETDEL returns the value, but the lock stays held."""
 
     def _get_delete(ledger: Ledger, operation: GetDelete, index: int) -> Any:
         hold = strings.settled(ledger, operation.name, index)[1]
@@ -224,7 +224,7 @@ def getdel_leaves_the_key(patch: Patch) -> None:
 
 @mutant_in(**STRINGS)
 def pexpire_counts_from_when_the_hold_began(patch: Patch) -> None:
-    """H7: an extended hold ends too early."""
+    """H7: an extended hold expires too early."""
     real = strings.expire
 
     def _expire(ledger: Ledger, operation: Expire, index: int) -> Any:
@@ -242,7 +242,7 @@ def pexpire_counts_from_when_the_hold_began(patch: Patch) -> None:
 
 @mutant_in(**STRINGS)
 def a_script_runs_on_one_replica_only(patch: Patch) -> None:
-    """I10: the others take its answer for done."""
+    """I10: the other replicas report a script's success without running it."""
     number_of = _number_of()
     real = scripts.evaluate
 
@@ -256,7 +256,7 @@ def a_script_runs_on_one_replica_only(patch: Patch) -> None:
 
 @mutant_in(**STRINGS)
 def a_script_asks_the_replica_s_own_clock(patch: Patch) -> None:
-    """I12: TIME is not that of the entry."""
+    """I12: TIME does not come from the log entry."""
     number_of = _number_of()
     real = scripts.Caller.call
 
@@ -278,13 +278,13 @@ def time_jumps_with_the_wall_clock(patch: Patch) -> None:
 
 @mutant_in(**STRINGS | {"snapshot_entries": 20, "faults": KILLS})
 def a_snapshot_forgets_the_scripts(patch: Patch) -> None:
-    """I10: EVALSHA is answered NOSCRIPT on a replica that was restored."""
+    """I10: EVALSHA fails with NOSCRIPT on a replica that was restored from a snapshot."""
     restored(patch, lambda table: table.scripts.clear())
 
 
 @mutant_in(**STRINGS)
 def scripts_are_flushed_on_one_replica_only(patch: Patch) -> None:
-    """I10: SCRIPT FLUSH is answered by the node that was asked."""
+    """I10: SCRIPT FLUSH affects only one replica."""
     number_of = _number_of()
     real = scripts.flush
 
@@ -294,12 +294,12 @@ def scripts_are_flushed_on_one_replica_only(patch: Patch) -> None:
     patch.setitem(scripts.HANDLERS, FlushScripts, flush)
 
 
-# --- tries that are refused without a log entry ----------------------------------------------------
+# --- tries that are rejected without a log entry -------------------------------------------------
 
 
 @mutant_in(**STRINGS)
 def a_follower_refuses_by_what_it_has_applied(patch: Patch) -> None:
-    """H1: a refusal is stale: no leader says that the lock is held still."""
+    """H1: a rejection is stale, because no leader confirmed that the lock is still held."""
     real = Node.submit
 
     def submit(self: Node, client: Any, operations: Sequence[Operation]) -> None:
@@ -320,7 +320,7 @@ def a_follower_refuses_by_what_it_has_applied(patch: Patch) -> None:
 
 @mutant_in(**STRINGS)
 def exec_leaves_out_its_last_step(patch: Patch) -> None:
-    """It is not atomic: a step is answered, and not carried out."""
+    """EXEC is not atomic: it replies for a command that it did not execute."""
     real = transactions.execute
 
     def execute(ledger: Ledger, operation: Execute, index: int, do: transactions.Do) -> Any:
@@ -335,13 +335,13 @@ def exec_leaves_out_its_last_step(patch: Patch) -> None:
 
 @mutant_in(**STRINGS)
 def exec_does_not_look_at_what_is_watched(patch: Patch) -> None:
-    """The lock that it was to take while free has been taken and given back since."""
+    """EXEC succeeds although a watched lock was acquired and released in the meantime."""
     patch.setattr(transactions, "is_unchanged", lambda ledger, name, number, index: True)
 
 
 @mutant_in(**STRINGS)
 def exec_is_given_up_for_who_waits_in_line(patch: Patch) -> None:
-    """Nothing has changed: the lock's record is another one, and its holds are the same."""
+    """EXEC aborts because a watched lock's record was replaced, although its holds are unchanged."""
     real = Ledger.put
 
     def put(self: Ledger, name: LockName, before: Lock | None, after: Lock) -> None:
@@ -353,7 +353,7 @@ def exec_is_given_up_for_who_waits_in_line(patch: Patch) -> None:
 
 @mutant_in(**STRINGS | {"strings": 0.9})
 def watch_misses_that_a_hold_expires(patch: Patch) -> None:
-    """What ends by time has changed nothing."""
+    """An expiry does not count as a change of a watched key."""
     real = releases.end_due
 
     def end_due(ledger: Ledger, index: int) -> None:
@@ -366,7 +366,7 @@ def watch_misses_that_a_hold_expires(patch: Patch) -> None:
 
 @mutant_in(**STRINGS | {"snapshot_entries": 20, "faults": KILLS})
 def a_snapshot_forgets_what_is_watched(patch: Patch) -> None:
-    """I10: EXEC is given up on a replica that was restored, and done on the others."""
+    """I10: EXEC aborts on a replica that was restored from a snapshot, and succeeds on the others."""
 
     def change(table: LockTable) -> None:
         table.watched.clear()
@@ -377,7 +377,7 @@ def a_snapshot_forgets_what_is_watched(patch: Patch) -> None:
 
 @mutant_in(**LINES)
 def a_key_is_said_to_be_gone_while_others_share_it(patch: Patch) -> None:
-    """Who waits for the event `del` tries too early, and then waits for ever."""
+    """A client that waits for the `del` event retries too early, and then waits forever."""
 
     def _tell_deletion(self: Ledger, name: LockName, may_be_gone: bool) -> None:
         if may_be_gone:

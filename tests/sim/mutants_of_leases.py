@@ -1,4 +1,4 @@
-"""A planted bug in what voters promise to leaders with a lease. See `planting`."""
+"""A mutant of the voters' lease promises to the leader. See `tests.sim.mutants`."""
 
 from __future__ import annotations
 
@@ -16,12 +16,12 @@ MIXED = (
     | SEVERED
     | {"lease": True, "has_other_settings": 0.6, "drift_permille": 0, "faulty": 12 * S}
 )
-"""A world in which servers are started with a lease and without, and with unequal election timeouts."""
+"""Knobs for a run in which only some servers use leases, and election timeouts differ."""
 
 
 @mutant_in(**MIXED)
 def the_lease_counts_on_voters_that_promise_nothing(patch: Patch) -> None:
-    """Pitfall 10: they elect another leader while the old one reads without a round."""
+    """Pitfall 10: voters that promised nothing elect a new leader while the old one serves lease reads."""
     real = replication.on_heartbeat_reply
 
     def on_heartbeat_reply(replica: Replica, message: HeartbeatReply) -> None:

@@ -1,4 +1,4 @@
-"""Planted bugs in raising the feature level. They show themselves where servers are updated."""
+"""Mutants of feature levels, which are detectable during rolling upgrades."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ UPDATES = {"servers": 3, "is_old": True, "faults": {"update": 2 * S}}
 
 @mutant_in(**UPDATES)
 def the_level_rises_when_a_majority_knows_it(patch: Patch) -> None:
-    """A member with an older release cannot read what is logged from then on."""
+    """A member with an older release cannot decode the later log entries."""
 
     def agreed(self: Upgrade) -> int:
         known = sorted([self.newest, *(self.known.get(id, 0) for id in self.peers())])
@@ -34,13 +34,13 @@ def the_level_rises_when_a_majority_knows_it(patch: Patch) -> None:
 
 @mutant_in(**UPDATES)
 def who_is_not_linked_is_believed_to_have_stayed_as_it_was(patch: Patch) -> None:
-    """It may come back with the release before."""
+    """A disconnected member is assumed to keep its release, although it may have been rolled back."""
     patch.setattr(Upgrade, "unlinked", lambda self, peer: None)
 
 
 @mutant_in(**UPDATES)
 def the_new_rules_count_as_soon_as_they_are_appended(patch: Patch) -> None:
-    """Replicas apply the entries before the change by different rules, or it may be truncated."""
+    """Replicas apply earlier entries under different rules, and the change may still be truncated."""
     real = Node.gather
 
     def gather(self: Node, now_ms: int, unix_ms: int) -> None:
@@ -53,19 +53,19 @@ def the_new_rules_count_as_soon_as_they_are_appended(patch: Patch) -> None:
 
 @mutant_in(**UPDATES, pioneers=2)
 def new_commands_are_proposed_while_old_servers_are_there(patch: Patch) -> None:
-    """These cannot read them, and end."""
+    """Old servers cannot decode the new commands, and exit."""
     patch.setattr(Admission, "refused", lambda self, operations: {})
 
 
 @mutant_in(servers=3, is_former=True, pioneers=2, faults={"update": 2 * S})
 def tokens_are_counted_while_0_3_0_is_there(patch: Patch) -> None:
-    """Its machine code fails at some of them."""
+    """The compiled build of 0.3.0 crashes on some Redisson token keys."""
     patch.setattr(Upgrade, "former_releases", lambda self: ())
 
 
 @mutant_in(servers=3, is_former=True, pioneers=2, faults={"update": 2 * S})
 def who_was_heard_once_is_believed_to_run_the_same_release(patch: Patch) -> None:
-    """The servers that were not heard yet are forgotten."""
+    """Servers that have not reported their release yet are ignored."""
 
     def former_releases(self: Upgrade) -> tuple[NodeId, ...]:
         return tuple([id for id, release in self.releases.items() if not release])
@@ -75,7 +75,7 @@ def who_was_heard_once_is_believed_to_run_the_same_release(patch: Patch) -> None
 
 @mutant_in(**UPDATES, snapshot_entries=20)
 def a_snapshot_forgets_the_level(patch: Patch) -> None:
-    """A node goes on by the old rules after a restart."""
+    """A node reverts to the old feature level after a restart."""
 
     def forget(table: LockTable) -> None:
         table.feature_level = levels.FIRST
@@ -85,7 +85,7 @@ def a_snapshot_forgets_the_level(patch: Patch) -> None:
 
 @mutant_in(servers=4, is_old=True, faults={"update": 2 * S, "membership": 1500 * MS})
 def a_removal_takes_the_level_back(patch: Patch) -> None:
-    """The next configuration is made of its parts, and one is forgotten."""
+    """Removing a member drops the feature level from the configuration."""
     real = configurations.without
 
     def without(configuration: Configuration, id: NodeId) -> Configuration:
@@ -96,7 +96,7 @@ def a_removal_takes_the_level_back(patch: Patch) -> None:
 
 @mutant_in(**UPDATES)
 def the_level_rises_and_nobody_is_told(patch: Patch) -> None:
-    """The leader goes by the new rules without an entry in the log."""
+    """The leader raises its feature level without a log entry."""
     real = Node.apply
 
     def apply(self: Node, entry: Any, is_late: Callable[[], bool]) -> bool:

@@ -1,4 +1,4 @@
-"""Planted bugs in handing out the items of lists and sorted sets to clients that wait for them."""
+"""Mutants of blocking pops on lists and sorted sets."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ from tests.sim.planting import OVERRUNS, WORKERS, Patch, mutant_in, restored
 
 @mutant_in(**WORKERS)
 def the_last_to_wait_for_a_list_is_served_first(patch: Patch) -> None:
-    """Later clients pass those who came before."""
+    """Later clients overtake earlier ones."""
 
     def front(self: ItemWaits, kind: Any, name: Any) -> Any:
         queue = self._queues.get((kind, name))
@@ -30,7 +30,7 @@ def the_last_to_wait_for_a_list_is_served_first(patch: Patch) -> None:
 
 @mutant_in(**WORKERS)
 def an_item_for_a_client_that_has_gone_is_lost(patch: Patch) -> None:
-    """Nobody puts it back into its list."""
+    """An item for a disconnected client is not returned to its list."""
 
     def give_back(ledger: Any, ticket: int, index: int) -> None:
         ledger.item_waits.take_delivery(ticket)
@@ -40,7 +40,7 @@ def an_item_for_a_client_that_has_gone_is_lost(patch: Patch) -> None:
 
 @mutant_in(**WORKERS)
 def only_the_first_of_several_items_returns(patch: Patch) -> None:
-    """The others are lost with the client that they were taken for."""
+    """Only the first of a disconnected client's items is returned, and the others are lost."""
     real = blocking_pops._return_items
 
     def return_items(found: Any, items: Sequence[bytes], *, to_front: bool) -> None:
@@ -51,7 +51,7 @@ def only_the_first_of_several_items_returns(patch: Patch) -> None:
 
 @mutant_in(**WORKERS)
 def members_for_a_client_that_has_gone_are_lost(patch: Patch) -> None:
-    """Nobody puts them back into their sorted set."""
+    """Members for a disconnected client are not returned to their sorted set."""
     patch.setattr(blocking_pops, "_return_members", lambda *_: None)
 
 
@@ -71,7 +71,7 @@ def items_return_that_a_lost_node_may_have_delivered(patch: Patch) -> None:
 
 @mutant_in(**WORKERS)
 def an_item_is_handed_over_when_it_is_offered(patch: Patch) -> None:
-    """Its node is taken for gone, and the item goes to another client, too."""
+    """If its node is presumed dead, an offered item is also delivered to another client."""
     real = Waiters.ended
 
     def ended(self: Waiters, ends: Sequence[Any], asked: int) -> bool:
@@ -91,7 +91,7 @@ def an_item_is_handed_over_when_it_is_offered(patch: Patch) -> None:
 
 @mutant_in(**WORKERS, snapshot_entries=20)
 def a_snapshot_forgets_items_on_their_way(patch: Patch) -> None:
-    """Pitfall 23: an item that was offered is in no list any more."""
+    """Pitfall 23: an offered item is lost."""
 
     def forget(table: LockTable) -> None:
         for ticket in list(table.item_waits.deliveries):
@@ -102,7 +102,7 @@ def a_snapshot_forgets_items_on_their_way(patch: Patch) -> None:
 
 @mutant_in(**WORKERS)
 def a_claim_that_was_lost_is_not_repeated(patch: Patch) -> None:
-    """The item stays between its list and its client."""
+    """An item stays in transit forever."""
 
     def resolve(self: ItemReports, report: ReportItems, *, is_applied: bool) -> None:
         self._submitted = {}
@@ -112,17 +112,17 @@ def a_claim_that_was_lost_is_not_repeated(patch: Patch) -> None:
 
 @mutant_in(**OVERRUNS)
 def a_script_that_reaches_a_limit_stops_halfway(patch: Patch) -> None:
-    """I14: the item that it has taken is nowhere."""
+    """I14: the item that the script popped is lost."""
     patch.setattr(undo, "roll_back", lambda ledger, savepoint: None)
 
 
 @mutant_in(**OVERRUNS)
 def what_a_script_took_from_a_list_does_not_return(patch: Patch) -> None:
-    """I14: only the keys that it has created or deleted are as they were."""
+    """I14: a rollback restores only the keys that the script created or deleted."""
     patch.setattr(Collection, "undo_items", lambda *_: None)
 
 
 @mutant_in(**WORKERS)
 def an_item_that_came_too_late_is_forgotten(patch: Patch) -> None:
-    """Its node alone could return it."""
+    """An item that arrives too late is not returned by its node, the only one that could return it."""
     patch.setattr(Disconnects, "return_item", lambda self, ticket: self.items.deliver(ticket))

@@ -1,4 +1,4 @@
-"""Planted bugs in what followers make of commands whose leader did not answer: see `tests.sim.mutants`."""
+"""Mutants of how followers resolve forwarded commands without a reply. See `tests.sim.mutants`."""
 
 from __future__ import annotations
 
@@ -22,18 +22,18 @@ SEVERED = MEMBERS | {
     "election_timeout_ms": 500,
     "faults": {"sever": 400 * MS},
 }
-"""Links break while commands are on their way, and clients send more before they are answered."""
+"""Knobs for a run in which links break with commands in flight, and clients pipeline commands."""
 
 
 @mutant_in(**KILLS)
 def what_a_lost_leader_did_is_done_again(patch: Patch) -> None:
-    """H10: a follower does not look for its commands in the log."""
+    """H10: a follower resubmits its commands without checking the log for them."""
     patch.setattr(Pipeline, "found", lambda self, origin, outcomes: None)
 
 
 @mutant_in(**KILLS | {"tries": 0.5, "keys": 2})
 def a_name_counts_what_was_refused(patch: Patch) -> None:
-    """A follower takes the outcomes of another client's commands for those of its own."""
+    """A follower mistakes the results of another client's commands for its own."""
 
     def named(batch: Batch) -> NameOrigins | None:
         whole = origins_of(batch)
@@ -47,7 +47,7 @@ def a_name_counts_what_was_refused(patch: Patch) -> None:
 
 @mutant_in(**SEVERED)
 def what_was_lost_is_done_after_a_later_command(patch: Patch) -> None:
-    """H10: a client's commands take effect in another order than its own."""
+    """H10: a client's commands take effect out of order."""
 
     def resolved(batches: Sequence[Batch], _: Iterable[Batch]) -> Any:
         return resolve(batches, ())

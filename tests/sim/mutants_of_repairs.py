@@ -1,4 +1,4 @@
-"""Planted bugs in comparing tables, and in replacing those that are wrong."""
+"""Mutants of consistency checks, and of resyncing diverged replicas."""
 
 from __future__ import annotations
 
@@ -25,12 +25,12 @@ WORLD = {
     "faulty": 15 * S,
     "healed": 15 * S,
 }
-"""A world in which a key changes in the tables of some servers."""
+"""Knobs for a run in which some replicas are corrupted."""
 
 
 @mutant_in(**WORLD)
 def the_leaders_table_is_taken_for_the_right_one(patch: Patch) -> None:
-    """The majority's is replaced by one that a fault has changed."""
+    """The majority's state is replaced with a corrupt leader's."""
     real = Comparison._judge
 
     def judge(self: Comparison, *arguments: Any) -> Finding:
@@ -42,7 +42,7 @@ def the_leaders_table_is_taken_for_the_right_one(patch: Patch) -> None:
 
 @mutant_in(**WORLD | {"compare_every_ms": 300, "faults": {"corrupt": 1 * S, "partition": 1 * S}})
 def a_table_is_replaced_without_a_majority(patch: Patch) -> None:
-    """Where only two servers are compared, nobody knows which of them is right."""
+    """A replica is resynced although only two were compared, so that either could be the correct one."""
     real = Comparison._judge
 
     def judge(self: Comparison, *arguments: Any) -> Finding:
@@ -53,7 +53,7 @@ def a_table_is_replaced_without_a_majority(patch: Patch) -> None:
 
 @mutant_in(**WORLD | {"snapshot_entries": 8, "faults": {"corrupt": 1 * S, "kill": 1 * S}})
 def a_copy_of_a_wrong_table_counts_for_it(patch: Patch) -> None:
-    """The leader has sent it before anybody knew. Together they are a majority, and replace the right one."""
+    """A corrupt leader and an unverified copy of its state outvote the correct replica."""
     real = Comparison.take
 
     def take(self: Comparison, id: Any, digested: Any) -> None:
@@ -64,7 +64,7 @@ def a_copy_of_a_wrong_table_counts_for_it(patch: Patch) -> None:
 
 @mutant_in(**WORLD)
 def a_vote_is_lost_with_the_table(patch: Patch) -> None:
-    """As with an empty directory: the server could vote a second time in its term."""
+    """A resync forgets the vote, so the server can vote twice in one term."""
     real = Node._replace_table
 
     def replace_table(self: Node, meta: SnapshotMeta, table: LockTable) -> None:
@@ -76,13 +76,13 @@ def a_vote_is_lost_with_the_table(patch: Patch) -> None:
 
 @mutant_in(**WORLD)
 def a_leader_whose_table_is_wrong_stays(patch: Patch) -> None:
-    """It serves nobody, and the others do not elect another one."""
+    """A diverged leader serves no clients, but does not step down."""
     patch.setattr(Repairs, "hand_over", lambda self, now_ms: None)
 
 
 @mutant_in(**WORLD)
 def a_digest_is_of_the_table_as_it_is_by_then(patch: Patch) -> None:
-    """Each server digests another moment, and equal tables seem to differ."""
+    """Each server hashes its state at a different index, so consistent replicas appear to have diverged."""
     real = Digester.work
 
     def work(self: Digester, is_late: Any) -> None:
@@ -96,12 +96,12 @@ def a_digest_is_of_the_table_as_it_is_by_then(patch: Patch) -> None:
 
 @mutant_in(**WORLD | {"faults": {"corrupt": 3 * S, "pause": 1 * S, "partition": 2 * S}})
 def a_former_leader_has_tables_digested(patch: Patch) -> None:
-    """Its late request replaces that of its successor, which waits for the answers in vain."""
+    """A former leader's delayed hash request replaces its successor's, which then gets no replies."""
     real = Digester.ask
 
     def ask(self: Digester, wanted: Any, reply: Any) -> None:
         present = replace(wanted, term=max(wanted.term, self._core.term))
-        self._wanted = None  # so that nobody hears that it was given up
+        self._wanted = None  # drop the earlier request silently
         real(self, present, lambda digested: reply(replace(digested, term=wanted.term)))
 
     patch.setattr(Digester, "ask", ask)

@@ -1,4 +1,4 @@
-"""Planted bugs in what nodes do when an unexpected error comes up in a command."""
+"""Mutants of how nodes handle a command that raises an internal error."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ WORLD = {
     "faulty": 15 * S,
     "healed": 15 * S,
 }
-"""A world in which some commands cannot be applied, everywhere or on some servers."""
+"""Knobs for a run in which some commands fail, on all servers or on some."""
 SNAPSHOTS = WORLD | {
     "has_skip_snapshots": True,
     "election_timeout_ms": 200,
@@ -39,19 +39,19 @@ SNAPSHOTS = WORLD | {
     "faulty": 12 * S,
     "healed": 10 * S,
 }
-"""The same, with snapshots between a command and its SKIP entry, and restarts from them."""
+"""`WORLD`, plus snapshots between a command and its SKIP entry, and restarts from them."""
 
 
 @mutant_in(**WORLD)
 def a_command_is_skipped_that_another_server_applies(patch: Patch) -> None:
-    """One server decides by itself, and a client may have been told that the command was carried out."""
+    """One server skips a command on its own, although another may have acknowledged it."""
     patch.setattr(Skipping, "_possible", lambda self: "")
     patch.setattr(Skipping, "_doubt", lambda self: "")
 
 
 @mutant_in(**WORLD)
 def a_table_that_is_half_changed_is_kept(patch: Patch) -> None:
-    """What the command did before its error stays, though its client is told that it had no effect."""
+    """A failed command's partial effect stays, although its client is told that it had none."""
     real = Fitness.failed
 
     def failed(self: Fitness, *arguments: Any) -> None:
@@ -63,7 +63,7 @@ def a_table_that_is_half_changed_is_kept(patch: Patch) -> None:
 
 @mutant_in(**WORLD)
 def a_skipped_command_is_forgotten_at_a_restart(patch: Patch) -> None:
-    """It is applied after all, by a server that is started once the fault is mended."""
+    """A server that restarts after the bug is fixed applies the skipped command."""
     real = replica.read_membership
 
     def read_membership(log: Any, bootstrap: Any, _: Skips) -> Any:
@@ -74,7 +74,7 @@ def a_skipped_command_is_forgotten_at_a_restart(patch: Patch) -> None:
 
 @mutant_in(**WORLD)
 def reports_outlive_a_skip(patch: Patch) -> None:
-    """A server that stopped at another command of the entry may be able to apply the rest by now."""
+    """Failure reports stay valid after a skip, although their servers may now be able to apply the entry."""
     real = Skipping.report
 
     def report(self: Skipping, link: Any, message: TableWanted) -> None:
@@ -87,7 +87,7 @@ def reports_outlive_a_skip(patch: Patch) -> None:
 
 @mutant_in(**WORLD)
 def a_leader_that_stands_still_stays(patch: Patch) -> None:
-    """Others could apply the command, and nobody asks them to lead."""
+    """A stuck leader does not transfer leadership to a server that can apply the command."""
     patch.setattr(Repairs, "hand_over", lambda self, now_ms: None)
 
 

@@ -1,4 +1,4 @@
-"""Planted bugs of spent holds, shortest times and numbers: see `tests.sim.mutants`."""
+"""Mutants of lock-delays, minimum hold times and semaphore slots. See `tests.sim.mutants`."""
 
 from __future__ import annotations
 
@@ -24,12 +24,12 @@ SPENT = LINES | {
     "several": 0.0,
     "kinds": ("numbered", "exclusive", "numbered", "semaphore"),
 }
-"""A world in which holds have numbers, delays and shortest times."""
+"""Knobs for a run with semaphore slots, lock-delays and minimum hold times."""
 
 
 @mutant_in(**SPENT)
 def a_lost_number_is_given_away_at_once(patch: Patch) -> None:
-    """I19: its former owner may still use it."""
+    """I19: a lost slot is reassigned immediately, while its former owner may still use it."""
     real = releases.left_by_lost
 
     def left_by_lost(ledger: Ledger, lock: Lock, lost: Sequence[Hold]) -> list[SpentHold]:
@@ -40,7 +40,7 @@ def a_lost_number_is_given_away_at_once(patch: Patch) -> None:
 
 @mutant_in(**SPENT)
 def a_number_is_given_twice(patch: Patch) -> None:
-    """I19: the numbers of holds count, and those of spent holds do not."""
+    """I19: slot assignment ignores the slots of cooldown holds."""
     real = records.next_number
 
     def next_number(lock: Lock | None, limit: int) -> int | None:
@@ -55,7 +55,7 @@ def a_number_is_given_twice(patch: Patch) -> None:
 
 @mutant_in(**SPENT)
 def a_renewal_forgets_the_number(patch: Patch) -> None:
-    """I19: whoever asks again has another number."""
+    """I19: a repeated acquire changes the hold's slot."""
     real = grants.renewed_terms
 
     def renewed_terms(terms: HoldTerms | None, options: Any, *, counts: bool) -> HoldTerms | None:
@@ -67,13 +67,13 @@ def a_renewal_forgets_the_number(patch: Patch) -> None:
 
 @mutant_in(**SPENT)
 def a_release_ends_the_shortest_time(patch: Patch) -> None:
-    """I20: the lock is granted again before its time."""
+    """I20: the lock is granted again before its minimum hold time has passed."""
     patch.setattr(releases, "left_by_released", lambda ledger, lock, hold: [])
 
 
 @mutant_in(**SPENT)
 def whoever_lost_a_lock_ends_its_shortest_time(patch: Patch) -> None:
-    """I20: a release by its version frees the lock, and not only from its delay."""
+    """I20: releasing a lost hold by its fencing token also ends its minimum hold time."""
     real = releases.release_spent
 
     def release_spent(ledger: Ledger, operation: Release, refusal: Answer, index: int) -> Answer:
@@ -90,7 +90,7 @@ def whoever_lost_a_lock_ends_its_shortest_time(patch: Patch) -> None:
 
 @mutant_in(**SPENT | {"strings": 0.4, "kinds": ("exclusive",)})
 def another_value_opens_a_lock(patch: Patch) -> None:
-    """I20: nothing is left of a hold whose key is set to another value, which somebody deletes then."""
+    """I20: overwriting a key drops its minimum hold time, so that a DEL then frees the lock."""
     real = strings.take_away
 
     def take_away(
@@ -107,13 +107,13 @@ def another_value_opens_a_lock(patch: Patch) -> None:
 
 @mutant_in(**SPENT)
 def a_lost_permit_closes_the_whole_semaphore(patch: Patch) -> None:
-    """I4: its delay keeps out those who could have another permit."""
+    """I4: one permit's lock-delay blocks clients that could get another permit."""
     patch.setattr(grants, "_fits_beside_spent", lambda lock, extra, options: False)
 
 
 @mutant_in(**SPENT)
 def a_release_without_a_version_ends_a_delay(patch: Patch) -> None:
-    """I19: the owner does not know yet that the lock is lost, and another part of its work may go on."""
+    """I19: the delay ends although the owner may not know of the loss, and may still be working."""
     real = releases.release_spent
 
     def release_spent(ledger: Ledger, operation: Release, refusal: Answer, index: int) -> Answer:
@@ -128,7 +128,7 @@ def a_release_without_a_version_ends_a_delay(patch: Patch) -> None:
 
 @mutant_in(**SPENT)
 def a_late_break_opens_a_lock(patch: Patch) -> None:
-    """I20: an operator means a hold that has ended meanwhile, and ends what is left of it."""
+    """I20: a LOCK.BREAK for a hold that has already ended also ends its cooldown."""
     real = releases.break_lock
 
     def break_lock(ledger: Ledger, operation: Break, index: int) -> Answer:
@@ -144,7 +144,7 @@ def a_late_break_opens_a_lock(patch: Patch) -> None:
 
 @mutant_in(**SPENT)
 def a_number_is_not_below_the_callers_limit(patch: Patch) -> None:
-    """I19: with LIMIT 2, a program has machines 0 and 1, and is told to use the third."""
+    """I19: a client with LIMIT 2, which expects slot 0 or 1, gets slot 2."""
     real = records.next_number
 
     def next_number(lock: Lock | None, limit: int) -> int | None:

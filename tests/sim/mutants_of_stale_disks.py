@@ -1,4 +1,4 @@
-"""Mutants of stale-disk detection, for machines that restart from disk images. See `planting`."""
+"""Mutants of stale-disk detection, for machines that restart from disk images. See `tests.sim.mutants`."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ IMAGES = {
     "faults": {"images": 300 * MS},
     "faulty": 10 * S,
 }
-"""A world in which several or all machines restart from disk images of different ages."""
+"""Knobs for a run in which several or all machines restart from disk images of different ages."""
 
 
 @mutant_in(**IMAGES)
@@ -31,7 +31,7 @@ def stale_servers_elect_the_newest_log(patch: Patch) -> None:
 
 @mutant_in(**IMAGES)
 def stale_images_go_unnoticed(patch: Patch) -> None:
-    """I2: no server compares its log with its mark, so a leader issues fencing tokens again."""
+    """I2: no server compares its log with its ack watermark, so a leader reissues fencing tokens."""
     patch.setattr(recollection, "mark_stale", lambda replica: None)
 
 

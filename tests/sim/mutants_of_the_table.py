@@ -1,6 +1,6 @@
-"""Planted bugs of the lock table: see `tests.sim.mutants`.
+"""Mutants of the lock table. See `tests.sim.mutants`.
 
-The naive model notices them: it says after every entry what should have come of it.
+The reference model detects them, because it predicts the result of every entry.
 """
 
 from __future__ import annotations
@@ -35,12 +35,12 @@ DISTURBED = LINES | {
     "snapshot_entries": 20,
     "faults": {"kill": 1500 * MS},
 }
-"""A world in which clients go, come back, and ask again."""
+"""Knobs for a run in which clients disconnect, reconnect and retry."""
 SEVERAL = LINES | {"several": 0.5, "delays": 0.5, "disturbs": 0.5}
 
 
 def put(patch: Patch, original: Any, changed: Any) -> None:
-    """Put a function in the place of another wherever it was imported."""
+    """Replace a function in every module that has imported it."""
     for name, module in sorted(sys.modules.items()):
         if name.startswith("resplock.state"):
             for attribute, value in list(vars(module).items()):
@@ -49,7 +49,7 @@ def put(patch: Patch, original: Any, changed: Any) -> None:
 
 
 def without_promotion(patch: Patch, module: Any, function: str) -> None:
-    """The function serves nobody."""
+    """Patch a function so that it promotes no waiters."""
     original = getattr(module, function)
     promote = handover.promote
 
@@ -66,7 +66,7 @@ def without_promotion(patch: Patch, module: Any, function: str) -> None:
 
 @mutant_in(**LINES)
 def holds_expire_a_millisecond_early(patch: Patch) -> None:
-    """I8: a hold ends before its time is over."""
+    """I8: a hold expires before its deadline."""
     original = Ledger.deadline_of
 
     def deadline_of(self, name):
@@ -79,19 +79,19 @@ def holds_expire_a_millisecond_early(patch: Patch) -> None:
 
 @mutant_in(**LINES)
 def a_hold_that_is_unclaimed_counts_as_expired(patch: Patch) -> None:
-    """It is told that a grant has expired that nobody came back for."""
+    """An unclaimed grant is reported as expired instead of released."""
     patch.setattr(Hold, "ends_ms", property(lambda self: self.deadline_ms))
 
 
 @mutant_in(**LINES)
 def version_is_the_index_alone(patch: Patch) -> None:
-    """I2: two grants that one entry makes have the same version."""
+    """I2: two grants in one entry get the same fencing token."""
     patch.setattr(Ledger, "next_version", lambda self, index: index)
 
 
 @mutant_in(**LINES)
 def every_ask_of_the_holder_counts(patch: Patch) -> None:
-    """An exclusive hold is acquired twice, and one release does not end it."""
+    """Repeated acquires of an exclusive hold are counted, so one release does not end it."""
     original = grants.renewed_terms
 
     def renewed_terms(terms, options, *, counts):
@@ -102,7 +102,7 @@ def every_ask_of_the_holder_counts(patch: Patch) -> None:
 
 @mutant_in(**DISTURBED)
 def asking_again_does_not_move_the_tie(patch: Patch) -> None:
-    """ONCLOSE of the later command is ignored."""
+    """The ONCLOSE option of a repeated acquire is ignored."""
     original = grants.renewed_terms
 
     def renewed_terms(terms, options, *, counts):
@@ -113,7 +113,7 @@ def asking_again_does_not_move_the_tie(patch: Patch) -> None:
 
 @mutant_in(**LINES)
 def a_different_limit_is_accepted(patch: Patch) -> None:
-    """I1: two clients take one semaphore for two of different sizes."""
+    """I1: two clients use one semaphore with different limits."""
     original = grants.contradiction
 
     def contradiction(lock, hold, options):
@@ -126,13 +126,13 @@ def a_different_limit_is_accepted(patch: Patch) -> None:
 
 @mutant_in(**LINES)
 def another_mode_is_accepted_of_the_owner(patch: Patch) -> None:
-    """I1: a reader asks to write, and is told that it may."""
+    """I1: a reader that requests exclusive access is granted it."""
     put(patch, grants.contradiction, lambda lock, hold, options: None)
 
 
 @mutant_in(**DISTURBED)
 def terms_are_lost_in_snapshots(patch: Patch) -> None:
-    """Pitfall 23: a hold that came with it has no ONCLOSE and no DELAY."""
+    """Pitfall 23: a hold that was restored from a snapshot loses its ONCLOSE and DELAY."""
     original = snapshots.sharing
 
     def sharing(lock, shared):
@@ -147,7 +147,7 @@ def terms_are_lost_in_snapshots(patch: Patch) -> None:
 
 @mutant_in(**LINES)
 def a_try_passes_those_who_wait(patch: Patch) -> None:
-    """I6: a lock that is free for a moment goes to a try."""
+    """I6: a try overtakes the queue of a lock that is briefly free."""
 
     def is_free_for(ledger, name, options):
         lock = ledger.locks.get(name)
@@ -160,7 +160,7 @@ def a_try_passes_those_who_wait(patch: Patch) -> None:
 
 @mutant_in(**LINES)
 def a_newcomer_passes_its_equals(patch: Patch) -> None:
-    """I6: equal priority counts as a higher one."""
+    """I6: a new request overtakes waiters of equal priority."""
     original = grants.is_free_for
 
     def is_free_for(ledger, name, options):
@@ -171,7 +171,7 @@ def a_newcomer_passes_its_equals(patch: Patch) -> None:
 
 @mutant_in(**DISTURBED)
 def a_second_ask_goes_to_the_end(patch: Patch) -> None:
-    """I6: who asks again has waited for nothing."""
+    """I6: a waiter that retries loses its queue position."""
 
     def replaced(self, old, new):
         self.remove(old)
@@ -182,25 +182,25 @@ def a_second_ask_goes_to_the_end(patch: Patch) -> None:
 
 @mutant_in(**LINES)
 def a_release_serves_nobody(patch: Patch) -> None:
-    """I4: the lock is free, and its queue waits on."""
+    """I4: a release frees the lock, but promotes no waiter."""
     without_promotion(patch, releases, "release")
 
 
 @mutant_in(**LINES)
 def an_expiry_serves_nobody(patch: Patch) -> None:
-    """I4: the same when a hold ends by time."""
+    """I4: an expiry frees the lock, but promotes no waiter."""
     without_promotion(patch, releases, "end_next")
 
 
 @mutant_in(**LINES)
 def a_break_serves_nobody(patch: Patch) -> None:
-    """I4: the same when an operator ends a hold."""
+    """I4: LOCK.BREAK frees the lock, but promotes no waiter."""
     without_promotion(patch, releases, "break_lock")
 
 
 @mutant_in(**SEVERAL, is_former=True)
 def waiters_are_served_during_a_delay(patch: Patch) -> None:
-    """DELAY keeps out tries, and nobody who waits. From 0.4.0 on it is a hold of its own."""
+    """DELAY blocks tries but not waiters. This applies below 0.4.0, which made it a cooldown hold."""
 
     def is_up(ledger, place):
         return all(
@@ -217,13 +217,13 @@ def waiters_are_served_during_a_delay(patch: Patch) -> None:
 
 @mutant_in(**LINES)
 def waits_never_run_out(patch: Patch) -> None:
-    """I5: WAIT means for ever."""
+    """I5: waits never time out."""
     patch.setattr(queues.Queues, "ends_ms", lambda self, index: 0)
 
 
 @mutant_in(**DISTURBED)
 def a_second_ask_keeps_the_old_deadline(patch: Patch) -> None:
-    """The WAIT of the later command is ignored."""
+    """The WAIT option of a retry is ignored."""
     original = queues.Queues.replace
 
     def replaced(self, old, new):
@@ -234,7 +234,7 @@ def a_second_ask_keeps_the_old_deadline(patch: Patch) -> None:
 
 @mutant_in(**LINES)
 def a_granted_place_has_no_end(patch: Patch) -> None:
-    """I5: a client is never told of its grant."""
+    """I5: a waiter is never notified of its grant."""
     original = Ledger.end_ticket
 
     def end_ticket(self, place, outcome):
@@ -246,13 +246,13 @@ def a_granted_place_has_no_end(patch: Patch) -> None:
 
 @mutant_in(**DISTURBED)
 def a_blocked_answer_is_remembered_as_final(patch: Patch) -> None:
-    """I9: a repeated REQUEST is told that it waits, which it does no more."""
+    """I9: a repeated REQUEST is reported as blocked after its wait has ended."""
     patch.setattr(table, "NOT_FINAL", tuple(set(table.NOT_FINAL) - {Blocked}))
 
 
 @mutant_in(**DISTURBED)
 def unblocking_with_an_error_looks_like_a_timeout(patch: Patch) -> None:
-    """CLIENT UNBLOCK ERROR: the client is told that its time was up."""
+    """CLIENT UNBLOCK ERROR is reported to the client as a timeout."""
     original = acquire.unblock
 
     def unblock(ledger, operation, index):
@@ -261,18 +261,18 @@ def unblocking_with_an_error_looks_like_a_timeout(patch: Patch) -> None:
     patch.setattr(acquire, "unblock", unblock)
 
 
-# --- clients that have gone -----------------------------------------------------------------------
+# --- disconnected clients -------------------------------------------------------------------------
 
 
 @mutant_in(**LINES)
 def a_disconnected_waiter_stays(patch: Patch) -> None:
-    """I5: a place without a client is granted the lock."""
+    """I5: a disconnected waiter is granted the lock."""
     patch.setattr(disconnects, "lose_client", lambda ledger, place, index: None)
 
 
 @mutant_in(**LINES)
 def a_disconnected_waiter_with_a_request_loses_its_place(patch: Patch) -> None:
-    """Who comes back with its REQUEST begins at the end of the queue."""
+    """A waiter that reconnects with its REQUEST goes to the end of the queue."""
 
     def part(ledger, place, index):
         handover.leave(ledger, place, "disconnected", index)
@@ -282,7 +282,7 @@ def a_disconnected_waiter_with_a_request_loses_its_place(patch: Patch) -> None:
 
 @mutant_in(**DISTURBED)
 def the_grace_counts_from_the_grant(patch: Patch) -> None:
-    """The longer somebody who has gone waits, the longer it then keeps the lock from the others."""
+    """A disconnected waiter's grace period restarts at its grant, which keeps the lock from others."""
     original = handover.hand_over
 
     def hand_over(ledger, place, index):
@@ -297,7 +297,7 @@ def the_grace_counts_from_the_grant(patch: Patch) -> None:
 
 @mutant_in(**DISTURBED)
 def a_node_that_is_back_loses_its_new_clients(patch: Patch) -> None:
-    """The end of a former process ends what the present one holds."""
+    """The death of a node's previous incarnation ends the holds of its current one."""
     original = disconnects.node_gone
 
     def node_gone(ledger, operation, index):
@@ -306,12 +306,12 @@ def a_node_that_is_back_loses_its_new_clients(patch: Patch) -> None:
     patch.setattr(disconnects, "node_gone", node_gone)
 
 
-# --- several locks at once, and deadlocks ---------------------------------------------------------
+# --- multi-lock acquires and deadlocks ------------------------------------------------------------
 
 
 @mutant_in(**SEVERAL)
 def several_locks_get_several_versions(patch: Patch) -> None:
-    """MACQUIRE answers with one version, which only the last lock has."""
+    """MACQUIRE replies with a fencing token that only its last lock has."""
     original = grants.grant
 
     def grant(ledger, names, operation, index, **others):
@@ -323,7 +323,7 @@ def several_locks_get_several_versions(patch: Patch) -> None:
 
 @mutant_in(**SEVERAL)
 def a_place_in_several_queues_blocks_only_one(patch: Patch) -> None:
-    """I6: newcomers pass who waits for several locks."""
+    """I6: new requests overtake a waiter for several locks."""
     original = queues.Queues.front
 
     def front(self, name):
@@ -337,7 +337,7 @@ def a_place_in_several_queues_blocks_only_one(patch: Patch) -> None:
 
 @mutant_in(**SEVERAL)
 def waiting_for_a_semaphore_counts_as_a_deadlock(patch: Patch) -> None:
-    """A wait is refused that would end."""
+    """A wait that would end is rejected as a deadlock."""
     original = deadlocks.waits_for
 
     def waits_for(ledger, owner):
@@ -355,7 +355,7 @@ def waiting_for_a_semaphore_counts_as_a_deadlock(patch: Patch) -> None:
 
 @mutant_in(**LINES)
 def who_is_served_is_not_told_of(patch: Patch) -> None:
-    """Subscribers miss grants that end a wait."""
+    """Subscribers miss the grants to waiters."""
     original = Ledger.add_event
 
     def tell(self, kind, name, owner, version, reason=b""):
@@ -367,7 +367,7 @@ def who_is_served_is_not_told_of(patch: Patch) -> None:
 
 @mutant_in(**LINES)
 def events_give_the_wrong_reason(patch: Patch) -> None:
-    """Subscribers are told that every hold has expired."""
+    """Subscribers see every end of a hold as an expiry."""
     original = Ledger.add_event
 
     def tell(self, kind, name, owner, version, reason=b""):

@@ -1,6 +1,6 @@
-"""Planted bugs of tries that are refused without a log entry: see `tests.sim.mutants`.
+"""Mutants of tries that are rejected without a log entry. See `tests.sim.mutants`.
 
-What a client is told wrongly is in no log: the histories have to notice it.
+The incorrect replies are not in the log, so only the history checks can detect them.
 """
 
 from __future__ import annotations
@@ -20,12 +20,12 @@ from tests.sim.world import MS, S
 
 TRIES = BUSY | {"lease": False, "redirects": False}
 SEVERED = {"keys": 2, "tries": 0.9, "operations_per_s": 15, "faults": {"sever": 1 * S}}
-"""Few ask for anything but a try, behind which a deposed leader could answer nothing."""
+"""Knobs with mostly tries, because any other command would block its client on a deposed leader."""
 
 
 @mutant_in(**TRIES | {"keys": 2})
 def a_try_is_refused_before_what_its_client_asked_earlier(patch: Patch) -> None:
-    """Program order: it is refused by a hold whose release is before it in its pipeline."""
+    """Program order: a try is rejected because of a hold that its own pipeline released earlier."""
 
     def refused_tries(
         run: Batch, tries: LeadingTries, trial: DryRun, stamp_ms: StampMs
@@ -43,7 +43,7 @@ def a_try_is_refused_before_what_its_client_asked_earlier(patch: Patch) -> None:
 
 @mutant_in(**TRIES | {"faults": {"transfer": 300 * MS, "kill": 1500 * MS}, "keys": 2})
 def a_new_leader_refuses_by_what_it_remembers(patch: Patch) -> None:
-    """Thesis 6.4, step 1: it does not know yet what the last one has committed."""
+    """Thesis 6.4, step 1: a new leader rejects a try before it knows what its predecessor committed."""
     patch.setattr(
         RaftCore, "has_applied_all", property(lambda core: core.commit_index == core.applied_index)
     )
@@ -51,7 +51,7 @@ def a_new_leader_refuses_by_what_it_remembers(patch: Patch) -> None:
 
 @mutant_in(**TRIES | SEVERED)
 def a_deposed_leader_refuses_by_what_it_remembers(patch: Patch) -> None:
-    """Thesis 6.4, step 3: no round proves that it leads, and the lock was given back elsewhere."""
+    """Thesis 6.4, step 3: a deposed leader rejects a try for a released lock, without a heartbeat round."""
     real = Pipeline.refused_without_entry
 
     def refused_without_entry(pipeline: Pipeline, run: Batch, *arguments: Any) -> None:

@@ -1,4 +1,4 @@
-"""Planted bugs in following changes of users, on all nodes and in the log."""
+"""Mutants of how changes to ACL users take effect, on each node and in the log."""
 
 from __future__ import annotations
 
@@ -30,18 +30,18 @@ LAGGING_LEADER = MEMBERS | {
     "faults": {},
     "faulty": 4 * S,
 }
-"""A world in which a leader applies one entry per turn, and its turns wait for a slow disk."""
+"""Knobs for a run in which the leader applies one entry per turn and has a slow disk."""
 
 
 @mutant_in(**MEMBERS)
 def the_leader_takes_what_was_checked_by_former_rules(patch: Patch) -> None:
-    """I15: a node that lags behind lets its clients do what they may not do any more."""
+    """I15: a lagging node lets its clients run commands that their new permissions deny."""
     patch.setattr(RemoteBatch, "is_sent_back", lambda self, users_at: False)
 
 
 @mutant_in(**MEMBERS)
 def the_leader_takes_the_rest_of_a_round_that_it_rejects(patch: Patch) -> None:
-    """H10: the node submits those commands again."""
+    """H10: the leader proposes part of a rejected batch, which the node then resubmits."""
     real = RemoteBatch.is_sent_back
 
     def is_sent_back(self: RemoteBatch, users_at: int) -> bool:
@@ -53,13 +53,13 @@ def the_leader_takes_the_rest_of_a_round_that_it_rejects(patch: Patch) -> None:
 
 @mutant_in(**MEMBERS)
 def the_leader_keeps_what_it_has_gathered_when_users_change(patch: Patch) -> None:
-    """I15: it has looked at the rules when the commands came, and proposes them later."""
+    """I15: the leader checks permissions when commands arrive, but not when it proposes them."""
     patch.setattr(Backlog, "send_back_outdated", lambda self: None)
 
 
 @mutant_in(**MEMBERS)
 def commands_that_come_back_are_not_checked_again(patch: Patch) -> None:
-    """I15: they leave once more, as if they had been checked by the present rules."""
+    """I15: returned commands are resubmitted without a check against the current permissions."""
     real = Backlog.still_allowed
 
     def still_allowed(self: Backlog, batch: Batch) -> Batch:
@@ -70,7 +70,7 @@ def commands_that_come_back_are_not_checked_again(patch: Patch) -> None:
 
 @mutant_in(**MEMBERS)
 def only_the_last_change_of_a_turn_is_followed(patch: Patch) -> None:
-    """I15: commands of a user stay whose rules were changed just before another one's."""
+    """I15: when two users change in one turn, the first user's commands are not checked again."""
     real = Backlog.follow_rules
 
     def follow_rules(self: Backlog, changed_at: Any, by_present_rules: Any, users_at: int) -> None:
@@ -82,7 +82,7 @@ def only_the_last_change_of_a_turn_is_followed(patch: Patch) -> None:
 
 @mutant_in(**MEMBERS)
 def a_new_leader_does_not_look_for_changes_of_users(patch: Patch) -> None:
-    """I15: the former one has answered them, and this one has not applied them yet."""
+    """I15: a new leader ignores user changes that its predecessor acknowledged and it has not applied."""
     patch.setattr(Leader, "has_changes_of_users", lambda self: False)
 
 
@@ -94,7 +94,7 @@ def a_lagging_leader_ignores_committed_user_changes(patch: Patch) -> None:
 
 @mutant_in(**MEMBERS)
 def a_snapshot_forgets_the_users(patch: Patch) -> None:
-    """I10, pitfall 23: on a node that comes from it, nobody may do anything."""
+    """I10, pitfall 23: a node that was restored from a snapshot denies everything."""
 
     def forget(table: LockTable) -> None:
         table.users = Users()
@@ -104,7 +104,7 @@ def a_snapshot_forgets_the_users(patch: Patch) -> None:
 
 @mutant_in(**MEMBERS)
 def a_script_keeps_the_rights_that_its_user_had(patch: Patch) -> None:
-    """I15: what a user may do is worked out once."""
+    """I15: a user's permissions are cached forever."""
 
     def permissions(self: Users, name: bytes) -> Permissions:
         known: dict[bytes, Permissions] = self.__dict__.setdefault("known", {})
@@ -117,7 +117,7 @@ def a_script_keeps_the_rights_that_its_user_had(patch: Patch) -> None:
 
 @mutant_in(**MEMBERS)
 def a_change_of_a_user_undoes_another_one(patch: Patch) -> None:
-    """I16: both were worked out from the same rules."""
+    """I16: two concurrent changes start from the same rules, and one overwrites the other."""
     real = users.put_user
 
     def put_user(ledger: Any, operation: PutUser, index: int) -> Any:
@@ -130,7 +130,7 @@ def a_change_of_a_user_undoes_another_one(patch: Patch) -> None:
 
 @mutant_in(**MEMBERS)
 def later_commands_overtake_those_that_come_back(patch: Patch) -> None:
-    """H10: these wait for the answer to an earlier one before they are submitted again."""
+    """H10: later commands overtake returned ones that are waiting to be resubmitted."""
     real = Pipeline.return_from
 
     def return_from(self: Pipeline, position: int) -> None:

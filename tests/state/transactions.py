@@ -1,4 +1,4 @@
-"""Random transactions: compared with their steps one by one, and with the events about changes."""
+"""Random transactions, checked against their commands run one by one, and against change events."""
 
 from __future__ import annotations
 
@@ -38,11 +38,11 @@ from resplock.types import LockName, lock_name
 from tests.state.twin import NAMES, OWNERS, STEPS, TTLS, Chance, image
 
 CHANGES = ("acquired", "released", "expired", "renewed", "broken", "deleted")
-"""The events that tell of a change; the others are about places in line."""
+"""The events that report a change to a key. The other events concern waiters."""
 
 
 class Run:
-    """A table, with the present index of its log and its clock."""
+    """A state machine with its current log index and clock."""
 
     def __init__(self) -> None:
         self.table = LockTable()
@@ -50,7 +50,7 @@ class Run:
         self.index = 1
         self.stamp_ms = 1000
         self.changed: set[LockName] = set()
-        """Keys of which an event has told a change, since a test has emptied it."""
+        """The keys with a change event since the test last cleared this set."""
 
     def apply(self, *operations: Operation, at_ms: int = 0) -> list[Any]:
         self.stamp_ms = at_ms or self.stamp_ms
@@ -76,7 +76,7 @@ class Run:
         self.apply(Acquire(name, owner, options=Options(blocking=False)))
 
     def restored(self) -> LockTable:
-        """The table, as it is restored from a snapshot."""
+        """Return a copy of the state machine, restored from a snapshot."""
         before = image(self.table)
         table = snapshots.restore(iter(before))
         table.keeps_events = True
@@ -84,12 +84,12 @@ class Run:
         return table
 
     def restore(self) -> None:
-        """Go on with a table that was restored from a snapshot."""
+        """Replace the state machine with one restored from a snapshot."""
         self.table = self.restored()
 
 
 class Steps:
-    """Random commands that a transaction may contain."""
+    """Generates random commands that are allowed in a transaction."""
 
     def __init__(self, rng: random.Random) -> None:
         self._rng = rng
@@ -120,7 +120,7 @@ class Steps:
 
 
 def compare_with_single_steps(seed: int, transactions: int = 25) -> None:
-    """Check that a transaction has the answers and the effects of its steps one by one, at its time."""
+    """Check that a transaction has the same results and effects as its commands run one by one."""
     rng = random.Random(seed)
     steps, together, apart = Steps(rng), Run(), Run()
     for _ in range(transactions):
@@ -136,7 +136,7 @@ def compare_with_single_steps(seed: int, transactions: int = 25) -> None:
 
 
 def one_by_one(run: Run, steps: tuple[Operation, ...], index: int, stamp_ms: int) -> list[Any]:
-    """Return the answers of the steps, each from an entry with the index and the time of the transaction."""
+    """Return the results of applying each step as an entry with the transaction's index and timestamp."""
     table, answers = run.table, []
     table.apply(index, stamp_ms, [])
     for step in steps:
@@ -150,7 +150,7 @@ def one_by_one(run: Run, steps: tuple[Operation, ...], index: int, stamp_ms: int
 
 
 def see_what_the_cap_has_left() -> None:
-    """Check that overdue holds have ended for every command, though an entry ends only some."""
+    """Check that every command sees overdue holds as expired, although an entry expires only some."""
     run, last = Run(), lock_name(0, b"last")
     numbers = run.watch(last)
     many = (lock_name(0, b"%d" % number) for number in range(limits.ENDS_PER_ENTRY + 1))
@@ -165,7 +165,7 @@ def see_what_the_cap_has_left() -> None:
 
 
 def watch_at_random(seed: int, rounds: int = 40) -> None:
-    """Check that EXEC does nothing exactly if there was an event about a change of a watched key."""
+    """Check that EXEC aborts if and only if a watched key had a change event."""
     rng = random.Random(seed)
     steps, run = Steps(rng), Run()
     for _ in range(rounds):

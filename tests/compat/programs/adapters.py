@@ -1,13 +1,15 @@
-"""Lock libraries of other languages: python adapters.py USERS COMMAND...
+"""Run the lock test cases with a library in another language.
 
-COMMAND starts an adapter: a program that uses the library and is told what to do. It first prints a line of
-JSON about the library. {"key": "app:*"} gives the key of a lock, with * for its name, "waits" says that the
-library itself waits for locks, and other members are attributes of Library. Then it reads lines
-`USER VERB NAME MS` from standard input, and prints `USER yes`, `USER no` or `USER error TEXT` for each.
-VERB is a method of Library; MS is a TTL.
+usage: python adapters.py USERS COMMAND...
 
-Each user has its own clients, and one thing to do at a time. USERS says who sees to that: `threads` of the
-adapter, or `processes`, one adapter for each.
+COMMAND starts an adapter, a program that calls the library on request. The adapter first prints one line of
+JSON that describes the library. "key" is the pattern of a lock's key, such as "app:*"; "waits" is true if the
+library can block; other members set attributes of `Library`. The adapter then reads lines `USER VERB NAME MS`
+from stdin, and replies to each with `USER yes`, `USER no` or `USER error TEXT`. VERB is a method of
+`Library`, and MS is a TTL.
+
+Each user has its own clients and one request in flight. USERS is `threads` for one adapter with a thread per
+user, or `processes` for one adapter per user.
 """
 
 from __future__ import annotations
@@ -36,7 +38,7 @@ class Adapter:
         threading.Thread(target=self._read, daemon=True).start()
 
     def ask(self, user: str, verb: str, name: str, ttl_s: float) -> bool:
-        """Have a user do something. Raises with what the library said."""
+        """Send a request for a user. Raises LibraryError with the library's message."""
         assert self._process.stdin is not None
         answers = self._answers.setdefault(user, queue.Queue())
         with self._writing:
@@ -60,7 +62,7 @@ class Adapter:
 
 
 class LibraryError(Exception):
-    """What a library raised or returned."""
+    """An error that the library raised or returned."""
 
 
 class Remote(Library):
@@ -107,7 +109,7 @@ class Remote(Library):
 
 
 def users(kind: str, command: list[str]) -> Callable[[], Library]:
-    """Make users of this adapter, each with a process of its own or none."""
+    """Return a factory for users of an adapter, which run as threads or as separate processes."""
     if kind == "processes":
         return lambda: Remote(Adapter(command))
     adapter = Adapter(command)

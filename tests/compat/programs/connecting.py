@@ -1,4 +1,4 @@
-"""Makes a client of redis-py of the kind that is asked for: standalone, cluster or sentinel."""
+"""Create a redis-py client of the configured type: standalone, cluster or sentinel."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from telling import RUN
 
 
 def connect(**options: Any) -> Any:
-    """Return a new client with connections of its own."""
+    """Return a new client with its own connection pool."""
     match RUN["way"]:
         case "cluster":
             nodes = [ClusterNode(host, port) for host, port in RUN["addresses"]]

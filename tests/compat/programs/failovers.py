@@ -1,9 +1,9 @@
-"""The leader is killed again and again, and workers that know one of the other nodes notice nothing.
+"""Kill the leader repeatedly, and check that workers that are connected to another node are unaffected.
 
-python failovers.py KILLS STILL_S redis-py
-python failovers.py KILLS STILL_S USERS COMMAND...      with an adapter, see adapters.py
+    python failovers.py KILLS STILL_S redis-py
+    python failovers.py KILLS STILL_S USERS COMMAND...      with an adapter; see adapters.py
 
-They see no error, and no lock stands still for longer than STILL_S.
+The workers must see no error, and no lock may go more than STILL_S seconds without a grant.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ from workers import Workers
 
 
 class RedisPy(Library):
-    """A client of redis-py with its locks."""
+    """redis-py's own locks."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -33,7 +33,7 @@ class RedisPy(Library):
 
 
 class Watched(Hands):
-    """A worker whose errors are written down."""
+    """A worker that records its errors."""
 
     def __init__(self, library: Library, errors: list[str]) -> None:
         super().__init__(library)
@@ -61,7 +61,7 @@ class Watched(Hands):
 
 
 def notice_nothing(make: Callable[[], Library], kills: int, still_s: float) -> str:
-    """Work while the leader is killed. A note on how it went."""
+    """Run the workers while the leader is killed, and return a summary."""
     errors: list[str] = []
     workers = Workers(lambda: Watched(make(), errors), after_s=0, kills=kills)
     note = workers.run()

@@ -1,7 +1,8 @@
-"""What programs do with lock libraries that bring no tests: python lock_libraries.py NAME.
+"""Run the lock test cases with a Python lock library.
 
-Each library is described by a class: how its lock is taken once, released and extended. The cases are in
-locking.py.
+usage: python lock_libraries.py NAME
+
+Each class adapts one library's acquire, release and extend calls. The cases are in locking.py.
 """
 
 from __future__ import annotations
@@ -26,7 +27,7 @@ class Sherlock(Library):
         self._client = connect()
 
     def take(self, name: str, ttl_s: float = TTL_S) -> bool:
-        # It knows whole seconds only.
+        # The library supports only whole seconds.
         lock = self._sherlock.RedisLock(name, client=self._client, expire=max(1, round(ttl_s)))
         return self.keep(name, lock, lock._acquire())
 
@@ -40,7 +41,7 @@ class Sherlock(Library):
 
 
 class _Asynchronous(Library):
-    """Each user has an event loop."""
+    """A base class for asyncio libraries. Each user has its own event loop."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -48,7 +49,7 @@ class _Asynchronous(Library):
         asyncio.set_event_loop(self._loop)
 
     def run(self, what: Coroutine[Any, Any, Any]) -> Any:
-        """The result of a coroutine of the library's."""
+        """Run a coroutine, and return its result."""
         return self._loop.run_until_complete(what)
 
 
@@ -183,7 +184,7 @@ class Pottery(Library):
         return self.keep(name, lock, lock.acquire(blocking=False))
 
     def extend(self, name: str, ttl_s: float) -> None:
-        # It extends by the time that the lock was taken for.
+        # The library extends a lock by the TTL with which it was acquired.
         self.locks[name].auto_release_time = ttl_s
         self.locks[name].extend()
 
@@ -220,7 +221,7 @@ class RedlockPy(Library):
 
 
 class DjangoRedis(Library):
-    """A user of `cache.lock`, whose client is shared by the threads of a program."""
+    """A user of `cache.lock`, whose client is shared by all threads of an application."""
 
     _configuring = threading.Lock()
 

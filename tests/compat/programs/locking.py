@@ -1,4 +1,4 @@
-"""What every lock library promises, as cases. Libraries are described by subclasses of Library."""
+"""The test cases that every lock library must pass. Each library is adapted by a subclass of `Library`."""
 
 from __future__ import annotations
 
@@ -29,86 +29,86 @@ TTL_S = 30
 PATIENCE_S = 20.0
 _LOOK = redis.Redis(HOST, PORT, protocol=3, **redis_py_tls())
 WORKERS_TTL_S, WORKERS_AFTER_S = 5, 8.0
-"""After an error nobody can tell whether a lock was taken; then its TTL ends it, and work goes on."""
+"""After an error, a lock may be held without its owner's knowledge. Work continues once its TTL expires."""
 
 
 class Library:
-    """One user of a library, with at most one lock of each name."""
+    """One user of a library, which holds at most one lock of each name."""
 
     extends = True
     knows_owner = True
-    """Whether its release is the owner's alone."""
+    """Whether only the owner can release a lock."""
     reads = False
-    """Whether it has locks that several readers share."""
+    """Whether the library has read-write locks."""
     permits = False
-    """Whether it has semaphores."""
+    """Whether the library has semaphores."""
     limits = False
-    """Whether it has rate limiters."""
+    """Whether the library has rate limiters."""
     expires = True
-    """Whether its locks end with a TTL."""
+    """Whether the library's locks have a TTL."""
     heals = True
-    """Whether a lock ends by itself if its holder never heard that he has it."""
+    """Whether a lock expires if its holder never learns that it was granted."""
     has_key = True
 
     def __init__(self) -> None:
         self.locks: dict[str, Any] = {}
 
     def key(self, name: str) -> str:
-        """The key that the library uses for this lock."""
+        """Return the key that the library uses for this lock."""
         return name
 
     def version(self, name: str) -> int:
-        """The fencing version of the hold: its own when the lock has no key."""
+        """Return the hold's fencing token. Libraries whose locks have no key override this."""
         return int(_LOOK.execute_command("LOCK.GET", self.key(name))[b"version"])
 
     def take(self, name: str, ttl_s: float = TTL_S) -> bool:
-        """Try once."""
+        """Try to acquire the lock, without waiting."""
         raise NotImplementedError
 
     def wait(self, name: str) -> bool:
-        """Wait for the lock as the library does; many leave it to the program to try again."""
+        """Wait for the lock. Many libraries cannot block, so the default is to poll."""
         return _comes_true(lambda: self.take(name))
 
     def keep(self, name: str, lock: Any, is_taken: object) -> bool:
-        """Remember the library's own lock if it was taken, and return whether it was."""
+        """Store the library's lock object if it was acquired, and return whether it was."""
         if is_taken:
             self.locks[name] = lock
         return bool(is_taken)
 
     def release(self, name: str) -> None:
-        """Give it back. Any error will do when it is not ours."""
+        """Release the lock. May raise any error if this user does not hold it."""
         self.locks[name].release()
 
     def extend(self, name: str, ttl_s: float) -> None:
-        """Move its end."""
+        """Extend the lock's TTL."""
         raise NotImplementedError
 
     def read(self, name: str) -> bool:
-        """Try once to share the lock with other readers."""
+        """Try to acquire a read lock, without waiting."""
         raise NotImplementedError
 
     def end_read(self, name: str) -> None:
-        """Read no more."""
+        """Release a read lock."""
         self.release(name)
 
     def write(self, name: str) -> bool:
-        """Try once to get the lock that readers share for oneself."""
+        """Try to acquire a write lock, without waiting."""
         return self.take(name)
 
     def end_write(self, name: str) -> None:
-        """Write no more."""
+        """Release a write lock."""
         self.release(name)
 
     def permit(self, name: str) -> bool:
-        """Try once to get one of two permits."""
+        """Try to acquire one of two permits, without waiting."""
         raise NotImplementedError
 
     def end_permit(self, name: str) -> None:
-        """Give the permit back."""
+        """Release the permit."""
         self.release(name)
 
     def limit(self, name: str) -> bool:
-        """Try once to pass a rate limiter that lets two pass in two seconds."""
+        """Try to pass a rate limiter that allows two calls in two seconds."""
         raise NotImplementedError
 
 
@@ -122,7 +122,7 @@ def _comes_true(condition: Callable[[], bool]) -> bool:
 
 
 class Hands:
-    """A worker with one of these libraries, see workers.py."""
+    """Adapts a `Library` for workers.py."""
 
     def __init__(self, library: Library) -> None:
         self._library = library
@@ -137,14 +137,14 @@ class Hands:
         return self._library.version(key)
 
     def release(self, key: str) -> None:
-        # Once: an error may also mean that it is released.
+        # Release only once, because a release that raised an error may still have taken effect.
         if self._has:
             self._has = False
             self._library.release(key)
 
 
 class Cases:
-    """The cases for one library; `make` gives another user of it each time."""
+    """The test cases for one library. `make` creates a new user."""
 
     def __init__(self, make: Callable[[], Library]) -> None:
         self._make = make
@@ -190,7 +190,7 @@ class Cases:
     def lose(self) -> None:
         me, you, third = self._make(), self._make(), self._make()
         self._outlive(me, you, "lost")
-        # Some say that it is lost, each in its own way, and some say nothing.
+        # Libraries report a lost lock in different ways, or not at all.
         with contextlib.suppress(Exception):
             me.release("lost")
         assert not third.take("lost"), "somebody else's lock was released"
@@ -230,7 +230,7 @@ class Cases:
 
     def limit(self) -> None:
         me, you = self._make(), self._make()
-        # What is left of a second may end between two of them.
+        # The rate limiter's window may end between two of the calls.
         assert _comes_true(lambda: me.limit("rate") and you.limit("rate") and not me.limit("rate"))
         assert _comes_true(lambda: you.limit("rate")), "nobody passes any more"
 
@@ -248,7 +248,7 @@ class Cases:
         return described(errors)
 
     def _release(self, library: Library, name: str) -> None:
-        """Release it, unless a call that ended in an error has done so."""
+        """Release the lock, unless an earlier call that raised an error has already done so."""
         if _LOOK.exists(library.key(name)) or not library.has_key:
             library.release(name)
 
@@ -257,9 +257,9 @@ class Cases:
 
 
 def run(make: Callable[[], Library], elsewhere: Callable[[], Library] | None = None) -> None:
-    """Run every case that this library and this server allow.
+    """Run every case that this library and this server support.
 
-    elsewhere: makes users at other nodes, for a library that does not leave that to the server.
+    elsewhere: creates users on other nodes, for a library whose state is local to a node.
     """
     cases, library = Cases(make), make()
     judge("takes a free lock, is refused a held one, releases it", cases.take)
@@ -280,11 +280,11 @@ def run(make: Callable[[], Library], elsewhere: Callable[[], Library] | None = N
         judge("a rate limiter lets two pass, and more in the next seconds", cases.limit)
     if library.has_key and HAS_VERSIONS:
         judge("LOCK.GET tells each hold, with a version above the last one's", cases.version)
-    # A lock without a key is a connection, and ends with the node at which it is.
+    # A lock without a key is a connection, so it ends when its node dies.
     is_spared = RUN["nodes"] > 1 and RUN["way"] == "standalone"
     if IS_KILLED and (library.has_key or is_spared):
         judge(f"{KILLED}: a lock that was held still is, with its version", cases.survive)
-        # A release that is sent again after a single node was killed may be that of the next one's lock.
+        # After a single node restarts, a retried release may delete the next holder's lock.
         if library.heals and (library.knows_owner or RUN["nodes"] > 1):
             judge(f"{KILLED}: eight workers go on, and no two ever hold one lock", cases.work)
     end()

@@ -1,4 +1,4 @@
-"""portalocker's RedisLock, which has no key: who subscribes to the channel holds the lock."""
+"""portalocker's RedisLock, which uses no key: the subscriber of a channel holds the lock."""
 
 from __future__ import annotations
 
@@ -14,12 +14,12 @@ from telling import RUN
 
 
 def _subscriber() -> redis.Redis:
-    """Return a client that never connects again, which the library cannot make by itself for Sentinel."""
+    """Return a client that never reconnects. The library cannot create one for Sentinel."""
     return connect(retry=Retry(NoBackoff(), 0))
 
 
 class Portalocker(Library):
-    """A user with a client of the kind that is asked for."""
+    """A user with a client of the configured type."""
 
     expires = False
     reads = True
@@ -62,7 +62,7 @@ class Portalocker(Library):
 
 
 class AtAnyNode(Portalocker):
-    """Each user is at the next node."""
+    """Connects each new user to the next node, round-robin."""
 
     _addresses = itertools.cycle(map(tuple, RUN["addresses"]))
 

@@ -1,4 +1,4 @@
-"""The fixtures that pottery's tests want, which its source distribution leaves out."""
+"""The fixtures for pottery's tests, which its source distribution omits."""
 
 import pytest
 import redis

@@ -1,4 +1,4 @@
-"""What programs do with redis-py's clients: locks, scripts, MULTI, events; the leader killed meanwhile."""
+"""Test cases for redis-py's clients: locks, scripts, transactions, events and failover."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ Client = Any
 
 
 def version(client: Client, key: str) -> int:
-    """The fencing version of the hold."""
+    """Return the hold's fencing token."""
     reply = client.execute_command("LOCK.GET", key)
     fields = reply if isinstance(reply, dict) else dict(zip(reply[::2], reply[1::2], strict=True))
     return int(fields["version"])
@@ -37,7 +37,7 @@ class Hands:
         self._token = uuid.uuid1().hex.encode()
         if self._lock.acquire(blocking=False, token=self._token):
             return True
-        # redis-py repeats a SET whose reply was lost, and is refused its own lock then.
+        # redis-py retries a SET whose reply was lost, and its own lock then rejects the retry.
         return insist(lambda: self._client.get(key), Counter()) == self._token.decode()
 
     def version(self, key: str) -> int:
@@ -113,7 +113,7 @@ def transaction(client: Client) -> None:
         pipe.set("multi", "me", nx=True, px=30_000)
         pipe.get("multi")
         taken, owner = pipe.execute()
-        # RedisCluster hands out the reply as it came.
+        # RedisCluster returns the raw reply.
         assert taken in (True, "OK")
         assert owner == "me"
 
@@ -177,7 +177,7 @@ CASES_WITH_A_FAULT: dict[str, Callable[[Client], str | None]] = {
 
 
 def main() -> None:
-    """Run every case that this server allows."""
+    """Run every case that this server supports."""
     cases = dict(CASES)
     if HAS_VERSIONS:
         cases |= CASES_WITH_VERSIONS

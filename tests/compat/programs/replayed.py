@@ -1,7 +1,9 @@
-"""What lock libraries send that no package index in reach of everybody has: python replayed.py NAME.
+"""Replay the commands of lock libraries that cannot be fetched from the supported package registries.
 
-Each class sends the commands of one library, in its order, through redis-py. The scripts are written from
-what the library's do.
+usage: python replayed.py NAME
+
+Each class sends one library's commands through redis-py, in the library's order. The scripts reimplement the
+library's scripts.
 """
 
 from __future__ import annotations
@@ -22,7 +24,7 @@ if redis.call('get', KEYS[1]) == ARGV[1] then return redis.call('pexpire', KEYS[
 
 
 class Replayed(Library):
-    """A user with a connection and a token of its own. `locks` has the token of each lock."""
+    """A user with its own connection. `locks` has the token of each lock."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -43,7 +45,7 @@ class Replayed(Library):
 
 
 class StackExchangeRedis(Replayed):
-    """LockTake, LockExtend and LockRelease: transactions, as long as the server has no SET IFEQ."""
+    """LockTake, LockExtend and LockRelease, which use transactions if the server lacks SET IFEQ."""
 
     def extend(self, name: str, ttl_s: float) -> None:
         assert self._if_mine(name, "PEXPIRE", name, round(ttl_s * 1000)) == [True]
@@ -76,7 +78,7 @@ class RedLockNet(Replayed):
 
 
 class RedlockRb(Replayed):
-    """Scripts by their hash, which are loaded when the server does not know them."""
+    """Calls scripts by SHA1, and loads them after NOSCRIPT."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -103,7 +105,7 @@ class RedlockRb(Replayed):
 
 
 class DistributedLock(Replayed):
-    """Its mutex is a string, its readers are a set, and its semaphore is a sorted set of deadlines."""
+    """The mutex is a string, the readers are a set, and the semaphore is a sorted set of deadlines."""
 
     reads = True
     permits = True
@@ -173,7 +175,7 @@ class DistributedLock(Replayed):
 
 
 class RedisSemaphore(Replayed):
-    """The tokens that are free are a list, and those that are taken a hash with the time of each."""
+    """Free tokens are in a list. Acquired tokens are in a hash, with their acquisition times."""
 
     permits = True
     expires = False

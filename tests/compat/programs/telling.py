@@ -1,4 +1,4 @@
-"""How a program of ours says what came out of its cases, and asks for faults."""
+"""Report case results to the runner, and request faults from it."""
 
 from __future__ import annotations
 
@@ -11,18 +11,19 @@ from collections.abc import Callable
 from typing import Any
 
 RUN: dict[str, Any] = json.loads(os.environ["COMPAT_RUN"])
-"""host and port for who knows one address, addresses of all nodes, way, protocol, server, nodes, and the
-files for TLS."""
+"""The run's parameters: host and port of one node, addresses of all nodes, way, protocol, server, nodes, and
+the TLS files.
+"""
 HAS_VERSIONS = RUN["server"] != "redis-server"
-"""Whether the server is resplock, with its LOCK commands."""
+"""Whether the server is resplock, and so has the LOCK commands."""
 IS_KILLED = HAS_VERSIONS
-"""Whether a program asks for a fault. A redis-server would forget its locks."""
+"""Whether programs request faults. A redis-server would lose its locks."""
 KILLED = "the leader is killed" if RUN["nodes"] > 1 else "the node is killed and comes back"
-"""What `kill leader` does, for the names of cases."""
+"""The effect of `kill leader`, for use in case names."""
 
 
 def redis_py_tls() -> dict[str, Any]:
-    """The arguments with which redis-py reaches a server that wants TLS."""
+    """Return redis-py's TLS arguments, if the server requires TLS."""
     files = RUN["tls"]
     if files is None:
         return {}
@@ -31,13 +32,13 @@ def redis_py_tls() -> dict[str, Any]:
 
 
 def ask(what: str) -> None:
-    """Have something done to the server; returns when it is."""
+    """Ask the runner to act on the server, and wait until it has."""
     _print({"ask": what})
     sys.stdin.readline()
 
 
 def judge(name: str, body: Callable[[], str | None]) -> None:
-    """Run a case. What it returns is a note for the page."""
+    """Run a case and report its result. A returned string is shown on the page as a note."""
     try:
         note = body()
     except Exception as error:  # noqa: BLE001 - a case may fail in any way
@@ -48,7 +49,7 @@ def judge(name: str, body: Callable[[], str | None]) -> None:
 
 
 def described(errors: Counter[str]) -> str:
-    """The errors that reached the program, as a note."""
+    """Summarize the errors that reached the application."""
     if not errors:
         return "no error reached the program"
     parts = ", ".join(f"{times} {text}" for text, times in sorted(errors.items()))
@@ -56,7 +57,7 @@ def described(errors: Counter[str]) -> str:
 
 
 def end() -> None:
-    """All cases were run."""
+    """Report that all cases have run."""
     _print({"end": True})
 
 

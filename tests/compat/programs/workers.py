@@ -1,4 +1,4 @@
-"""Threads that take and release the same few locks while the leader is killed."""
+"""Threads that contend for a few locks while the leader is killed."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from telling import ask, described
 WORKERS = 8
 KEYS = ("work:0", "work:1")
 ROUNDS, AFTER_S = 10, 3.0
-"""How often each lock is taken between two faults, and how long the work goes on after one."""
+"""The number of grants of each lock between two faults, and how long work continues after a fault."""
 STILL_S_MAX = 10.0
 PATIENCE_S = 30.0
 
@@ -21,40 +21,40 @@ Value = TypeVar("Value")
 
 
 class Hands(Protocol):
-    """How one worker takes and releases locks with its library."""
+    """The interface through which a worker uses its library."""
 
     def take(self, key: str) -> bool:
-        """Try once. May raise when the outcome is unknown."""
+        """Try to acquire the lock, without waiting. May raise if the outcome is unknown."""
 
     def version(self, key: str) -> int:
-        """The fencing version of the hold."""
+        """Return the hold's fencing token."""
 
     def release(self, key: str) -> None:
-        """Give it back if it is ours; may be called again, and without having the lock."""
+        """Release the lock if this worker holds it. Must be idempotent, and safe without the lock."""
 
 
 class Workers:
-    """All of them."""
+    """A group of worker threads."""
 
     def __init__(self, make: Callable[[], Hands], after_s: float = AFTER_S, kills: int = 1) -> None:
-        """kills: how often the leader is killed."""
+        """kills: the number of times that the leader is killed."""
         self._make = make
         self._after_s = after_s
         self._kills = kills
         self._inside = Counter[str]()
         self._last: dict[str, tuple[int, Hands | None]] = {}
-        """The last version of each lock, and who had it."""
+        """The latest fencing token of each lock, and its holder."""
         self._errors = Counter[str]()
         self._wrong: list[BaseException] = []
         self._rounds = Counter[str]()
-        """How often each lock was taken."""
+        """The number of grants of each lock."""
         self._taken_at: dict[str, float] = {}
         self.longest_s = 0.0
-        """The longest time in which nobody got a lock. How fair they are to each other is up to them."""
+        """The longest time in which a lock had no grant. Fairness between workers is not checked."""
         self._over = threading.Event()
 
     def run(self) -> str:
-        """Work, kill the leader, work on. A note on how it went."""
+        """Run the workers across the leader kills, and return a summary."""
         threads = [
             threading.Thread(target=self._work, args=[KEYS[number % len(KEYS)]], daemon=True)
             for number in range(WORKERS)
@@ -79,7 +79,7 @@ class Workers:
         )
 
     def _go_on(self, when: str) -> None:
-        """Wait until each lock was taken some more times."""
+        """Wait until each lock has been granted several more times."""
         enough = {key: self._rounds[key] + ROUNDS for key in KEYS}
         until = time.monotonic() + PATIENCE_S
         while any(self._rounds[key] < enough[key] for key in KEYS) and not self._wrong:
@@ -93,7 +93,7 @@ class Workers:
                 if self._take(hands, key):
                     self._hold(hands, key)
                     self._rounds[key] += 1
-                # Also after an error, when nobody can tell whether it was taken.
+                # Release after an error too, because the acquire may have succeeded.
                 insist(lambda: hands.release(key), self._errors)
                 time.sleep(0.001)
         except BaseException as error:  # noqa: BLE001 - the main thread raises it
@@ -114,14 +114,14 @@ class Workers:
         self._taken_at[key] = now
         version = insist(lambda: hands.version(key), self._errors)
         last, whose = self._last.get(key, (0, None))
-        # Who could not release it may find it his own still.
+        # A worker whose release failed may still hold the lock.
         assert version > last or (version == last and whose is hands), "the version does not rise"
         self._last[key] = version, hands
         self._inside[key] -= 1
 
 
 def insist(what: Callable[[], Value], errors: Counter[str]) -> Value:
-    """Do what may be done twice until it is answered; errors are counted."""
+    """Retry an idempotent call until it succeeds, and count the errors."""
     until = time.monotonic() + PATIENCE_S
     while True:
         try:

@@ -1,4 +1,4 @@
-"""What the storage tests share: making logs, crashing them, and a model of a power cut."""
+"""Helpers for the storage tests: creating logs, crashing them, and a model of power failure."""
 
 import contextlib
 import itertools
@@ -34,23 +34,23 @@ EVERYTHING = 1 << 30
 
 
 def run(first: int, last: int | None = None, term: int = 1, payload: bytes = b"p") -> Entry:
-    """An entry that covers first..last."""
+    """Return an entry that covers the indexes from `first` to `last`."""
     return Entry(term, first, last or first, EntryKind.BATCH, 1000 + first, payload)
 
 
 def singles(first: int, last: int, term: int = 1) -> list[Entry]:
-    """An entry for each index, whose payload names it."""
+    """Return one entry per index, with the index in its payload."""
     return [run(index, index, term, b"%d/%d" % (term, index)) for index in range(first, last + 1)]
 
 
 def meta_at(index: int, term: int = 1) -> SnapshotMeta:
-    """A snapshot's metadata."""
+    """Return snapshot metadata for this index."""
     members = (Member(NODE, "0" * 32, "a:1", "a:2"),)
     return SnapshotMeta(index, term, 7 * index, Configuration(voters=members))
 
 
 def take_snapshot(directory: Path, meta: SnapshotMeta, chunks: Sequence[bytes] = ()) -> int:
-    """Write a snapshot's file."""
+    """Write a snapshot file."""
     writer = SnapshotWriter(directory, meta)
     for chunk in chunks or [b"chunk one", b"chunk two" * 100]:
         writer.write(chunk)
@@ -58,14 +58,14 @@ def take_snapshot(directory: Path, meta: SnapshotMeta, chunks: Sequence[bytes] =
 
 
 def make(path: Path) -> Path:
-    """A new data directory that nobody holds."""
+    """Create a data directory, and leave it unlocked."""
     DataDirectory.open(path, NODE).close()
     return path
 
 
 @contextlib.contextmanager
 def opened(path: Path, **options: Any) -> Iterator[Log]:
-    """The log of a data directory, closed at the end."""
+    """Open a data directory's log for the duration of the block."""
     log = Log.open(path, **options)
     try:
         yield log
@@ -74,24 +74,24 @@ def opened(path: Path, **options: Any) -> Iterator[Log]:
 
 
 def all_entries(log: Log) -> list[Entry]:
-    """What the log holds."""
+    """Return all entries in the log."""
     return log.entries(log.first_index, EVERYTHING)
 
 
 def crashed(path: Path, to: Path) -> Path:
-    """What a kill of the process at this moment leaves of a data directory."""
+    """Copy a data directory as it would be if the process were killed now."""
     if to.exists():
         shutil.rmtree(to)
     return Path(shutil.copytree(path, to))
 
 
 def wal(path: Path) -> Path:
-    """The file of the write-ahead log that is being written."""
+    """Return the active write-ahead log file."""
     return write_ahead_log.newest(path / "log/rocksdb")
 
 
 def flip(file: Path, offset: int, bit: int = 0) -> None:
-    """Turn one bit of a file."""
+    """Flip one bit in a file."""
     data = bytearray(file.read_bytes())
     data[offset] ^= 1 << bit
     file.write_bytes(data)
@@ -103,9 +103,9 @@ def tick(log: Log) -> None:
 
 
 def damage_what_is_no_longer_read(path: Path) -> None:
-    """Cut the log in a new data directory behind a snapshot, and damage an entry that this has removed.
+    """Create a data directory, compact its log after a snapshot, and corrupt a compacted entry.
 
-    It is still in a table file, which RocksDB reads when it merges files, and no start reads.
+    The entry is still in an SST file, which RocksDB reads during its own compactions but not at startup.
     """
     with opened(path) as log:
         for _ in range(200):
@@ -129,12 +129,11 @@ def _content(directory: Path) -> dict[str, bytes | None]:
 
 
 class Crashes:
-    """Collects what a crash would leave, at every step that storage takes.
+    """Collects the directory states that a crash could leave, at every storage step.
 
-    Two kinds of crash: a kill leaves all files as they are; a power cut leaves of a file what was
-    there when it was last synced, under the names that its directory had when that was last synced.
-    RocksDB's own files are taken for durable whenever it says that it has synced. Open the
-    log with a MARK_SYNC_EVERY_MS that never comes: this is not for two threads.
+    A kill leaves all files as they are. A power failure leaves each file's last synced contents, under the
+    names in the directory's last synced listing. RocksDB's files count as durable whenever it reports a sync.
+    This class is not thread-safe, so open the log with a MARK_SYNC_EVERY_MS that never elapses.
     """
 
     def __init__(self, path: Path, patch: pytest.MonkeyPatch) -> None:
@@ -142,9 +141,9 @@ class Crashes:
         self.killed: list[tuple[str, Path]] = []
         self.cut: list[tuple[str, Path]] = []
         self._durable_bytes: dict[int, bytes] = {}
-        """Of a file, by its inode."""
+        """The synced contents of each file, by inode."""
         self._durable_names: dict[int, dict[str, int]] = {}
-        """Of a directory, by its inode: names and what inodes they are."""
+        """The synced listing of each directory, by inode. A listing maps names to inodes."""
         self._serials = itertools.count()
         self._store = path.with_name(path.name + ".crashes")
         if path.exists():
@@ -169,7 +168,7 @@ class Crashes:
         real = getattr(owner, name)
 
         def wrapped(*args: Any, **options: Any) -> Any:
-            if owner is os:  # what came before it was a plain write
+            if owner is os:  # also capture the preceding plain write
                 self._kill(f"before {name}")
             result = real(*args, **options)
             if after is not None:
@@ -199,7 +198,7 @@ class Crashes:
             self._durable_bytes[inode] = path.read_bytes()
 
     def take(self, label: str) -> None:
-        """Keep what a crash now would leave."""
+        """Record the states that a crash would leave now."""
         self._kill(label)
         self._cut_power(label)
 
@@ -215,7 +214,7 @@ class Crashes:
             self._add(self.cut, label, to)
 
     def _add(self, found: list[tuple[str, Path]], label: str, path: Path) -> None:
-        """Add what is not the same as the one before it."""
+        """Add a state, unless it equals the previous one."""
         if found and _content(found[-1][1]) == _content(path):
             path = found.pop()[1]
         found.append((label, path))
@@ -232,17 +231,17 @@ class Crashes:
         return {os.stat(path).st_ino for path, _, _ in os.walk(self.path)}
 
     def forget(self) -> None:
-        """Begin anew with collecting."""
+        """Discard the collected states."""
         self.killed.clear()
         self.cut.clear()
         shutil.rmtree(self._store, ignore_errors=True)
 
 
 def state_of(log: Log) -> tuple[HardState, list[Entry], SnapshotMeta]:
-    """All that a log promises to keep."""
+    """Return everything that a log must keep durable."""
     return log.hard_state, all_entries(log), log.snapshot
 
 
 def index(value: int) -> Index:
-    """An index, for calls that want one."""
+    """Convert an integer to an `Index`."""
     return Index(value)

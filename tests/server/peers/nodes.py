@@ -1,11 +1,11 @@
-"""Nodes that only have links: they write down what they are told.
+"""Nodes that consist only of their peer links, and record the events that they receive.
 
     async with nodes("n1", "n2") as (one, two):
         await one.linked(two)
-        one.say(two, 7)                           a Raft message whose commit index is 7
+        one.say(two, 7)                           a Raft message with commit index 7
         await eventually(lambda: two.heard("n1") == [7])
 
-`eventually` polls with a deadline; nothing else waits for time to pass.
+`eventually` polls with a deadline. Nothing else waits for time to pass.
 """
 
 from __future__ import annotations
@@ -37,7 +37,7 @@ _rng = random.Random(1)
 
 
 async def eventually(condition: Callable[[], Any], what: str = "") -> None:
-    """Wait until something holds."""
+    """Poll until the condition holds."""
     until = time.monotonic() + DEADLINE_S
     while not condition():
         assert time.monotonic() < until, f"it never came to pass: {what or condition}"
@@ -45,7 +45,7 @@ async def eventually(condition: Callable[[], Any], what: str = "") -> None:
 
 
 def on_uvloop(test: Callable[..., Coroutine[Any, Any, None]]) -> Callable[..., None]:
-    """Run an async test on uvloop, as the server runs."""
+    """Run an async test on uvloop, which the server uses."""
 
     @functools.wraps(test)
     def run(*arguments: Any, **named: Any) -> None:
@@ -55,7 +55,7 @@ def on_uvloop(test: Callable[..., Coroutine[Any, Any, None]]) -> Callable[..., N
 
 
 def decode(data: bytes | bytearray | memoryview) -> str:
-    """A node message, in these tests: text."""
+    """Decode a node message, which is plain text in these tests."""
     try:
         return bytes(data).decode()
     except UnicodeDecodeError as error:
@@ -63,7 +63,7 @@ def decode(data: bytes | bytearray | memoryview) -> str:
 
 
 class Node:
-    """A node's links, and everything that it was told, in order."""
+    """A node's peer links, and all events that it has received, in order."""
 
     def __init__(
         self,
@@ -81,7 +81,7 @@ class Node:
         self._opens = open
         self.report = LogReport(1, 1, 1)
         self.reported: list[tuple[str, LogReport, int]] = []
-        """What others have reported of the logs, each time with how many links had come up before."""
+        """The log reports from peers, each with the number of links that had come up before it."""
 
     async def start(self, port: int = 0) -> Node:
         port = await self.peers.listen("127.0.0.1", port)
@@ -120,7 +120,7 @@ class Node:
         return sent
 
     def heard(self, id: str) -> list[int]:
-        """The numbers that came from a node."""
+        """Return the numbers received from a node."""
         return [what for kind, who, what in self.told("raft") if who == id]
 
     def told(self, *kinds: str) -> list[tuple[Any, ...]]:
@@ -161,7 +161,7 @@ class Node:
 
 @contextlib.asynccontextmanager
 async def nodes(*wanted: str | Node, acquainted: bool = True) -> AsyncIterator[list[Node]]:
-    """Started nodes, which know each other unless that is not wanted."""
+    """Start nodes, which know each other unless `acquainted` is false."""
     found = [Node(one) if isinstance(one, str) else one for one in wanted]
     try:
         for node in found:
@@ -173,5 +173,5 @@ async def nodes(*wanted: str | Node, acquainted: bool = True) -> AsyncIterator[l
     finally:
         for node in found:
             node.peers.close()
-        for _ in range(5):  # what was aborted is closed in later turns
+        for _ in range(5):  # aborted transports close in later turns
             await asyncio.sleep(0)

@@ -1,4 +1,4 @@
-"""Nodes with certificates of their own, and clients that behave like nodes."""
+"""Nodes with their own certificates, and clients that impersonate nodes."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from tests.server.peers.nodes import CLUSTER, Node
 
 
 class TlsNode(Node):
-    """A node with a certificate and settings, or a client that behaves like one."""
+    """A node with a certificate and TLS settings, or a client that impersonates one."""
 
     def __init__(
         self,
@@ -29,12 +29,12 @@ class TlsNode(Node):
         super().__init__(id, uuid, cluster_id, tls=("yes", self.keeper))
 
     def use(self, **settings: Any) -> None:
-        """Change the settings, as SIGHUP does."""
+        """Reload the settings, as on SIGHUP."""
         self.keeper.reload(Settings(tls_cluster="yes", **self.files, **settings))
 
 
 async def refusal(client: Node, port: int, id: str, kind: ConnectionKind) -> str:
-    """What the node at a port says at last, once it has asked the others."""
+    """Return the final rejection from the node at `port`, after it has consulted its peers."""
     mine = hello(client.identity, kind, id, 1)
     while True:
         with pytest.raises(GreetingRefused) as caught:

@@ -1,7 +1,6 @@
-"""Leads connections to port 6379 of this machine to the server under test.
+"""Redirect connections to local port 6379 to the server under test, for suites that hard-code the port.
 
-For suites with that address written down in them. Python imports this by itself when its directory
-is in PYTHONPATH.
+Python imports this module automatically when its directory is on PYTHONPATH.
 """
 
 import json
