@@ -40,8 +40,8 @@ from bench.servers import (
     stop_on_sigterm,
 )
 from bench.terminal import progress
-from resplock.cli.certs import TrialCertificates
-from resplock.cli.trial_certificates import make_certificates
+from resplock.cli.certs import DevCertificates
+from resplock.cli.dev_certificates import make_certificates
 
 SCRAPE_EVERY_S = 1.0
 PAGE_ASKS_EVERY_S = 1.5
@@ -55,7 +55,7 @@ class Server(Resplock):
         super().__init__(parent)
         self.tls_port = free_port()
         self.metrics_port = free_port()
-        self.certificates = TrialCertificates(parent / "certs")
+        self.certificates = DevCertificates(parent / "certs")
 
     def command(self) -> list[str]:
         files = {name: path for name, path in self.certificates.settings.items() if "file" in name}

@@ -18,8 +18,8 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
-from resplock.cli.certs import TrialCertificates
-from resplock.cli.trial_certificates import make_certificates
+from resplock.cli.certs import DevCertificates
+from resplock.cli.dev_certificates import make_certificates
 
 
 class ClientFiles(NamedTuple):
@@ -30,7 +30,7 @@ class ClientFiles(NamedTuple):
     key: Path
 
 
-class Certificates(TrialCertificates):
+class Certificates(DevCertificates):
     """A directory with a CA, a server certificate and a client certificate."""
 
     @property

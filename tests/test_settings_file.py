@@ -41,7 +41,7 @@ class TestRead:
         text = end.join(("# Café", "port = 7380", 'log-level = "info"', ""))
         file = read(path, mark + text.encode(encoding))
         assert file.values == {"port": "7380", "log_level": "info"}
-        assert file.place("log_level") == f"{path}, line 3"
+        assert file.location("log_level") == f"{path}, line 3"
 
     def test_names_with_hyphens_underscores_and_capitals(self, path: Path) -> None:
         text = "Port = 1\nlog_level = 'info'\n\"data-dir\" = 'x'\nPROTECTED-MODE = false\n"

@@ -4,17 +4,17 @@
     cluster.py        resplock cluster, with supervisor.py
     status.py         resplock status, with node_query.py
     backup.py         resplock backup
-    compare.py        resplock compare, with replicas.py
+    compare.py        resplock compare, with snapshot_diff.py
     restore.py        resplock restore
     restart.py        resplock restart
     console.py        resplock console
-    certs.py          resplock certs, with trial_certificates.py
+    certs.py          resplock certs, with dev_certificates.py
     run.py            resplock run, with runner.py, process_tree.py and once_marker.py
 
 Shared modules:
 
-    connecting.py     options for connecting to a node, with client_certificates.py
-    nodes.py          sending commands to all nodes, and pausing client writes
+    connection.py     options for connecting to a node, with client_certificates.py
+    cluster_client.py sending commands to all nodes, and pausing client writes
     options.py        options for the server's settings
     parameters.py     parameter types, and options for secrets
     node_urls.py      the --url option of client commands
@@ -35,12 +35,12 @@ import click
 
 from resplock import __version__, build
 from resplock.cli.parameters import CONTEXT
-from resplock.cli.sources import Commands, forget_invented
+from resplock.cli.sources import SourceNamingGroup, drop_service_link_vars
 
 __all__ = ["main"]
 
 _RUN = "run"
-_NAMES = (
+_COMMAND_NAMES = (
     "backup",
     "certs",
     "cluster",
@@ -55,16 +55,16 @@ _NAMES = (
 """The subcommands. Each has the same name as its module."""
 
 
-class _Main(Commands):
+class _Main(SourceNamingGroup):
     """The top-level command group. A client-only installation has only `run`."""
 
     def list_commands(self, ctx: click.Context) -> list[str]:
         """Return the names of the commands that are installed."""
-        return [name for name in _NAMES if find_spec(f"{__name__}.{name}")]
+        return [name for name in _COMMAND_NAMES if find_spec(f"{__name__}.{name}")]
 
     def get_command(self, ctx: click.Context, cmd_name: str) -> click.Command | None:
         """Import a command, or return None for an unknown name. Raises UsageError if it is not installed."""
-        if cmd_name not in _NAMES:
+        if cmd_name not in _COMMAND_NAMES:
             return None
         if cmd_name not in self.list_commands(ctx):
             ctx.fail(f"{cmd_name!r} needs the server, but only resplock's client is installed.")
@@ -84,4 +84,4 @@ class _Main(Commands):
 def main(context: click.Context) -> None:
     """resplock: a distributed lock server that speaks the Redis protocol."""
     if context.invoked_subcommand != _RUN:  # the child of `run` may need these variables
-        forget_invented()
+        drop_service_link_vars()

@@ -18,7 +18,7 @@ import click
 
 from resplock.addresses import join_host
 from resplock.cli import options, parameters
-from resplock.cli.connecting import Target, connection_options
+from resplock.cli.connection import Target, connection_options
 from resplock.errors import ResplockError
 
 _STDOUT = 1
@@ -40,21 +40,21 @@ def backup(file: Path, target: Target) -> None:
     is_stdout = _is_stdout(file)
     if is_stdout and os.isatty(_STDOUT):
         raise click.UsageError("A backup is no text for a terminal: redirect it, or give a file.")
-    where = join_host(target.host, target.port)
+    address = join_host(target.host, target.port)
     try:
-        with _unfinished(file, is_stdout) as copy:
+        with _atomic_output(file, is_stdout) as copy:
             with target.client() as client:
-                taken = client.execute_command("RAFT.SNAPSHOT")
-                copy.writelines(_parts(client, taken))
+                snapshot = client.execute_command("RAFT.SNAPSHOT")
+                copy.writelines(_download(client, snapshot))
             copy.flush()
             os.fsync(copy.fileno())
-            locks = _verify(Path(copy.name), taken)
+            locks = _verify(Path(copy.name), snapshot)
     except (redis.RedisError, ResplockError, OSError) as error:
-        click.echo(f"resplock: no backup of {where}: {target.explain(error)}", err=True)
+        click.echo(f"resplock: no backup of {address}: {target.explain(error)}", err=True)
         sys.exit(1)
     click.echo(
-        f"{file}: {locks:,} lock{'s' if locks != 1 else ''} up to command {int(taken['index']):,}, "
-        f"{int(taken['bytes']):,} bytes",
+        f"{file}: {locks:,} lock{'s' if locks != 1 else ''} up to command {int(snapshot['index']):,}, "
+        f"{int(snapshot['bytes']):,} bytes",
         err=is_stdout,
     )
 
@@ -70,7 +70,7 @@ def _is_stdout(file: Path) -> bool:
 
 
 @contextmanager
-def _unfinished(file: Path, is_stdout: bool) -> Iterator[IO[bytes]]:
+def _atomic_output(file: Path, is_stdout: bool) -> Iterator[IO[bytes]]:
     """Yield a temporary file. On success, rename it to `file`, or copy it to `file` if that is a stream."""
     if is_stdout or _is_stream(file):
         with tempfile.NamedTemporaryFile(prefix="resplock-") as copy:
@@ -80,7 +80,7 @@ def _unfinished(file: Path, is_stdout: bool) -> Iterator[IO[bytes]]:
                 shutil.copyfileobj(copy, stream)
         return
     file = Path(os.path.realpath(file))  # replace a symlink's target, not the symlink
-    with _open_beside(file) as copy:
+    with _open_temporary(file) as copy:
         try:
             yield copy
             os.replace(copy.name, file)
@@ -100,7 +100,7 @@ def _is_stream(file: Path) -> bool:
     return not (stat.S_ISREG(mode) or stat.S_ISDIR(mode))
 
 
-def _open_beside(file: Path) -> IO[bytes]:
+def _open_temporary(file: Path) -> IO[bytes]:
     """Open and lock an empty temporary file next to `file`, reusing one that a killed backup left behind.
 
     Only the owner can read the file, because it will contain password hashes.
@@ -125,24 +125,24 @@ def _open_beside(file: Path) -> IO[bytes]:
     raise AssertionError("there is always another name")
 
 
-def _parts(client: Any, taken: dict[str, Any]) -> Iterator[bytes]:
-    """Yield the snapshot file in parts, using RAFT.READ. `taken` is the reply to RAFT.SNAPSHOT."""
+def _download(client: Any, snapshot: dict[str, Any]) -> Iterator[bytes]:
+    """Yield the snapshot file in parts, using RAFT.READ. `snapshot` is the reply to RAFT.SNAPSHOT."""
     offset = 0
     while part := client.execute_command(
-        "RAFT.READ", taken["index"], taken["term"], offset, NEVER_DECODE=True
+        "RAFT.READ", snapshot["index"], snapshot["term"], offset, NEVER_DECODE=True
     ):
         yield part
         offset += len(part)
 
 
-def _verify(path: Path, taken: dict[str, Any]) -> int:
+def _verify(path: Path, snapshot: dict[str, Any]) -> int:
     """Load the copy as `resplock restore` would, and return its lock count. Raises StorageError."""
     from resplock.errors import StorageError
     from resplock.server.disk.snapshot_files import read_file
     from resplock.state.snapshots import restore
 
     meta, chunks = read_file(path)
-    if meta.index != taken["index"] or path.stat().st_size != taken["bytes"]:
+    if meta.index != snapshot["index"] or path.stat().st_size != snapshot["bytes"]:
         raise StorageError("what arrived is not the snapshot that the node has taken")
     if meta.index == 0:
         raise StorageError(

@@ -10,7 +10,7 @@ import click
 from msgspec.structs import replace
 
 from resplock.cli import parameters
-from resplock.cli.connecting import Target
+from resplock.cli.connection import Target
 from resplock.errors import ConfigError
 
 
@@ -37,23 +37,23 @@ def certs(directory: Path, hosts: tuple[str, ...], days: int) -> None:
     DIRECTORY gets an authority (ca.crt, ca.key), a certificate for servers (server.crt, server.key) and one
     for clients (client.crt, client.key). Called again, it keeps the authority and renews the others.
     """
-    from resplock.cli.trial_certificates import make_certificates  # slow import; skip for --help
+    from resplock.cli.dev_certificates import make_certificates  # slow import; skip for --help
 
     try:
         make_certificates(directory, hosts, days)
     except (ConfigError, OSError, ValueError) as error:
         click.echo(f"resplock: no certificates made: {error}", err=True)
         sys.exit(1)
-    made = TrialCertificates(directory)
-    files = {name: value for name, value in made.settings.items() if name.endswith("_file")}
+    certificates = DevCertificates(directory)
+    files = {name: value for name, value in certificates.settings.items() if name.endswith("_file")}
     flags = " ".join(f"--{name.replace('_', '-')} {path}" for name, path in files.items())
     click.echo(
         f"start a server:  resplock serve --tls-port 7380 {flags}\n"
-        f"try:             redis-cli -p 7380 {made.client_flags}"
+        f"try:             redis-cli -p 7380 {certificates.client_flags}"
     )
 
 
-class TrialCertificates:
+class DevCertificates:
     """The settings and flags for using the certificates that `resplock certs` creates in a directory."""
 
     def __init__(self, directory: Path) -> None:
@@ -69,7 +69,7 @@ class TrialCertificates:
             "tls_cluster": "yes",
         }
 
-    def used_by(self, target: Target) -> Target:
+    def apply_to(self, target: Target) -> Target:
         """Return a copy of `target` that connects over TLS with the client certificate."""
         return replace(
             target,
@@ -82,5 +82,5 @@ class TrialCertificates:
     @property
     def client_flags(self) -> str:
         """The TLS flags for redis-cli and `resplock status`."""
-        made = self.directory
-        return f"--tls --cacert {made / 'ca.crt'} --cert {made / 'client.crt'} --key {made / 'client.key'}"
+        directory = self.directory
+        return f"--tls --cacert {directory / 'ca.crt'} --cert {directory / 'client.crt'} --key {directory / 'client.key'}"

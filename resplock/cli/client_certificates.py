@@ -13,7 +13,7 @@ from resplock.errors import ConfigError
 
 
 def check_files(
-    authority: Path | None, certificate: Path | None, key: Path | None, passphrase: str
+    ca_file: Path | None, certificate: Path | None, key: Path | None, passphrase: str
 ) -> None:
     """Raise ConfigError if the file given by --cacert, --cert or --key is unusable."""
     from resplock.server.tls.pem_files import (  # slow import; only needed for TLS
@@ -22,8 +22,8 @@ def check_files(
     )
 
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-    if authority is not None:
-        load_authority(context, authority, "--cacert")
+    if ca_file is not None:
+        load_authority(context, ca_file, "--cacert")
     if certificate is not None:
         flags = ("--cert", "--key" if key else "--cert", "--key-pass-file")
         KeyPair(certificate, key or certificate, passphrase, flags).load_into(context)

@@ -16,7 +16,7 @@ import click
 
 from resplock.addresses import Address, ClusterNode, join_host, parse_address
 from resplock.cli import options, sources
-from resplock.cli.certs import TrialCertificates
+from resplock.cli.certs import DevCertificates
 from resplock.cli.supervisor import Supervisor
 from resplock.errors import ConfigError, ResplockError
 
@@ -49,7 +49,7 @@ _NODES_MAX = 9
     is_flag=True,
     help="Use TLS everywhere, with certificates made for this cluster in the directory certs of --data-dir.",
 )
-@options.with_options(*options.OF_EVERY_NODE, options.CONFIG)
+@options.with_options(*options.SHARED, options.CONFIG)
 @click.pass_context
 def cluster(
     context: click.Context,
@@ -76,28 +76,28 @@ def cluster(
     except ConfigError as error:
         raise click.UsageError(sources.explain(context, str(error)), context) from error
     try:
-        _check_number(data_dir, members)
+        _check_cluster_size(data_dir, members)
         certificates = _make_certificates(data_dir, members) if is_tls else None
     except (ResplockError, OSError) as error:
         click.echo(f"resplock: {error}", err=True)
         sys.exit(1)
     if certificates is not None:
         common |= certificates.settings
-    shown = options.as_flags(context, common)
-    supervisor = Supervisor(members, data_dir, common, shown, certificates)
+    common_flags = options.as_flags(context, common)
+    supervisor = Supervisor(members, data_dir, common, common_flags, certificates)
     sys.exit(asyncio.run(supervisor.run()))
 
 
-def _make_certificates(data_dir: Path, members: list[ClusterNode]) -> TrialCertificates:
+def _make_certificates(data_dir: Path, members: list[ClusterNode]) -> DevCertificates:
     """Create certificates for the nodes and their clients. Raises ConfigError or OSError."""
-    from resplock.cli.trial_certificates import make_certificates  # slow import; skip for --help
+    from resplock.cli.dev_certificates import make_certificates  # slow import; skip for --help
 
     directory = (data_dir / "certs").absolute()
     make_certificates(directory, [members[0].address.host])
-    return TrialCertificates(directory)
+    return DevCertificates(directory)
 
 
-def _check_number(data_dir: Path, members: list[ClusterNode]) -> None:
+def _check_cluster_size(data_dir: Path, members: list[ClusterNode]) -> None:
     """Reject a --nodes value that does not match the existing cluster in `data_dir`.
 
     Counting directories is not enough: a removed node may still have one, and a wiped node has none. A node
@@ -109,25 +109,25 @@ def _check_number(data_dir: Path, members: list[ClusterNode]) -> None:
     sizes = {number: file.size for number, file in files.items() if file and file.size}
     if not sizes:
         return
-    asked, last = len(members), max(*sizes, *sizes.values())
-    leaves_some_out = asked < min(sizes.values()) and asked < max(sizes)
-    if asked <= last and not leaves_some_out:
+    requested, last = len(members), max(*sizes, *sizes.values())
+    omits_members = requested < min(sizes.values()) and requested < max(sizes)
+    if requested <= last and not omits_members:
         return
-    if leaves_some_out:
+    if omits_members:
         advice = f"RAFT.REMOVE n{last} removes one for good."
     else:
         advice = _how_to_add(members[last], members[0].address, data_dir)
     raise ConfigError(
-        f"{data_dir}: holds a cluster of {last}, and --nodes={asked} would not change that. Start it "
+        f"{data_dir}: holds a cluster of {last}, and --nodes={requested} would not change that. Start it "
         f"with --nodes={last}. {advice}"
     )
 
 
-def _how_to_add(new: ClusterNode, contact: Address, data_dir: Path) -> str:
-    own = ["--node-id", new.id, "--host", new.address.host, "--port", str(new.address.port)]
-    place = ["--data-dir", str(data_dir / new.id), "--join", contact.for_clients]
+def _how_to_add(new: ClusterNode, seed: Address, data_dir: Path) -> str:
+    node_flags = ["--node-id", new.id, "--host", new.address.host, "--port", str(new.address.port)]
+    join_flags = ["--data-dir", str(data_dir / new.id), "--join", seed.for_clients]
     return (
-        f"Then add {new.id}: run `{shlex.join(['resplock', 'serve', *own, *place])}`, and call "
+        f"Then add {new.id}: run `{shlex.join(['resplock', 'serve', *node_flags, *join_flags])}`, and call "
         f"`RAFT.ADD {new.id} {new.address.for_clients}` on any node. From then on --nodes={new.id[1:]} "
         "starts it, too."
     )

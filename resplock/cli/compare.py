@@ -12,13 +12,13 @@ import click
 import msgspec
 
 from resplock.cli import options
-from resplock.cli.connecting import Target, connection_options
-from resplock.cli.nodes import Cluster, Node, Unavailable, ended_by_signals
+from resplock.cli.cluster_client import ClusterClient, NodeClient, Unavailable, exit_on_signals
+from resplock.cli.connection import Target, connection_options
 
 if TYPE_CHECKING:
-    from resplock.cli.replicas import Difference
+    from resplock.cli.snapshot_diff import Difference
 
-_LOOKS = 4
+_ATTEMPTS_MAX = 4
 """The maximum number of attempts. Locks that expire between snapshots cause transient differences."""
 _NOT_COMPARED = 2
 
@@ -46,8 +46,8 @@ def compare(target: Target, pause_s: int) -> None:
     from resplock.errors import StorageError
 
     try:
-        with ended_by_signals(), Cluster(target, pause_s) as cluster:
-            differs = _compare(cluster)
+        with exit_on_signals(), ClusterClient(target, pause_s) as cluster:
+            has_diverged = _compare(cluster)
     except msgspec.DecodeError:
         click.echo(
             "resplock: not compared: a node runs a later release than this command", err=True
@@ -56,51 +56,53 @@ def compare(target: Target, pause_s: int) -> None:
     except (Unavailable, StorageError) as error:
         click.echo(f"resplock: not compared: {error}", err=True)
         sys.exit(_NOT_COMPARED)
-    sys.exit(int(differs))
+    sys.exit(int(has_diverged))
 
 
-def _compare(cluster: Cluster) -> bool:
+def _compare(cluster: ClusterClient) -> bool:
     """Compare the nodes, and print and return whether they differ. Raises Unavailable or StorageError."""
-    from resplock.cli.replicas import Comparison  # expensive import
+    from resplock.cli.snapshot_diff import SnapshotDiff  # expensive import
 
     if len(cluster.nodes) < 2:
         raise Unavailable("this cluster has only one node")
     names = [node.id for node in cluster.nodes]
-    lasting: set[object] | None = None
-    for _ in range(_LOOKS):
+    persistent: set[object] | None = None
+    for _ in range(_ATTEMPTS_MAX):
         with cluster.writes_paused():
-            taken = cluster.take_snapshots()
-        found = Comparison(names, list(map(_chunks, cluster.nodes, taken)))
-        lasting = found.differences.keys() & (found.differences if lasting is None else lasting)
-        if not lasting or len({each["index"] for each in taken}) == 1:
+            snapshots = cluster.take_snapshots()
+        diff = SnapshotDiff(names, list(map(_chunks, cluster.nodes, snapshots)))
+        persistent = diff.differences.keys() & (
+            diff.differences if persistent is None else persistent
+        )
+        if not persistent or len({each["index"] for each in snapshots}) == 1:
             break  # else a lock may have expired between the snapshots, so retry
-    waited = f"writes waited for {cluster.waited_s:.1f} s"
-    if not lasting:
-        click.echo(f"{', '.join(names)} hold the same: {found.keys:,} keys; {waited}")
+    waited = f"writes waited for {cluster.paused_s:.1f} s"
+    if not persistent:
+        click.echo(f"{', '.join(names)} hold the same: {diff.keys:,} keys; {waited}")
         return False
-    _show([each for key, each in found.differences.items() if key in lasting])
-    count = f"{len(lasting):,}{' or more' if found.has_more else ''}"
-    click.echo(f"{count} difference{'s' if count != '1' else ''} in {found.keys:,} keys; {waited}")
+    _print_differences([each for key, each in diff.differences.items() if key in persistent])
+    count = f"{len(persistent):,}{' or more' if diff.has_more else ''}"
+    click.echo(f"{count} difference{'s' if count != '1' else ''} in {diff.keys:,} keys; {waited}")
     return True
 
 
-def _show(differences: list[Difference]) -> None:
+def _print_differences(differences: list[Difference]) -> None:
     for difference in differences:
         click.echo(difference.title)
-        for nodes, text in difference.versions:
+        for nodes, text in difference.variants:
             click.echo(f"    {', '.join(nodes)}: {text}")
 
 
-def _chunks(node: Node, taken: dict[str, Any]) -> Iterator[bytes]:
+def _chunks(node: NodeClient, snapshots: dict[str, Any]) -> Iterator[bytes]:
     """Return an iterator that streams the chunks of a node's snapshot. Raises Unavailable or StorageError."""
     from resplock.server.disk.snapshot_files import read_stream
 
-    file = io.BufferedReader(_Parts(node.snapshot(taken)))
+    file = io.BufferedReader(_IteratorReader(node.snapshot(snapshots)))
     _, chunks = read_stream(file, Path(f"the snapshot of {node.id}"))
     return chunks
 
 
-class _Parts(io.RawIOBase):
+class _IteratorReader(io.RawIOBase):
     """A read-only file backed by an iterator of byte strings."""
 
     def __init__(self, parts: Iterator[bytes]) -> None:

@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from typing import cast
 
-from resplock.cli.connecting import Target, is_denied
+from resplock.cli.connection import Target, is_denied
 from resplock.cluster_status import NoAnswer, NodeStatus
 
 _TIMEOUT_S = 2.0
 
 
-def ask_status(target: Target) -> NodeStatus:
+def query_status(target: Target) -> NodeStatus:
     """Return a node's reply to RAFT.STATUS, with a short timeout and no retries. Raises NoAnswer."""
     import redis  # expensive import that `serve` does not need
 

@@ -16,7 +16,7 @@ import msgspec
 
 from resplock.addresses import check_node_id, parse_address, parse_cluster
 from resplock.cli import secret_files, sources
-from resplock.cli.parameters import CONTEXT, ExpandedPath, Option, Word, secret_file
+from resplock.cli.parameters import CONTEXT, ExpandedPath, Keyword, Option, secret_file
 from resplock.cli.settings_file import read_file
 from resplock.cli.text_files import QUOTES
 from resplock.config import Settings
@@ -37,27 +37,27 @@ def with_options(*options: Option) -> Option:
     return decorate
 
 
-def setting(name: str, *, parse: Callable[[str], Any] | None = None, **more: Any) -> Option:
+def setting(name: str, *, parse: Callable[[str], Any] | None = None, **overrides: Any) -> Option:
     """Return the option for the `Settings` field `name`, with the field's default.
 
     parse: converts the text to a value, or raises ConfigError.
-    more: arguments for `click.option`, which override the ones derived from the field.
+    overrides: arguments for `click.option`, which override the ones derived from the field.
     """
     default, kind = _FIELDS[name].default, _FIELDS[name].type
     flag = "--" + name.replace("_", "-")
     derived: dict[str, Any] = {"default": default, "show_default": default != ""}
     if parse is not None:
-        derived["callback"] = _parsed(parse, default)
+        derived["callback"] = _parse_callback(parse, default)
         derived["default"] = default if isinstance(default, str) else None
     elif isinstance(default, bool):
         derived["is_flag"] = True
         flag += f"/--no-{flag[2:]}" if default else ""
     elif get_origin(kind) is Literal:
-        derived["type"] = Word(*get_args(kind))
-    return click.option(flag, **{**derived, **more})
+        derived["type"] = Keyword(*get_args(kind))
+    return click.option(flag, **{**derived, **overrides})
 
 
-def _parsed(parse: Callable[[str], Any], absent: Any) -> Callable[..., Any]:
+def _parse_callback(parse: Callable[[str], Any], absent: Any) -> Callable[..., Any]:
     """Return a callback that parses the option's text, or returns `absent` if the option is not set."""
 
     def callback(_: click.Context, __: click.Parameter, text: str | None) -> Any:
@@ -71,7 +71,7 @@ def _parsed(parse: Callable[[str], Any], absent: Any) -> Callable[..., Any]:
     return callback
 
 
-def given(context: click.Context) -> list[str]:
+def explicit_settings(context: click.Context) -> list[str]:
     """Return the names of the settings that were set by a flag, the environment or the --config file."""
     default = click.core.ParameterSource.DEFAULT
     return [name for name in context.params if context.get_parameter_source(name) is not default]
@@ -81,7 +81,7 @@ def as_flags(context: click.Context, names: Container[str]) -> list[str]:
     """Format the explicitly set settings among `names` as flags, with secrets masked."""
     flags = []
     for parameter in context.command.params:
-        if parameter.name in names and parameter.name in given(context):
+        if parameter.name in names and parameter.name in explicit_settings(context):
             value = context.params[parameter.name]
             if value is True:
                 flags.append(parameter.opts[0])
@@ -102,15 +102,15 @@ def password_warnings(context: click.Context) -> list[str]:
     parameter = next(each for each in context.command.params if each.name == "requirepass")
     password = context.params["requirepass"]
     if password.endswith("\n"):
-        surplus = "a line feed at its end"
+        problem = "a line feed at its end"
     elif password != password.strip():
-        surplus = "white space around it"
+        problem = "white space around it"
     elif len(password) > 1 and password[0] in QUOTES and password[-1] in QUOTES:
-        surplus = "quotes around it"
+        problem = "quotes around it"
     else:
         return []
     where = sources.hint(context, parameter)
-    return [f"the password of {where} has {surplus}: clients that do not send that are refused"]
+    return [f"the password of {where} has {problem}: clients that do not send that are refused"]
 
 
 def _check_host(host: str) -> str:
@@ -132,7 +132,7 @@ NODE_ID = setting(
     help="Permanent name of this node. A data directory belongs to one node.",
 )
 
-OF_ONE_NODE = (
+PER_NODE = (
     HOST,
     setting(
         "port",
@@ -218,7 +218,7 @@ OF_ONE_NODE = (
 )
 """The settings that differ between the nodes of a cluster."""
 
-OF_EVERY_NODE = (
+SHARED = (
     setting(
         "on_follower",
         help="What a follower does with a command: forward it to the leader, or redirect the client to the "
@@ -350,7 +350,7 @@ def _read_config(context: click.Context, _: click.Parameter, path: Path | None) 
             "config"
         }
         try:
-            sources.remember_file(context, read_file(path, known))
+            sources.use_file_defaults(context, read_file(path, known))
         except ConfigError as error:
             raise click.BadParameter(str(error)) from error
     return path

@@ -18,7 +18,7 @@ CONTEXT = {"help_option_names": ["-h", "--help"], "max_content_width": 100}
 Option = Callable[[Callable[..., Any]], Callable[..., Any]]
 
 
-class Word(click.Choice):  # type: ignore[type-arg]  # not generic in click 8.1
+class Keyword(click.Choice):  # type: ignore[type-arg]  # not generic in click 8.1
     """A case-insensitive choice that ignores surrounding whitespace."""
 
     def __init__(self, *words: str) -> None:
@@ -73,7 +73,7 @@ class ExistingPath(ExpandedPath):
         return path
 
 
-def secret_file(name: str, flag: str = "", **more: Any) -> Option:
+def secret_file(name: str, flag: str = "", **overrides: Any) -> Option:
     """Return an option that reads a secret from a file.
 
     name: the option that receives the secret.
@@ -81,7 +81,9 @@ def secret_file(name: str, flag: str = "", **more: Any) -> Option:
     """
     flag = flag or f"--{name.replace('_', '-')}-file"
     callback = secret_files.into(name)
-    return click.option(flag, type=ExpandedPath(), expose_value=False, callback=callback, **more)
+    return click.option(
+        flag, type=ExpandedPath(), expose_value=False, callback=callback, **overrides
+    )
 
 
 PASSWORD_FILE = secret_file(

@@ -15,11 +15,11 @@ from collections.abc import Sequence
 import click
 
 from resplock.cli import options
-from resplock.cli.connecting import Target, connection_options
-from resplock.cli.nodes import Cluster, Unavailable, ended_by_signals
+from resplock.cli.cluster_client import ClusterClient, Unavailable, exit_on_signals
+from resplock.cli.connection import Target, connection_options
 
-_LOOK_EVERY_S = 0.05
-_VOTERS = ("leader", "follower")
+_POLL_INTERVAL_S = 0.05
+_VOTER_ROLES = ("leader", "follower")
 
 
 @click.command(
@@ -51,18 +51,18 @@ def restart(target: Target, pause_s: int, command: Sequence[str]) -> None:
     The exit status is 0 if the node has everything again, otherwise 1.
     """
     try:
-        with ended_by_signals(), Cluster(target, pause_s) as cluster:
+        with exit_on_signals(), ClusterClient(target, pause_s) as cluster:
             with cluster.writes_paused():
                 restarted = _restart(cluster, command)
-            click.echo(f"{restarted}; writes waited for {cluster.waited_s:.1f} s")
+            click.echo(f"{restarted}; writes waited for {cluster.paused_s:.1f} s")
     except Unavailable as error:
         click.echo(f"resplock: {error}", err=True)
         sys.exit(1)
 
 
-def _restart(cluster: Cluster, command: Sequence[str]) -> str:
+def _restart(cluster: ClusterClient, command: Sequence[str]) -> str:
     """Restart a node, wait until it has caught up, and return a line naming it. Raises Unavailable."""
-    before = cluster.each(lambda node: node.process)
+    before = cluster.map(lambda node: node.run_id)
     cluster.take_snapshots()
     if command:
         _run(command)
@@ -70,31 +70,31 @@ def _restart(cluster: Cluster, command: Sequence[str]) -> str:
         click.echo(f"restart {' or '.join(node.id for node in cluster.nodes)} now")
     while True:
         try:
-            found = _restarted(cluster, before)
-            if not cluster.is_pause_over:
-                return found
+            outcome = _verify_restart(cluster, before)
+            if not cluster.is_pause_expired:
+                return outcome
         except Unavailable as error:
-            found = str(error)
-        if cluster.is_pause_over:
+            outcome = str(error)
+        if cluster.is_pause_expired:
             raise Unavailable(
-                f"{found}, but writes went on after {cluster.pause_s:g} s: when all nodes are up, `resplock "
-                "compare` tells whether they are right"
+                f"{outcome}, but writes went on after {cluster.pause_s:g} s: when all nodes are up, "
+                "`resplock compare` tells whether they are right"
             )
-        time.sleep(_LOOK_EVERY_S)
+        time.sleep(_POLL_INTERVAL_S)
 
 
-def _restarted(cluster: Cluster, before: Sequence[str]) -> str:
+def _verify_restart(cluster: ClusterClient, before: Sequence[str]) -> str:
     """Return a line naming the restarted nodes. `before` has every node's `run_id` before the restart.
 
     Raises Unavailable if no node was restarted, or if any node has not caught up.
     """
-    after = cluster.each(lambda node: node.process)
+    after = cluster.map(lambda node: node.run_id)
     if list(before) == after:
         raise Unavailable("no node was restarted")
-    statuses = cluster.ask("RAFT.STATUS")
+    statuses = cluster.execute("RAFT.STATUS")
     committed = max(int(status["commit_index"]) for status in statuses)
     for status in statuses:
-        is_member = status["role"] in _VOTERS and status["leader_id"] is not None
+        is_member = status["role"] in _VOTER_ROLES and status["leader_id"] is not None
         if not is_member or status["last_applied"] < committed:
             raise Unavailable(f"{status['id']} has not caught up")
     return ", ".join(

@@ -66,7 +66,7 @@ def restore(
         raise click.UsageError("Give either SOURCE or --empty.")
     logs.configure("warning", "text")
     try:
-        done = restore_into(
+        result = restore_into(
             data_dir,
             NodeId(node_id),
             source,
@@ -77,9 +77,9 @@ def restore(
     except ResplockError as error:
         logs.last_words(str(error))
         sys.exit(1)
-    locks = f"{done.locks:,} lock{'s' if done.locks != 1 else ''}"
+    locks = f"{result.locks:,} lock{'s' if result.locks != 1 else ''}"
     click.echo(
-        f"{locks}, up to command {done.index:,}; versions go on from {done.last_version + 1:,}"
+        f"{locks}, up to command {result.index:,}; versions go on from {result.last_version + 1:,}"
     )
     click.echo(f"start it:   resplock serve --node-id {node_id} --data-dir {data_dir}")
     click.echo("add others: start each with --join, then RAFT.ADD")

@@ -11,15 +11,15 @@ from resplock.cli import options, sources
 from resplock.config import Settings, complete
 from resplock.errors import ConfigError, ResplockError
 
-_ARGUMENTS = f"{__name__}.arguments"
+_ARGUMENTS_KEY = f"{__name__}.arguments"
 
 
 class Serve(click.Command):
     """The `serve` command, which can reload its settings on SIGHUP."""
 
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
-        """Parse the arguments, and remember them for `read_again`."""
-        ctx.meta[_ARGUMENTS] = [*args]
+        """Parse the arguments, and remember them for `reload_settings`."""
+        ctx.meta[_ARGUMENTS_KEY] = [*args]
         return super().parse_args(ctx, args)
 
     def make_context(
@@ -34,7 +34,7 @@ class Serve(click.Command):
         try:
             return super().make_context(info_name, args, parent, **extra)
         except click.UsageError as error:
-            lenient = super().make_context(
+            lenient_context = super().make_context(
                 info_name,
                 words,
                 parent,
@@ -42,15 +42,17 @@ class Serve(click.Command):
                 ignore_unknown_options=True,
                 allow_extra_args=True,
             )
-            _log_in_json(lenient, error)
+            _log_in_json(lenient_context, error)
             raise
 
-    def read_again(self, context: click.Context) -> Settings:
+    def reload_settings(self, context: click.Context) -> Settings:
         """Reload the settings from the flags, environment and configuration file. Raises ConfigError."""
         try:
-            return _settings(super().make_context(None, context.meta[_ARGUMENTS], context.parent))
+            return _settings(
+                super().make_context(None, context.meta[_ARGUMENTS_KEY], context.parent)
+            )
         except click.UsageError as error:
-            sources.add_place(error)
+            sources.add_source(error)
             raise ConfigError(error.format_message()) from error
 
 
@@ -60,7 +62,7 @@ def _log_in_json(context: click.Context, error: click.UsageError) -> None:
         return
     from resplock.server.reporting import logs
 
-    sources.add_place(error)
+    sources.add_source(error)
     logs.configure("info", "json")
     logs.last_words(error.format_message())
     sys.exit(error.exit_code)
@@ -72,7 +74,7 @@ def _settings(context: click.Context) -> Settings:
         name: value for name, value in context.params.items() if name not in ("config", "is_check")
     }
     try:
-        return complete(Settings(**values), options.given(context))
+        return complete(Settings(**values), options.explicit_settings(context))
     except ConfigError as error:
         raise click.UsageError(sources.explain(context, str(error)), context) from error
 
@@ -87,17 +89,17 @@ def _check(settings: Settings) -> int:
     from resplock.server.self_check import check
 
     structlog.configure(wrapper_class=structlog.make_filtering_bound_logger(logging.CRITICAL))
-    found = asyncio.run(check(settings))
-    width = max(len(each.subject) for each in found)
-    for each in found:
+    results = asyncio.run(check(settings))
+    width = max(len(each.subject) for each in results)
+    for each in results:
         click.secho(f"{each.subject:{width}}  {each.text}", fg="red" if each.is_problem else None)
-    return int(any(each.is_problem for each in found))
+    return int(any(each.is_problem for each in results))
 
 
 @click.command(cls=Serve, context_settings=options.SETTINGS_CONTEXT)
 @options.with_options(
-    *options.OF_ONE_NODE,
-    *options.OF_EVERY_NODE,
+    *options.PER_NODE,
+    *options.SHARED,
     options.CONFIG,
 )
 @click.option(
@@ -133,7 +135,7 @@ def serve(context: click.Context, /, is_check: bool, **_: Any) -> None:
     for warning in options.password_warnings(context):
         structlog.get_logger().warning(warning)
     try:
-        run(settings, lambda: serve.read_again(context))
+        run(settings, lambda: serve.reload_settings(context))
     except ResplockError as error:
         logs.last_words(sources.explain(context, str(error)))
         sys.exit(1)

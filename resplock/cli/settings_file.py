@@ -22,7 +22,7 @@ class SettingsFile(msgspec.Struct, frozen=True):
     values: dict[str, str]
     lines: dict[str, int]
 
-    def place(self, name: str) -> str:
+    def location(self, name: str) -> str:
         """Return a setting's file and line number, for error messages."""
         return f"{self.path}, line {self.lines[name]}"
 
@@ -39,11 +39,11 @@ def read_file(path: Path, known: Collection[str]) -> SettingsFile:
         raise ConfigError(f"cannot read the configuration file {path}: {error.strerror}") from error
     text = decode(path, data)
     try:
-        found = tomllib.loads(text)
+        parsed = tomllib.loads(text)
     except tomllib.TOMLDecodeError as error:
-        raise ConfigError(_what_is_wrong(path, text, str(error))) from error
+        raise ConfigError(_syntax_error(path, text, str(error))) from error
     file = SettingsFile(path, {}, {})
-    for key, value in found.items():
+    for key, value in parsed.items():
         name = key.replace("-", "_").lower()
         line = _line_of(key, text)
         if name not in known:
@@ -72,25 +72,25 @@ def _as_text(name: str, value: Any, file: SettingsFile) -> str:
         allowed = 'text, or a list such as ["n1=10.0.0.1:7379", "n2=10.0.0.2:7379"]'
     else:
         allowed = "text, an integer, true or false"
-    raise ConfigError(f"{file.place(name)}: {name} must be {allowed}")
+    raise ConfigError(f"{file.location(name)}: {name} must be {allowed}")
 
 
 def _line_of(key: str, text: str) -> int:
     """Return the number of the line that starts with this key or TOML table, or 1 if there is none."""
-    found = re.search(rf"^[ \t]*\[*[ \t]*[\"']?{re.escape(key)}\b", text, re.MULTILINE)
-    return text.count("\n", 0, found.start()) + 1 if found else 1
+    parsed = re.search(rf"^[ \t]*\[*[ \t]*[\"']?{re.escape(key)}\b", text, re.MULTILINE)
+    return text.count("\n", 0, parsed.start()) + 1 if parsed else 1
 
 
-def _what_is_wrong(path: Path, text: str, reason: str) -> str:
+def _syntax_error(path: Path, text: str, reason: str) -> str:
     """Return the error message for invalid TOML: the parser's reason, and a suggested fix."""
     number = re.search(r" \(at line (\d+), column \d+\)$", reason)
     lines = text.rstrip().split("\n")
     where = min(int(number[1]) if number else len(lines), len(lines))
-    advice = "" if reason.startswith("Cannot") else _advice(lines[where - 1])
+    advice = "" if reason.startswith("Cannot") else _suggest_fix(lines[where - 1])
     return f"{path}, line {where}: not valid TOML: {reason}{advice and '. ' + advice}"
 
 
-def _advice(line: str) -> str:
+def _suggest_fix(line: str) -> str:
     """Suggest a fix for a common mistake in the line. Never show the value, which may be a password."""
     name, equals, value = (part.strip() for part in line.partition("="))
     for character in line:

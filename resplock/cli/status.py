@@ -11,12 +11,12 @@ from msgspec.structs import replace
 
 from resplock.addresses import join_host, split_host
 from resplock.cli import options
-from resplock.cli.connecting import Target, connection_options
-from resplock.cli.node_query import ask_status
+from resplock.cli.connection import Target, connection_options
+from resplock.cli.node_query import query_status
 from resplock.cluster_status import Answers, ClusterStatus, NoAnswer, NodeStatus, Row
 
-_NUMBERS = ("TERM", "COMMIT", "APPLIED", "LAG")
-_HEADER = ("NODE", "ROLE", "ADDRESS", *_NUMBERS, "VERSION", "LINK")
+_NUMERIC_COLUMNS = ("TERM", "COMMIT", "APPLIED", "LAG")
+_HEADER = ("NODE", "ROLE", "ADDRESS", *_NUMERIC_COLUMNS, "VERSION", "LINK")
 
 
 @click.command(context_settings=options.SETTINGS_CONTEXT)
@@ -30,12 +30,12 @@ def status(target: Target) -> None:
     cluster can decide commands, otherwise 1.
     """
     try:
-        entry = ask_status(target)
+        entry = query_status(target)
     except NoAnswer as error:
         address = join_host(target.host, target.port)
         click.echo(f"resplock: {address} does not answer: {error}", err=True)
         sys.exit(1)
-    answers = _ask_members(entry, target)
+    answers = _query_members(entry, target)
     cluster = ClusterStatus(entry, answers)
     click.echo(cluster.headline)
     click.echo()
@@ -52,31 +52,33 @@ def status(target: Target) -> None:
     sys.exit(0 if cluster.can_decide else 1)
 
 
-def _ask_members(entry: NodeStatus, target: Target) -> Answers:
+def _query_members(entry: NodeStatus, target: Target) -> Answers:
     """Query all members for their status concurrently."""
 
-    def ask(member: NodeStatus) -> NodeStatus | NoAnswer:
+    def query(member: NodeStatus) -> NodeStatus | NoAnswer:
         if member["id"] == entry["id"]:
             return entry
         try:
             host, port = split_host(member["address"])
-            return ask_status(replace(target, host=host, port=port))
+            return query_status(replace(target, host=host, port=port))
         except NoAnswer as error:
             return error
 
     members = entry["members"]
     with ThreadPoolExecutor(max_workers=max(len(members), 1)) as pool:
-        return dict(zip((member["id"] for member in members), pool.map(ask, members), strict=True))
+        return dict(
+            zip((member["id"] for member in members), pool.map(query, members), strict=True)
+        )
 
 
 def table(rows: Sequence[Row]) -> Iterator[tuple[str, str | None]]:
     """Yield each line of the table with its color."""
     cells = [_HEADER, *(_cells(row) for row in rows)]
     widths = [max(map(len, column)) for column in zip(*cells, strict=True)]
-    yield _aligned(_HEADER, widths), None
+    yield _format_row(_HEADER, widths), None
     colors = {"leader": "green", "down": "red"}
     for row, shown in zip(rows, cells[1:], strict=True):
-        yield _aligned(shown, widths), colors.get(row.role)
+        yield _format_row(shown, widths), colors.get(row.role)
 
 
 def _cells(row: Row) -> tuple[str, ...]:
@@ -85,11 +87,11 @@ def _cells(row: Row) -> tuple[str, ...]:
     return (row.id, row.role, row.address, *shown, row.version, row.link)
 
 
-def _aligned(cells: Sequence[str], widths: Sequence[int]) -> str:
+def _format_row(cells: Sequence[str], widths: Sequence[int]) -> str:
     """Format the cells as a line, with numbers right-aligned and text left-aligned."""
-    numbers = range(_HEADER.index(_NUMBERS[0]), _HEADER.index(_NUMBERS[-1]) + 1)
+    numbers = range(_HEADER.index(_NUMERIC_COLUMNS[0]), _HEADER.index(_NUMERIC_COLUMNS[-1]) + 1)
     padded = [
-        cell.rjust(width) if place in numbers else cell.ljust(width)
-        for place, (cell, width) in enumerate(zip(cells, widths, strict=True))
+        cell.rjust(width) if column in numbers else cell.ljust(width)
+        for column, (cell, width) in enumerate(zip(cells, widths, strict=True))
     ]
     return "  ".join(padded).rstrip()

@@ -16,16 +16,16 @@ from pathlib import Path
 from typing import Any
 
 from resplock.addresses import ClusterNode
-from resplock.cli.certs import TrialCertificates
-from resplock.cli.connecting import Target
+from resplock.cli.certs import DevCertificates
+from resplock.cli.connection import Target
 from resplock.cli.messages import flush_streams, open_streams, print_line
-from resplock.cli.node_query import ask_status
+from resplock.cli.node_query import query_status
 from resplock.cli.prctl import set_parent_death_signal
 from resplock.cli.sources import ENVIRONMENT_PREFIX
 from resplock.cluster_status import NoAnswer
 
-_LEADER_LOOK_EVERY_S = 0.05
-_STOP_S = 15.0
+_LEADER_POLL_INTERVAL_S = 0.05
+_STOP_TIMEOUT_S = 15.0
 """How long a node may take to stop before it is killed."""
 _LINE_BYTES_MAX = 1 << 20
 
@@ -38,20 +38,20 @@ class Supervisor:
         members: Sequence[ClusterNode],
         data_dir: Path,
         common: Mapping[str, Any],
-        shown: Sequence[str],
-        certificates: TrialCertificates | None = None,
+        common_flags: Sequence[str],
+        certificates: DevCertificates | None = None,
     ) -> None:
         """Create a supervisor.
 
         common: the settings that all nodes share, by name.
-        shown: the same settings as flags, for messages.
+        common_flags: the same settings as flags, for messages.
         certificates: the certificates for nodes and clients, or None for no TLS.
         """
         self._certificates = certificates
         self._members = members
         self._data_dir = data_dir
         self._common = common
-        self._shown = shown
+        self._common_flags = common_flags
         self._children: dict[str, NodeProcess] = {}
         self._stopping = asyncio.Event()
 
@@ -65,11 +65,11 @@ class Supervisor:
             loop.add_signal_handler(signal.SIGHUP, self._stop_or_kill)
         try:
             await self._start()
-            if not await self._unless_stopped(self._become_ready()):
+            if not await self._unless_stopped(self._wait_until_ready()):
                 return 1 if not self._stopping.is_set() else 0
-            ends = [child.ended for child in self._children.values()]
-            everybody = asyncio.gather(*ends)
-            await self._unless_stopped(asyncio.shield(everybody))
+            exits = [child.exited for child in self._children.values()]
+            all_nodes = asyncio.gather(*exits)
+            await self._unless_stopped(asyncio.shield(all_nodes))
             return 0 if self._stopping.is_set() else 1
         finally:
             await self._stop()
@@ -79,24 +79,24 @@ class Supervisor:
 
     async def _start(self) -> None:
         environment = _environment(self._common)
-        everybody = ",".join(map(str, self._members))
+        all_nodes = ",".join(map(str, self._members))
         for member in self._members:
             directory = self._data_dir / member.id
-            words = ["--node-id", member.id, "--cluster", everybody, "--data-dir", str(directory)]
+            args = ["--node-id", member.id, "--cluster", all_nodes, "--data-dir", str(directory)]
             if self._certificates is not None:
-                words += ["--port", "0", "--tls-port", str(member.address.port)]
-            child = NodeProcess(member, directory, words, self._shown)
+                args += ["--port", "0", "--tls-port", str(member.address.port)]
+            child = NodeProcess(member, directory, args, self._common_flags)
             await child.start(environment)
             self._children[member.id] = child
 
-    async def _become_ready(self) -> bool:
+    async def _wait_until_ready(self) -> bool:
         """Wait until every node is listening and there is a leader. Return False if a node exits first."""
-        ends = [child.ended for child in self._children.values()]
+        exits = [child.exited for child in self._children.values()]
         for child in self._children.values():
-            await asyncio.wait([child.listening, *ends], return_when="FIRST_COMPLETED")
-            if any(end.done() for end in ends):
+            await asyncio.wait([child.listening, *exits], return_when="FIRST_COMPLETED")
+            if any(end.done() for end in exits):
                 return False
-            print_line(child.described)
+            print_line(child.description)
         leader = await self._find_leader()
         if leader is None:
             return False
@@ -112,28 +112,28 @@ class Supervisor:
 
     async def _find_leader(self) -> str | None:
         """Wait for a leader and return its ID, or None if too few nodes are left for a quorum."""
-        while self._running > len(self._members) // 2:
+        while self._running_count > len(self._members) // 2:
             for child in self._children.values():
-                if not child.ended.done() and (leader := await self._leader_known_to(child)):
+                if not child.exited.done() and (leader := await self._leader_known_to(child)):
                     return leader
-            await asyncio.sleep(_LEADER_LOOK_EVERY_S)
+            await asyncio.sleep(_LEADER_POLL_INTERVAL_S)
         return None
 
     async def _leader_known_to(self, child: NodeProcess) -> str | None:
         address = child.member.address
         target = Target(address.host, address.port, password=self._common.get("requirepass") or "")
         if self._certificates:
-            target = self._certificates.used_by(target)
+            target = self._certificates.apply_to(target)
         try:
-            status = await asyncio.to_thread(ask_status, target)
+            status = await asyncio.to_thread(query_status, target)
         except NoAnswer:
             return None
         leader: str | None = status["leader_id"]
         return leader
 
     @property
-    def _running(self) -> int:
-        return sum(not child.ended.done() for child in self._children.values())
+    def _running_count(self) -> int:
+        return sum(not child.exited.done() for child in self._children.values())
 
     # --- stopping ---------------------------------------------------------------------------------
 
@@ -157,12 +157,12 @@ class Supervisor:
 
     async def _stop(self) -> None:
         """Stop all nodes. The leader stops last, so that it keeps serving clients until then."""
-        running = [child for child in self._children.values() if not child.ended.done()]
+        running = [child for child in self._children.values() if not child.exited.done()]
         leader = None
         for child in running[:1]:
             leader = await self._leader_known_to(child)
         for child in self._children.values():
-            child.is_expected_to_end = True
+            child.is_exit_expected = True
         followers = [child for child in running if child.member.id != leader]
         await asyncio.gather(*(child.stop() for child in followers))
         await asyncio.gather(*(child.stop() for child in running if child not in followers))
@@ -172,29 +172,29 @@ class NodeProcess:
     """The process of one node."""
 
     def __init__(
-        self, member: ClusterNode, directory: Path, words: Sequence[str], common: Sequence[str]
+        self, member: ClusterNode, directory: Path, args: Sequence[str], common: Sequence[str]
     ) -> None:
         """Describe a node without starting it.
 
-        words: the node's own settings, as `resplock serve` flags.
+        args: the node's own settings, as `resplock serve` flags.
         common: the shared settings as flags, for messages; the node reads them from its environment.
         """
         self.member = member
-        self.is_expected_to_end = False
+        self.is_exit_expected = False
         self._directory = directory
-        self._words = words
+        self._args = args
         self._common = common
         loop = asyncio.get_running_loop()
         self.listening: asyncio.Future[Any] = loop.create_future()
         """Done when the node has reported that it is ready."""
-        self.ended: asyncio.Future[Any]
+        self.exited: asyncio.Future[Any]
         """Done when the process has exited and all its output has been relayed."""
         self._process: asyncio.subprocess.Process
 
     async def start(self, environment: dict[str, str]) -> None:
         """Start the process and begin relaying its output."""
         self._process = await asyncio.create_subprocess_exec(
-            *(sys.executable, "-m", "resplock", "serve", *self._words),
+            *(sys.executable, "-m", "resplock", "serve", *self._args),
             stdin=asyncio.subprocess.DEVNULL,
             stdout=asyncio.subprocess.PIPE,
             stderr=asyncio.subprocess.PIPE,
@@ -203,10 +203,10 @@ class NodeProcess:
             preexec_fn=set_parent_death_signal,
             limit=_LINE_BYTES_MAX,
         )
-        self.ended = asyncio.ensure_future(self._watch())
+        self.exited = asyncio.ensure_future(self._watch())
 
     @property
-    def described(self) -> str:
+    def description(self) -> str:
         """A human-readable line with the node's ID, address, directory and PID."""
         return f"{self.member.id}  {self.member.address}  data {self._directory}  pid {self.pid}"
 
@@ -220,37 +220,39 @@ class NodeProcess:
             self._process.send_signal(number)
 
     async def stop(self) -> None:
-        """Stop the node gracefully, or kill it after `_STOP_S`."""
+        """Stop the node gracefully, or kill it after `_STOP_TIMEOUT_S`."""
         self.signal(signal.SIGTERM)
-        done, _ = await asyncio.wait({self.ended}, timeout=_STOP_S)
+        done, _ = await asyncio.wait({self.exited}, timeout=_STOP_TIMEOUT_S)
         if not done:
             print_line(f"{self.member.id} does not stop: killed", is_error=True)
             self.signal(signal.SIGKILL)
-            await self.ended
+            await self.exited
 
     async def _watch(self) -> int:
         process = self._process
         assert process.stdout is not None
         assert process.stderr is not None
         await asyncio.gather(
-            self._pass_on(process.stdout, to_errors=False),
-            self._pass_on(process.stderr, to_errors=True),
+            self._relay(process.stdout, to_stderr=False),
+            self._relay(process.stderr, to_stderr=True),
         )
         status = await process.wait()
-        if not self.is_expected_to_end:
+        if not self.is_exit_expected:
             how = f"was killed by signal {-status}" if status < 0 else f"ended with status {status}"
-            again = shlex.join(["resplock", "serve", *self._words, *self._common])
-            print_line(f"{self.member.id} {how}; to start it again: {again}", is_error=True)
+            restart_command = shlex.join(["resplock", "serve", *self._args, *self._common])
+            print_line(
+                f"{self.member.id} {how}; to start it again: {restart_command}", is_error=True
+            )
         return status
 
-    async def _pass_on(self, stream: asyncio.StreamReader, *, to_errors: bool) -> None:
+    async def _relay(self, stream: asyncio.StreamReader, *, to_stderr: bool) -> None:
         """Relay each line prefixed with the node's ID. The ready line completes `listening` instead."""
         async for line in stream:
             text = line.decode(errors="replace").rstrip("\n")
-            if not to_errors and " ready on " in text and not self.listening.done():
+            if not to_stderr and " ready on " in text and not self.listening.done():
                 self.listening.set_result(None)
             else:
-                print_line(f"{self.member.id} | {text}", is_error=to_errors)
+                print_line(f"{self.member.id} | {text}", is_error=to_stderr)
 
 
 def _environment(common: Mapping[str, Any]) -> dict[str, str]:

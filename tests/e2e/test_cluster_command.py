@@ -18,8 +18,8 @@ import redis
 from redis.cluster import RedisCluster
 from redis.sentinel import Sentinel
 
-from resplock.cli.connecting import Target
-from resplock.cli.node_query import ask_status
+from resplock.cli.connection import Target
+from resplock.cli.node_query import query_status
 from resplock.cluster_status import NoAnswer
 from tests.e2e.process import COMMAND, Ended, environment, run
 from tests.e2e.waiting import DEADLINE_S, eventually
@@ -458,7 +458,7 @@ class TestStatus:
 
             threading.Thread(target=refuse, daemon=True).start()
             with pytest.raises(NoAnswer, match="lets in only its own machine") as caught:
-                ask_status(Target(*listener.getsockname()))
+                query_status(Target(*listener.getsockname()))
         assert caught.value.is_refusal
 
     def test_nobody_there(self) -> None:

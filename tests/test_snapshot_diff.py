@@ -7,8 +7,8 @@ from collections.abc import Iterable, Iterator, Sequence
 import pytest
 
 from resplock import levels
-from resplock.cli import replicas
-from resplock.cli.replicas import Comparison
+from resplock.cli import snapshot_diff
+from resplock.cli.snapshot_diff import SnapshotDiff
 from resplock.operations import (
     Acquire,
     AddMembers,
@@ -42,15 +42,15 @@ def chunks(*operations: Operation) -> Iterator[bytes]:
     return iter(TableSnapshot(table).next_chunk, None)
 
 
-def compare(*nodes: Iterable[Operation]) -> Comparison:
+def compare(*nodes: Iterable[Operation]) -> SnapshotDiff:
     names = [f"n{number}" for number in range(1, len(nodes) + 1)]
-    return Comparison(names, [chunks(*each) for each in nodes])
+    return SnapshotDiff(names, [chunks(*each) for each in nodes])
 
 
 def shown(*nodes: Iterable[Operation]) -> list[str]:
     """The differences, as lines."""
     return [
-        f"{each.title} | " + " | ".join(f"{','.join(ids)}: {text}" for ids, text in each.versions)
+        f"{each.title} | " + " | ".join(f"{','.join(ids)}: {text}" for ids, text in each.variants)
         for each in compare(*nodes).differences.values()
     ]
 
@@ -143,7 +143,7 @@ def test_what_is_not_a_key_is_compared_too() -> None:
 
 
 def test_very_many_differences_are_not_all_kept(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(replicas, "DIFFERENCES_MAX", 5)
+    monkeypatch.setattr(snapshot_diff, "DIFFERENCES_MAX", 5)
     others: Sequence[Operation] = [push(b"job:%d" % number, b"other") for number in range(200)]
     found = compare(MANY, others)
     assert (len(found.differences), found.has_more) == (5, True)

@@ -19,9 +19,9 @@ from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
 from resplock.errors import ConfigError
 
-AUTHORITY, SERVER, CLIENT = "ca", "server", "client"
+CA, SERVER, CLIENT = "ca", "server", "client"
 """The base names of the files: `.crt` is added for a certificate, and `.key` for its private key."""
-HERE = ("localhost", "127.0.0.1", "::1")
+LOCAL_HOSTS = ("localhost", "127.0.0.1", "::1")
 """The hosts that every server certificate includes."""
 _DAYS = 365
 
@@ -32,13 +32,13 @@ def make_certificates(directory: Path, hosts: Iterable[str] = (), days: int = _D
     hosts: extra hosts or node IDs for the server certificate. Raises ConfigError or OSError.
     """
     directory.mkdir(parents=True, exist_ok=True)
-    authority = _load_authority(directory) or _make_authority(directory)
-    names = dict.fromkeys((*HERE, socket.gethostname(), *hosts))
-    _make(directory, SERVER, authority, names, days)
-    _make(directory, CLIENT, authority, (), days)
+    ca = _load_ca(directory) or _create_ca(directory)
+    names = dict.fromkeys((*LOCAL_HOSTS, socket.gethostname(), *hosts))
+    _issue(directory, SERVER, ca, names, days)
+    _issue(directory, CLIENT, ca, (), days)
 
 
-class Authority:
+class CertificateAuthority:
     """A CA certificate and its private key."""
 
     def __init__(self, certificate: x509.Certificate, key: ec.EllipticCurvePrivateKey) -> None:
@@ -46,22 +46,22 @@ class Authority:
         self.key = key
 
 
-def _load_authority(directory: Path) -> Authority | None:
+def _load_ca(directory: Path) -> CertificateAuthority | None:
     """Load the CA from an earlier run, or return None if there is none. Raises ConfigError if invalid."""
-    certificate, key = (directory / f"{AUTHORITY}{suffix}" for suffix in (".crt", ".key"))
+    certificate, key = (directory / f"{CA}{suffix}" for suffix in (".crt", ".key"))
     if not (certificate.exists() and key.exists()):
         return None
     try:
         found = serialization.load_pem_private_key(key.read_bytes(), None)
         assert isinstance(found, ec.EllipticCurvePrivateKey)
-        return Authority(x509.load_pem_x509_certificate(certificate.read_bytes()), found)
+        return CertificateAuthority(x509.load_pem_x509_certificate(certificate.read_bytes()), found)
     except (ValueError, TypeError, AssertionError) as error:
         raise ConfigError(
             f"{directory}: has an authority that this command has not made: use another directory"
         ) from error
 
 
-def _make_authority(directory: Path) -> Authority:
+def _create_ca(directory: Path) -> CertificateAuthority:
     key = ec.generate_private_key(ec.SECP256R1())
     name = _name("resplock trial authority")
     usage = x509.KeyUsage(
@@ -76,42 +76,42 @@ def _make_authority(directory: Path) -> Authority:
         decipher_only=False,
     )
     certificate = (
-        _begun(name, name, key, 10 * _DAYS)
+        _builder(name, name, key, 10 * _DAYS)
         .add_extension(x509.BasicConstraints(ca=True, path_length=0), critical=True)
         .add_extension(usage, critical=True)
         .sign(key, hashes.SHA256())
     )
-    _write(directory, AUTHORITY, certificate, key)
-    return Authority(certificate, key)
+    _write(directory, CA, certificate, key)
+    return CertificateAuthority(certificate, key)
 
 
-def _make(
-    directory: Path, name: str, authority: Authority, hosts: Iterable[str], days: int
+def _issue(
+    directory: Path, name: str, ca: CertificateAuthority, hosts: Iterable[str], days: int
 ) -> None:
     """Create a certificate for client authentication and, given `hosts`, also server authentication.
 
     Nodes need both, because they connect to each other.
     """
     key = ec.generate_private_key(ec.SECP256R1())
-    issuer = authority.certificate
+    issuer = ca.certificate
     purposes = [ExtendedKeyUsageOID.CLIENT_AUTH]
     if names := [_general_name(host) for host in hosts]:
         purposes.append(ExtendedKeyUsageOID.SERVER_AUTH)
     builder = (
-        _begun(_name(name), issuer.subject, key, days)
+        _builder(_name(name), issuer.subject, key, days)
         .add_extension(x509.BasicConstraints(ca=False, path_length=None), critical=True)
         .add_extension(x509.ExtendedKeyUsage(purposes), critical=False)
         .add_extension(
-            x509.AuthorityKeyIdentifier.from_issuer_public_key(authority.key.public_key()),
+            x509.AuthorityKeyIdentifier.from_issuer_public_key(ca.key.public_key()),
             critical=False,
         )
     )
     if names:
         builder = builder.add_extension(x509.SubjectAlternativeName(names), critical=False)
-    _write(directory, name, builder.sign(authority.key, hashes.SHA256()), key)
+    _write(directory, name, builder.sign(ca.key, hashes.SHA256()), key)
 
 
-def _begun(
+def _builder(
     subject: x509.Name, issuer: x509.Name, key: ec.EllipticCurvePrivateKey, days: int
 ) -> x509.CertificateBuilder:
     now = datetime.datetime.now(datetime.UTC)

@@ -21,98 +21,100 @@ from typing import Any
 from msgspec.structs import replace
 
 from resplock.addresses import join_host, split_host
-from resplock.cli.connecting import Target
+from resplock.cli.connection import Target
 
-_CONNECT_S = 2.0
-_ANSWER_S = 5.0
+_CONNECT_TIMEOUT_S = 2.0
+_REPLY_TIMEOUT_S = 5.0
 """A node's reply timeout, in addition to the length of the pause."""
-_LOOK_EVERY_S = 0.02
-_ENDING = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
+_POLL_INTERVAL_S = 0.02
+_EXIT_SIGNALS = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
 
 
 class Unavailable(Exception):
     """A node did not reply, or rejected a command. The one-line message names the node and the reason."""
 
 
-class Node:
+class NodeClient:
     """A client for one node. It does not retry: every Redis error raises Unavailable."""
 
-    def __init__(self, id: str, target: Target, answer_s: float) -> None:
-        """answer_s: the reply timeout."""
+    def __init__(self, id: str, target: Target, reply_timeout_s: float) -> None:
+        """reply_timeout_s: the reply timeout."""
         self.id = id
         self.target = target
-        self.client = target.client(answer_s, connect_s=_CONNECT_S, is_repeated=False)
+        self.client = target.client(
+            reply_timeout_s, connect_s=_CONNECT_TIMEOUT_S, is_repeated=False
+        )
 
-    def ask(self, *words: object, **options: bool) -> Any:
+    def execute(self, *args: object, **options: bool) -> Any:
         """Send a command and return its reply. Raises Unavailable."""
         import redis  # expensive import that `serve` does not need
 
         try:
-            return self.client.execute_command(*words, **options)
+            return self.client.execute_command(*args, **options)
         except redis.RedisError as error:
             where = join_host(self.target.host, self.target.port)
             name = f"{self.id} at {where}" if self.id else where
             raise Unavailable(f"{name}: {self.target.explain(error)}") from error
 
     @property
-    def process(self) -> str:
+    def run_id(self) -> str:
         """The node's `run_id`, which changes on every restart. Raises Unavailable."""
-        return str(self.ask("INFO", "server")["run_id"])
+        return str(self.execute("INFO", "server")["run_id"])
 
-    def snapshot(self, taken: dict[str, Any]) -> Iterator[bytes]:
-        """Yield the snapshot file in parts. `taken` is the reply to RAFT.SNAPSHOT. Raises Unavailable."""
+    def snapshot(self, info: dict[str, Any]) -> Iterator[bytes]:
+        """Yield the snapshot file in parts. `info` is the reply to RAFT.SNAPSHOT. Raises Unavailable."""
         offset = 0
-        where = (taken["index"], taken["term"])
-        while part := self.ask("RAFT.READ", *where, offset, NEVER_DECODE=True):
+        where = (info["index"], info["term"])
+        while part := self.execute("RAFT.READ", *where, offset, NEVER_DECODE=True):
             yield part
             offset += len(part)
 
 
-def members(entry: Target, answer_s: float) -> list[Node]:
+def discover_members(entry: Target, reply_timeout_s: float) -> list[NodeClient]:
     """Return the members of the cluster that `entry` belongs to, sorted by ID. Raises Unavailable."""
-    status = Node("", entry, answer_s).ask("RAFT.STATUS")
+    status = NodeClient("", entry, reply_timeout_s).execute("RAFT.STATUS")
     found = []
     for member in status["members"]:
         host, port = split_host(member["address"])
         is_entry = member["id"] == status["id"]  # keep the address that the user gave
         target = entry if is_entry else replace(entry, host=host, port=port)
-        found.append(Node(member["id"], target, answer_s))
+        found.append(NodeClient(member["id"], target, reply_timeout_s))
     return sorted(found, key=lambda node: node.id)
 
 
-class Cluster:
+class ClusterClient:
     """Clients for all nodes of a cluster, which are queried concurrently."""
 
     def __init__(self, entry: Target, pause_s: float) -> None:
         """entry: any one node. pause_s: the maximum length of a write pause. Raises Unavailable."""
-        self.nodes = members(entry, pause_s + _ANSWER_S)
+        self.nodes = discover_members(entry, pause_s + _REPLY_TIMEOUT_S)
         self.pause_s = pause_s
-        self.waited_s = 0.0
+        self.paused_s = 0.0
         """The length of the most recent write pause."""
         self._paused_at = 0.0
         self._threads = ThreadPoolExecutor(2 * len(self.nodes) or 1)
         self._resuming: list[Future[Any]] = []
 
-    def __enter__(self) -> Cluster:
+    def __enter__(self) -> ClusterClient:
         return self
 
     def __exit__(self, *_: object) -> None:
         """Close all connections, to unblock threads that are still waiting for a reply."""
-        wait(self._resuming, timeout=_CONNECT_S)
+        wait(self._resuming, timeout=_CONNECT_TIMEOUT_S)
         for node in self.nodes:
             node.client.connection_pool.disconnect(inuse_connections=True)
         self._threads.shutdown(wait=False, cancel_futures=True)
 
-    def ask(self, *words: object) -> list[Any]:
+    def execute(self, *args: object) -> list[Any]:
         """Send a command to every node and return the replies. Raises Unavailable."""
-        return self.each(lambda node: node.ask(*words))
+        return self.map(lambda node: node.execute(*args))
 
-    def each(self, ask: Callable[[Node], Any]) -> list[Any]:
-        """Call `ask` for every node concurrently and return the results. Raises Unavailable."""
-        return [asked.result() for asked in self._begin(ask)]
+    def map(self, call: Callable[[NodeClient], Any]) -> list[Any]:
+        """Run `call` for every node concurrently and return the results. Raises Unavailable."""
+        return [future.result() for future in self._submit(call)]
 
-    def _begin(self, ask: Callable[[Node], Any]) -> list[Future[Any]]:
-        return [self._threads.submit(ask, node) for node in self.nodes]
+    def _submit(self, call: Callable[[NodeClient], Any]) -> list[Future[Any]]:
+        return [self._threads.submit(call, node) for node in self.nodes]
 
     # --- pausing writes ---------------------------------------------------------------------------
 
@@ -120,20 +122,20 @@ class Cluster:
     def writes_paused(self) -> Iterator[None]:
         """Pause client writes on all nodes with CLIENT PAUSE. Raises Unavailable."""
         self._paused_at = time.monotonic()
-        words = ("CLIENT", "PAUSE", round(self.pause_s * 1000), "WRITE")
-        pausing = self._begin(lambda node: node.ask(*words))
+        args = ("CLIENT", "PAUSE", round(self.pause_s * 1000), "WRITE")
+        pausing = self._submit(lambda node: node.execute(*args))
         try:
             for each in pausing:
                 each.result()
             yield
         finally:
-            wait(pausing, timeout=_CONNECT_S)  # so that UNPAUSE does not overtake PAUSE
-            self._resuming = self._begin(lambda node: node.ask("CLIENT", "UNPAUSE"))
-            wait(self._resuming, timeout=_CONNECT_S)
-            self.waited_s = min(time.monotonic() - self._paused_at, self.pause_s)
+            wait(pausing, timeout=_CONNECT_TIMEOUT_S)  # so that UNPAUSE does not overtake PAUSE
+            self._resuming = self._submit(lambda node: node.execute("CLIENT", "UNPAUSE"))
+            wait(self._resuming, timeout=_CONNECT_TIMEOUT_S)
+            self.paused_s = min(time.monotonic() - self._paused_at, self.pause_s)
 
     @property
-    def is_pause_over(self) -> bool:
+    def is_pause_expired(self) -> bool:
         """Whether the pause has timed out, so that writes may have resumed."""
         return time.monotonic() - self._paused_at >= self.pause_s
 
@@ -143,66 +145,66 @@ class Cluster:
         The snapshots contain all writes from before the pause. Their indexes may differ, because locks
         continue to expire. Raises Unavailable.
         """
-        written = self._settle()
+        last_index = self._drain_writes()
         while True:
-            taken = self.ask("RAFT.SNAPSHOT")
-            self._check_time("taken their snapshots")
+            info = self.execute("RAFT.SNAPSHOT")
+            self._check_deadline("taken their snapshots")
             # A node that was already taking a snapshot replies with that one, which may be too old.
-            if _least(taken, "index") >= written:
-                return taken
+            if _minimum(info, "index") >= last_index:
+                return info
 
-    def _settle(self) -> int:
+    def _drain_writes(self) -> int:
         """Wait until all nodes have applied the writes from before the pause. Return the last log index."""
         self._wait_until(self._has_leader, "found a leader for")
-        time.sleep(_LOOK_EVERY_S)  # let each node propose or forward what it has read
-        proposed = [each["total"] for each in self.ask("RAFT.PROPOSALS")]
+        time.sleep(_POLL_INTERVAL_S)  # let each node propose or forward what it has read
+        proposed = [each["total"] for each in self.execute("RAFT.PROPOSALS")]
 
-        def are_answered() -> bool:
-            found = zip(proposed, self.ask("RAFT.PROPOSALS"), strict=True)
+        def are_proposals_resolved() -> bool:
+            found = zip(proposed, self.execute("RAFT.PROPOSALS"), strict=True)
             return all(each["total"] - each["pending"] >= total for total, each in found)
 
-        self._wait_until(are_answered, "carried out")
-        written = max(int(each["last_log_index"]) for each in self.ask("RAFT.STATUS"))
+        self._wait_until(are_proposals_resolved, "carried out")
+        last_index = max(int(each["last_log_index"]) for each in self.execute("RAFT.STATUS"))
         self._wait_until(
-            lambda: _least(self.ask("RAFT.STATUS"), "last_applied") >= written, "applied"
+            lambda: _minimum(self.execute("RAFT.STATUS"), "last_applied") >= last_index, "applied"
         )
-        return written
+        return last_index
 
     def _has_leader(self) -> bool:
         """Return whether all nodes agree on a leader."""
-        leaders = {each["leader_id"] for each in self.ask("RAFT.STATUS")}
+        leaders = {each["leader_id"] for each in self.execute("RAFT.STATUS")}
         return len(leaders) == 1 and None not in leaders
 
-    def _wait_until(self, look: Callable[[], bool], what: str) -> None:
-        while not look():
-            self._check_time(f"{what} everything that was written before")
-            time.sleep(_LOOK_EVERY_S)
+    def _wait_until(self, condition: Callable[[], bool], what: str) -> None:
+        while not condition():
+            self._check_deadline(f"{what} everything that was written before")
+            time.sleep(_POLL_INTERVAL_S)
 
-    def _check_time(self, what: str) -> None:
-        if self.is_pause_over:
+    def _check_deadline(self, what: str) -> None:
+        if self.is_pause_expired:
             raise Unavailable(
                 f"the nodes have not {what} within {self.pause_s:g} s. `resplock status` shows their state, "
                 "and --pause gives them more time"
             )
 
 
-def _least(replies: Sequence[dict[str, Any]], field: str) -> int:
+def _minimum(replies: Sequence[dict[str, Any]], field: str) -> int:
     return min(int(each[field]) for each in replies)
 
 
 @contextmanager
-def ended_by_signals() -> Iterator[None]:
+def exit_on_signals() -> Iterator[None]:
     """Turn SIGINT, SIGTERM and SIGHUP into SystemExit, so that writes are unpaused before the exit."""
 
-    def end(number: int, _: FrameType | None) -> None:
+    def exit_process(number: int, _: FrameType | None) -> None:
         sys.exit(128 + number)
 
-    before = {number: signal.getsignal(number) for number in _ENDING}
-    for number, handler in before.items():
+    previous = {number: signal.getsignal(number) for number in _EXIT_SIGNALS}
+    for number, handler in previous.items():
         if handler is not signal.SIG_IGN:
-            signal.signal(number, end)
+            signal.signal(number, exit_process)
     try:
         yield
     finally:
-        for number, handler in before.items():
+        for number, handler in previous.items():
             signal.signal(number, handler)

@@ -20,20 +20,20 @@ from resplock.types import LockName, hash_slot, key_of
 
 DIFFERENCES_MAX = 10_000
 """The maximum number of differences to keep."""
-_SHOWN = 60
+_VALUE_BYTES_SHOWN = 60
 """The maximum number of bytes of a value to show."""
 
 _Record: TypeAlias = Lock | CollectionRecord
-_Place: TypeAlias = tuple[bool, int, LockName]
+_SortKey: TypeAlias = tuple[bool, int, LockName]
 """A record's sort key in a snapshot: locks come before collections, each ordered by hash slot and name."""
 
-_ELEMENTS = {
+_ELEMENT_NOUNS = {
     Mode.HASH: "field",
     Mode.SET: "member",
     Mode.SORTED_SET: "member",
     Mode.LIST: "item",
 }
-_KINDS = {
+_TYPE_NAMES = {
     Mode.EXCLUSIVE: "lock or string",
     Mode.SHARED: "lock with readers",
     Mode.SEMAPHORE: "semaphore",
@@ -49,11 +49,11 @@ class Difference(msgspec.Struct, frozen=True):
 
     title: str
     """The key with its type and database, or the name of the other part of the state."""
-    versions: list[tuple[list[str], str]]
+    variants: list[tuple[list[str], str]]
     """Each group of nodes that agree, with a description of their value."""
 
 
-class Comparison:
+class SnapshotDiff:
     """The result of comparing the snapshots of several nodes."""
 
     def __init__(self, nodes: Sequence[str], snapshots: Sequence[Iterator[bytes]]) -> None:
@@ -64,14 +64,14 @@ class Comparison:
         self.has_more = False
         """Whether differences were dropped because of `DIFFERENCES_MAX`."""
         self._nodes = nodes
-        self._streams = [_Stream(chunks) for chunks in snapshots]
+        self._streams = [_SnapshotCursor(chunks) for chunks in snapshots]
         for stream in self._streams:
             stream.skip_head()
-        while self._pass_equal_chunks() or self._compare_next():
+        while self._skip_equal_chunks() or self._compare_next():
             pass
         self._compare_rest()
 
-    def _pass_equal_chunks(self) -> bool:
+    def _skip_equal_chunks(self) -> bool:
         """Skip the next chunk if it is identical on all nodes, and return whether it was skipped."""
         streams = self._streams
         if any(stream.records for stream in streams):
@@ -83,60 +83,66 @@ class Comparison:
                 self.keys += len(chunk.items)
             return True
         for stream, encoded in zip(streams, chunks, strict=True):
-            stream.undo(encoded)
+            stream.push_back(encoded)
         return False
 
     def _compare_next(self) -> bool:
         """Compare the next record across the nodes. Return False if there are no more records."""
-        places = [stream.place() for stream in self._streams]
-        place = min((each for each in places if each is not None), default=None)
-        if place is None:
+        sort_keys = [stream.sort_key() for stream in self._streams]
+        sort_key = min((each for each in sort_keys if each is not None), default=None)
+        if sort_key is None:
             return False
         records = [
-            stream.records.popleft()[1] if at == place else None
-            for stream, at in zip(self._streams, places, strict=True)
+            stream.records.popleft()[1] if at == sort_key else None
+            for stream, at in zip(self._streams, sort_keys, strict=True)
         ]
-        has_elements, _, name = place
+        has_elements, _, name = sort_key
         self.keys += not has_elements
         if any(each != records[0] for each in records):
-            self._note(name, _title(name, records), records)
+            self._record_difference(name, _title(name, records), records)
         return True
 
-    def _note(self, name: object, title: str, records: Sequence[_Record | bytes | None]) -> None:
+    def _record_difference(
+        self, name: object, title: str, records: Sequence[_Record | bytes | None]
+    ) -> None:
         """Record a difference. A collection's elements are more informative, so they replace its lock."""
         if name in self.differences or len(self.differences) < DIFFERENCES_MAX:
-            self.differences[name] = Difference(title, list(self._versions(records)))
+            self.differences[name] = Difference(title, list(self._variants(records)))
         else:
             self.has_more = True
 
-    def _versions(
+    def _variants(
         self, records: Sequence[_Record | bytes | None]
     ) -> Iterator[tuple[list[str], str]]:
         """Yield each group of nodes that agree, with a description of their value, largest group first."""
         distinct = [each for at, each in enumerate(records) if each not in records[:at]]
         distinct.sort(key=records.count, reverse=True)
         for record in distinct:
-            having = [node for node, its in zip(self._nodes, records, strict=True) if its == record]
-            text = _text(record)
-            if record is not distinct[0] and text == _text(distinct[0]):
+            nodes = [
+                node
+                for node, other_value in zip(self._nodes, records, strict=True)
+                if other_value == record
+            ]
+            text = _describe(record)
+            if record is not distinct[0] and text == _describe(distinct[0]):
                 text += f"; {_first_difference(record, distinct[0])}"
-            yield having, text
+            yield nodes, text
 
     def _compare_rest(self) -> None:
         """Compare the state other than keys, by digest."""
         for kind, title in TITLES.items():
             digests = [stream.digest(kind) for stream in self._streams]
             if len(set(digests)) > 1:
-                self._note(kind, title, digests)
+                self._record_difference(kind, title, digests)
 
 
-class _Stream:
+class _SnapshotCursor:
     """A cursor over one node's snapshot. `records` has the current chunk's uncompared records."""
 
     def __init__(self, chunks: Iterator[bytes]) -> None:
-        self.records: deque[tuple[_Place, _Record]] = deque()
+        self.records: deque[tuple[_SortKey, _Record]] = deque()
         self._chunks = chunks
-        self._undone: bytes | None = None
+        self._pushed_back: bytes | None = None
         self._digests: dict[type[Any], Any] = {}
 
     def skip_head(self) -> None:
@@ -145,25 +151,25 @@ class _Stream:
 
     def next_chunk(self) -> bytes | None:
         """Return the next chunk, or None at the end."""
-        if self._undone is not None:
-            chunk, self._undone = self._undone, None
+        if self._pushed_back is not None:
+            chunk, self._pushed_back = self._pushed_back, None
             return chunk
         return next(self._chunks, None)
 
-    def undo(self, chunk: bytes | None) -> None:
+    def push_back(self, chunk: bytes | None) -> None:
         """Push back the chunk that `next_chunk` returned."""
-        self._undone = chunk
+        self._pushed_back = chunk
 
-    def place(self) -> _Place | None:
+    def sort_key(self) -> _SortKey | None:
         """Return the sort key of the next record, or None at the end."""
         while not self.records:
             encoded = self.next_chunk()
             if encoded is None:
                 return None
-            self._take(chunk_decoder.decode(encoded))
+            self._load(chunk_decoder.decode(encoded))
         return self.records[0][0]
 
-    def _take(self, chunk: Chunk) -> None:
+    def _load(self, chunk: Chunk) -> None:
         match chunk:
             case LocksChunk():
                 self.records.extend(
@@ -189,12 +195,12 @@ class _Stream:
 
 def _title(name: LockName, records: Iterable[_Record | None]) -> str:
     """Return the key with its type, and its database if that is not 0."""
-    kinds = dict.fromkeys(_KINDS[each.mode] for each in records if each is not None)
+    kinds = dict.fromkeys(_TYPE_NAMES[each.mode] for each in records if each is not None)
     database = f", database {name[0]}" if name[0] else ""
     return f"{readable(key_of(name))} ({' or '.join(kinds)}{database})"
 
 
-def _text(record: _Record | bytes | None) -> str:
+def _describe(record: _Record | bytes | None) -> str:
     """Return a short description of one node's record."""
     match record:
         case None:
@@ -204,33 +210,35 @@ def _text(record: _Record | bytes | None) -> str:
         case Lock() if record.mode >= Mode.HASH:
             return f"version {record.holds[0].version}"
         case Lock():
-            holds = [f"{_short(each.owner)} with version {each.version}" for each in record.holds]
+            holds = [f"{_quote(each.owner)} with version {each.version}" for each in record.holds]
             holds += [f"what is left of version {each.version}" for each in record.spent]
             return ", ".join(holds) or "free"
         case _:
-            count, what = len(record.items) or len(record.elements), _ELEMENTS[record.mode]
+            count, what = len(record.items) or len(record.elements), _ELEMENT_NOUNS[record.mode]
             return f"{count:,} {what}{'s' if count != 1 else ''}"
 
 
 def _first_difference(record: object, other: object) -> str:
-    """Describe the first difference between two records that have the same `_text`."""
+    """Describe the first difference between two records that have the same `_describe`."""
     if isinstance(record, CollectionRecord) and isinstance(other, CollectionRecord):
-        for place, (item, its) in enumerate(zip(record.items, other.items, strict=False)):
-            if item != its:
-                return f"index {place} is {_short(item)}, not {_short(its)}"
+        for index, (item, other_value) in enumerate(zip(record.items, other.items, strict=False)):
+            if item != other_value:
+                return f"index {index} is {_quote(item)}, not {_quote(other_value)}"
         theirs = dict(other.elements)
         for name, element in record.elements:
             if name not in theirs:
-                return f"{_short(name)} is there"
+                return f"{_quote(name)} is there"
             if element.value != theirs[name].value:
-                return f"{_short(name)} is {_value(element)}, not {_value(theirs[name])}"
+                return f"{_quote(name)} is {_value(element)}, not {_value(theirs[name])}"
     return "with other times or versions"
 
 
 def _value(element: Element) -> str:
     """Return the value of a field, or the score of a member."""
-    return f"{element.value:.17g}" if isinstance(element.value, float) else _short(element.value)
+    return f"{element.value:.17g}" if isinstance(element.value, float) else _quote(element.value)
 
 
-def _short(value: bytes) -> str:
-    return f'"{readable(value[:_SHOWN])}"' + ("..." if len(value) > _SHOWN else "")
+def _quote(value: bytes) -> str:
+    return f'"{readable(value[:_VALUE_BYTES_SHOWN])}"' + (
+        "..." if len(value) > _VALUE_BYTES_SHOWN else ""
+    )
