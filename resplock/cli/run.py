@@ -222,6 +222,7 @@ def run(
         at_least=at_least_s,
         patience=_RETRY_TIMEOUT_S,
         thread_local=False,
+        discover_nodes=True,
     )
     options = RunOptions(grace_s, close, signal_all, conflict_status)
     once_marker = OnceMarker(clients, name, once, once_for_s, _RETRY_TIMEOUT_S) if once else None

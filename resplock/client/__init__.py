@@ -14,6 +14,7 @@
     sync_runtime.py   the blocking runtime
     async_runtime.py  the asyncio runtime
     connectors.py     node selection and failover
+    discovery.py      finding the other nodes of a cluster                                (pure)
 
 A hold is one owner's claim on a lock. A rule is a generator that yields effects (send a command, sleep) and
 is resumed with their results. The sync and asyncio classes therefore share all logic, and tests need neither

@@ -154,6 +154,8 @@ class Acquisition:
         self._first_sent_at = math.inf
         self._in_doubt = False
         """Whether the server may have a queue entry or a hold that this attempt must clean up."""
+        self._may_have_executed = False
+        """Whether an earlier send of this request may have taken effect."""
 
     def _restart_after_loss(self) -> Steps[None]:
         """Start a new request because the grant was lost.
@@ -184,6 +186,7 @@ class Acquisition:
                 reply = yield (command := self._command(started_at))
             except COMMAND_ERRORS as error:
                 backoff = backoff or self._new_backoff()
+                self._may_have_executed |= classify(error) is ErrorKind.IN_DOUBT
                 if self._is_end_of_slice(error, command, started_at):
                     backoff.reset()
                     self._slice_s = min(2 * self._slice_s, SLICE_S)
@@ -193,7 +196,7 @@ class Acquisition:
                 yield from self._backoff_or_raise(error, backoff)
             else:
                 parsed = fields(reply)
-                self._in_doubt = parsed["status"] == "granted"
+                self._in_doubt = self._may_have_executed = parsed["status"] == "granted"
                 return parsed
 
     def _command(self, now: float) -> Send:
@@ -228,7 +231,8 @@ class Acquisition:
         if kind is ErrorKind.QUEUE_FULL:
             self._new_request()
         elif kind not in (ErrorKind.NOT_EXECUTED, ErrorKind.IN_DOUBT):
-            self._in_doubt = False
+            # A rejected command changes nothing, so it leaves the effects of earlier sends in place.
+            self._in_doubt = kind is ErrorKind.FINAL and self._may_have_executed
             if kind is ErrorKind.DEADLOCK:
                 raise DeadlockError(str(cause), self._target.title) from cause
             if kind is ErrorKind.UNBLOCKED:

@@ -17,15 +17,18 @@ from typing import Any, TypeVar
 from redis import RedisError, exceptions
 
 from resplock.client.connectors import (
-    RECENT_REPLY_S,
     AsyncConnector,
     Clients,
     async_connector_for,
     encode_command,
     get_or_create,
     new_async_connector,
+    node_of,
     ping_timeout_s,
+    probe_for,
+    probe_timeout_error,
     record_error,
+    record_probe,
 )
 from resplock.client.effects import (
     Args,
@@ -40,6 +43,7 @@ from resplock.client.effects import (
 )
 from resplock.client.hold import Hold, HoldRegistry, LostBase
 from resplock.client.loss_listener import LossListener
+from resplock.client.options import Duration, to_seconds_or_none
 from resplock.client.retries import Unsent, reply_timeout_error
 
 if sys.version_info >= (3, 11):
@@ -63,11 +67,11 @@ class AsyncLost(LostBase):
         super().__init__(hold)
         self._event = asyncio.Event()
 
-    async def wait(self, timeout: float | None = None) -> bool:
+    async def wait(self, timeout: Duration | None = None) -> bool:
         """Wait until the lock is lost or `timeout` seconds have passed. Return whether the lock was lost."""
         if not self:
             with suppress(asyncio.TimeoutError):
-                async with timeout_after(timeout):
+                async with timeout_after(to_seconds_or_none(timeout)):
                     await self._event.wait()
         return bool(self)
 
@@ -129,6 +133,10 @@ class AsyncRuntime:
         return None
 
     # --- Runtime ---
+
+    def enable_discovery(self) -> None:
+        """Let all locks of this client fail over to the other members of the cluster."""
+        self._connector.enable_discovery()
 
     clock = staticmethod(clock)
 
@@ -210,7 +218,7 @@ async def execute(connector: AsyncConnector, command: Send) -> Any:
         connector.last_reply_at = clock()
         return reply
     except (RedisError, OSError) as error:
-        has_reply = record_error(connector, command, error)
+        has_reply = record_error(connector, connection, command, error)
         raise
     finally:
         if not has_reply:
@@ -227,7 +235,7 @@ async def _read_reply(connection: Any, command: Send) -> Any:
         async with timeout_after(timeout_s):
             return await connection.read_response(timeout=_UNUSED_TIMEOUT_S)
     except (asyncio.TimeoutError, exceptions.TimeoutError):
-        raise reply_timeout_error(command.args[0], timeout_s) from None
+        raise reply_timeout_error(command.args[0], timeout_s, node_of(connection)) from None
 
 
 class WaitingConnector:
@@ -265,23 +273,59 @@ class WaitingConnector:
 async def _connect(
     connector: AsyncConnector, source: AsyncConnector | WaitingConnector, timeout_s: float
 ) -> Any:
-    """Return a connection to a responsive node. Send a PING first if it has not replied recently."""
-    if clock() - connector.last_reply_at < RECENT_REPLY_S:
+    """Return a connection to a responsive node. Send a probe first if it has not replied recently."""
+    probe = probe_for(connector)
+    if probe is None:
         return await source.take()
     timeout_s = ping_timeout_s(timeout_s)
+    checks: list[asyncio.Task[Exception | None]] = []
+    timer = asyncio.get_running_loop().call_later(
+        timeout_s / 2, lambda: checks.append(_start_task(_connect_error(connector)))
+    )
     try:
         async with timeout_after(timeout_s):
-            connection = await source.take()
-            try:
-                await connection.send_command("PING")
-                await connection.read_response(timeout=_UNUSED_TIMEOUT_S)
-            except BaseException:
-                await connection.disconnect(nowait=True)
-                await source.put_back(connection)
-                raise
+            return await _take_and_probe(connector, source, probe)
     except asyncio.TimeoutError:
-        raise reply_timeout_error("PING", timeout_s) from None
+        error = checks[0].result() if checks and checks[0].done() else None
+        raise error or probe_timeout_error(connector, probe, timeout_s) from None
+    finally:
+        timer.cancel()
+        for check in checks:
+            check.cancel()
+
+
+async def _take_and_probe(
+    connector: AsyncConnector, source: AsyncConnector | WaitingConnector, probe: Args
+) -> Any:
+    connection = await source.take()
+    try:
+        await connection.send_command(*probe)
+        try:
+            reply = await connection.read_response(timeout=_UNUSED_TIMEOUT_S)
+        except exceptions.ResponseError as error:
+            reply = error
+        record_probe(connector, probe, connection, reply)
+    except BaseException:
+        await connection.disconnect(nowait=True)
+        await source.put_back(connection)
+        raise
     return connection
+
+
+async def _connect_error(connector: AsyncConnector) -> Exception | None:
+    """Connect once without retries, and return the connection error, if any.
+
+    By default, redis-py retries a refused connection for several seconds, which looks like a hung node.
+    """
+    try:
+        connection = await connector.new_connection()
+        try:
+            await connection.connect()
+        finally:
+            await connection.disconnect(nowait=True)
+    except (RedisError, OSError) as error:
+        return error if isinstance(error, exceptions.ConnectionError) else None
+    return None
 
 
 class PushConnection:
@@ -341,7 +385,7 @@ async def _run_callback(callback: Callable[[AsyncLost], object], lost: AsyncLost
         await result
 
 
-def _start_task(work: Coroutine[Any, Any, None]) -> asyncio.Task[None]:
+def _start_task(work: Coroutine[Any, Any, Result]) -> asyncio.Task[Result]:
     """Start a task and keep a reference until it is done. The event loop holds only a weak reference."""
     task = asyncio.get_running_loop().create_task(work)
     _tasks.add(task)
@@ -349,4 +393,4 @@ def _start_task(work: Coroutine[Any, Any, None]) -> asyncio.Task[None]:
     return task
 
 
-_tasks: set[asyncio.Task[None]] = set()
+_tasks: set[asyncio.Task[Any]] = set()

@@ -6,7 +6,8 @@ the client's default node fails, the connector tries the other known nodes in tu
 redis-py to discover the new leader. Redirects are followed.
 
 Given a list of clients, a lock uses the client that failed least recently. All locks share a client's failure
-history, so only the first lock waits for a dead node.
+history, so only the first lock waits for a dead node. With discovery enabled, a redis.Redis also fails over
+to the other members of its node's cluster.
 
 Sync connectors provide connection pools; asyncio connectors provide individual connections.
 """
@@ -24,11 +25,12 @@ from typing import Any, Generic, Protocol, TypeVar
 import redis
 import redis.asyncio
 from redis import ResponseError
-from redis.exceptions import ConnectionError, MovedError, RedisClusterException
+from redis.exceptions import ConnectionError, MovedError, NoPermissionError, RedisClusterException
 from redis.sentinel import SentinelConnectionPool
 
-from resplock.client.effects import Send, clock
-from resplock.client.retries import is_node_error, is_wait_timeout
+from resplock.client.discovery import Address, MemberList
+from resplock.client.effects import Args, Send, clock
+from resplock.client.retries import explain, is_node_error, is_wait_timeout, reply_timeout_error
 
 if sys.version_info >= (3, 11):  # used only in annotations, which are not evaluated
     from typing import Self
@@ -42,10 +44,10 @@ except ImportError:  # hiredis is optional
 ConnectorT = TypeVar("ConnectorT", bound="AnyConnector")
 ConnectorT_co = TypeVar("ConnectorT_co", bound="AnyConnector", covariant=True)
 Value = TypeVar("Value")
-Address = tuple[str, int]
 
 RECENT_REPLY_S = 0.1
 """A node that replied within this time is assumed to be up. Any other node gets a PING first."""
+_PING: Args = ("PING",)
 _PING_TIMEOUT_MIN_S = 0.2
 _PING_TIMEOUT_MAX_S = 2.0
 """The limits of the PING timeout, which includes the time to connect."""
@@ -63,9 +65,18 @@ class AnyConnector(Protocol):
     """The local time of the last reply from a node."""
     last_failure: int
     """The sequence number of this client's last failure, counted across all clients; 0 if none."""
+    members: MemberList | None
+    """The discovered members of the cluster, or None if discovery is off."""
+
+    @property
+    def node(self) -> str | None:
+        """The address of the current node for messages, or None if redis-py chooses the node."""
 
     def failed(self, error: Exception) -> None:
         """Record that a command failed with `error`, and switch to another node if one is known."""
+
+    def enable_discovery(self) -> None:
+        """Also fail over to the nodes that the configured node reports, unless redis-py does so already."""
 
 
 class Connector(AnyConnector, Protocol):
@@ -107,14 +118,39 @@ class Clients(Protocol[ConnectorT_co]):
     def current(self) -> ConnectorT_co:
         """The connector to use for the entire next command."""
 
+    def enable_discovery(self) -> None:
+        """Enable discovery for each client."""
 
-def record_error(connector: AnyConnector, command: Send, error: Exception) -> bool:
+
+def probe_for(connector: AnyConnector) -> Args | None:
+    """Return the command that must precede the next one, or None if the node is known to be responsive."""
+    now = clock()
+    if connector.members is not None and connector.members.is_due(now):
+        return ("CLUSTER", "NODES")
+    return None if now - connector.last_reply_at < RECENT_REPLY_S else _PING
+
+
+def record_probe(connector: AnyConnector, probe: Args, connection: Any, reply: Any) -> None:
+    """Handle the reply or error reply to a probe. Raises redis-py's exception if the node is unusable."""
+    if probe is not _PING and connector.members is not None:
+        connector.members.update((connection.host, connection.port), reply, clock())
+    elif isinstance(reply, ResponseError) and not isinstance(reply, NoPermissionError):
+        raise reply
+
+
+def probe_timeout_error(connector: AnyConnector, probe: Args, timeout_s: float) -> Exception:
+    """Return the exception for a probe that got no reply."""
+    return reply_timeout_error(" ".join(map(str, probe)), timeout_s, connector.node)
+
+
+def record_error(connector: AnyConnector, connection: Any, command: Send, error: Exception) -> bool:
     """Report a command's error to the connector. Return whether the error was a server reply, which leaves
     the connection reusable.
     """
     is_reply = isinstance(error, ResponseError)
     if is_reply:
         connector.last_reply_at = clock()
+        explain(error, command, node_of(connection))
     if is_node_error(error) if is_reply else not is_wait_timeout(error, command):
         connector.failed(error)
     return is_reply
@@ -148,6 +184,7 @@ class _ConnectorBase:
     def __init__(self) -> None:
         self.last_reply_at = -math.inf
         self.last_failure = 0
+        self.members: MemberList | None = None
         self._address: Address | None = None
         """The fallback or redirect address in use, or None for the node that redis-py chooses."""
         self._untried: list[Address] = []
@@ -157,6 +194,14 @@ class _ConnectorBase:
         """This connector, since there is only one client."""
         return self
 
+    @property
+    def node(self) -> str | None:
+        """The address of the fallback node, if one is in use."""
+        return None if self._address is None else "{}:{}".format(*self._address)
+
+    def enable_discovery(self) -> None:
+        """Do nothing, unless a subclass supports discovery."""
+
     def _fallback_nodes(self) -> list[Address]:
         """Return the fallback nodes to try when the client's default node fails."""
         raise NotImplementedError
@@ -164,6 +209,8 @@ class _ConnectorBase:
     def failed(self, error: Exception) -> None:
         """Follow a -MOVED redirect, or switch to the next fallback node, or else to the default node."""
         self.last_reply_at = -math.inf
+        if self.members is not None:
+            self.members.invalidate()
         if isinstance(error, MovedError):
             self._address = (error.host, error.port)
             return
@@ -173,12 +220,51 @@ class _ConnectorBase:
         self._address = self._untried.pop(0) if self._untried else None
 
 
-class RedisConnector(_ConnectorBase):
-    """The connector of a redis.Redis, with or without Sentinel."""
+class _RedisConnectorBase(_ConnectorBase):
+    """Chooses the node for a Redis client, which has a single connection pool."""
 
     def __init__(self, client: Any) -> None:
         super().__init__()
         self._client_pool = client.connection_pool
+        self._member_turns = itertools.count()
+
+    @property
+    def node(self) -> str | None:
+        """The address of the current node. With Sentinel, that is the last known leader."""
+        settings = self._client_pool.connection_kwargs
+        address = self._address or self._configured_address
+        address = address or getattr(self._client_pool, "master_address", None)
+        return "{}:{}".format(*address) if address else settings.get("path")
+
+    @property
+    def _configured_address(self) -> Address | None:
+        """The client's TCP address, or None with Sentinel or a Unix socket."""
+        settings = self._client_pool.connection_kwargs
+        if "path" in settings or hasattr(self._client_pool, "sentinel_manager"):
+            return None
+        return settings.get("host", "localhost"), int(settings.get("port", 6379))
+
+    def enable_discovery(self) -> None:
+        """Also fail over to the nodes that the configured node reports."""
+        if self.members is None and (address := self._configured_address) is not None:
+            self.members = MemberList(address)
+
+    def _fallback_nodes(self) -> list[Address]:
+        """Return the sentinels, or the next discovered member.
+
+        Discovered members alternate with the configured node. They may all be unreachable, and trying them in
+        a row could use up a lock's TTL after a transient error.
+        """
+        if self.members is not None and (others := self.members.others):
+            return [others[next(self._member_turns) % len(others)]]
+        return _sentinels(self._client_pool)
+
+
+class RedisConnector(_RedisConnectorBase):
+    """The connector of a redis.Redis, with or without Sentinel."""
+
+    def __init__(self, client: Any) -> None:
+        super().__init__(client)
         self._fallback_pool: Any = None
 
     def pool(self) -> Any:
@@ -196,19 +282,15 @@ class RedisConnector(_ConnectorBase):
             previous.disconnect()
         super().failed(error)
 
-    def _fallback_nodes(self) -> list[Address]:
-        return _sentinels(self._client_pool)
 
-
-class AsyncRedisConnector(_ConnectorBase):
+class AsyncRedisConnector(_RedisConnectorBase):
     """The connector of a redis.asyncio.Redis, with or without Sentinel.
 
     Each command to a fallback node opens a new connection, because nothing would ever close a pool.
     """
 
     def __init__(self, client: Any) -> None:
-        super().__init__()
-        self._client_pool = client.connection_pool
+        super().__init__(client)
         self._unpooled: set[Any] = set()
 
     @property
@@ -240,9 +322,6 @@ class AsyncRedisConnector(_ConnectorBase):
         if self._address is None:
             return extra_connection(pool)
         return _connection_class(pool)(**_push_settings(_settings_at(pool, *self._address)))
-
-    def _fallback_nodes(self) -> list[Address]:
-        return _sentinels(self._client_pool)
 
 
 class _ClusterConnectorBase(_ConnectorBase):
@@ -354,6 +433,11 @@ class ClientList(Generic[ConnectorT]):
         """The connector of the client that failed least recently."""
         return min(self._connectors, key=lambda each: each.last_failure)
 
+    def enable_discovery(self) -> None:
+        """Enable discovery for each client."""
+        for connector in self._connectors:
+            connector.enable_discovery()
+
 
 # --- the connector of a client -------------------------------------------------------------------
 
@@ -370,16 +454,17 @@ def connector_for(client: Any) -> Clients[Connector]:
 
 
 def _make_shared_connector(client: Any) -> Connector:
+    _check_library(client)
     if isinstance(client, (redis.asyncio.Redis, redis.asyncio.RedisCluster)):
         raise TypeError(
-            "this client is from redis.asyncio: use it with AsyncLock and the other Async classes"
+            "this client is from redis.asyncio: use it with AsyncLock or another Async class"
         )
     return _new_connector(client)
 
 
 def new_connector(client: Any) -> Clients[Connector]:
     """Return a private connector, whose failures do not move the client's locks to another node. It inherits
-    the shared connector's last failure.
+    the shared connector's last failure and discovered members.
     """
     if isinstance(client, (list, tuple)):
         return ClientList([_new_connector(each) for each in client])
@@ -389,7 +474,7 @@ def new_connector(client: Any) -> Clients[Connector]:
 def _new_connector(client: Any) -> Connector:
     is_cluster = isinstance(client, redis.RedisCluster)
     connector = ClusterConnector(client) if is_cluster else RedisConnector(client)
-    return _inherit_last_failure(connector, _connectors.get(client))
+    return _inherit(connector, _connectors.get(client))
 
 
 def async_connector_for(client: Any) -> Clients[AsyncConnector]:
@@ -401,9 +486,10 @@ def async_connector_for(client: Any) -> Clients[AsyncConnector]:
 
 
 def _make_shared_async_connector(client: Any) -> AsyncConnector:
+    _check_library(client)
     if isinstance(client, (redis.Redis, redis.RedisCluster)):
         raise TypeError(
-            "this client is not from redis.asyncio: use it with Lock and the other classes without Async"
+            "this client is not from redis.asyncio: use it with Lock or another sync class"
         )
     return _new_async_connector(client)
 
@@ -418,20 +504,31 @@ def new_async_connector(client: Any) -> Clients[AsyncConnector]:
 def _new_async_connector(client: Any) -> AsyncConnector:
     is_cluster = isinstance(client, redis.asyncio.RedisCluster)
     connector = AsyncClusterConnector(client) if is_cluster else AsyncRedisConnector(client)
-    return _inherit_last_failure(connector, _async_connectors.get(client))
+    return _inherit(connector, _async_connectors.get(client))
 
 
-def _inherit_last_failure(connector: ConnectorT, known: AnyConnector | None) -> ConnectorT:
-    """Copy the last failure from `known` to the new connector `connector`, and return `connector`."""
+def _inherit(connector: ConnectorT, known: AnyConnector | None) -> ConnectorT:
+    """Give a new connector the last failure and the members of the shared connector `known`."""
     if known is not None:
         connector.last_failure = known.last_failure
+        connector.members = known.members
     return connector
 
 
 def _check_client(client: Any) -> None:
     if not (hasattr(client, "connection_pool") or hasattr(client, "nodes_manager")):
-        wanted = "a redis.Redis, a redis.RedisCluster, or a list of clients"
-        raise TypeError(f"the first argument of a lock is {wanted}; this is {client!r}")
+        expected = "a redis.Redis, a redis.RedisCluster, or a list of clients"
+        raise TypeError(f"the client must be {expected}, got {type(client).__name__}")
+
+
+def _check_library(client: Any) -> None:
+    """Reject the clients of redis-py's forks and relatives, whose exceptions and connections differ."""
+    for base in type(client).__mro__:
+        if (library := base.__module__.partition(".")[0]) in ("valkey", "aioredis", "coredis"):
+            raise TypeError(
+                f"resplock requires a redis-py client, but this one is from {library}; "
+                "create a redis.Redis or redis.asyncio.Redis for the locks"
+            )
 
 
 def get_or_create(
@@ -478,8 +575,17 @@ def encode_command(connection: Any, args: tuple[Any, ...]) -> Any:
 
 
 def _push_settings(settings: dict[str, Any]) -> dict[str, Any]:
-    """Return the settings for a connection that can receive pushes at any time."""
-    return {**settings, "protocol": 3, "health_check_interval": 0}
+    """Return the settings for a connection that can receive pushes at any time.
+
+    redis-py's retries are turned off: locks do their own, and can switch to another node.
+    """
+    no_retries: dict[str, Any] = {"retry": None, "retry_on_error": [], "retry_on_timeout": False}
+    return {**settings, **no_retries, "protocol": 3, "health_check_interval": 0}
+
+
+def node_of(connection: Any) -> str:
+    """Return the address of a connection's server, for messages."""
+    return getattr(connection, "path", None) or f"{connection.host}:{connection.port}"
 
 
 def _sentinels(pool: Any) -> list[Address]:

@@ -10,7 +10,7 @@ from resplock.client.commands import Fields, Name, Target, text
 from resplock.client.effects import Args, Disconnect, PushConnection, Receive, Sleep, Steps
 from resplock.client.lock_base import LockBase
 from resplock.client.locks import AsyncLockBase, SyncLock
-from resplock.client.options import LockOptions
+from resplock.client.options import Duration, LockOptions
 from resplock.client.retries import BACKOFF_MAX_S, COMMAND_ERRORS
 
 if sys.version_info >= (3, 11):  # used only in annotations, which are not evaluated
@@ -87,7 +87,7 @@ class Election(_ElectionBase[Any], SyncLock):
         redis: Any,
         name: Name,
         candidate: str,
-        ttl: float | None = 10.0,
+        ttl: Duration | None = 10.0,
         **options: Unpack[LockOptions],
     ) -> None:
         """Create a candidate. It does not campaign until you call `campaign` or enter a `with` block.
@@ -103,7 +103,7 @@ class Election(_ElectionBase[Any], SyncLock):
         super().__init__(redis, Target(name), ttl, _with_candidate(options, candidate))
         self.candidate = candidate
 
-    def campaign(self, blocking_timeout: float | None = None) -> bool:
+    def campaign(self, blocking_timeout: Duration | None = None) -> bool:
         """Wait to become the leader, and return whether this candidate was elected.
 
         `blocking_timeout` is the maximum wait in seconds. None uses the constructor's option, which defaults
@@ -142,14 +142,14 @@ class AsyncElection(_ElectionBase[Any], AsyncLockBase):
         redis: Any,
         name: Name,
         candidate: str,
-        ttl: float | None = 10.0,
+        ttl: Duration | None = 10.0,
         **options: Unpack[LockOptions],
     ) -> None:
         """Create a candidate with a redis.asyncio client. See Election for the arguments."""
         super().__init__(redis, Target(name), ttl, _with_candidate(options, candidate))
         self.candidate = candidate
 
-    def campaign(self, blocking_timeout: float | None = None) -> Coroutine[Any, Any, bool]:
+    def campaign(self, blocking_timeout: Duration | None = None) -> Coroutine[Any, Any, bool]:
         """Wait to become the leader, and return whether this candidate was elected. See
         `Election.campaign`."""
         return self.acquire(blocking_timeout=blocking_timeout)

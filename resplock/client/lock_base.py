@@ -23,7 +23,7 @@ from resplock.client.commands import AnyTarget, Fields, fields, parse_lock_info,
 from resplock.client.effects import Dependencies, Mutex, PushConnection, Steps, clock
 from resplock.client.hold import Caller, Hold, HoldRegistry
 from resplock.client.loss_listener import LossListener
-from resplock.client.options import ParsedOptions
+from resplock.client.options import TTL_MAX_S, Duration, ParsedOptions, to_seconds
 from resplock.client.renewal import HoldRules, HoldTimer, Scheduler
 from resplock.client.retries import send_with_retries
 
@@ -34,6 +34,9 @@ LostT = TypeVar("LostT")
 
 class Runtime(Scheduler, Protocol[LostT]):
     """The operations that are implemented differently for threads and for asyncio."""
+
+    def enable_discovery(self) -> None:
+        """Let all locks of this client fail over to the other members of the cluster."""
 
     def mutex(self) -> Mutex:
         """Return a new, unlocked mutex."""
@@ -76,6 +79,8 @@ class LockBase(Generic[LostT]):
         self._rules = HoldRules(self._target, options.settings, self._dependencies)
         self._callbacks: list[Callable[[Any], object]] = []
         self._registry = runtime.hold_registry(thread_local=options.thread_local)
+        if options.discover_nodes:
+            runtime.enable_discovery()
 
     # --- properties of the hold ------------------------------------------------------------------
 
@@ -88,6 +93,14 @@ class LockBase(Generic[LostT]):
     def title(self) -> str:
         """The lock's key as a str. For a MultiLock, all keys, separated by commas."""
         return self._target.title
+
+    @property
+    def retry_timeout(self) -> float:
+        """The seconds for which commands are retried while there is no connection or no leader."""
+        return self._settings.retry_timeout_s
+
+    patience = retry_timeout
+    """The former name of `retry_timeout`."""
 
     @property
     def version(self) -> int | None:
@@ -157,12 +170,14 @@ class LockBase(Generic[LostT]):
         self,
         caller: Caller | None,
         blocking: bool | None,
-        blocking_timeout: float | None,
+        blocking_timeout: Duration | None,
         token: str | bytes | None,
     ) -> Steps[bool]:
         settings = self._settings
         blocking = settings.blocking if blocking is None else blocking
-        seconds = settings.blocking_timeout if blocking_timeout is None else blocking_timeout
+        seconds = (
+            settings.blocking_timeout if blocking_timeout is None else to_seconds(blocking_timeout)
+        )
         deadline = self._dependencies.deadline(seconds) if blocking else 0.0
         if (own := self._registry.own(caller)) is not None:
             self._reject_second_hold(own.hold, deadline)
@@ -178,10 +193,14 @@ class LockBase(Generic[LostT]):
             return
         if self._target.is_shared:
             raise LockError(
-                "This object already has a hold: make one object for each holder", self.title
+                f"The caller already holds {self.title!r} through this object; create one object per holder",
+                self.title,
             )
         if deadline == math.inf and (self._settings.renews or not own.ttl_s):
-            raise DeadlockError("The caller holds this lock, and would wait for itself", self.title)
+            raise DeadlockError(
+                f"The caller already holds {self.title!r} and would wait for itself; locks are not reentrant",
+                self.title,
+            )
 
     def _release(self, caller: Caller | None) -> Steps[None]:
         record = self._registry.of(caller)
@@ -206,16 +225,21 @@ class LockBase(Generic[LostT]):
             if self._raise_on_release_error:
                 raise
             logger.warning(
-                "cannot release the lock %s at the end of its block: %s", self.title, error
+                "failed to release lock %r on leaving its with block: %s", self.title, error
             )
 
     def _extend(
-        self, caller: Caller | None, additional_time: float, replace_ttl: bool
+        self, caller: Caller | None, additional_time: Duration, replace_ttl: bool
     ) -> Steps[Literal[True]]:
         hold = self._require_hold(caller, "Cannot extend an unlocked lock")
         if not hold.ttl_s:
             raise LockError("Cannot extend a lock with no timeout", hold.title)
-        yield from self._rules.extend(hold, additional_time, replaces=replace_ttl)
+        seconds = to_seconds(additional_time)
+        total_s = seconds if replace_ttl else seconds + hold.remaining_s
+        if not total_s <= TTL_MAX_S:
+            text = f"Cannot extend a lock to {total_s:.0f} seconds; the maximum is {TTL_MAX_S} (24 hours)"
+            raise LockError(text, hold.title)
+        yield from self._rules.extend(hold, seconds, replaces=replace_ttl)
         return True
 
     def _reacquire(self, caller: Caller | None) -> Steps[Literal[True]]:

@@ -13,7 +13,7 @@ from redis.exceptions import LockError
 from resplock.client.async_runtime import AsyncLost, AsyncRuntime
 from resplock.client.commands import AnyTarget, MultiTarget, Name, Target
 from resplock.client.lock_base import LockBase
-from resplock.client.options import LockOptions, parse_options
+from resplock.client.options import Duration, LockOptions, parse_options
 from resplock.client.sync_runtime import Lost, SyncRuntime
 
 if sys.version_info >= (3, 11):  # used only in annotations, which are not evaluated
@@ -26,7 +26,7 @@ class SyncLock(LockBase[Lost]):
     """The base class of all sync locks. `RWLock.reader` and `RWLock.writer` return instances of it."""
 
     def __init__(
-        self, redis: Any, target: AnyTarget, ttl: float | None, options: LockOptions
+        self, redis: Any, target: AnyTarget, ttl: Duration | None, options: LockOptions
     ) -> None:
         """Initialize the lock. See Lock for the arguments."""
         self._sync = SyncRuntime(redis)
@@ -35,7 +35,7 @@ class SyncLock(LockBase[Lost]):
     def acquire(
         self,
         blocking: bool | None = None,
-        blocking_timeout: float | None = None,
+        blocking_timeout: Duration | None = None,
         token: str | bytes | None = None,
     ) -> bool:
         """Acquire the lock. Return True on success, or False if it was not granted in time.
@@ -62,7 +62,7 @@ class SyncLock(LockBase[Lost]):
         """
         self._sync.run(self._release(self._caller))
 
-    def extend(self, additional_time: float, replace_ttl: bool = False) -> Literal[True]:
+    def extend(self, additional_time: Duration, replace_ttl: bool = False) -> Literal[True]:
         """Add `additional_time` seconds to the lock's remaining time, and return True.
 
         With `replace_ttl`, set the remaining time to `additional_time` instead. Automatic renewal never
@@ -116,7 +116,7 @@ class AsyncLockBase(LockBase[AsyncLost]):
     """
 
     def __init__(
-        self, redis: Any, target: AnyTarget, ttl: float | None, options: LockOptions
+        self, redis: Any, target: AnyTarget, ttl: Duration | None, options: LockOptions
     ) -> None:
         """Initialize the lock with a redis.asyncio client. See Lock for the arguments."""
         self._async = AsyncRuntime(redis)
@@ -125,7 +125,7 @@ class AsyncLockBase(LockBase[AsyncLost]):
     def acquire(
         self,
         blocking: bool | None = None,
-        blocking_timeout: float | None = None,
+        blocking_timeout: Duration | None = None,
         token: str | bytes | None = None,
     ) -> Coroutine[Any, Any, bool]:
         """Acquire the lock, and return whether it was granted in time. See `Lock.acquire`.
@@ -139,7 +139,7 @@ class AsyncLockBase(LockBase[AsyncLost]):
         return self._async.run(self._release(self._caller))
 
     def extend(
-        self, additional_time: float, replace_ttl: bool = False
+        self, additional_time: Duration, replace_ttl: bool = False
     ) -> Coroutine[Any, Any, Literal[True]]:
         """Add to the remaining time, in seconds, or replace it. See `Lock.extend`."""
         return self._async.run(self._extend(self._caller, additional_time, replace_ttl))
@@ -186,7 +186,7 @@ class Lock(SyncLock):
     """
 
     def __init__(
-        self, redis: Any, name: Name, ttl: float | None = 30.0, **options: Unpack[LockOptions]
+        self, redis: Any, name: Name, ttl: Duration | None = 30.0, **options: Unpack[LockOptions]
     ) -> None:
         """Create the lock object without acquiring the lock.
 
@@ -194,12 +194,13 @@ class Lock(SyncLock):
             redis: A redis.Redis (also from Sentinel), a redis.RedisCluster, or a list of clients, one for
                 each node.
             name: The lock's key.
-            ttl: How long the lock lasts without a renewal, in seconds. None means no expiry.
+            ttl: How long the lock lasts without a renewal, in seconds or as a timedelta. None means no
+                expiry.
             **options: See LockOptions.
 
         Raises:
             TypeError: An option is unknown, or an argument has the wrong type.
-            ValueError: `ttl` is not positive and finite, or the list of clients is empty.
+            ValueError: `ttl` is not positive, a duration exceeds 24 hours, or the list of clients is empty.
         """
         super().__init__(redis, Target(name), ttl, options)
 
@@ -211,7 +212,7 @@ class AsyncLock(AsyncLockBase):
     """
 
     def __init__(
-        self, redis: Any, name: Name, ttl: float | None = 30.0, **options: Unpack[LockOptions]
+        self, redis: Any, name: Name, ttl: Duration | None = 30.0, **options: Unpack[LockOptions]
     ) -> None:
         """Create the lock object with a redis.asyncio client. See Lock for the arguments."""
         super().__init__(redis, Target(name), ttl, options)
@@ -241,7 +242,7 @@ class Semaphore(SyncLock):
         name: Name,
         limit: int,
         permits: int = 1,
-        ttl: float | None = 30.0,
+        ttl: Duration | None = 30.0,
         *,
         slot: bool = False,
         **options: Unpack[LockOptions],
@@ -269,7 +270,7 @@ class AsyncSemaphore(AsyncLockBase):
         name: Name,
         limit: int,
         permits: int = 1,
-        ttl: float | None = 30.0,
+        ttl: Duration | None = 30.0,
         *,
         slot: bool = False,
         **options: Unpack[LockOptions],
@@ -284,7 +285,7 @@ class _RWLockBase(Generic[AnyLock]):
     _lock_class: Callable[..., AnyLock]
 
     def __init__(
-        self, redis: Any, name: Name, ttl: float | None = 30.0, **options: Unpack[LockOptions]
+        self, redis: Any, name: Name, ttl: Duration | None = 30.0, **options: Unpack[LockOptions]
     ) -> None:
         """Create a read-write lock. See Lock for the arguments, which apply to both readers and writers."""
         self._name = name
@@ -336,7 +337,7 @@ class MultiLock(SyncLock):
         self,
         redis: Any,
         names: list[Name] | tuple[Name, ...],
-        ttl: float | None = 30.0,
+        ttl: Duration | None = 30.0,
         **options: Unpack[LockOptions],
     ) -> None:
         """Create the lock object for the keys in `names`. See Lock for the other arguments.
@@ -355,7 +356,7 @@ class AsyncMultiLock(AsyncLockBase):
         self,
         redis: Any,
         names: list[Name] | tuple[Name, ...],
-        ttl: float | None = 30.0,
+        ttl: Duration | None = 30.0,
         **options: Unpack[LockOptions],
     ) -> None:
         """Create the lock object with a redis.asyncio client. See MultiLock for the arguments."""
@@ -380,7 +381,7 @@ def _multi_target(names: Sequence[Name] | Name, options: LockOptions) -> MultiTa
     """Validate a MultiLock's arguments. A bare string is rejected: it would iterate as characters."""
     for option in ("delay", "at_least", "metadata"):
         if options.get(option):
-            raise ValueError(f"{option} is for one lock, not for several at once")
+            raise ValueError(f"a MultiLock does not support {option}")
     if isinstance(names, (str, bytes)) or not names or len(set(names)) < len(names):
         raise ValueError(
             f"names must be a list of at least one name, without duplicates, got {names!r}"

@@ -82,7 +82,7 @@ class LossListener:
             try:
                 yield from self._listen_once(connection, dependencies.clock, backoff)
             except Exception as error:  # noqa: BLE001 - renewals continue after any error
-                logger.debug("listening for the loss of locks: %s", unwrap(error))
+                logger.debug("error on the lost-lock notification connection: %s", unwrap(error))
                 if classify(error) is ErrorKind.FINAL:
                     self._clear()
                     return

@@ -22,6 +22,7 @@ _NOT_EXECUTED = frozenset(
     {"CLUSTERDOWN", "LOADING", "BUSY", "NOQUORUM", "MASTERDOWN", "TRYAGAIN", "READONLY", "MOVED"}
 )
 _HOLD_GONE = frozenset({"NOTHELD", "NOTOWNER", "STALE"})
+_IN_EVERY_RELEASE = frozenset({"LOCK.ACQUIRE", "LOCK.GET"})
 
 
 class Unsent(Exception):
@@ -52,7 +53,7 @@ class ErrorKind(Enum):
     DEADLOCK = auto()
     """Waiting would create a cycle of owners that wait for each other."""
     FINAL = auto()
-    """The command is invalid or not permitted, so a retry cannot succeed."""
+    """The command is invalid or not permitted, or the server is out of memory. It is not retried."""
 
 
 _BY_CODE = {
@@ -114,9 +115,27 @@ def is_wait_timeout(error: Exception, command: Send) -> bool:
     return command.waits and isinstance(error, exceptions.TimeoutError)
 
 
-def reply_timeout_error(command: object, timeout_s: float) -> exceptions.TimeoutError:
-    """Return the exception for a reply timeout."""
-    return exceptions.TimeoutError(f"no reply to {command} within {timeout_s:g} s")
+def reply_timeout_error(
+    command: object, timeout_s: float, node: str | None = None
+) -> exceptions.TimeoutError:
+    """Return the exception for a reply timeout. `node` is the server's address, if known."""
+    source = f" from {node}" if node else ""
+    return exceptions.TimeoutError(f"no reply to {command}{source} within {timeout_s:g} s")
+
+
+def explain(error: Exception, command: Send, node: str) -> None:
+    """Add the likely cause to the message of an error reply from `node`. The exception keeps its class."""
+    name = str(command.args[0])
+    if isinstance(error, exceptions.OutOfMemoryError):
+        cause = f"the server at {node} has reached its memory limit and rejected {name}"
+        error.args = (f"{cause}; free some memory or raise maxmemory (OOM {error})",)
+    elif name.startswith("LOCK.") and str(error).startswith("unknown command"):
+        cause = "is not a resplock server"
+        if name not in _IN_EVERY_RELEASE:
+            cause += ", or is too old"
+        error.args = (
+            f"the server at {node} {cause}: unknown command {name} (resplock's default port is 7379)",
+        )
 
 
 # --- backoff -------------------------------------------------------------------------------------
@@ -187,8 +206,8 @@ class AdvisedBackoff:
 def send_with_retries(args: Args, dependencies: Dependencies, retry_timeout_s: float) -> Steps[Any]:
     """Send an idempotent command and return its reply.
 
-    Retries for `retry_timeout_s` while no server is available. Raises redis-py's exception after that, or if the
-    server rejects the command.
+    Retries for `retry_timeout_s` while no server is available. Raises redis-py's exception after that, or
+    if the server rejects the command.
     """
     backoff = RetryBackoff(dependencies.rng, retry_timeout_s=retry_timeout_s)
     while True:

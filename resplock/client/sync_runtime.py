@@ -19,18 +19,17 @@ import threading
 import time
 import weakref
 from collections.abc import Callable
-from concurrent.futures import Future
-from concurrent.futures import TimeoutError as FutureTimeoutError
+from concurrent.futures import Future, InvalidStateError, wait
+from contextlib import suppress
 from functools import partial
 from inspect import GEN_CLOSED, getgeneratorstate, signature
 from queue import Empty, SimpleQueue
 from typing import Any, TypeVar
 
-from redis import Connection, RedisError
-from redis.exceptions import TimeoutError
+from redis import Connection, RedisError, ResponseError
+from redis.exceptions import ConnectionError, TimeoutError
 
 from resplock.client.connectors import (
-    RECENT_REPLY_S,
     Clients,
     Connector,
     WaitSlots,
@@ -39,8 +38,12 @@ from resplock.client.connectors import (
     extra_connection,
     get_or_create,
     new_connector,
+    node_of,
     ping_timeout_s,
+    probe_for,
+    probe_timeout_error,
     record_error,
+    record_probe,
     wait_slots,
 )
 from resplock.client.effects import (
@@ -55,6 +58,7 @@ from resplock.client.effects import (
 )
 from resplock.client.hold import HoldRegistry, LostBase
 from resplock.client.loss_listener import LossListener
+from resplock.client.options import Duration, to_seconds_or_none
 from resplock.client.retries import Unsent, reply_timeout_error
 
 Result = TypeVar("Result")
@@ -70,12 +74,12 @@ class Lost(LostBase):
     _event: threading.Event | None = None
     """Created by the first call to `wait`."""
 
-    def wait(self, timeout: float | None = None) -> bool:
+    def wait(self, timeout: Duration | None = None) -> bool:
         """Block until the lock is lost or `timeout` seconds have passed. Return whether the lock was lost."""
         with _event_mutex:
             event = self._event = self._event or threading.Event()
         # Create the event before checking the hold, which is marked as lost before `set` reads `_event`.
-        return bool(self) or event.wait(timeout) or bool(self)
+        return bool(self) or event.wait(to_seconds_or_none(timeout)) or bool(self)
 
     def set(self) -> None:
         """Wake all threads that are blocked in `wait`. The client calls this when the lock is lost."""
@@ -136,6 +140,10 @@ class SyncRuntime:
 
     # --- Runtime ---
 
+    def enable_discovery(self) -> None:
+        """Let all locks of this client fail over to the other members of the cluster."""
+        self._connector.enable_discovery()
+
     clock = staticmethod(clock)
 
     mutex = staticmethod(threading.Lock)
@@ -191,7 +199,7 @@ def execute(connector: Connector, command: Send) -> Any:
         connector.last_reply_at = clock()
         return reply
     except (RedisError, OSError) as error:
-        has_reply = record_error(connector, command, error)
+        has_reply = record_error(connector, connection, command, error)
         raise
     finally:
         if not has_reply:
@@ -212,9 +220,9 @@ def _read_reply(connection: Any, command: Send) -> Any:
         if SUPPORTS_READ_TIMEOUT:
             return connection.read_response(timeout=timeout_s)
     except TimeoutError:
-        raise reply_timeout_error(command.args[0], timeout_s) from None
+        raise reply_timeout_error(command.args[0], timeout_s, node_of(connection)) from None
     if not connection.can_read(timeout=timeout_s):
-        raise reply_timeout_error(command.args[0], timeout_s)
+        raise reply_timeout_error(command.args[0], timeout_s, node_of(connection))
     return connection.read_response()
 
 
@@ -252,48 +260,79 @@ def _connect(connector: Connector, command: Send) -> Borrowed:
     """Borrow a connection to a responsive node.
 
     redis-py can take many seconds to detect a hung node, and cannot be interrupted. If the node has not
-    replied recently, a separate thread, which can be abandoned, connects and sends a PING.
+    replied recently, a separate thread, which can be abandoned, connects and sends a probe.
     """
-    if clock() - connector.last_reply_at < RECENT_REPLY_S:
+    probe = probe_for(connector)
+    if probe is None:
         return _take(connector, command)
     timeout_s = ping_timeout_s(command.timeout_s)
     future: Future[Borrowed] = Future()
 
-    def find() -> None:
+    def take_and_probe() -> None:
         try:
-            put_back, connection = _take(connector, command)
-            _ping(put_back, connection, timeout_s)
+            borrowed = _take(connector, command)
+            _probe(connector, probe, borrowed, timeout_s)
         except BaseException as error:  # noqa: BLE001 - the waiting thread re-raises it
-            if future.set_running_or_notify_cancel():
+            with suppress(InvalidStateError):
                 future.set_exception(error)
             return
-        if future.set_running_or_notify_cancel():
-            future.set_result((put_back, connection))
-        else:
-            put_back(connection)
+        try:
+            future.set_result(borrowed)
+        except InvalidStateError:  # abandoned
+            _return(borrowed)
 
-    _start_daemon("resplock-connect", find)
     try:
-        return future.result(timeout_s)
-    except FutureTimeoutError:
-        if future.cancel():
-            raise reply_timeout_error("PING", timeout_s) from None
+        _start_daemon("resplock-connect", take_and_probe)
+        if not wait([future], timeout_s / 2).done:
+            _start_daemon("resplock-connect", partial(_report_connect_error, connector, future))
+            if not wait([future], timeout_s / 2).done:
+                raise probe_timeout_error(connector, probe, timeout_s)
         return future.result()
+    except BaseException:  # including KeyboardInterrupt
+        if not future.cancel() and future.exception() is None:
+            _return(future.result())
+        raise
 
 
-def _ping(put_back: Callable[[Any], object], connection: Any, timeout_s: float) -> None:
-    """Send a PING and wait for the reply. On failure, close and release the connection."""
-    has_reply = False
+def _return(borrowed: Borrowed) -> None:
+    put_back, connection = borrowed
+    put_back(connection)
+
+
+def _report_connect_error(connector: Connector, future: Future[Borrowed]) -> None:
+    """Connect once without retries, and fail `future` with the error, if any.
+
+    By default, redis-py retries a refused connection for several seconds, which looks like a hung node.
+    """
     try:
-        connection.send_command("PING")
-        if not connection.can_read(timeout=timeout_s):
-            raise reply_timeout_error("PING", timeout_s)
-        connection.read_response()
-        has_reply = True
-    finally:
-        if not has_reply:
+        connection = extra_connection(connector.pool())
+        try:
+            connection.connect()
+        finally:
             connection.disconnect()
-            put_back(connection)
+    except ConnectionError as error:
+        with suppress(InvalidStateError):
+            future.set_exception(error)
+    except (RedisError, OSError):
+        pass  # the probe's own outcome is more accurate
+
+
+def _probe(connector: Connector, probe: Args, borrowed: Borrowed, timeout_s: float) -> None:
+    """Send a probe and handle its reply. On failure, close and release the connection."""
+    put_back, connection = borrowed
+    try:
+        connection.send_command(*probe)
+        if not connection.can_read(timeout=timeout_s):
+            raise probe_timeout_error(connector, probe, timeout_s)
+        try:
+            reply = connection.read_response()
+        except ResponseError as error:
+            reply = error
+        record_probe(connector, probe, connection, reply)
+    except BaseException:
+        connection.disconnect()
+        put_back(connection)
+        raise
 
 
 class PushConnection:
@@ -450,7 +489,7 @@ class TimerThread:
             try:
                 self._next_action()()
             except Exception:
-                logger.exception("a timer of a lock failed")
+                logger.exception("unexpected error in a lock timer")
 
     def _next_action(self) -> Callable[[], None]:
         """Wait until a timer is due, and return its action."""

@@ -1,4 +1,4 @@
-"""The real servers of the end-to-end tests, and a program of each kind that uses them."""
+"""Fixtures for the client tests: real servers, and a sync and an asyncio application."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ __all__ = [
 
 @pytest.fixture(params=["sync", "asyncio"])
 async def program(request: pytest.FixtureRequest) -> AsyncIterator[Program]:
-    """A client program with threads, and one with asyncio."""
+    """A client application. Runs the test twice: sync, and with asyncio."""
     made = Program(request.param)
     yield made
     await made.close()
@@ -48,5 +48,5 @@ def r(program: Program, server: ServerProcess) -> Any:
 
 @pytest.fixture
 def name(request: pytest.FixtureRequest) -> str:
-    """The name of a lock that no other test uses."""
+    """A lock name that is unique to the test."""
     return f"{request.module.__name__}/{request.node.name}"

@@ -1,11 +1,11 @@
-"""A runtime in virtual time, and a server that gives the answers of the test.
+"""A fake runtime with a virtual clock and scripted server replies.
 
-    runtime = FakeRuntime(GRANTED, After(2.0, held()), SILENCE, ConnectionError())
+    runtime = FakeRuntime(granted(), After(2.0, held()), NO_REPLY, ConnectionError())
     lock = FakeLock(runtime)
     assert lock.acquire()
     assert runtime.sent == ["LOCK.ACQUIRE lock me TTL 30000 WAIT 600000 REQUEST r1", ...]
 
-Nothing sleeps: `runtime.pass_time` moves the clock, and runs each timer when it is due.
+Nothing sleeps: `runtime.advance` moves the clock and runs each timer when it is due.
 """
 
 from __future__ import annotations
@@ -69,7 +69,7 @@ DISCONNECTED = exceptions.ConnectionError("connection closed by server")
 
 
 class After:
-    """An answer that comes after some seconds."""
+    """A scripted reply that is delayed by `seconds`."""
 
     def __init__(self, seconds: float, answer: Any) -> None:
         self.seconds = seconds
@@ -77,11 +77,11 @@ class After:
 
 
 NO_REPLY = object()
-"""No answer: the command times out."""
+"""A scripted timeout: the server does not reply."""
 
 
 class FakeMutex:
-    """A mutex for a single thread, which never has to wait."""
+    """A single-threaded mutex that asserts that it is never contended."""
 
     def __init__(self) -> None:
         self.is_taken = False
@@ -104,7 +104,7 @@ class FakeTimer:
 
 
 class FakePushConnection:
-    """A push connection whose messages come from the test."""
+    """A push connection that receives the messages passed to `deliver`."""
 
     def __init__(self) -> None:
         self.calls: list[str] = []
@@ -120,14 +120,16 @@ class FakePushConnection:
     def deliver(self, message: Any) -> None:
         """Deliver a message, an error, or None for a timeout."""
         listener, self.listener = self.listener, None
-        assert listener is not None, "nobody heeds it"
+        assert listener is not None, "no rule is waiting for a message"
         is_error = isinstance(message, BaseException)
         listener(*((None, message) if is_error else (message, None)))
 
 
 class FakeRuntime:
-    """The runtime of the module's docstring. When no answers are left, `otherwise` answers: a reply, or a
-    function of the command."""
+    """Runs rules in virtual time. Commands get the scripted `answers` in order, and then `otherwise`.
+
+    An answer is a reply, an exception to raise, or a function that computes either from the command.
+    """
 
     def __init__(self, *answers: Any, otherwise: Any = None) -> None:
         self.now = 1000.0
@@ -141,7 +143,7 @@ class FakeRuntime:
         self._heap: list[tuple[float, int, FakeTimer]] = []
         self._sequence = itertools.count()
 
-    # --- what tests look at ---
+    # --- observations ---
 
     @property
     def sent(self) -> list[str]:
@@ -150,7 +152,7 @@ class FakeRuntime:
 
     @property
     def sent_at(self) -> list[float]:
-        """When each command was sent, in seconds since the beginning."""
+        """When each command was sent, in seconds since the start."""
         return [round(when - 1000.0, 3) for when, _ in self.calls]
 
     @property
@@ -164,7 +166,7 @@ class FakeRuntime:
         return sum(timer.action is not None for _, _, timer in self._heap)
 
     def advance(self, seconds: float) -> None:
-        """Let time pass, and run the timers that are due."""
+        """Advance the clock, and run the timers that are due."""
         until = self.now + seconds
         while self._heap and self._heap[0][0] <= until:
             when, _, timer = heapq.heappop(self._heap)
@@ -175,13 +177,13 @@ class FakeRuntime:
         self.now = max(self.now, until)
 
     def freeze(self, seconds: float) -> None:
-        """Let time pass without running anything, as SIGSTOP does."""
+        """Advance the clock without running anything, as SIGSTOP does."""
         self.now += seconds
 
     # --- driving ---
 
     def run(self, steps: Any) -> Any:
-        """Carry out a rule in virtual time."""
+        """Run a rule in virtual time."""
         answer, error = None, None
         while True:
             try:
@@ -198,7 +200,7 @@ class FakeRuntime:
                 case Send():
                     try:
                         answer = self._answer(effect)
-                    except BaseException as raised:  # noqa: BLE001 - for the rule
+                    except BaseException as raised:  # noqa: BLE001 - thrown into the rule
                         error = raised
 
     def _answer(self, call: Send) -> Any:
@@ -254,7 +256,7 @@ class FakeRuntime:
 
 
 class FakeBackground:
-    """A rule that is carried out beside the others. Each of its sleeps is a timer."""
+    """A rule that runs in the background. Its sleeps are implemented as timers."""
 
     def __init__(self, runtime: FakeRuntime, steps: Any, then: Callable[[], None]) -> None:
         self._runtime = runtime
@@ -286,17 +288,17 @@ class FakeBackground:
                     push_connection.calls += [_format_command(args)] if args else []
                     push_connection.listener = self._resume
                     return
-                case Disconnect(push_connection, trouble):
-                    push_connection.close(trouble)
+                case Disconnect(push_connection, cause):
+                    push_connection.close(cause)
                 case Send():
                     try:
                         answer = runtime._answer(effect)
-                    except BaseException as raised:  # noqa: BLE001 - for the rule
+                    except BaseException as raised:  # noqa: BLE001 - thrown into the rule
                         error = raised
 
 
 class FakeLock(LockBase[LostBase]):
-    """A lock over a FakeRuntime, with the methods that tests use. Its token is `me`."""
+    """A lock that runs on a FakeRuntime. Its owner ID is `me`."""
 
     def __init__(
         self,
@@ -305,8 +307,8 @@ class FakeLock(LockBase[LostBase]):
         ttl: float | None = 30.0,
         **options: Any,
     ) -> None:
-        options_read = parse_options(ttl, options)
-        super().__init__(runtime, target or Target("lock"), options_read, dependencies(runtime))
+        parsed = parse_options(ttl, options)
+        super().__init__(runtime, target or Target("lock"), parsed, dependencies(runtime))
         self.runtime = runtime
 
     def acquire(self, blocking: bool | None = None, blocking_timeout: float | None = None) -> bool:
@@ -332,8 +334,7 @@ class FakeLock(LockBase[LostBase]):
 
 
 def dependencies(runtime: FakeRuntime) -> Dependencies:
-    """Return the runtime's clock, the ids r1, r2, ..., and randomness that makes all pauses as long as
-    possible."""
+    """Return deterministic dependencies: the virtual clock, no jitter, and the ids r1, r2, and so on."""
     numbers = itertools.count(1)
     return Dependencies(runtime.clock, NoJitter(), lambda: f"r{next(numbers)}")
 

@@ -1,4 +1,4 @@
-"""Programs that use a sync or an asyncio client in the same way, so that one test covers both."""
+"""A common interface for the sync and asyncio clients, so that one test covers both."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ import resplock
 
 
 class Program:
-    """Makes redis-py clients of one kind, and locks over them. Closes all clients at the end."""
+    """Creates sync or asyncio redis-py clients and locks, and closes the clients after the test."""
 
     def __init__(self, kind: str) -> None:
         self.is_async = kind == "asyncio"
@@ -25,39 +25,38 @@ class Program:
         self._clients: list[Any] = []
 
     def client(self, port: int, **options: Any) -> Any:
-        """Return a client of one node."""
+        """Return a client for the node on `port`."""
         return self.keep(self.module.Redis(host="127.0.0.1", port=port, **options))
 
     def keep(self, client: Any) -> Any:
-        """Close this client at the end, too."""
+        """Register `client` to be closed after the test, and return it."""
         self._clients.append(client)
         return client
 
     def lock(self, client: Any, name: str, *arguments: Any, kind: str = "", **options: Any) -> Any:
-        """Return a lock. kind: the name of its class, without `Async`."""
-        name_of_class = ("Async" if self.is_async else "") + (kind or "Lock")
-        return Adapter(getattr(resplock, name_of_class)(client, name, *arguments, **options))
+        """Return a lock of the class named `kind` (without the `Async` prefix), by default a Lock."""
+        class_name = ("Async" if self.is_async else "") + (kind or "Lock")
+        return Adapter(getattr(resplock, class_name)(client, name, *arguments, **options))
 
     async def close(self) -> None:
-        """Cancel what still renews holds or listens for their loss, and close the clients. In the other
-        order the tasks would open closed clients again."""
-        working = asyncio.all_tasks() - {asyncio.current_task()}
-        for task in working:
+        """Cancel the background tasks, which would otherwise reconnect, and then close the clients."""
+        tasks = asyncio.all_tasks() - {asyncio.current_task()}
+        for task in tasks:
             task.cancel()
-        await asyncio.gather(*working, return_exceptions=True)
+        await asyncio.gather(*tasks, return_exceptions=True)
         for client in self._clients:
             await maybe_await(client.aclose() if self.is_async else client.close())
 
 
 class Adapter:
-    """Lets a test await the methods of a lock of either kind."""
+    """Wraps a sync or asyncio lock so that all of its methods are awaitable."""
 
     def __init__(self, lock: Any) -> None:
         self.lock = lock
 
     def __getattr__(self, name: str) -> Any:
         value = getattr(self.lock, name)
-        return _awaited(value) if inspect.ismethod(value) and name != "on_lost" else value
+        return _awaited(value) if inspect.ismethod(value) and not name.startswith("on_") else value
 
     async def __aenter__(self) -> Adapter:
         enter = getattr(self.lock, "__aenter__", None) or self.lock.__enter__
@@ -77,12 +76,12 @@ def _awaited(method: Callable[..., Any]) -> Callable[..., Any]:
 
 
 async def maybe_await(value: Any) -> Any:
-    """Return the value, or await it when an asyncio client returned it."""
+    """Return `value`, after awaiting it if it is awaitable."""
     return await value if inspect.isawaitable(value) else value
 
 
 def suspend(monkeypatch: pytest.MonkeyPatch, seconds: float) -> None:
-    """Make the clocks show that the machine was suspended for some seconds: see clock_gettime(2)."""
+    """Simulate a system suspend, by advancing the clocks that count suspended time (clock_gettime(2))."""
     real = time.clock_gettime
     slept = {time.CLOCK_BOOTTIME: seconds, time.CLOCK_REALTIME: seconds}
     monkeypatch.setattr(time, "clock_gettime", lambda clock: real(clock) + slept.get(clock, 0))

@@ -75,7 +75,7 @@ class TestTry:
     )
     def test_trouble_sends_the_same_request_again(self, trouble: Any) -> None:
         answers = (trouble, trouble, granted(), renewed())
-        runtime, got = attempt(*answers, blocking=False, patience=20.0)
+        runtime, got = attempt(*answers, blocking=False, retry_timeout=20.0)
         assert got
         assert runtime.sent[:3] == [f"{TRY} r1"] * 3
 
@@ -86,7 +86,7 @@ class TestTry:
     def test_trouble_that_lasts_is_raised(self) -> None:
         runtime = FakeRuntime(otherwise=NO_LEADER)
         with pytest.raises(exceptions.ClusterDownError, match="no leader"):
-            FakeLock(runtime, blocking=False, patience=3.0).acquire()
+            FakeLock(runtime, blocking=False, retry_timeout=3.0).acquire()
         assert 2.0 < runtime.now - 1000 < 3.5
 
     def test_the_error_of_a_command_that_was_not_sent_is_the_one_raised(self) -> None:
@@ -97,7 +97,7 @@ class TestTry:
     def test_what_may_have_been_taken_is_given_back_when_that_is_raised(self) -> None:
         runtime = FakeRuntime(*[IN_DOUBT] * 3, otherwise=NOT_HELD)
         with pytest.raises(exceptions.ResponseError, match="INDOUBT"):
-            FakeLock(runtime, blocking=False, patience=0.1).acquire()
+            FakeLock(runtime, blocking=False, retry_timeout=0.1).acquire()
         assert runtime.sent[-1] == LEAVE
 
     @pytest.mark.parametrize(

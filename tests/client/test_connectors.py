@@ -142,7 +142,7 @@ class TestErrorKinds:
 
 
 class TestPauses:
-    def test_trouble_ends_with_patience(self) -> None:
+    def test_retries_stop_at_the_retry_timeout(self) -> None:
         backoff = RetryBackoff(NoJitter(), retry_timeout_s=1.0)
         assert backoff.next_s(100.0) == 0.02
         assert backoff.next_s(100.5) == 0.04

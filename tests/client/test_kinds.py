@@ -54,7 +54,7 @@ class TestSemaphore:
     async def test_one_object_is_one_holder(self, program: Program, r: Any, name: str) -> None:
         permit = program.lock(r, name, 2, kind="Semaphore")
         async with permit:
-            with pytest.raises(LockError, match="already has a hold"):
+            with pytest.raises(LockError, match="already holds"):
                 await permit.acquire()
 
     @pytest.mark.parametrize("protocol", [2, 3])

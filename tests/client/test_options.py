@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from datetime import timedelta
 from typing import Any
 
 import pytest
@@ -45,7 +46,7 @@ def test_a_ttl_that_is_none(ttl: float) -> None:
 
 
 def test_an_argument_that_there_is_not() -> None:
-    with pytest.raises(TypeError, match="a lock has no argument 'blocking_time'"):
+    with pytest.raises(TypeError, match="unknown lock option 'blocking_time'"):
         parse_options(30.0, {"blocking_time": 3})
 
 
@@ -59,13 +60,13 @@ def test_an_argument_that_there_is_not() -> None:
     ],
 )
 def test_a_type_that_is_wrong(options: Any, argument: str) -> None:
-    with pytest.raises(TypeError, match=f"Expected .* - at `{argument}`"):
+    with pytest.raises(TypeError, match=f"{argument} must be .*, got "):
         FakeLock(FakeRuntime(), **options)
 
 
 @pytest.mark.parametrize(
     ("client", "text"),
-    [("localhost", "a redis.Redis, a redis.RedisCluster, or a list"), (None, "this is None")],
+    [("localhost", "a redis.Redis, a redis.RedisCluster, or a list"), (None, "got NoneType")],
 )
 @pytest.mark.parametrize("lock", [resplock.Lock, resplock.AsyncLock])
 def test_what_is_no_client(lock: Any, client: Any, text: str) -> None:
@@ -79,5 +80,46 @@ def test_no_client() -> None:
 
 
 def test_what_is_not_for_several_locks() -> None:
-    with pytest.raises(ValueError, match="metadata is for one lock"):
+    with pytest.raises(ValueError, match="MultiLock does not support metadata"):
         resplock.MultiLock(redis.Redis(), ["a", "b"], metadata={"host": "web-1"})
+
+
+def test_a_timedelta_is_accepted_for_every_duration() -> None:
+    names = ["ttl", "blocking_timeout", "delay", "at_least", "retry_timeout", "timeout", "sleep"]
+    for option in [*names, "patience"]:
+        ttl = {"ttl": 30.0}
+        as_seconds, as_timedelta = ({**ttl, option: each} for each in (2.5, timedelta(seconds=2.5)))
+        expected = parse_options(as_seconds.pop("ttl"), as_seconds)
+        assert parse_options(as_timedelta.pop("ttl"), as_timedelta) == expected, option
+
+
+def test_methods_accept_a_timedelta() -> None:
+    runtime = FakeRuntime(granted(), otherwise={})
+    lock = FakeLock(runtime)
+    lock.acquire(blocking_timeout=timedelta(seconds=3))
+    lock.extend(timedelta(minutes=2), replace_ttl=True)
+    assert "WAIT 3000 " in runtime.sent[0]
+    assert runtime.sent[1].endswith("TTL 120000")
+
+
+@pytest.mark.parametrize("option", ["ttl", "delay", "at_least"])
+def test_milliseconds_by_mistake_are_reported_in_seconds(option: str) -> None:
+    with pytest.raises(ValueError, match=f"{option} is in seconds .* 86400 .*, got 600000$"):
+        FakeLock(FakeRuntime(), **{option: 600_000})
+    assert " 86400000" in sent(**{option: timedelta(hours=24)})
+
+
+def test_an_extension_beyond_the_limit_is_reported_in_seconds() -> None:
+    lock = FakeLock(FakeRuntime(granted()))
+    lock.acquire()
+    with pytest.raises(resplock.LockError, match="to 86429 seconds; the maximum is 86400"):
+        lock.extend(86_400)
+    assert not lock.lost
+
+
+def test_patience_is_an_alias_of_retry_timeout() -> None:
+    for option in ("patience", "retry_timeout"):
+        lock = FakeLock(FakeRuntime(), **{option: 3})
+        assert lock.retry_timeout == lock.patience == 3
+    with pytest.raises(TypeError, match="only one"):
+        FakeLock(FakeRuntime(), patience=1, retry_timeout=2)

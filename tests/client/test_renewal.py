@@ -334,7 +334,7 @@ class TestExtend:
     def test_a_wrong_command_is_raised_and_loses_nothing(self) -> None:
         lock = holding(error_reply("ERR LOCK.RENEW: TTL must be at most 86400000"))
         with pytest.raises(exceptions.ResponseError, match="TTL must be"):
-            lock.extend(10**6)
+            lock.extend(1000)
         assert not lock.lost
 
     def test_a_shorter_ttl_in_doubt_counts_until_the_end(self) -> None:

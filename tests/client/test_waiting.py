@@ -98,7 +98,7 @@ async def test_as_many_as_the_pool_has_connections(
 ) -> None:
     """Who holds the lock can keep it, and give it back to them."""
     r = program.client(server.port, max_connections=2)
-    holder = program.lock(r, name, patience=1.0)
+    holder = program.lock(r, name, retry_timeout=1.0)
     options = {"thread_local": False, "blocking_timeout": DEADLINE_S}
     one, two = (program.lock(r, name, **options) for _ in range(2))
     await holder.acquire()
