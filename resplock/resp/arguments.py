@@ -209,7 +209,7 @@ class Block(Argument, frozen=True, kw_only=True):
         if self.counted is None:
             return inner
         count = self.counted
-        return f"a count from {count.least} to {count.most}, then so many times {inner}"
+        return f"a count from {count.least} to {count.most}, then {inner} repeated that many times"
 
 
 class Conflict(msgspec.Struct, frozen=True):

@@ -146,7 +146,7 @@ class Errors:
         return lambda: self.make(text)
 
     def contradiction(self, conflict: Conflict) -> Raiser:
-        text = f"{conflict.one} and {conflict.other} contradict each other: {conflict.why}"
+        text = f"{conflict.one} and {conflict.other} are mutually exclusive: {conflict.why}"
         return lambda: self.make(text)
 
 

@@ -49,9 +49,9 @@ _OPERATIONS: Final = frozenset(get_args(Operation))
 class Route(Enum):
     """How a command is executed. The values appear in the command reference."""
 
-    LOCAL = "Answered by the node itself from its local state."
-    LOG = "Decided by the cluster as an entry of the Raft log."
-    READ = "Read from the lock table, including everything that was decided before."
+    LOCAL = "Executed by the receiving node, using its local state."
+    LOG = "Replicated through the Raft log, and applied once committed."
+    READ = "A linearizable read, which reflects all previously committed writes."
 
 
 class Group(StrEnum):

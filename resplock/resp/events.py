@@ -33,32 +33,32 @@ EVENT_KINDS: Final[dict[str, EventKind]] = {
         EventKind("acquired", "The lock was granted, either immediately or to the next waiter."),
         EventKind(
             "released",
-            "A hold was released.",
-            "empty if the owner released it; `disconnected` if its connection closed and ONCLOSE "
-            "RELEASE was set; `unclaimed` if the client had disconnected before it learned of the "
-            "grant.",
+            "The lock was released.",
+            "Empty if the owner released it; `disconnected` if its connection closed and ONCLOSE RELEASE "
+            "was set; `unclaimed` if the client had disconnected before it learned of the grant.",
         ),
-        EventKind("expired", "A hold expired."),
-        EventKind("renewed", "A hold got a new expiry. Its version stays the same."),
+        EventKind("expired", "The lock expired."),
+        EventKind("renewed", "The lock's expiry changed. Its fencing token is unchanged."),
         EventKind(
-            "broken", "An operator ended the hold with LOCK.BREAK.", "the operator's REASON."
+            "broken", "An operator broke the lock with LOCK.BREAK.", "The operator's REASON."
         ),
         EventKind(
             "deleted",
-            "A hold was ended by a command on its key that was not the owner's release, such as DEL.",
-            "empty, or `replaced` if SET, INCR or APPEND changed the key's value.",
+            "The lock was revoked by a key command other than the owner's release, such as DEL.",
+            "Empty, or `replaced` if SET, INCR or APPEND changed the key's value.",
         ),
         EventKind(
             "del",
-            "The key is gone, and has not expired. This event is for programs that know it from Redis: only "
-            "`__keyevent@<db>__:del` has it, and patterns get it only if they end with `:del`.",
+            "The key was removed for a reason other than expiry. For compatibility with Redis clients, "
+            "this event is published only on `__keyevent@<db>__:del`, and matches only patterns that end "
+            "with `:del`.",
         ),
         EventKind("queued", "An owner joined the queue. The version is 0."),
         EventKind(
             "cancelled",
             "An owner left the queue without a grant. The version is 0.",
             "`timeout`, `cancelled` (LOCK.CANCEL), `disconnected`, `unblocked` (CLIENT UNBLOCK), or "
-            "`deadlock` if the owner asked to wait again and got DEADLOCK.",
+            "`deadlock` if the owner repeated its request and got DEADLOCK.",
         ),
     )
 }

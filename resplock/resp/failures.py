@@ -21,59 +21,59 @@ ERRORS: dict[str, ErrorCode] = {
     for error in (
         ErrorCode(
             "ERR",
-            "The command or one of its arguments is invalid. The text names the argument, the allowed "
-            "range and the given value. Redis's own commands use Redis's texts.",
+            "The command or one of its arguments is invalid. The message names the argument, the allowed "
+            "range and the given value. Redis commands use Redis's messages.",
             "Correct the command. It had no effect.",
         ),
         ErrorCode(
             "NOTHELD",
             "The lock is not held: it was released, it expired, or it was never acquired.",
-            "Treat the lock as lost. Acquire it again, which gives a new version.",
+            "Treat the lock as lost. Acquire it again to get a new fencing token.",
         ),
         ErrorCode(
             "NOTOWNER",
-            "Another owner holds the lock. The text names the holder and its version.",
+            "Another owner holds the lock. The message names the holder and its fencing token.",
             "Treat the lock as lost.",
         ),
         ErrorCode(
             "STALE",
-            "The given VERSION is not that of the current hold: the same owner has acquired the lock "
-            "again since.",
-            "Treat the hold with that version as lost, or check the lock with LOCK.GET.",
+            "The given VERSION is not the current fencing token: the same owner has since acquired the "
+            "lock again.",
+            "Treat the grant with that fencing token as lost, or inspect the lock with LOCK.GET.",
         ),
         ErrorCode(
             "INDOUBT",
-            "The command may or may not have taken effect: this node was cut off from the others for long, "
-            "or it shut down while the client was waiting.",
-            "Repeat the command with the same REQUEST ID. Do not treat it as a failure. LOCK.GET shows the "
+            "The command may or may not have taken effect: this node was partitioned from the others for "
+            "too long, or it shut down while the client was waiting.",
+            "Retry the command with the same REQUEST ID. Do not treat it as a failure. LOCK.GET shows the "
             "outcome too, but does not [claim a grant](waiting.md#unclaimed-grants) that followed a wait.",
         ),
         ErrorCode(
             "CLUSTERDOWN",
-            "There is no leader, or the node is not a member of the cluster; the text says which. The "
+            "There is no leader, or the node is not a member of the cluster; the message says which. The "
             "command had no effect.",
-            "Try again after a delay.",
+            "Retry after a delay.",
         ),
         ErrorCode(
             "BUSY",
-            "A limit was reached, or the command was lost on its way to the leader; the text says which. "
-            "The command had no effect.",
-            "Try again after a delay.",
+            "A limit was reached, or the command was lost on its way to the leader; the message says "
+            "which. The command had no effect.",
+            "Retry after a delay.",
         ),
         ErrorCode(
             "LOADING",
             "The node is starting and has not caught up with the log yet.",
-            "Try again after a delay, or use another node.",
+            "Retry after a delay, or use another node.",
         ),
         ErrorCode(
             "MOVED",
-            "The node is not the leader and is configured to redirect clients. The text gives the hash "
-            "slot and the leader's address.",
+            "The node is not the leader and is configured to redirect clients. The message contains the "
+            "hash slot and the leader's address.",
             "Send the command to that address. Cluster clients do so automatically.",
         ),
         ErrorCode(
             "NOQUORUM",
-            "The node can reach too few nodes to elect a leader.",
+            "The node cannot reach a quorum, so no leader can be elected.",
             "Start the missing nodes, or check the network between them.",
         ),
         ErrorCode(
@@ -95,12 +95,12 @@ ERRORS: dict[str, ErrorCode] = {
         ErrorCode(
             "WRONGPASS",
             "The username or the password is wrong.",
-            "Correct them. The connection stays as it was.",
+            "Correct the credentials. The connection's state is unchanged.",
         ),
         ErrorCode(
             "DENIED",
-            "The node has no password and accepts connections only from its own machine. It sends this "
-            "error as soon as a client connects, then closes the connection.",
+            "The node is in protected mode: it has no password, and accepts only local connections. It "
+            "sends this error as soon as a client connects, then closes the connection.",
             "Start the node with --requirepass, or with --no-protected-mode.",
         ),
         ErrorCode(
@@ -112,11 +112,11 @@ ERRORS: dict[str, ErrorCode] = {
             "never waited.",
             "Check the lock with LOCK.GET if you need to know which.",
         ),
-        ErrorCode("QUEUEFULL", "The lock's queue is full.", "Try again after a delay."),
+        ErrorCode("QUEUEFULL", "The lock's queue is full.", "Retry after a delay."),
         ErrorCode(
             "DEADLOCK",
-            "Waiting would create a cycle of owners that wait for each other, which the text names. The "
-            "owner is not in the queue, and has lost any place that it had there.",
+            "Waiting would create a cycle of owners that wait for each other, which the message lists. The "
+            "owner is not queued, and loses any queue position that it had.",
             "Release one of your locks, then try again.",
         ),
         ErrorCode(
@@ -127,8 +127,9 @@ ERRORS: dict[str, ErrorCode] = {
         ),
         ErrorCode(
             "WRONGTYPE",
-            "The command is not for the type of this key, such as a string command on a hash.",
-            "Use the commands for its type, which TYPE shows: for `shared` and `semaphore`, those of LOCK.",
+            "The command does not support the key's type, such as a string command on a hash.",
+            "Check the type with TYPE, and use a matching command. Use the LOCK commands for `shared` and "
+            "`semaphore` keys.",
         ),
         ErrorCode(
             "BUSYKEY",

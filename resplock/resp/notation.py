@@ -128,7 +128,7 @@ def name_in(text: str) -> str:
     none."""
     found = _NAME.match(text)
     if found is None:
-        raise ValueError(f"{text[:60]!r} does not begin with the name of a command")
+        raise ValueError(f"{text[:60]!r} does not start with a command name")
     return found[1]
 
 
@@ -149,7 +149,7 @@ def _parts(pattern: re.Pattern[str], block: str, place: str) -> tuple[str, ...]:
     """Return the regex groups of a `*`, `->` or `-` line. Raises ValueError if it is malformed."""
     found = pattern.fullmatch(block)
     if found is None:
-        raise ValueError(f"{place}: cannot read {block!r}, see {__name__}")
+        raise ValueError(f"{place}: cannot parse {block!r}, see {__name__}")
     return found.groups("")
 
 

@@ -60,9 +60,9 @@ INLINE_BYTES_UNAUTHENTICATED_MAX = (
 )
 """The maximum size of an inline command before authentication; roughly the limit for arrays."""
 
-TOO_MANY = "a command may have {most} arguments at most, its name included, and this one has {sent}"
-TOO_LONG = "an argument may have {most} bytes at most, and this command has one of {sent}"
-TOO_LARGE = "a command may have {most} bytes at most, and this one has {sent}"
+TOO_MANY = "too many arguments: at most {most} are allowed, including the command name, got {sent}"
+TOO_LONG = "argument too long: at most {most} bytes are allowed, got {sent}"
+TOO_LARGE = "command too large: at most {most} bytes are allowed, got {sent}"
 
 # --- lookup tables, so that the headers of ordinary commands need no parsing ---------------------
 

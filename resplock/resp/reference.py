@@ -43,70 +43,88 @@ _SHARED_FIELDS_MIN = 3
 them."""
 
 _TITLES = {
-    Group.LOCK: ("Locks", "The lock table, the same on every node."),
+    Group.LOCK: ("Locks", "The native lock API. Locks are replicated to every node."),
     Group.STRING: (
         "Strings",
-        "As in Redis. A key is a lock and its value is the owner; setting another value is a new grant.",
+        (
+            "These commands work as in Redis. Each key is a lock, and its value is the owner. Setting a "
+            "different value counts as a new grant."
+        ),
     ),
-    Group.HASH: ("Hashes", "As in Redis. A key is a lock, and its fields are the holders."),
-    Group.SET: ("Sets", "As in Redis. A key is a lock, and its members are the holders."),
+    Group.HASH: (
+        "Hashes",
+        "These commands work as in Redis. Each key is a lock, and its fields are the holders.",
+    ),
+    Group.SET: (
+        "Sets",
+        "These commands work as in Redis. Each key is a lock, and its members are the holders.",
+    ),
     Group.SORTED_SET: (
         "Sorted sets",
-        "As in Redis. A key is a lock, and its members are the holders, in the order of their scores.",
-    ),
-    Group.LIST: ("Lists", "As in Redis. Lists have items, but no holders."),
-    Group.SCRIPTING: (
-        "Scripts",
         (
-            "As in Redis, in the part of Lua that lock libraries use. Scripts run on every node. They have a "
-            "fixed number of steps and bytes."
+            "These commands work as in Redis. Each key is a lock, and its members are the holders, ordered by "
+            "score."
+        ),
+    ),
+    Group.LIST: ("Lists", "These commands work as in Redis. Lists have items, but no holders."),
+    Group.SCRIPTING: (
+        "Scripting",
+        (
+            "These commands work as in Redis, for the subset of Lua that lock libraries use. Scripts run "
+            "on every node, with a fixed budget of steps and bytes."
         ),
     ),
     Group.TRANSACTIONS: (
         "Transactions",
-        "As in Redis. The commands queued after MULTI are one command of the log.",
+        "These commands work as in Redis. A transaction is replicated as a single command in the Raft log.",
     ),
-    Group.GENERIC: ("The keyspace", "As in Redis. A key is a lock, however it was taken."),
-    Group.RAFT: ("Raft", "The cluster, for operators and health checks."),
+    Group.GENERIC: (
+        "Keyspace",
+        "These commands work as in Redis, and apply to any lock, regardless of how it was acquired.",
+    ),
+    Group.RAFT: ("Raft", "Commands for cluster administration and health checks."),
     Group.CLUSTER: (
         "Redis Cluster",
-        "Lets cluster clients find the leader: there is one shard, whose master is the leader.",
+        (
+            "These commands let Redis Cluster clients find the leader. There is one shard, whose master is the "
+            "leader."
+        ),
     ),
     Group.SENTINEL: (
         "Redis Sentinel",
-        "Lets Sentinel clients find the leader: every node is also a Sentinel.",
+        "These commands let Sentinel clients find the leader. Every node acts as a Sentinel.",
     ),
     Group.PUBSUB: (
-        "Subscriptions",
-        "As in Redis. Messages reach the subscribers of all nodes, in the order of the log.",
+        "Publish and subscribe",
+        "These commands work as in Redis. Messages are delivered to subscribers on all nodes, in log order.",
     ),
-    Group.CONNECTION: ("Connections", "As in Redis."),
-    Group.SERVER: ("Server", "As in Redis."),
+    Group.CONNECTION: ("Connections", "These commands work as in Redis."),
+    Group.SERVER: ("Server", "These commands work as in Redis."),
 }
 
 _ROUTES = {Route.LOCAL: "local", Route.LOG: "log", Route.READ: "read"}
 """The label of each route in the last line of a command's section."""
 
 _PREFACE = f"""
-Every command, with its arguments, replies and errors. This page is generated from the command table
-(`python -m resplock.resp.reference docs/reference.md`).
+This page describes every command, with its arguments, replies and errors. It is generated from the command
+table (`python -m resplock.resp.reference docs/reference.md`).
 
-**Syntax.** Command names and words in capitals may be written in any case. `...` may be repeated,
-`< | >` is a choice, `[ ]` is optional. Options follow the other arguments, in any order, each at most once
-unless it says otherwise. Numbers are plain decimals: no plus sign, no spaces, no leading zeros. A command
-has at most {limits.ARGUMENTS_MAX} arguments of at most {limits.ARGUMENT_BYTES_MAX} bytes each, and
-{limits.COMMAND_BYTES_MAX} bytes in all.
+**Syntax.** Command names and upper-case keywords are case-insensitive. `...` marks a repeatable argument, `<
+| >` a choice, and `[ ]` an optional argument. Options follow the positional arguments in any order, and can
+appear only once unless stated otherwise. Integers are decimal, without a plus sign, spaces or leading zeros.
+A command can have at most {limits.ARGUMENTS_MAX} arguments of at most {limits.ARGUMENT_BYTES_MAX} bytes each,
+and {limits.COMMAND_BYTES_MAX} bytes in total.
 
 **Keys.** A `key` is the name of a lock, from 1 to {limits.KEY_BYTES_MAX} bytes. SELECT chooses one of
-{limits.DATABASES} databases; the same key in two databases is two locks.
+{limits.DATABASES} databases; the same key in two databases refers to two independent locks.
 
-**Replies** have the types of RESP3. On a RESP2 connection, which is how every connection begins, a double
-and a verbatim string are bulk strings, a set and a push are arrays, and a map is an array of its fields
-and values.
+**Replies.** This page lists RESP3 types. Every connection starts in RESP2, where doubles and verbatim strings
+are sent as bulk strings, sets and pushes as arrays, and maps as flat arrays of fields and values.
 
-**The last line** of each command says how it is carried out, its complexity, its access categories, the
-release that introduced it if that is not {_FIRST}, and its own [errors](#errors). Any command may also
-answer ERR, and NOAUTH if the server has a password. The first word stands for:
+**Footer.** The last line of each section gives the command's execution path, time complexity and ACL
+categories, the release that introduced it (if later than {_FIRST}), and its specific [errors](#errors). Any
+command can also return ERR, NOAUTH if authentication is required, and NOPERM if the user's ACL rules deny it.
+The execution paths are:
 """
 
 
@@ -116,7 +134,7 @@ def page() -> str:
 
 
 def _lines() -> Iterator[str]:
-    yield "# Reference"
+    yield "# Command reference"
     for paragraph in _PREFACE.strip().split("\n\n"):
         yield ""
         yield from wrap(paragraph, 99)
@@ -124,7 +142,7 @@ def _lines() -> Iterator[str]:
         (f"*{word}*", route.value, ", ".join(ERRORS_BY_ROUTE[route]))
         for route, word in _ROUTES.items()
     ]
-    yield from _table(("word", "how the command is carried out", "further errors"), rows)
+    yield from _table(("Path", "Description", "Additional errors"), rows)
     yield from _contents()
     described: dict[tuple[Field, ...], str] = {}
     for group, (title, about) in _TITLES.items():
@@ -175,11 +193,11 @@ def _command(command: Command, described: dict[tuple[Field, ...], str]) -> Itera
     yield from ("", f"### {command.name}", "")
     if command.subcommands and not command.bare:
         subcommands = [_link(each.name) for each in command.subcommands if not _is_help(each)]
-        yield f"{command.summary} {', '.join(subcommands)}."
+        yield f"{command.summary} Subcommands: {', '.join(subcommands)}."
         if len(subcommands) < len(command.subcommands):
             yield f"`{command.name} HELP` describes them."
         return
-    yield from (*(f"    {line}" for line in _wrapped_syntax(command)), "", command.summary)
+    yield from ("```text", *_wrapped_syntax(command), "```", "", command.summary)
     for paragraph in command.details:
         yield from ("", paragraph)
     yield from _arguments(command)
@@ -216,7 +234,7 @@ def _arguments(command: Command) -> Iterator[str]:
     rows = [row for argument in command.arguments for row in _rows(command, argument)]
     rows = [row for row in rows if row != _A_KEY]
     if rows:
-        yield from _table(("argument", "meaning", "range", "default"), rows)
+        yield from _table(("Argument", "Description", "Range", "Default"), rows)
     if command.conflicts:
         yield from ("", "These options cannot be used together:", "")
     for conflict in command.conflicts:
@@ -262,8 +280,8 @@ def _range(argument: Argument) -> str:
         case OneOf():
             return words(*(f"`{part.label}`" for part in argument.arguments))
         case Pattern():
-            return f"a glob of {argument.expects}"
-        case Text(least=0, most=limits.ARGUMENT_BYTES_MAX):
+            return f"a glob pattern of {argument.expects}"
+        case Text() if (argument.least, argument.most) == (0, limits.ARGUMENT_BYTES_MAX):
             return "any bytes"
         case Integer():
             return argument.expects.removeprefix("an integer from ")
@@ -303,7 +321,7 @@ def _replies(command: Command, described: dict[tuple[Field, ...], str]) -> Itera
             continue
         yield from _fields(reply.fields, "    ")
         if len(others) >= _SHARED_FIELDS_MIN:
-            described[others] = f"`{reply.name}` of {_link(command.name)}"
+            described[others] = f"the `{reply.name}` reply of {_link(command.name)}"
 
 
 def _fields(fields: tuple[Field, ...], indent: str) -> Iterator[str]:
@@ -323,30 +341,31 @@ def _field_kind(field: Field) -> str:
 
 
 _EVENTS = f"""
-Every node publishes what happens to locks to its own clients: each committed event once, in the order of
-the log, as soon as the node has applied it. `CONFIG GET notify-keyspace-events` says `AKE`.
+Every node publishes lock events to its own subscribers. It publishes each committed event once, in log order,
+as soon as it has applied the event. `CONFIG GET notify-keyspace-events` returns `AKE`.
 
-| channel | text |
+| Channel | Message |
 | --- | --- |
-| `__keyspace@<db>__:<key>` | the event |
-| `__keyevent@<db>__:<event>` | the key |
+| `__keyspace@<db>__:<key>` | The event type |
+| `__keyevent@<db>__:<event>` | The key |
 | `__lock__:<key>` | `event=expired db=0 owner=me version=7 reason=` |
 
-The three messages of an event come in the order of this table. In the values of a `__lock__` line, a
-percent sign and bytes outside of `!` to `~` are written as `%XX`, as in URLs.
+Each event's three messages are published in the order of this table. In the values of a `__lock__` message,
+`%` and bytes outside `!` to `~` are percent-encoded (`%XX`), as in URLs. The `version` field is the fencing
+token.
 
-**Missed events.** From the reply to SUBSCRIBE on, a subscriber gets every event for as long as its
-connection is open. During a change of leader, messages are late, but none is lost or repeated. After a
-lost connection, subscribe again, look with LOCK.GET, and compare versions.
+**Missed events.** Once SUBSCRIBE has returned, a subscriber receives every event for as long as its
+connection stays open. A leader change delays messages, but never loses or duplicates them. After
+reconnecting, subscribe again, call LOCK.GET, and compare fencing tokens.
 
-A node that cannot publish every event closes the connections that listen for events. That happens when it
-was away for so long that it got a part of the log as a snapshot, when a client does not read, or when more
-than {limits.EVENTS_QUEUED_MAX} events are queued. A node that is cut off from the others publishes nothing
-until it is back, except `+odown` once it knows of no leader, and `-odown` or `+switch-master` when it
-does again.
+A node that cannot publish every event disconnects the event subscribers. This happens if the node fell so far
+behind that it caught up from a snapshot, if a client stops reading, or if more than
+{limits.EVENTS_QUEUED_MAX} events are queued. A partitioned node publishes nothing until it reconnects, except
+`+odown` when it loses its leader, and `-odown` or `+switch-master` when it has a leader again.
 
-**Late events.** A node that is behind may publish what LOCK.GET has already shown; the version says which
-is newer. A lock that was just released may be held again by the time the message arrives.
+**Late events.** A lagging node may publish a change that LOCK.GET has already returned; compare fencing
+tokens to determine which is newer. A lock that was just released may be held again by the time the message
+arrives.
 """
 
 
@@ -356,21 +375,26 @@ def _events() -> Iterator[str]:
         yield ""
         yield from [paragraph] if paragraph.startswith("|") else wrap(paragraph, 99)
     rows = ((f"`{kind.name}`", kind.meaning, kind.reasons) for kind in EVENT_KINDS.values())
-    yield from _table(("event", "what", "reason"), list(rows))
+    yield from _table(("Event", "Description", "Reason"), list(rows))
 
 
 def _errors() -> Iterator[str]:
     yield from ("", "## Errors", "")
-    yield "The first word of an error is its code. The text after it is for people and may change."
+    yield (
+        "The first word of an error is its code. The message that follows is meant for humans, and may "
+        "change between releases."
+    )
     rows = [(f"`{error.code}`", error.meaning, error.remedy) for error in ERRORS.values()]
-    yield from _table(("code", "meaning", "what to do"), rows)
+    yield from _table(("Code", "Meaning", "What to do"), rows)
 
 
 def _unsupported() -> Iterator[str]:
     yield from ("", f"## {_UNSUPPORTED}", "")
-    yield "They get `-ERR unknown command` or `-ERR unknown subcommand`, as in Redis, and the reason."
-    rows = [(f"It {kind.why}.", ", ".join(kind.names)) for kind in unsupported.KINDS]
-    yield from _table(("reason", "commands"), rows)
+    yield (
+        "These commands return `-ERR unknown command` or `-ERR unknown subcommand`, followed by the reason."
+    )
+    rows = [(f"resplock {kind.why}.", ", ".join(kind.names)) for kind in unsupported.KINDS]
+    yield from _table(("Reason", "Commands"), rows)
 
 
 def _table(head: tuple[str, ...], rows: Sequence[tuple[str, ...]]) -> Iterator[str]:

@@ -469,13 +469,12 @@ def _kept(outcome: ops.Kept) -> bytes:
 
 _WHY_UNBLOCKED = {
     "unblocked": "client unblocked via CLIENT UNBLOCK",
-    "cancelled": "the place in the queue was given up by LOCK.CANCEL",
-    "replaced": "a second request from the same owner took over the place in the queue",
+    "cancelled": "the wait was canceled by LOCK.CANCEL",
+    "replaced": "a second request from the same owner took over the queue position",
 }
 _TAKEN_FOR_CLOSED = encode_failure(
     "INDOUBT",
-    "the connection was considered closed: your place in the queue is lost unless you ask again with "
-    "the same REQUEST",
+    "the connection was considered closed: retry with the same REQUEST to keep your queue position",
 )
 _IN_DOUBT = encode_failure(
     "INDOUBT",

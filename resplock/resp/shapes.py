@@ -80,11 +80,11 @@ def _status(value: str) -> Field:
     return Field("status", RespType.BULK, f"`{value}`", constant=value.encode())
 
 
-_VERSION = Field("version", RespType.INTEGER, "The fencing version of the hold.")
+_VERSION = Field("version", RespType.INTEGER, "The fencing token.")
 _TTL = Field(
     "ttl_ms",
     RespType.INTEGER,
-    "The time until the hold expires, in milliseconds, or 0 if it never does.",
+    "The time until the lock expires, in milliseconds, or 0 if it never does.",
 )
 _WAITERS = Field("waiters", RespType.INTEGER, "The number of waiters in the lock's queue.")
 _ACQUIRED_AT = Field(
@@ -95,7 +95,7 @@ _ACQUIRED_AT = Field(
 _EXPIRES_AT = Field(
     "expires_at",
     RespType.INTEGER,
-    "When the hold expires, as a Unix timestamp in milliseconds, or 0 if it never does.",
+    "When the lock expires, as a Unix timestamp in milliseconds, or 0 if it never does.",
 )
 _METADATA = Field("metadata", RespType.MAP, "The fields that META set when the lock was acquired.")
 
@@ -109,32 +109,32 @@ def _advice(path: str) -> tuple[Field, ...]:
         Field(
             "retry_after_ms",
             RespType.INTEGER,
-            "How long to wait before the next attempt, in milliseconds. It is estimated from how long "
-            "this lock is usually held, the places ahead in the queue and the remaining TTL.",
+            "How long to wait before the next attempt, in milliseconds. Estimated from the lock's average "
+            "hold time, the number of waiters ahead and the remaining TTL.",
             source=f"{path}retry_after_ms",
         ),
         Field(
             "backoff_initial_ms",
             RespType.INTEGER,
-            "The first delay of an exponential backoff, in milliseconds, if that attempt fails too.",
+            "The initial delay of the exponential backoff if the next attempt also fails, in milliseconds.",
             source=f"{path}initial_ms",
         ),
         Field(
             "backoff_max_ms",
             RespType.INTEGER,
-            "The longest delay of the backoff, in milliseconds.",
+            "The maximum backoff delay, in milliseconds.",
             source=f"{path}max_ms",
         ),
         Field(
             "backoff_multiplier",
             RespType.DOUBLE,
-            "Each delay is the previous one times this factor.",
+            "The factor by which the delay grows after each attempt.",
             source=f"{path}multiplier_pct",
         ),
         Field(
             "backoff_jitter",
             RespType.DOUBLE,
-            "The fraction by which to vary each delay at random, so that clients do not all retry at once.",
+            "The fraction by which to randomize each delay, so that clients do not retry simultaneously.",
             source=f"{path}jitter_pct",
         ),
     )
@@ -145,20 +145,20 @@ def _advice(path: str) -> tuple[Field, ...]:
 GRANTED = Reply(
     "granted",
     RespType.MAP,
-    "The owner now holds the lock, or already held it and has extended the hold.",
+    "The owner acquired the lock, or extended a lock that it already held.",
     (_status("granted"), _VERSION, _TTL, _WAITERS),
     ops.Granted,
 )
 GRANTED_SLOT = Reply(
     "numbered",
     RespType.MAP,
-    "The same with SLOT.",
+    "Like `granted`, if SLOT was given.",
     (
         _status("granted"),
         _VERSION,
         _TTL,
         _WAITERS,
-        Field("slot", RespType.INTEGER, "The number of the hold.", source="number"),
+        Field("slot", RespType.INTEGER, "The semaphore slot.", source="number"),
     ),
     ops.GrantedNumber,
 )
@@ -166,20 +166,20 @@ _IN_THE_WAY = (
     Field(
         "owner",
         RespType.BULK,
-        "The holder, or the first waiter if the lock is not held; nil if only a DELAY prevents the "
-        f"grant. If the key was set to a longer value, its first {limits.OWNER_BYTES_MAX} bytes.",
+        "The holder, or the first waiter if the lock is not held; nil if only a DELAY prevents the grant. "
+        f"Longer string values are truncated to {limits.OWNER_BYTES_MAX} bytes.",
         nullable=True,
     ),
     Field(
         "version",
         RespType.INTEGER,
-        "The fencing version of the current hold, or 0 if there is none.",
+        "The current holder's fencing token, or 0 if there is no holder.",
     ),
     Field(
         "ttl_ms",
         RespType.INTEGER,
-        "The time until the current hold expires, in milliseconds, or 0 if it never does. Without a "
-        "hold, the time left of the first waiter's wait or of the delay.",
+        "The time until the lock expires, in milliseconds, or 0 if it never does. If there is no holder, "
+        "the remaining time of the first waiter's wait or of the lock-delay.",
     ),
     _WAITERS,
     *_advice("advice."),
@@ -201,47 +201,49 @@ TIMEOUT = Reply(
 _MAX_HOLDERS = Field(
     "max_holders",
     RespType.INTEGER,
-    f"The maximum number of holders of one lock: {limits.HOLDERS_PER_LOCK}. Holds that have ended count "
-    "while their DELAY or ATLEAST lasts.",
+    f"The maximum number of holders per lock: {limits.HOLDERS_PER_LOCK}. A former holder still counts until "
+    "its DELAY or ATLEAST time has passed.",
 )
 HELD_AT_HOLDER_LIMIT = Reply(
     "held at the holder limit",
     RespType.MAP,
-    "Like `held`, when SHARED or LIMIT would admit another holder but the lock has the maximum number.",
+    "Like `held`, when SHARED or LIMIT would admit another holder but the holder limit is reached.",
     (*HELD.fields, _MAX_HOLDERS),
     ops.HeldAtHolderLimit,
 )
 TIMEOUT_AT_HOLDER_LIMIT = Reply(
     "timeout at the holder limit",
     RespType.MAP,
-    "Like `timeout`, when SHARED or LIMIT would admit another holder but the lock has the maximum number.",
+    "Like `timeout`, when SHARED or LIMIT would admit another holder but the holder limit is reached.",
     (*TIMEOUT.fields, _MAX_HOLDERS),
     ops.TimedOutAtHolderLimit,
 )
 QUEUED = Reply(
     "queued",
     RespType.MAP,
-    "The owner has a place in the queue.",
+    "The owner is waiting in the queue.",
     (
         _status("queued"),
         Field("position", RespType.INTEGER, "The number of waiters ahead in the queue."),
         Field(
             "estimated_wait_ms",
             RespType.INTEGER,
-            "The estimated time until the lock is granted, in milliseconds, from how long it is usually "
-            "held.",
+            "The estimated time until the lock is granted, in milliseconds, based on its average hold time.",
         ),
     ),
     ops.Queued,
 )
 CANCELLED = Reply(
-    "cancelled", RespType.INTEGER, "1, because the owner has left the queue.", of=ops.Cancelled
+    "cancelled", RespType.INTEGER, "1: the owner has left the queue.", of=ops.Cancelled
 )
 LOST = Reply(
     "lost",
     RespType.MAP,
-    "The REQUEST is a repeated one, and the hold that it was granted has ended since.",
-    (_status("lost"), Field("version", RespType.INTEGER, "The fencing version of that hold.")),
+    "The REQUEST is a retry, and the lock that it originally acquired is no longer held.",
+    (
+        _status("lost"),
+        Field("version", RespType.INTEGER, "The fencing token of the original grant."),
+    ),
     ops.Lost,
 )
 RELEASED = Reply(
@@ -258,26 +260,26 @@ RELEASED = Reply(
         Field(
             "promoted",
             RespType.BULK,
-            "The owner that was granted the lock next, or nil if nobody was waiting.",
+            "The owner that was granted the lock next, or nil if there were no waiters.",
             nullable=True,
         ),
     ),
     ops.Released,
 )
-RENEWED = Reply("renewed", RespType.MAP, "The hold was renewed.", (_VERSION, _TTL), of=ops.Renewed)
+RENEWED = Reply("renewed", RespType.MAP, "The lock was renewed.", (_VERSION, _TTL), of=ops.Renewed)
 KEPT = Reply(
     "count",
     RespType.INTEGER,
-    "Without VERSIONS, the number of holds that were renewed.",
+    "Without VERSIONS, the number of locks that were renewed.",
     of=ops.Kept,
 )
 KEPT_LOST = Reply(
     "lost",
     RespType.ARRAY,
-    "With VERSIONS, the keys that the owner no longer holds with the given version.",
+    "With VERSIONS, the keys that the owner no longer holds with the given fencing token.",
     of=ops.Kept,
 )
-BROKEN = Reply("broken", RespType.INTEGER, "1, because the hold was ended.", of=ops.Broken)
+BROKEN = Reply("broken", RespType.INTEGER, "1: the lock was broken.", of=ops.Broken)
 
 # --- replies to queries --------------------------------------------------------------------------
 
@@ -285,19 +287,19 @@ _CLIENT = (
     Field(
         "user",
         RespType.BULK,
-        "The user of the client that has acquired the hold, or renewed it last.",
+        "The ACL user of the client that last acquired or renewed the lock.",
         nullable=True,
     ),
     Field(
         "client_name",
         RespType.BULK,
-        "The name that this client has given itself; nil if it has given none.",
+        "That client's name, or nil if it has none.",
         nullable=True,
     ),
     Field(
         "address",
         RespType.BULK,
-        "The address of this client; nil for users who may not call CLIENT LIST.",
+        "That client's address, or nil if the caller is not allowed to run CLIENT LIST.",
         nullable=True,
     ),
 )
@@ -316,12 +318,12 @@ LOCK_INFO = Reply(
         Field(
             "mode",
             RespType.BULK,
-            "`exclusive`, `shared` or `semaphore`; `data` if the key is no lock.",
+            "`exclusive`, `shared` or `semaphore`; `data` if the key is not a lock.",
         ),
         Field(
             "version",
             RespType.INTEGER,
-            "The fencing version of the hold, or of the oldest one if there are several.",
+            "The fencing token. With several holders, the oldest holder's token.",
         ),
         _ACQUIRED_AT,
         _EXPIRES_AT,
@@ -332,22 +334,21 @@ LOCK_INFO = Reply(
         ),
         _TTL,
         Field(
-            "limit", RespType.INTEGER, "The number of permits in all, or 0 if the lock is shared."
+            "limit", RespType.INTEGER, "The total number of permits, or 0 if the lock is shared."
         ),
         Field("waiter_count", RespType.INTEGER, "The number of waiters in the lock's queue."),
         _METADATA,
         Field(
             "holders",
             RespType.ARRAY,
-            "The holds of a shared lock or a semaphore, oldest first. Exclusive locks do not have this "
-            "field.",
+            "The holders of a shared lock or a semaphore, oldest first. Omitted for exclusive locks.",
             fields=(
                 Field("owner", RespType.BULK, "The holder."),
                 _VERSION,
                 _ACQUIRED_AT,
                 _EXPIRES_AT,
                 _TTL,
-                Field("permits", RespType.INTEGER, "The number of permits that the hold takes."),
+                Field("permits", RespType.INTEGER, "The number of permits held."),
                 Field(
                     "holds", RespType.INTEGER, "How many times the owner has to release the lock."
                 ),
@@ -355,7 +356,7 @@ LOCK_INFO = Reply(
                 Field(
                     "slot",
                     RespType.INTEGER,
-                    "The number of the hold. Holds that were acquired without SLOT do not have this field.",
+                    "The semaphore slot. Present only if the lock was acquired with SLOT.",
                     source="number",
                     optional=True,
                 ),
@@ -366,7 +367,7 @@ LOCK_INFO = Reply(
         Field(
             "waiters",
             RespType.ARRAY,
-            f"With WAITERS, the first {limits.WAITERS_LISTED_MAX} waiters, in the order of the queue.",
+            f"With WAITERS, the first {limits.WAITERS_LISTED_MAX} waiters, in queue order.",
             fields=(
                 Field("owner", RespType.BULK, "The owner that is waiting."),
                 Field(
@@ -386,7 +387,11 @@ LOCK_INFO = Reply(
                     RespType.INTEGER,
                     "When the wait times out, as a Unix timestamp in milliseconds.",
                 ),
-                Field("priority", RespType.INTEGER, "The priority. Higher ones go first."),
+                Field(
+                    "priority",
+                    RespType.INTEGER,
+                    "The priority. Higher priorities are served first.",
+                ),
                 Field("position", RespType.INTEGER, "The number of waiters ahead in the queue."),
                 Field(
                     "mode",
@@ -400,14 +405,14 @@ LOCK_INFO = Reply(
         Field(
             "type",
             RespType.BULK,
-            "`hash`, `set`, `zset` or `list`, if the key has elements. Others do not have this field.",
+            "`hash`, `set`, `zset` or `list`. Present only if the key is a collection.",
             source="key_type",
             optional=True,
         ),
         Field(
             "holds",
             RespType.INTEGER,
-            "How many times the owner has to release the lock. Only exclusive locks have this field.",
+            "How many times the owner has to release the lock. Present only for exclusive locks.",
             optional=True,
         ),
         *[replace(field, optional=True) for field in _CLIENT],
@@ -424,13 +429,13 @@ LOCK_PAGE = Reply(
 CHECKED = Reply(
     "checked",
     RespType.INTEGER,
-    "1 if the version belongs to the current hold, otherwise 0.",
+    "1 if the fencing token belongs to a current holder, otherwise 0.",
     of=int,
 )
 ADVICE = Reply(
     "advice",
     RespType.MAP,
-    "When to try again, and how to back off.",
+    "The recommended retry delay and backoff parameters.",
     _advice("advice."),
     of=ops.Advised,
 )
@@ -447,7 +452,7 @@ STATS = Reply(
         Field(
             "average_hold_ms",
             RespType.INTEGER,
-            "The recent average time for which locks were held, in milliseconds.",
+            "The recent average hold time, in milliseconds.",
         ),
         Field(
             "acquisitions_per_s",
@@ -463,17 +468,17 @@ STATS = Reply(
         Field(
             "refusals",
             RespType.INTEGER,
-            "The total number of attempts that found the lock held, as of about a second ago.",
+            "The total number of attempts that found the lock held. It can lag by about a second.",
         ),
         Field("releases", RespType.INTEGER, "The total number of releases."),
         Field("renewals", RespType.INTEGER, "The total number of renewals."),
-        Field("expired", RespType.INTEGER, "The total number of holds that expired."),
+        Field("expired", RespType.INTEGER, "The total number of locks that expired."),
         Field(
             "broken",
             RespType.INTEGER,
-            "The total number of holds that an operator ended with LOCK.BREAK.",
+            "The total number of locks that were broken with LOCK.BREAK.",
         ),
-        Field("last_version", RespType.INTEGER, "The highest fencing version issued so far."),
+        Field("last_version", RespType.INTEGER, "The highest fencing token issued so far."),
         Field("clock_ms", RespType.INTEGER, "The time of the replicated clock, in milliseconds."),
     ),
     ops.Stats,

@@ -76,12 +76,12 @@ class _Reader:
     def read(self) -> list[_Item]:
         items = self._items("")
         if self._at < len(self._words):
-            self._fail(f"{self._next!r} is not expected")
+            self._fail(f"unexpected {self._next!r}")
         return items
 
     def _fail(self, why: str) -> NoReturn:
         before = " ".join((self._command, *self._words[: self._at]))
-        raise ValueError(f"{self._command}: {why} behind {before!r}")
+        raise ValueError(f"{self._command}: {why} after {before!r}")
 
     @property
     def _next(self) -> str:
@@ -152,7 +152,7 @@ class _Reader:
         first = begin - len(again)
         repeated = [item for item in items if item.begin >= first]
         if self._words[max(first, 0) : begin] != again or not repeated:
-            self._fail("other words are repeated than stand there")
+            self._fail("the repetition does not match the preceding words")
         item = repeated[0]
         if len(repeated) > 1:
             item = _Item(first)
@@ -202,12 +202,10 @@ class _Maker:
         declared = declared or kinds[0]()
         if not isinstance(declared, kinds):
             kind = type(declared).__name__
-            raise ValueError(f"{self._command}: {item.label!r} cannot be of the type {kind}")
+            raise ValueError(f"{self._command}: {item.label!r} cannot be of type {kind}")
         name = said.name or declared.name or shared.name or item.name or item.token.lower()
         if not name and not item.multiple:
-            raise ValueError(
-                f"{self._command}: say `* {item.label} as ...`, because it has no name"
-            )
+            raise ValueError(f"{self._command}: unnamed argument; add `* {item.label} as ...`")
         changes: dict[str, Any] = {
             "name": name or "data",
             "summary": said.summary or declared.summary or shared.summary,

@@ -116,7 +116,7 @@ def test_large_commands_beyond_the_bounds_are_skipped(server: Server, command: b
         link.send(command)
         link.send(array(b"PING"))
         assert link.read()[1] == b"granted"
-        assert " at most, " in str(link.read())
+        assert ": at most " in str(link.read())
         assert link.read() == b"PONG"
 
 

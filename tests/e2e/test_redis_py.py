@@ -105,11 +105,11 @@ async def test_commands_that_are_too_large(
     client = program.client(server, single_connection_client=True)
     connection = await call(client, "CLIENT", "ID")
     keys = [f"{key}{number}" for number in range(1_500)]
-    with pytest.raises(program.module.ResponseError, match=r"1024 arguments at most.* has 1501"):
+    with pytest.raises(program.module.ResponseError, match=r"at most 1024 are allowed.* got 1501"):
         await here(client.delete(*keys))
-    with pytest.raises(program.module.ResponseError, match=r"1024 arguments at most.* has 1501"):
+    with pytest.raises(program.module.ResponseError, match=r"at most 1024 are allowed.* got 1501"):
         await here(client.mget(keys))
-    with pytest.raises(program.module.ResponseError, match=r"65536 bytes at most.* one of 5000000"):
+    with pytest.raises(program.module.ResponseError, match=r"at most 65536 bytes.* got 5000000"):
         await here(client.set(key, b"x" * 5_000_000))
     assert await call(client, "CLIENT", "ID") == connection
 
@@ -229,9 +229,9 @@ class TestCommands:
     @pytest.mark.parametrize(
         ("words", "error"),
         [
-            (("SHARED", "LIMIT", 2), "SHARED and LIMIT contradict each other"),
-            (("REENTRANT", "SHARED"), "SHARED and REENTRANT contradict each other"),
-            (("LIMIT", 2, "REENTRANT"), "LIMIT and REENTRANT contradict each other"),
+            (("SHARED", "LIMIT", 2), "SHARED and LIMIT are mutually exclusive"),
+            (("REENTRANT", "SHARED"), "SHARED and REENTRANT are mutually exclusive"),
+            (("LIMIT", 2, "REENTRANT"), "LIMIT and REENTRANT are mutually exclusive"),
             (("LIMIT", 2, "PERMITS", 3), "PERMITS must be at most LIMIT, which is 2, got 3"),
             (("PERMITS", 3), "PERMITS is allowed only after LIMIT n"),
             (("WAIT", -1), "WAIT must be an integer from 0 to 600000 milliseconds"),

@@ -558,8 +558,8 @@ ERRORS: list[tuple[str | list[bytes], str]] = [
     (
         "LOCK.ACQUIRE k o META",
         (
-            "LOCK.ACQUIRE: META must be followed by a count from 0 to 32, then so many times "
-            "field value"
+            "LOCK.ACQUIRE: META must be followed by a count from 0 to 32, then field value "
+            "repeated that many times"
         ),
     ),
     ("LOCK.LIST EXPIRES", "LOCK.LIST: EXPIRES must be followed by BEFORE or AFTER"),
@@ -638,7 +638,7 @@ ERRORS: list[tuple[str | list[bytes], str]] = [
     ("LOCK.ACQUIRE k o LIMIT", "LOCK.ACQUIRE: LIMIT must be followed by n [PERMITS k] [SLOT]"),
     (
         "LOCK.ACQUIRE k o LIMIT 3 SLOT PERMITS 1",
-        "LOCK.ACQUIRE: PERMITS and SLOT contradict each other: a number is one permit",
+        "LOCK.ACQUIRE: PERMITS and SLOT are mutually exclusive: a semaphore slot is always one permit",
     ),
     ("LOCK.ACQUIRE k o SLOT", "LOCK.ACQUIRE: SLOT is allowed only after LIMIT n"),
     (
@@ -680,21 +680,21 @@ ERRORS: list[tuple[str | list[bytes], str]] = [
     (
         "LOCK.ACQUIRE k o SHARED LIMIT 3",
         (
-            "LOCK.ACQUIRE: SHARED and LIMIT contradict each other: a lock is either shared "
+            "LOCK.ACQUIRE: SHARED and LIMIT are mutually exclusive: a lock is either shared "
             "or a semaphore, not both"
         ),
     ),
     (
         "LOCK.ACQUIRE k o REENTRANT TTL 5 SHARED",
         (
-            "LOCK.ACQUIRE: SHARED and REENTRANT contradict each other: only exclusive holds can "
+            "LOCK.ACQUIRE: SHARED and REENTRANT are mutually exclusive: only exclusive holds can "
             "be reentrant"
         ),
     ),
     (
         "LOCK.ENQUEUE k o REENTRANT LIMIT 1",
         (
-            "LOCK.ENQUEUE: LIMIT and REENTRANT contradict each other: only exclusive holds can "
+            "LOCK.ENQUEUE: LIMIT and REENTRANT are mutually exclusive: only exclusive holds can "
             "be reentrant"
         ),
     ),
@@ -937,7 +937,7 @@ def test_what_is_declared_is_accepted() -> None:
             for way in instances(argument):
                 if way == [b"BYLEX"]:  # it makes positions invalid
                     continue
-                if way[-1:] == [b"SLOT"]:  # a number is one permit
+                if way[-1:] == [b"SLOT"]:  # a semaphore slot is always one permit
                     way = [*way[:2], b"SLOT"]
                 rest = [instances(each)[0] for each in required if each is not argument]
                 if argument in optional:

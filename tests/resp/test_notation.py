@@ -176,20 +176,20 @@ def test_a_glossary_can_be_extended() -> None:
 @pytest.mark.parametrize(
     ("text", "error"),
     [
-        ("ping", "'ping' does not begin with the name of a command"),
-        ("TEST a [ON", "TEST: ']' is missing behind 'TEST a [ ON'"),
-        ("TEST <ON | OFF]", "TEST: '>' is missing behind 'TEST < ON | OFF'"),
-        ("TEST a] b", "TEST: ']' is not expected behind 'TEST a'"),
-        ("TEST [a | ]", "TEST: a word is missing behind 'TEST [ a |'"),
+        ("ping", "'ping' does not start with a command name"),
+        ("TEST a [ON", "TEST: ']' is missing after 'TEST a [ ON'"),
+        ("TEST <ON | OFF]", "TEST: '>' is missing after 'TEST < ON | OFF'"),
+        ("TEST a] b", "TEST: unexpected ']' after 'TEST a'"),
+        ("TEST [a | ]", "TEST: a word is missing after 'TEST [ a |'"),
         (
             "TEST a [b ...]",
-            "TEST: other words are repeated than stand there behind 'TEST a [ b ... ]'",
+            "TEST: the repetition does not match the preceding words after 'TEST a [ b ... ]'",
         ),
-        ("TEST [ON | OFF]", "TEST: say `* ON | OFF as ...`, because it has no name"),
+        ("TEST [ON | OFF]", "TEST: unnamed argument; add `* ON | OFF as ...`"),
         ("TEST a\n* b: The other one.", "TEST: its syntax has no 'b'"),
         (
             "TEST a\n-> number: 1.",
-            "TEST a: cannot read '-> number: 1.', see resplock.resp.notation",
+            "TEST a: cannot parse '-> number: 1.', see resplock.resp.notation",
         ),
     ],
 )
@@ -199,7 +199,7 @@ def test_errors_name_the_command_and_the_place(text: str, error: str) -> None:
 
 
 def test_types_must_fit() -> None:
-    with pytest.raises(ValueError, match=r"^TEST: 'ON' cannot be of the type Integer$"):
+    with pytest.raises(ValueError, match=r"^TEST: 'ON' cannot be of type Integer$"):
         _ = declared("TEST [ON]", {"ON": Integer()}).arguments
     with pytest.raises(ValueError, match=r"^TEST: its syntax has no 'OFF'$"):
         _ = declared("TEST [ON]", {"OFF": Integer()}).arguments

@@ -297,14 +297,14 @@ def refusal_of(data: bytes) -> str:
 
 
 def test_bound_on_arguments() -> None:
-    text = "a command may have 1024 arguments at most, its name included, and this one has 1025"
+    text = "too many arguments: at most 1024 are allowed, including the command name, got 1025"
     assert refusal_of(array(*[b"a"] * 1025)) == text
     assert refusal_of(array(*[b"a\r\nb"] * 1025)) == text
     assert refusal_of(b"a " * 1025 + b"\n") == text
 
 
 def test_bound_on_one_argument() -> None:
-    text = "an argument may have 65536 bytes at most, and this command has one of 65537"
+    text = "argument too long: at most 65536 bytes are allowed, got 65537"
     assert refusal_of(array(b"SET", b"a", b"x" * 65_537)) == text
     assert refusal_of(array(b"SET", b"a", b"\r\n" * 32_768 + b"x", b"PX", b"9")) == text
 
@@ -315,7 +315,7 @@ def test_bound_on_one_command() -> None:
     assert parse([array(*[argument] * full)]) == ([[argument] * full], None)
     assert parse([array(*[argument] * full, b"")]) == ([[argument] * full + [b""]], None)
     assert refusal_of(array(*[argument] * full, b"", b"xyz", argument)) == (
-        "a command may have 1048576 bytes at most, and this one has 1114115"
+        "command too large: at most 1048576 bytes are allowed, got 1114115"
     )
 
 
@@ -344,9 +344,7 @@ def test_what_is_skipped_is_not_kept() -> None:
             parser.feed(piece)
         parser.feed(b"\r\n" + PING)
         refused, ping = parser.commands()
-    assert refused == [
-        b"an argument may have 65536 bytes at most, and this command has one of 104857600"
-    ]
+    assert refused == [b"argument too long: at most 65536 bytes are allowed, got 104857600"]
     assert ping == [b"PING"]
     assert parser.idle
 

@@ -40,8 +40,8 @@ def test_everything_declared_is_on_the_page() -> None:
 def test_the_fields_of_a_reply_are_described_once() -> None:
     """Later replies with the same fields refer to the first."""
     page = reference.page()
-    assert page.count("`version` (integer): The fencing version of the current hold") == 1
-    assert "- the other fields as in `held` of [LOCK.ACQUIRE](#lockacquire)" in page
+    assert page.count("`version` (integer): The current holder's fencing token") == 1
+    assert "- the other fields as in the `held` reply of [LOCK.ACQUIRE](#lockacquire)" in page
     for command in COMMANDS.values():
         for reply in command.replies:
             for field in reply.fields:
@@ -60,8 +60,8 @@ def test_links_lead_somewhere() -> None:
 def test_ranges_and_defaults_are_shown() -> None:
     page = reference.page()
     assert "| 0 to 86400000 milliseconds (0 = no expiry) | 30000 |" in page
-    assert "| 0 to 86400000 milliseconds (0 = no expiry) | the hold's current TTL |" in page
-    assert "| `COUNT n` | The most locks to return in one page. | 1 to 1000 | 100 |" in page
+    assert "| 0 to 86400000 milliseconds (0 = no expiry) | the lock's current TTL |" in page
+    assert "| `COUNT n` | The maximum number of locks per page. | 1 to 1000 | 100 |" in page
     assert "| 1 to 1000000 (at most LIMIT) | 1 |" in page
     assert "| `RELEASE` or `KEEP` | KEEP |" in page
 

@@ -219,16 +219,16 @@ FAILURES: list[tuple[ops.Answer | ops.NotDone, str]] = [
     ),
     (ops.Stale(K, 6, 7), "STALE the lock 'k' is held with version 7, not 6"),
     (ops.Unblocked(), "UNBLOCKED client unblocked via CLIENT UNBLOCK"),
-    (ops.Unblocked("cancelled"), "UNBLOCKED the place in the queue was given up by LOCK.CANCEL"),
+    (ops.Unblocked("cancelled"), "UNBLOCKED the wait was canceled by LOCK.CANCEL"),
     (
         ops.Unblocked("replaced"),
-        "UNBLOCKED a second request from the same owner took over the place in the queue",
+        "UNBLOCKED a second request from the same owner took over the queue position",
     ),
     (
         ops.Unblocked("disconnected"),
         (
-            "INDOUBT the connection was considered closed: your place in the queue is lost unless "
-            "you ask again with the same REQUEST"
+            "INDOUBT the connection was considered closed: retry with the same REQUEST to keep your "
+            "queue position"
         ),
     ),
     (

@@ -17,15 +17,18 @@ _TAKE_MEMBER = (*WRITE, Flag.BLOCKING)
 _MOVE = (*ADD_SLOWLY, Flag.BLOCKING)
 _WAITING = (
     (
-        "Clients are served in the order in which they came, whichever node they are connected to. What "
-        "was taken for a client returns to its key if the client has gone before it got it."
+        "Blocked clients are served in arrival order, across all nodes. If a client disconnects before it "
+        "receives the popped elements, they are put back into their key."
     ),
     (
-        f"At most {WAITERS_PER_LOCK:,} clients wait for a key, and {WAITERS_MAX:,} for all keys together. "
-        "A client counts once for each of its keys."
+        f"At most {WAITERS_PER_LOCK:,} clients can block on one key, and {WAITERS_MAX:,} on all keys "
+        "combined. A client counts once for each of its keys."
     ),
 )
-_TIMEOUT = ("* timeout: How long to wait, in seconds; 0 is for ever.", {"timeout": Decimal()})
+_TIMEOUT = (
+    "* timeout: The timeout in seconds, or 0 to block indefinitely.",
+    {"timeout": Decimal()},
+)
 _GLOSSARY = GLOSSARY.extended(*_TIMEOUT)
 _MOVING = MOVING.extended(*_TIMEOUT)
 
@@ -42,74 +45,82 @@ _command = partial(
 COMMANDS = (
     _command(_TAKE, "RW access delete", where={"key ...": Key()})("""
         BLPOP key [key ...] timeout
-        Removes and returns the first item of a list. Waits until there is one. Deletes the list if the last
-        item was popped.
-        * key ...: The lists. The first one with items is used.
+        Pops an item from the head of a list, blocking until one is available. A list that becomes empty is
+        deleted.
+        * key ...: The lists, checked in order. The first non-empty one is used.
         -> array: The key of the list, and the item.
-        -> nil: Nothing came in time. In transactions and scripts nothing waits.
+        -> nil: The timeout expired. In a transaction or script, the command replies immediately instead of
+           blocking.
         O(N) where N is the number of keys
     """),
     _command(_TAKE, "RW access delete", where={"key ...": Key()})("""
         BRPOP key [key ...] timeout
-        Removes and returns the last item of a list. Waits until there is one. Deletes the list if the last
-        item was popped.
-        * key ...: The lists. The first one with items is used.
+        Pops an item from the tail of a list, blocking until one is available. A list that becomes empty is
+        deleted.
+        * key ...: The lists, checked in order. The first non-empty one is used.
         -> array: The key of the list, and the item.
-        -> nil: Nothing came in time. In transactions and scripts nothing waits.
+        -> nil: The timeout expired. In a transaction or script, the command replies immediately instead of
+           blocking.
         O(N) where N is the number of keys
     """),
     _command(_TAKE, where={"key ...": POPPED})("""
         BLMPOP timeout numkeys key [key ...] <LEFT | RIGHT> [COUNT count]
-        Removes and returns items of the first list that has any. Waits until there is one. Deletes the key if
-        nothing is left.
-        * LEFT | RIGHT as where: The end to take them from.
+        Pops items from the first non-empty list, blocking until an item is available. A list that becomes
+        empty is deleted.
+        * LEFT | RIGHT as where: The end of the list to pop from.
         -> array: Two elements: the key, and an array of the items.
-        -> nil: Nothing came in time. In transactions and scripts nothing waits.
+        -> nil: The timeout expired. In a transaction or script, the command replies immediately instead of
+           blocking.
         O(N+M) where N is the number of keys and M the number of elements returned
     """),
     _command(_TAKE_MEMBER, "RW access delete", group=Group.SORTED_SET, where={"key ...": Key()})("""
         BZPOPMIN key [key ...] timeout
-        Removes and returns the member with the lowest score of a sorted set. Waits until there is one.
-        Deletes the sorted set if the last member was popped.
-        * key ...: The sorted sets. The first one with members is used.
+        Pops the lowest-scoring member of a sorted set, blocking until one is available. A sorted set that
+        becomes empty is deleted.
+        * key ...: The sorted sets, checked in order. The first non-empty one is used.
         -> array: The key, the member and its score.
-        -> nil: Nothing came in time. In transactions and scripts nothing waits.
+        -> nil: The timeout expired. In a transaction or script, the command replies immediately instead of
+           blocking.
         O(log(N)) where N is the number of members
     """),
     _command(_TAKE_MEMBER, "RW access delete", group=Group.SORTED_SET, where={"key ...": Key()})("""
         BZPOPMAX key [key ...] timeout
-        Removes and returns the member with the highest score of a sorted set. Waits until there is one.
-        Deletes the sorted set if the last member was popped.
-        * key ...: The sorted sets. The first one with members is used.
+        Pops the highest-scoring member of a sorted set, blocking until one is available. A sorted set that
+        becomes empty is deleted.
+        * key ...: The sorted sets, checked in order. The first non-empty one is used.
         -> array: The key, the member and its score.
-        -> nil: Nothing came in time. In transactions and scripts nothing waits.
+        -> nil: The timeout expired. In a transaction or script, the command replies immediately instead of
+           blocking.
         O(log(N)) where N is the number of members
     """),
     _command(_TAKE, group=Group.SORTED_SET, where={"key ...": POPPED})("""
         BZMPOP timeout numkeys key [key ...] <MIN | MAX> [COUNT count]
-        Removes and returns members of the first sorted set that has any, with their scores. Waits until there
-        is one. Deletes the key if nothing is left.
-        * MIN | MAX as where: Which ones.
+        Pops members and their scores from the first non-empty sorted set, blocking until a member is
+        available. A sorted set that becomes empty is deleted.
+        * MIN | MAX as where: The members to pop.
         * MIN: The lowest scores.
         * MAX: The highest scores.
         -> array: Two elements: the key, and an array of members with their scores.
-        -> nil: Nothing came in time. In transactions and scripts nothing waits.
+        -> nil: The timeout expired. In a transaction or script, the command replies immediately instead of
+           blocking.
         O(N+M) where N is the number of keys and M the number of elements returned
     """),
     _command(_MOVE, notes=_WAITING + BOUNDS, glossary=_MOVING)("""
         BLMOVE source destination <LEFT | RIGHT> <LEFT | RIGHT> timeout
-        Pops an item from a list, pushes it to another list and returns it. Waits until there is one. Deletes
-        the list if the last item was moved.
-        * LEFT | RIGHT as wherefrom: The end to take it from.
-        * LEFT | RIGHT as whereto: The end to put it to.
+        Moves an item from one list to another and returns it, blocking until one is available. The source
+        list is deleted if it becomes empty.
+        * LEFT | RIGHT as wherefrom: The end of the source list to pop from.
+        * LEFT | RIGHT as whereto: The end of the destination list to push to.
         -> bulk string: The item.
-        -> nil: Nothing came in time. In transactions and scripts nothing waits.
+        -> nil: The timeout expired. In a transaction or script, the command replies immediately instead of
+           blocking.
     """),
     _command(_MOVE, notes=_WAITING + BOUNDS, glossary=_MOVING)("""
         BRPOPLPUSH source destination timeout
-        Pops the last item of a list, pushes it to another list and returns it. Waits until there is one.
-        Deletes the list if the last item was popped.
+        Moves the tail item of one list to the head of another and returns it, blocking until one is
+        available. The source list is deleted if it becomes empty.
         -> bulk string: The item.
-        -> nil: Nothing came in time. In transactions and scripts nothing waits.
+        -> nil: The timeout expired. In a transaction or script, the command replies immediately instead of
+           blocking.
     """),
 )

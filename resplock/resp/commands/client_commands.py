@@ -54,47 +54,49 @@ _admin = partial(command, group=Group.CONNECTION, flags=ADMIN_ANYTIME, glossary=
 COMMANDS = (
     _command(flags=())("""
         CLIENT
-        Commands about client connections.
+        Inspects and manages client connections.
         Depends on subcommand.
     """),
     _command(
         since="0.4.0", where={"silence": _SILENCE, "owner": Text(most=limits.OWNER_BYTES_MAX)}
     )("""
         CLIENT ALIVE silence [owner]
-        Closes this connection when the client is silent for too long, or when an owner loses a lock.
+        Asks the node to close this connection if the client is idle for too long, or if an owner loses a
+        lock.
 
-        So one connection can be one lock, see docs/locking.md. While a client waits in a queue, it may be
-        silent. RESET ends the promise.
-        * silence: How long the client may send nothing; 0 for any time. The connection is closed up to two
-          seconds later.
-        * owner: Close it also when this owner loses a lock that it did not release.
+        This lets a connection represent a lock; see [Locking](locking.md). The idle timeout does not apply
+        while the client is blocked in a queue. RESET cancels both conditions.
+        * silence: The idle timeout, or 0 for none. The connection is closed within two seconds after it
+          expires.
+        * owner: Also close the connection if this owner loses a lock without releasing it.
         -> simple string: OK.
     """),
     _command()("""
         CLIENT CAPA capability [capability ...]
-        Accepted for compatibility with Valkey. A client's capabilities do not change the replies.
+        Accepted for compatibility with Valkey. Client capabilities have no effect on replies.
         -> simple string: OK.
     """),
     _command()("""
         CLIENT GETNAME
-        Returns the name of the current connection.
+        Returns this connection's name.
         -> bulk string: The name.
         -> nil: The connection has no name.
     """),
     _command()("""
         CLIENT GETREDIR
-        Returns the ID of the connection to which tracking notifications are redirected. There is none.
+        Returns the ID of the connection that receives redirected tracking notifications. Tracking is not
+        supported.
         -> integer: Always -1, because tracking is not supported.
     """),
     help_of("CLIENT", Group.CONNECTION),
     _command()("""
         CLIENT ID
-        Returns the unique ID of the current connection.
-        -> integer: The ID. No other connection in the cluster has it.
+        Returns this connection's ID.
+        -> integer: The ID, which is unique across the cluster.
     """),
     _command()("""
         CLIENT INFO
-        Returns information about the current connection.
+        Returns this connection's properties and statistics.
         -> verbatim string: One line of `field=value` pairs, as in Redis.
         Tips: nondeterministic_output
     """),
@@ -111,13 +113,13 @@ COMMANDS = (
         * ADDR (default any): Only connections from this client address.
         * LADDR (default any): Only connections to this address of the node.
         * SKIPME (default YES): Whether to keep the calling connection open.
-        -> simple string: OK, if the connection was given by its address alone.
+        -> simple string: OK, if the only argument was an address.
         -> integer: The number of connections closed, if filters were given.
         O(N) where N is the number of connections
     """),
     _admin(where={"ID": _IDS})("""
         CLIENT LIST [TYPE <NORMAL | MASTER | REPLICA | SLAVE | PUBSUB>] [ID client-id [client-id ...]]
-        Lists the open connections of all nodes; in a transaction only of this one.
+        Lists the client connections of all nodes. In a transaction, it lists only this node's connections.
         * ID (default any): Only connections with these IDs.
         -> verbatim string: One line of `field=value` pairs for each connection, as in Redis.
         O(N) where N is the number of connections
@@ -135,10 +137,10 @@ COMMANDS = (
     """),
     _admin(syntax_error="CLIENT PAUSE mode must be WRITE or ALL")("""
         CLIENT PAUSE timeout [WRITE | ALL]
-        Suspends the commands of this node's clients. Locks can expire meanwhile.
+        Suspends command processing for this node's clients. Locks can still expire during the pause.
 
         CLIENT UNPAUSE ends the pause early. Send it on a connection that has no suspended command.
-        * timeout: The length of the pause. If another pause is active, the one that ends later counts.
+        * timeout: The length of the pause. If a pause is already active, the later end time applies.
         * WRITE | ALL as mode (default ALL): WRITE suspends only commands that go through the log.
         -> simple string: OK.
         O(N) where N is the number of connections
@@ -157,27 +159,28 @@ COMMANDS = (
     """),
     _command()("""
         CLIENT SETNAME connection-name
-        Sets the name of the current connection.
+        Assigns a name to this connection.
         * connection-name: The name, without spaces or special characters. An empty name removes the current
           one.
         -> simple string: OK.
     """),
     _command()("""
         CLIENT TRACKING <ON | OFF> [option [option ...]]
-        Rejects client-side caching, because the state of a lock must not be read from a cache.
+        Accepts only OFF. Client-side caching is not supported, because lock state must not be read from a
+        cache.
 
         Use LOCK.WATCH to be notified when a lock is lost.
 
-        Client libraries that turn on caching automatically have an option against it, such as `DisableCache`
+        Client libraries that enable caching by default have an option to disable it, such as `DisableCache`
         in rueidis.
-        * ON | OFF as status: ON gets an error.
+        * ON | OFF as status: ON returns an error.
         * option ...: Redis's options, which have no effect.
         -> simple string: OK, for OFF.
     """),
     _command()("""
         CLIENT TRACKINGINFO
         Returns the tracking state of the connection, which is always off.
-        -> map: The fields `flags` with `off`, `redirect` with -1, and an empty `prefixes`.
+        -> map: The fields `flags` (always `off`), `redirect` (always -1) and `prefixes` (always empty).
     """),
     _admin()("""
         CLIENT UNPAUSE
@@ -187,13 +190,13 @@ COMMANDS = (
     """),
     _admin(syntax_error="CLIENT UNBLOCK reason should be TIMEOUT or ERROR")("""
         CLIENT UNBLOCK client-id [TIMEOUT | ERROR]
-        Unblocks a connection that is waiting for a lock.
+        Interrupts a connection that is blocked waiting for a lock.
 
         The connection leaves the queue, unless it is granted the lock at the same moment.
         * client-id: The ID of the connection, from CLIENT ID.
         * TIMEOUT | ERROR as unblock-type (default TIMEOUT): The reply to the blocked command: TIMEOUT replies
           as if its wait had timed out, ERROR replies -UNBLOCKED.
         -> integer unblocked: 1 if the connection was unblocked.
-        -> integer not-blocked: Otherwise 0: the connection doesn't exist or is not waiting.
+        -> integer not-blocked: The value 0 if the connection doesn't exist or is not blocked.
     """),
 )

@@ -20,12 +20,12 @@ _connection = partial(command, group=Group.CLUSTER, categories=("connection",))
 COMMANDS = (
     _command(flags=())("""
         CLUSTER
-        Commands for cluster clients.
+        Describes the cluster to Redis Cluster clients.
         Depends on subcommand.
     """),
     _command(where={"slot": Integer(most=limits.SLOTS - 1, wording=_SLOT)})("""
         CLUSTER COUNTKEYSINSLOT slot
-        Returns the number of locks in a hash slot, in all databases, as known to this node.
+        Counts the locks in a hash slot across all databases, using this node's local state.
         -> integer: The number of locks that are held.
     """),
     _command(
@@ -35,7 +35,7 @@ COMMANDS = (
         }
     )("""
         CLUSTER GETKEYSINSLOT slot count
-        Returns the keys of locks in a hash slot, in all databases, as known to this node.
+        Lists the keys in a hash slot across all databases, using this node's local state.
         -> array: At most `count` keys.
         O(N log(N)) where N is the number of keys returned
         Tips: nondeterministic_output
@@ -43,14 +43,14 @@ COMMANDS = (
     help_of("CLUSTER", Group.CLUSTER),
     _command()("""
         CLUSTER INFO
-        Returns information about the state of the cluster.
+        Returns this node's view of the cluster state.
         -> verbatim string: Lines of `field:value`, as in Redis. `cluster_state` is `fail` while no leader is
            known, and the epochs are the Raft term.
         Tips: nondeterministic_output
     """),
     _command()("""
         CLUSTER KEYSLOT key
-        Returns the hash slot of a key.
+        Computes the hash slot of a key.
         -> integer: The slot, from 0 to 16383.
         O(N) where N is the number of bytes in the key
     """),
@@ -63,8 +63,8 @@ COMMANDS = (
     """),
     _command()("""
         CLUSTER MYID
-        Returns the ID of this node for cluster clients.
-        -> bulk string: An ID of 40 hex digits, which stays the same for as long as the data directory exists.
+        Returns this node's Redis Cluster ID.
+        -> bulk string: An ID of 40 hex digits, which is stable for the lifetime of the data directory.
     """),
     _command()("""
         CLUSTER MYSHARDID
@@ -87,31 +87,30 @@ COMMANDS = (
     """),
     _command()("""
         CLUSTER SLOTS
-        Returns the mapping of hash slots to nodes.
+        Returns the nodes that serve the hash slots.
 
-        All slots belong to the leader, or to the last known one while there is none. The other voters are its
-        replicas.
+        The leader owns all slots. While there is no leader, the last known leader is reported. The other
+        voters are its replicas.
         -> array: One range of slots, as in Redis. Empty until this node has heard from a leader.
         O(N) where N is the number of nodes
         Tips: nondeterministic_output
     """),
     _connection(flags=(Flag.FAST,))("""
         ASKING
-        Accepted for compatibility with Redis. Slots are never migrated one by one.
+        Accepted for compatibility with Redis. Individual hash slots are never migrated.
         -> simple string: OK.
     """),
     _connection(flags=(*ANYTIME, Flag.FAST))("""
         READONLY
-        Allows Redis's read commands on this connection to return the local, possibly stale state of a
-        follower.
+        Lets a follower serve this connection's Redis read commands from its local state, which may be stale.
 
-        LOCK.GET, LOCK.CHECK and the other LOCK commands always read up-to-date state, because cluster clients
-        send READONLY automatically, and send commands that they do not know to any node.
+        LOCK.GET, LOCK.CHECK and the other LOCK commands are always linearizable, because cluster clients send
+        READONLY automatically and route unknown commands to arbitrary nodes.
         -> simple string: OK.
     """),
     _connection(flags=(*ANYTIME, Flag.FAST))("""
         READWRITE
-        Makes all reads on this connection return up-to-date state again, which ends READONLY.
+        Reverts READONLY, so that all reads on this connection are linearizable again.
         -> simple string: OK.
     """),
 )

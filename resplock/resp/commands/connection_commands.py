@@ -44,7 +44,7 @@ _command = partial(command, group=Group.CONNECTION, glossary=_GLOSSARY)
 COMMANDS = (
     _command(flags=(Flag.FAST,))("""
         PING [message]
-        Returns PONG, which shows that the node is responding.
+        Checks that the node is responding.
         * message: The text to return instead of PONG.
         -> simple string: PONG, if no message was given.
         -> bulk string: The message.
@@ -53,12 +53,12 @@ COMMANDS = (
     """),
     _command(flags=_FAST_ANYTIME)("""
         ECHO message
-        Returns the given string.
+        Replies with the given message.
         -> bulk string: The message.
     """),
     _command(flags=_WITHOUT_LOGIN)("""
         QUIT [arg [arg ...]]
-        Closes the connection.
+        Asks the node to close this connection.
         * arg ...: Ignored, as in Redis.
         -> simple string: OK.
     """),
@@ -89,22 +89,22 @@ COMMANDS = (
     """),
     _command(flags=_WITHOUT_LOGIN, errors=("WRONGPASS",), excess="syntax error")("""
         AUTH [username] password
-        Authenticates the connection.
+        Authenticates this connection with a password, and optionally a username.
         * username (default default)
         -> simple string: OK.
         O(N) where N is the number of passwords defined for the user
     """),
     _command(flags=_FAST_ANYTIME)("""
         SELECT index
-        Changes the selected database of the connection. Each lock belongs to one database.
+        Switches this connection to another database. Each lock belongs to one database.
         -> simple string: OK.
     """),
     _command(flags=(Flag.NOSCRIPT,), where={"numreplicas": ANY_INTEGER})("""
         WAIT numreplicas timeout
-        Blocks until enough other nodes have stored this connection's earlier writes.
+        Blocks until the given number of other nodes have persisted this connection's earlier writes.
 
-        Every acknowledged write is already on the disks of a majority, with or without this command. Only the
-        leader knows of further nodes: any other node returns the size of a majority, and does not wait.
+        Every acknowledged write is already on disk on a quorum, with or without this command. Only the leader
+        tracks replication beyond the quorum; any other node immediately returns the quorum size.
         * numreplicas: The number of other nodes to wait for.
         -> integer: The number of other nodes that have the writes on disk.
         Tips: request_policy:all_shards response_policy:agg_min
@@ -114,10 +114,11 @@ COMMANDS = (
         where={"numreplicas": Integer(wording=Wording("value is out of range, must be positive"))},
     )("""
         WAITAOF numlocal numreplicas timeout
-        Blocks until this node and enough others have this connection's earlier writes on disk.
+        Blocks until this node and the given number of other nodes have persisted this connection's earlier
+        writes.
 
-        Nodes are counted as for WAIT. Redisson calls it before it acquires a lock, and then makes each lock
-        wait for as many nodes as `connected_slaves` in INFO says.
+        Nodes are counted as for WAIT. Redisson calls WAITAOF before it acquires a lock, and then waits after
+        each acquisition for the number of nodes that INFO reports as `connected_slaves`.
         * numlocal: Has no effect, because every acknowledged write is already on disk.
         * numreplicas: The number of other nodes to wait for.
         -> array: Two integers: 1 for this node, and the number of other nodes that have the writes on disk.

@@ -11,36 +11,36 @@ from resplock.resp.arguments import ANY_INTEGER, Count, Integer, Key, Pattern
 from resplock.resp.notation import Glossary
 
 BOUNDS = (
-    f"A key has at most {ELEMENTS_MAX:,} elements, with {COLLECTION_BYTES_MAX:,} bytes in all.",
+    f"A key can hold at most {ELEMENTS_MAX:,} elements, with a total size of {COLLECTION_BYTES_MAX:,} bytes.",
 )
 """The size limit note in the documentation of each command that adds elements."""
 DRAWN = Integer(
-    "How many different ones. If it is negative, they can be repeated.",
+    "The number of distinct elements to return. A negative count allows duplicates.",
     least=-ELEMENTS_MAX,
     most=INTEGER_MAX // 2,
 )
 """The count argument of HRANDFIELD, SRANDMEMBER and ZRANDMEMBER."""
-POPPED = Key("The keys. The first one that exists is popped from.", does="RW access delete")
+POPPED = Key("The keys, checked in order. The first existing one is used.", does="RW access delete")
 
 GLOSSARY = Glossary(
     f"""
     * key: The key.
     * key ...: The keys.
-    * destination: The key that gets the result.
+    * destination: The key in which to store the result.
     * field: A field.
     * field ...: The fields.
-    * value: Its value.
+    * value: The field's value.
     * member: A member.
     * member ...: The members.
     * element: An item.
     * element ...: The items.
-    * index: Its position. Negative ones count from the end.
-    * start: The first position. Negative ones count from the end.
-    * stop: The last position, which is included.
-    * cursor: The cursor that the previous page returned, or 0 to start.
-    * MATCH (default any): A glob of at most {PATTERN_BYTES_MAX} bytes that they must match.
-    * COUNT (default 1): How many.
-    * WITHSCORES: Return the scores, too.
+    * index: The zero-based index. A negative index counts from the end.
+    * start: The first index. A negative index counts from the end.
+    * stop: The last index, inclusive.
+    * cursor: The cursor returned by the previous call, or 0 to start an iteration.
+    * MATCH (default any): Only elements that match this glob pattern, of at most {PATTERN_BYTES_MAX} bytes.
+    * COUNT (default 1): The maximum number of elements to return.
+    * WITHSCORES: Also return the scores.
     """,
     {
         "key": Key(),
@@ -59,8 +59,8 @@ GLOSSARY = Glossary(
 )
 MOVING = GLOSSARY.extended(
     """
-    * source: The list to take an item from.
-    * destination: The list to put it into.
+    * source: The list to pop from.
+    * destination: The list to push to.
     """,
     {"source": Key(does="RW access delete"), "destination": Key(does="RW insert")},
 )

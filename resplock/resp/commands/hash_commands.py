@@ -19,25 +19,24 @@ _command = partial(
 COMMANDS = (
     _command(ops.SetFields, ADD, "RW update", notes=BOUNDS)("""
         HSET key field value [field value ...]
-        Creates or modifies the value of a field in a hash.
+        Sets one or more fields of a hash, overwriting existing values.
         -> integer: The number of fields that were added.
         O(N) where N is the number of fields
     """),
     _command(ops.SetFields, ADD, "RW update", notes=BOUNDS)("""
         HMSET key field value [field value ...]
-        Sets the values of multiple fields.
+        Sets one or more fields of a hash, like HSET, but replies OK.
         -> simple string: OK.
         O(N) where N is the number of fields
     """),
     _command(ops.SetFields, ADD, "RW insert", notes=BOUNDS)("""
         HSETNX key field value
-        Sets the value of a field in a hash only when the field doesn't exist.
-        -> integer: 1 if the field was set, or 0 if it exists.
+        Sets a hash field unless it already exists.
+        -> integer: 1 if the field was set, or 0 if it already exists.
     """),
     _command(ops.IncrementField, ADD, "RW access update", notes=BOUNDS)("""
         HINCRBY key field increment
-        Increments the integer value of a field in a hash by a number. Uses 0 as initial value if the field
-        doesn't exist.
+        Adds an integer to the value of a hash field. A missing field counts as 0.
         -> integer: The value after the operation.
     """),
     _command(
@@ -48,82 +47,81 @@ COMMANDS = (
         where={"increment": Decimal()},
     )("""
         HINCRBYFLOAT key field increment
-        Increments the floating point value of a field by a number. Uses 0 as initial value if the field
-        doesn't exist.
+        Adds a decimal number to the value of a hash field. A missing field counts as 0.
         -> bulk string: The value after the operation.
     """),
     _command(ops.RemoveElements, WRITE, "RW delete")("""
         HDEL key field [field ...]
-        Deletes one or more fields and their values from a hash. Deletes the hash if no fields remain.
+        Removes fields from a hash. A hash that becomes empty is deleted.
         -> integer: The number of fields that were deleted.
         O(N) where N is the number of fields
     """),
     _command(ops.GetFields, READ)("""
         HGET key field
-        Returns the value of a field in a hash.
+        Gets the value of a hash field.
         -> bulk string: The value.
         -> nil: The field or the key doesn't exist.
     """),
     _command(ops.GetFields, READ)("""
         HMGET key field [field ...]
-        Returns the values of all fields in a hash that are given.
+        Gets the values of the given hash fields.
         -> array: The values; nil for each field that doesn't exist.
         O(N) where N is the number of fields
     """),
     _command(ops.GetElements, READ_SLOWLY)("""
         HGETALL key
-        Returns all fields and values in a hash.
-        -> map: Empty if the key doesn't exist.
+        Returns every field of a hash with its value.
+        -> map: The fields and their values; empty if the key doesn't exist.
         O(N) where N is the number of fields
         Tips: nondeterministic_output_order
     """),
     _command(ops.GetElements, READ_SLOWLY)("""
         HKEYS key
-        Returns all fields in a hash.
-        -> array: Empty if the key doesn't exist.
+        Returns the field names of a hash.
+        -> array: One element per field; empty if the key doesn't exist.
         O(N) where N is the number of fields
         Tips: nondeterministic_output_order
     """),
     _command(ops.GetElements, READ_SLOWLY)("""
         HVALS key
-        Returns all values in a hash.
-        -> array: Empty if the key doesn't exist.
+        Returns the field values of a hash.
+        -> array: One element per field; empty if the key doesn't exist.
         O(N) where N is the number of fields
         Tips: nondeterministic_output_order
     """),
     _command(ops.CountElements, READ, "RO")("""
         HLEN key
-        Returns the number of fields in a hash.
+        Counts the fields of a hash.
         -> integer: The number of fields, or 0 if the key doesn't exist.
     """),
     _command(ops.HasElements, READ, "RO")("""
         HEXISTS key field
-        Determines whether a field exists in a hash.
+        Checks whether a hash has a field.
         -> integer: 1 if it exists, or 0 if it doesn't or the key doesn't exist.
     """),
     _command(ops.GetFieldLength, READ, "RO")("""
         HSTRLEN key field
-        Returns the length of the value of a field.
-        -> integer: Its bytes, or 0 if the field or the key doesn't exist.
+        Returns the length of a hash field's value.
+        -> integer: The length in bytes, or 0 if the field or the key doesn't exist.
     """),
     _command(ops.ScanElements, READ_SLOWLY)(f"""
         HSCAN key cursor [MATCH pattern] [COUNT count]
-        Iterates over fields and values of a hash, one page at a time.
-        * COUNT (default {SCAN_COUNT_DEFAULT}): About how many to return. Values over {SCAN_COUNT_MAX} count
-          as {SCAN_COUNT_MAX}.
+        Scans the fields and values of a hash, one page at a time.
+        * COUNT (default {SCAN_COUNT_DEFAULT}): The approximate number of elements per page, capped at
+          {SCAN_COUNT_MAX}.
         -> array: Two elements: the cursor of the next page as a bulk string, which is `0` after the last
-           page, and an array of fields and values of a hash. It can be empty before the end.
+           page, and an array of fields and values. Any page can be empty.
         O(log(N)+M) for every call, where N is the number of elements and M is COUNT
         Tips: nondeterministic_output
     """),
     _command(ops.DrawElements, READ_SLOWLY, where={"count": DRAWN})("""
         HRANDFIELD key [count [WITHVALUES]]
-        Returns one or more random fields of a hash.
+        Picks random fields from a hash.
         * count WITHVALUES as options (default one)
-        * WITHVALUES: Return the values, too.
-        -> bulk string: Without a count, one of them.
-        -> array: With a count, the fields; with WITHVALUES also their values.
-        -> nil: Without a count, the key doesn't exist.
+        * WITHVALUES: Also return the values.
+        -> bulk string: Without a count, one random element.
+        -> array: With a count, the fields, and their values if WITHVALUES was given.
+        -> nil: The key doesn't exist, and no count was given.
         O(N) where N is the number of elements returned
         Tips: nondeterministic_output
     """),

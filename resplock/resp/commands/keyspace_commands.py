@@ -12,9 +12,9 @@ from resplock.resp.command import Group, command, help_of
 from resplock.resp.flags import READ_SLOWLY, WRITE_SLOWLY
 from resplock.resp.notation import Glossary
 
-_GLOB = f"A glob of at most {limits.PATTERN_BYTES_MAX} bytes that the keys must match."
+_GLOB = f"Only keys that match this glob pattern, of at most {limits.PATTERN_BYTES_MAX} bytes."
 FLUSHING = """
-    * ASYNC | SYNC as flush-type (default SYNC): Accepted as in Redis, but has no effect.
+    * ASYNC | SYNC as flush-type (default SYNC): Accepted for compatibility with Redis, but has no effect.
     * ASYNC: As in Redis.
     * SYNC: As in Redis.
 """
@@ -22,7 +22,7 @@ _GLOSSARY = Glossary(
     f"""
     * key: The lock.
     * pattern (default any): {_GLOB}
-    * cursor: The cursor that the previous page returned, or 0 to start.
+    * cursor: The cursor returned by the previous call, or 0 to start an iteration.
     * MATCH (default any): {_GLOB}
     {FLUSHING}
     """,
@@ -35,9 +35,9 @@ _GLOSSARY = Glossary(
     },
 )
 _LIKE_DEL = (
-    "It works like DEL of each key: the next waiter is granted the lock, and the event is `deleted`. Up to "
-    f"{limits.KEYS_PER_ENTRY} keys in all databases are deleted atomically. If there are more, all keys "
-    "that existed at the start are deleted, but other clients may see some of them deleted before others."
+    "Each key is deleted as with DEL: the next waiter is granted the lock, and the event is `deleted`. The "
+    f"deletion is atomic if all databases combined have at most {limits.KEYS_PER_ENTRY} keys. Otherwise, "
+    "every key that existed at the start is still deleted, but other clients may observe a partial result."
 )
 
 _command = partial(command, group=Group.GENERIC, flags=READ_SLOWLY, glossary=_GLOSSARY)
@@ -54,51 +54,51 @@ _flush = command(
 COMMANDS = (
     _command(ops.ListKeys, categories=("dangerous",))(f"""
         KEYS pattern
-        Returns all keys that match a pattern.
-        -> array: The keys. The reply is an error if all databases together have more than
-           {limits.KEYS_LOOKED_AT_MAX} keys, or if the matching keys have more than {limits.VALUES_BYTES_MAX}
-           bytes. Use SCAN then.
+        Lists the keys that match a glob pattern.
+        -> array: The keys. The reply is an error if all databases combined have more than
+           {limits.KEYS_LOOKED_AT_MAX} keys, or if the matching keys exceed {limits.VALUES_BYTES_MAX} bytes.
+           In that case, use SCAN.
         O(N) where N is the number of keys
         Tips: request_policy:all_shards nondeterministic_output_order
     """),
     _command(ops.ScanKeys)(f"""
         SCAN cursor [MATCH pattern] [COUNT count] [TYPE type]
-        Iterates over the keys in the database, one page at a time.
+        Scans the keys of the selected database, one page at a time.
 
-        A key that exists during the whole iteration is returned exactly once. A cursor stays valid after a
-        change of leader.
-        * COUNT (default {limits.SCAN_COUNT_DEFAULT}): About how many keys to return. Values over
-          {limits.SCAN_COUNT_MAX} count as {limits.SCAN_COUNT_MAX}.
+        A key that exists during the whole iteration is returned exactly once. Cursors remain valid across
+        leader changes.
+        * COUNT (default {limits.SCAN_COUNT_DEFAULT}): The approximate number of keys per page, capped at
+          {limits.SCAN_COUNT_MAX}.
         * TYPE (default any): Only keys of this type, as TYPE returns it.
         -> array: Two elements: the cursor of the next page as a bulk string, which is `0` after the last
-           page, and an array of keys, which can be empty before the end.
+           page, and an array of keys. Any page can be empty.
         O(1) for every call
         Tips: nondeterministic_output request_policy:special
     """),
     _command(ops.RandomKey)("""
         RANDOMKEY
-        Returns a random key from the database.
+        Picks a random key from the selected database.
         -> bulk string: The key.
         -> nil: The database has no keys.
         Tips: request_policy:all_shards nondeterministic_output
     """),
     _flush("""
         FLUSHDB [ASYNC | SYNC]
-        Removes all keys from the current database.
+        Deletes every key in the selected database.
         -> simple string: OK.
         O(N) where N is the number of keys
         Tips: request_policy:all_shards response_policy:all_succeeded
     """),
     _flush("""
         FLUSHALL [ASYNC | SYNC]
-        Removes all keys from all databases.
+        Deletes every key in every database.
         -> simple string: OK.
         O(N) where N is the number of keys
         Tips: request_policy:all_shards response_policy:all_succeeded
     """),
     command(group=Group.GENERIC)("""
         OBJECT
-        Commands about how a key is stored.
+        Inspects how a key is stored.
         Depends on subcommand.
     """),
     _object("""
@@ -117,7 +117,7 @@ COMMANDS = (
     """),
     _object("""
         OBJECT IDLETIME key
-        Returns the time since the last change of a key.
+        Returns the time since a key was last modified.
         -> integer: The time in seconds. Reads do not reset it.
         -> nil: The key doesn't exist.
         Tips: nondeterministic_output

@@ -28,7 +28,7 @@ _QUEUE_ERRORS = ("QUEUEFULL", "DEADLOCK", "UNBLOCKED", "WRONGTYPE")
 _HOLD_ERRORS = ("NOTHELD", "NOTOWNER", "STALE", "WRONGTYPE")
 _CONFLICTS = (
     Conflict("SHARED", "LIMIT", "a lock is either shared or a semaphore, not both"),
-    Conflict("PERMITS", "SLOT", "a number is one permit"),
+    Conflict("PERMITS", "SLOT", "a semaphore slot is always one permit"),
     Conflict("SHARED", "REENTRANT", "only exclusive holds can be reentrant"),
     Conflict("LIMIT", "REENTRANT", "only exclusive holds can be reentrant"),
 )
@@ -37,32 +37,33 @@ _VERSION = Integer(least=1, most=limits.VERSION_MAX)
 _GLOSSARY = Glossary(
     f"""
     * key: The lock.
-    * owner: Identifies the client: any bytes that no other client uses, such as a random ID.
-    * VERSION (default any version): Only if the hold has this fencing version.
-    * TTL (default {limits.TTL_MS_DEFAULT}): The time until the hold expires unless it is renewed.
-    * WAIT (default 0): How long to wait in the queue if the lock is not available. The connection is blocked
-      meanwhile, and commands sent after this one run when the wait is over.
-    * PRIORITY (default 0): The priority in the queue: higher priorities go first, and equal ones are served
-      in order of arrival. An attempt without WAIT goes ahead only of waiters with a lower priority.
-    * SHARED: Hold the lock together with other shared holders, as readers do.
-    * LIMIT as semaphore: Use the lock as a semaphore with n permits, of which this hold takes k. The first
-      hold sets the limit. Whatever n is, a lock has at most {limits.HOLDERS_PER_LOCK} holders.
+    * owner: A string that uniquely identifies the client, such as a random ID.
+    * VERSION (default any version): Only if the lock is held with this fencing token.
+    * TTL (default {limits.TTL_MS_DEFAULT}): The time until the lock expires, unless it is renewed.
+    * WAIT (default 0): How long to wait in the queue if the lock is not available. The connection blocks, so
+      pipelined commands run only after the wait ends.
+    * PRIORITY (default 0): The priority in the queue: higher priorities are served first, and equal
+      priorities in arrival order. An attempt without WAIT overtakes only lower-priority waiters.
+    * SHARED: Acquire the lock in shared (read) mode, which admits other shared holders.
+    * LIMIT as semaphore: Use the lock as a semaphore with n permits, and acquire k of them. The first holder
+      sets the limit. Regardless of n, a lock has at most {limits.HOLDERS_PER_LOCK} holders.
     * PERMITS (default 1)
-    * SLOT: Also get a number from 0 to n - 1 that no other hold has, and that stays with the hold. The holds
-      may differ in LIMIT, so that it can change while some are held.
+    * SLOT: Also assign a semaphore slot from 0 to n - 1, which is exclusive to this holder and does not
+      change. Holders may use different LIMIT values, so the semaphore can be resized while in use.
     * REENTRANT: Count how many times the owner acquires the lock. It must release the lock as many times.
-    * REQUEST: Makes retries safe: a request that is repeated with the same owner and ID takes effect once and
-      gets the same answer, whose `ttl_ms` counts from the first one. Refusals are remembered too, so a new
-      attempt needs a new ID.
-    * ONCLOSE (default KEEP): What happens to the hold when the connection closes. A holder that asks again
-      with RELEASE ties its hold to the connection it asks on. KEEP is the same as leaving the option out, and
-      does not undo an earlier RELEASE.
-    * DELAY (default 0): How long nobody is granted the lock after the hold ends without LOCK.RELEASE, because
-      it expires, is broken, or its connection closes. Of a semaphore, only the permits of this hold stay
-      taken. With SLOT, so does its number, for the TTL if DELAY is left out.
-    * ATLEAST (default 0): How long nobody is granted what the hold has, counted from its own grant, however
-      the hold ends. A release before then succeeds.
-    * META as metadata: Fields to store with the hold. LOCK.GET shows them, and LOCK.LIST can search by them.
+    * REQUEST: An idempotency key that makes retries safe. A request that is repeated with the same owner and
+      ID takes effect once and gets the original reply, whose `ttl_ms` is relative to the first request.
+      Rejections are cached too, so each new attempt needs a new ID.
+    * ONCLOSE (default KEEP): Whether to release the lock when the connection closes. If a holder acquires the
+      lock again with RELEASE, the lock is tied to the connection of that request. KEEP is the same as
+      omitting the option, and does not undo an earlier RELEASE.
+    * DELAY (default 0): The lock-delay: how long the lock stays unavailable after it expires, is broken or is
+      released by a closed connection. It does not apply after LOCK.RELEASE. In a semaphore, only this
+      holder's permits and slot stay unavailable. With SLOT, the default is the TTL.
+    * ATLEAST (default 0): The minimum hold time, counted from the grant. Until it has passed, the lock (or
+      this holder's share of it) is not granted again, even if it is released or lost. An earlier release
+      still succeeds.
+    * META as metadata: Metadata to store with the lock. LOCK.GET returns it, and LOCK.LIST can filter by it.
     """,
     {
         "key": Key(),
@@ -122,31 +123,31 @@ COMMANDS = (
         LOCK.ACQUIRE key owner [TTL ms] [WAIT ms] [PRIORITY n] [SHARED] [LIMIT n [PERMITS k] [SLOT]]
             [REENTRANT] [REQUEST id] [ONCLOSE <RELEASE | KEEP>] [DELAY ms] [ATLEAST ms]
             [META n field value [field value ...]]
-        Acquires a lock, or extends the hold if the owner already has the lock.
+        Acquires a lock, or extends it if the owner already holds it.
 
-        A lock held by another owner is not an error: the reply names the holder and advises when to try
-        again.
+        A lock held by another owner is not an error: the reply identifies the holder and recommends when to
+        retry.
 
-        An owner that acquires its lock again gets the same version, and its TTL is never shortened. Options
-        that are left out keep their earlier values: a tie to a connection, or a DELAY, lasts as long as the
-        hold.
+        An owner that acquires its lock again keeps its fencing token (the `version` field), and the TTL is
+        never shortened. Omitted options keep their previous values: ONCLOSE RELEASE and DELAY stay in effect
+        for as long as the lock is held.
 
         With WAIT, the command blocks until the lock is granted or the wait times out. Set your [client's read
-        timeout](waiting.md#read-timeouts) to more than that. The queue is fair: a new attempt never overtakes
+        timeout](waiting.md#read-timeouts) higher than WAIT. The queue is fair: a new attempt never overtakes
         a waiter of equal or higher priority, even if the lock is free at that moment.
 
-        A connection that closes while waiting loses its place in the queue at once. With REQUEST, the place
-        is kept for {limits.WAITER_GRACE_MS} ms, and its owner can take it up again on any connection. An
-        owner has one place in a queue: a second request takes the place over with its own WAIT, and the
-        connection that was waiting gets UNBLOCKED, or INDOUBT if the REQUEST is the same.
+        If a waiting connection closes, it immediately loses its queue position. With REQUEST, the position is
+        kept for {limits.WAITER_GRACE_MS} ms, and the owner can resume waiting on any connection. An owner has
+        at most one position in a queue: a second request takes it over with its own WAIT, and the first
+        connection gets UNBLOCKED, or INDOUBT if the REQUEST is the same.
 
-        A grant to a waiter that has disconnected is [unclaimed](waiting.md#unclaimed-grants): it ends within
-        {limits.WAITER_GRACE_MS} ms unless the owner repeats the request or renews the lock. LOCK.GET does not
-        claim it, and DELAY and ATLEAST do not apply when it ends this way.
+        A grant to a waiter that has disconnected is [unclaimed](waiting.md#unclaimed-grants): it is released
+        within {limits.WAITER_GRACE_MS} ms unless the owner repeats the request or renews the lock. LOCK.GET
+        does not claim it, and DELAY and ATLEAST do not apply to such a release.
 
-        Send the version with each write to the resource that the lock protects, and have the resource reject
-        any version lower than one it has already seen. A client that was paused past its TTL then does no
-        harm.
+        Send the fencing token with each write to the protected resource, and have the resource reject any
+        token lower than the highest one it has seen. This prevents a client that was paused past its TTL from
+        overwriting newer data.
         {_ACQUIRE_COMPLEXITY}
     """),
     _command(
@@ -162,13 +163,13 @@ COMMANDS = (
     )("""
         LOCK.MACQUIRE n key [key ...] owner [TTL ms] [WAIT ms] [PRIORITY n] [REQUEST id]
             [ONCLOSE <RELEASE | KEEP>]
-        Acquires several locks, either all or none, with one version for all of them.
+        Acquires several locks atomically, with one fencing token for all of them.
 
-        All locks are granted at the same moment, so clients that acquire several locks this way never
-        deadlock with each other. A waiter has one place in all the queues, and is granted the locks when it
-        is first in each queue.
+        Either all locks are granted or none, so clients that acquire several locks this way never deadlock
+        with each other. A waiter joins all the queues with a single entry, and is granted the locks when it
+        is first in every queue.
 
-        The holds are exclusive. Each one is released, renewed and lost separately.
+        The locks are exclusive. Each one is released, renewed and expired independently.
         * key ...: The locks to acquire.
         O(N) where N is the number of keys
     """),
@@ -176,17 +177,19 @@ COMMANDS = (
         LOCK.RELEASE key owner [VERSION version]
         Releases a lock.
 
-        If the lock was lost, this is an error. But with the version, it also ends the DELAY of the lost hold:
-        send it as soon as the work under the lock has stopped.
+        Releasing a lost lock returns an error. If VERSION is given, it also ends the lost lock's DELAY, so
+        send the release as soon as the protected work has stopped.
 
-        While the ATLEAST time of a released hold lasts, repeating the release succeeds, unless the owner has
-        been granted the lock again since.
-        O(sqrt(N)) where N is the number of holders, for this hold and each waiter that is granted the lock
+        Until the minimum hold time (ATLEAST) has passed, a repeated release succeeds, unless the owner has
+        acquired the lock again in the meantime.
+        O(sqrt(N)) where N is the number of holders, for the release and for each waiter that is granted the
+            lock
     """),
     _command(ops.Renew, WRITE, shapes=(shapes.RENEWED,), errors=_HOLD_ERRORS)("""
         LOCK.RENEW key owner [VERSION version] [TTL ms]
-        Renews a hold, which then expires exactly TTL milliseconds from now. Its version stays the same.
-        * TTL (default the hold's current TTL)
+        Renews a lock, so that it expires exactly TTL milliseconds from now. The fencing token does not
+        change.
+        * TTL (default the lock's current TTL)
         O(sqrt(N)) where N is the number of holders
     """),
     _command(
@@ -200,39 +203,40 @@ COMMANDS = (
         },
     )("""
         LOCK.KEEPALIVE owner [TTL ms] [VERSIONS n key version [key version ...]]
-        Renews all holds of an owner.
+        Renews all locks that an owner holds.
 
-        The owner's holds are renewed in all databases.
+        The owner's locks are renewed in all databases.
 
         The keys after VERSIONS are in the connection's selected database.
-        * TTL (default the hold's current TTL)
-        * VERSIONS: The holds that the owner believes it has. The reply lists those that were lost.
-        O(N) where N is the number of holds of this owner
+        * TTL (default the lock's current TTL)
+        * VERSIONS: The keys and fencing tokens that the owner expects to hold. The reply lists the lost keys.
+        O(N) where N is the number of locks that the owner holds
     """),
     _command(ops.GetLock, READ, shapes=(shapes.LOCK_INFO, shapes.NOT_THERE))("""
         LOCK.GET key [WAITERS]
-        Returns the state of a lock: its holders, expiry, version and metadata.
-        * WAITERS: Also return the waiters, in the order of the queue.
+        Returns the state of a lock: its holders, expiry, fencing token and metadata.
+        * WAITERS: Also return the waiters, in queue order.
         O(N) where N is the number of holders and waiters returned
     """),
     _command(ops.ListLocks, READ_SLOWLY, shapes=(shapes.LOCK_PAGE,))("""
         LOCK.LIST [CURSOR cursor] [MATCH glob] [OWNER glob] [HELD] [CONTESTED]
             [EXPIRES <BEFORE unix-ms | AFTER unix-ms> [EXPIRES <BEFORE unix-ms | AFTER unix-ms> ...]]
             [META n field value [field value ...]] [COUNT n]
-        Iterates over the locks in the selected database, one page at a time.
+        Scans the locks in the selected database, one page at a time.
 
-        Start with cursor 0, then pass the cursor of each page to get the next one, until it is 0 again.
+        Start with cursor 0, and pass each returned cursor to the next call until it is 0 again.
 
-        A lock that exists during the whole iteration is returned exactly once, whatever else changes.
-        * CURSOR (default 0): The cursor that the previous page returned, or 0 to start.
-        * MATCH (default any): Only locks whose key matches this glob.
-        * OWNER (default any): Only locks with an owner that matches this glob.
+        A lock that exists during the whole iteration is returned exactly once, regardless of concurrent
+        changes.
+        * CURSOR (default 0): The cursor returned by the previous call, or 0 to start an iteration.
+        * MATCH (default any): Only locks whose key matches this glob pattern.
+        * OWNER (default any): Only locks with an owner that matches this glob pattern.
         * HELD: Only locks that are held.
         * CONTESTED: Only locks with waiters.
-        * EXPIRES (default any): Only holds that expire before or after this time. Both can be given.
+        * EXPIRES (default any): Only locks that expire before or after this time. Both can be given.
         * META: Only locks with all these fields in their metadata.
-        * COUNT: The most locks to return in one page.
-        O(N) where N is the number of locks and holders examined for a page, which is limited
+        * COUNT: The maximum number of locks per page.
+        O(N) where N is the number of locks and holders examined for a page, which is bounded
     """),
     _command(
         ops.Acquire,
@@ -255,34 +259,33 @@ COMMANDS = (
             [META n field value [field value ...]]
         Joins the queue for a lock without blocking the connection.
 
-        The lock is granted automatically when the owner's turn comes, and its TTL starts then. The grant is
-        visible as the event `acquired`, in LOCK.GET, and through LOCK.ACQUIRE by the same owner, which
-        returns the version.
+        The lock is granted automatically when the owner reaches the front of the queue, and the TTL starts at
+        that time. To detect the grant, subscribe to the `acquired` event, call LOCK.GET, or call LOCK.ACQUIRE
+        with the same owner, which returns the fencing token.
 
-        A repeated REQUEST gets the outcome of its place in the queue: granted, `timeout` or UNBLOCKED.
-        * WAIT (default {limits.WAIT_MS_MAX}): How long the place in the queue lasts unless the same owner
-          asks again.
+        A repeated REQUEST returns the outcome of the wait: `granted`, `timeout` or UNBLOCKED.
+        * WAIT (default {limits.WAIT_MS_MAX}): How long the owner stays in the queue unless it enqueues again.
         {_ACQUIRE_COMPLEXITY}
     """),
     _command(ops.Cancel, WRITE, shapes=(shapes.CANCELLED,), errors=("NOTWAITING",))("""
         LOCK.CANCEL key owner
         Leaves the queue for a lock.
 
-        A connection that is blocked on this place gets UNBLOCKED. A lock that was granted just before is not
-        taken back: release it.
+        If a connection is blocked waiting for this owner, it gets UNBLOCKED. A lock that was already granted
+        is not revoked, and must be released.
         O(log(N) + M) where N is the number of waiters and M the number that are granted the lock as a result
     """),
     _command(ops.GetBackoff, READ, shapes=(shapes.ADVICE,))("""
         LOCK.BACKOFF key
-        Returns when to try again to acquire a lock.
+        Returns the recommended retry delay and backoff parameters for a lock.
     """),
     _command(ops.CheckVersion, READ, shapes=(shapes.CHECKED,))("""
         LOCK.CHECK key version
-        Checks whether a fencing version belongs to a lock's current hold.
+        Checks whether a fencing token belongs to a current holder of a lock.
 
-        The resource that the lock protects can use it to check that the client sending a write still holds
-        the lock.
-        * version: The fencing version to check.
+        The protected resource can use this command to verify that the client sending a write still holds the
+        lock.
+        * version: The fencing token to check.
         O(log(N)) where N is the number of holders or elements
     """),
     _command(
@@ -292,16 +295,17 @@ COMMANDS = (
         errors=("NOTHELD", "STALE"),
     )("""
         LOCK.BREAK key [VERSION version] [REASON text]
-        Forcibly releases a lock, whoever holds it. For operators.
+        Forcibly releases a lock, regardless of its holder. Intended for operators.
 
-        If nobody holds the lock, this ends a DELAY and an ATLEAST, after which the lock is free. With VERSION
-        it does not, so that it does no harm when it is repeated or comes late.
-        * REASON: The reason, which the event and the log will show.
-        O(N + M) where N is the number of holds that end and M the number of waiters that are granted the lock
+        If the lock has no holder, the command ends any remaining DELAY or ATLEAST time, which makes the lock
+        available. It does not do so if VERSION is given, so that a repeated or delayed command is harmless.
+        * REASON: The reason to show in the event and in the server log.
+        O(N + M) where N is the number of holders removed and M the number of waiters that are granted the
+            lock
     """),
     _command(ops.GetStats, READ, shapes=(shapes.STATS,))("""
         LOCK.STATS
-        Returns statistics of the lock table.
+        Returns cluster-wide lock statistics.
     """),
     _command(
         flags=_WATCH,
@@ -309,14 +313,14 @@ COMMANDS = (
         where={"owner ...": Text(field="owners", least=1, most=limits.OWNER_BYTES_MAX)},
     )(f"""
         LOCK.WATCH owner [owner ...]
-        Notifies this connection when an owner loses a lock that it did not release.
+        Notifies this connection when an owner loses a lock without releasing it.
 
-        It needs RESP3. The connection gets a push for each hold that expires, is broken or deleted, or is
-        released because its connection closed. The push contains `lock`, the kind of [event](#events), the
-        database, the key, the owner, the version and the reason.
+        Requires RESP3. The connection receives a push message for each lock that expires, is broken or
+        deleted, or is released because its connection closed. The message contains `lock`, the
+        [event](#events) type, the database, the key, the owner, the fencing token and the reason.
 
-        By the time the push arrives, the lock is already lost, so the resource that it protects is safe only
-        if it rejects old versions. Closing the connection, RESET and HELLO 2 stop the notifications.
+        By the time the message arrives, the lock is already lost, so the protected resource is safe only if
+        it rejects stale fencing tokens. Closing the connection, RESET and HELLO 2 stop the notifications.
         * owner ...: The owners to watch, at most {limits.OWNERS_WATCHED_MAX} per connection.
         -> integer: The number of owners that this connection watches.
         O(N) where N is the number of owners
@@ -325,13 +329,13 @@ COMMANDS = (
         flags=_WATCH, where={"owner ...": Text(field="owners", most=limits.OWNER_BYTES_MAX)}
     )("""
         LOCK.UNWATCH [owner [owner ...]]
-        Stops notifying this connection about owners.
+        Stops the LOCK.WATCH notifications for the given owners.
         * owner ... (default all)
         -> integer: The number of owners that this connection still watches.
         O(N) where N is the number of owners
     """),
     _command(flags=ANYTIME, shapes=(shapes.HELP,))("""
         LOCK.HELP
-        Returns help about the LOCK commands.
+        Returns a summary of the LOCK commands.
     """),
 )

@@ -16,7 +16,7 @@ _GLOSSARY = Glossary(
     * message: The message.
     * channel: The channel.
     * shardchannel: The channel.
-    * pattern (default all): Only channels that match this glob.
+    * pattern (default all): Only channels that match this glob pattern.
     """,
     {
         "channel": _CHANNEL,
@@ -36,93 +36,94 @@ _look = partial(command, group=Group.PUBSUB, flags=(Flag.PUBSUB, *ANYTIME), glos
 COMMANDS = (
     _command(ops.Publish, flags=(Flag.PUBSUB, Flag.FAST), since="0.3.0")("""
         PUBLISH channel message
-        Posts a message to a channel.
+        Sends a message to the subscribers of a channel.
 
-        Every node sends the message to its own clients that subscribed with SUBSCRIBE or PSUBSCRIBE, in the
-        order of the log. So a message from a script cannot come apart from the script's changes.
-        -> integer: The number of receivers on the node that was asked. In scripts and transactions it is 0.
+        Every node sends the message to its own clients that subscribed with SUBSCRIBE or PSUBSCRIBE, in log
+        order. A message from a script is therefore committed atomically with the script's writes.
+        -> integer: The number of receivers on this node. Always 0 in scripts and transactions.
         O(N+M) where N is the number of subscribers and M the number of patterns
     """),
     _command(ops.Publish, flags=(Flag.PUBSUB, Flag.FAST), since="0.3.0")("""
         SPUBLISH shardchannel message
-        Posts a message to a shard channel.
+        Sends a message to the subscribers of a shard channel.
 
-        Every node sends the message to its own clients that subscribed with SSUBSCRIBE, in the order of the
-        log. So a message from a script cannot come apart from the script's changes.
-        -> integer: The number of receivers on the node that was asked. In scripts and transactions it is 0.
+        Every node sends the message to its own clients that subscribed with SSUBSCRIBE, in log order. A
+        message from a script is therefore committed atomically with the script's writes.
+        -> integer: The number of receivers on this node. Always 0 in scripts and transactions.
         O(N+M) where N is the number of subscribers and M the number of patterns
     """),
     _command(errors=("BUSY",))(f"""
         SUBSCRIBE channel [channel ...]
-        Listens for messages published to channels of this node.
+        Subscribes this connection to channels.
 
-        Each message arrives as an array: `message`, the channel and the text. A RESP2 connection that has
-        subscriptions can only call (P|S)SUBSCRIBE, (P|S)UNSUBSCRIBE, PING, QUIT and RESET. The node closes a
-        connection that does not read its messages once {limits.PUSHED_BYTES_MAX} bytes are waiting, or when
-        more than {limits.OUTPUT_BUFFER_BYTES_MAX} bytes have been waiting for {limits.UNREAD_MS_MAX} ms and
-        nothing was read.
+        Each message arrives as an array: `message`, the channel and the payload. A RESP2 connection that has
+        subscriptions can only call (P|S)SUBSCRIBE, (P|S)UNSUBSCRIBE, PING, QUIT and RESET. The node
+        disconnects a slow subscriber when its output buffer reaches {limits.PUSHED_BYTES_MAX} bytes, or when
+        the buffer exceeds {limits.OUTPUT_BUFFER_BYTES_MAX} bytes and the client has read nothing for
+        {limits.UNREAD_MS_MAX} ms.
 
-        The node publishes the [events](#events) of locks.
-        * channel ...: The channels to listen to, at most {limits.SUBSCRIPTIONS_MAX} per connection.
-        -> push: For each channel an array: `subscribe`, the channel, and the number of subscriptions that the
-           connection has.
+        Every node also publishes [lock events](#events).
+        * channel ...: The channels to subscribe to, at most {limits.SUBSCRIPTIONS_MAX} per connection.
+        -> push: One message per channel: `subscribe`, the channel, and the connection's number of
+           subscriptions.
         O(N) where N is the number of channels
     """),
     _command()("""
         UNSUBSCRIBE [channel [channel ...]]
-        Stops listening to messages published to channels.
+        Unsubscribes this connection from channels.
         * channel ... (default all)
-        -> push: For each channel an array: `unsubscribe`, the channel, and the number of subscriptions that
-           the connection has.
+        -> push: One message per channel: `unsubscribe`, the channel, and the connection's number of
+           subscriptions.
         O(N) where N is the number of channels
     """),
     _command(errors=("BUSY",))(f"""
         PSUBSCRIBE pattern [pattern ...]
-        Listens for messages published to channels of this node that match one or more patterns.
+        Subscribes this connection to all channels that match glob patterns.
 
-        Each message arrives as an array: `pmessage`, the pattern, the channel and the text.
-        * pattern ...: The patterns to listen to, at most {limits.PATTERN_SUBSCRIPTIONS_MAX} per connection.
-        -> push: For each pattern an array: `psubscribe`, the pattern, and the number of subscriptions that
-           the connection has.
+        Each message arrives as an array: `pmessage`, the pattern, the channel and the payload.
+        * pattern ...: The patterns to subscribe to, at most {limits.PATTERN_SUBSCRIPTIONS_MAX} per
+          connection.
+        -> push: One message per pattern: `psubscribe`, the pattern, and the connection's number of
+           subscriptions.
         O(N) where N is the number of patterns
     """),
     _command()("""
         PUNSUBSCRIBE [pattern [pattern ...]]
-        Stops listening to messages published to channels that match one or more patterns.
+        Unsubscribes this connection from patterns.
         * pattern ... (default all)
-        -> push: For each pattern an array: `punsubscribe`, the pattern, and the number of subscriptions that
-           the connection has.
+        -> push: One message per pattern: `punsubscribe`, the pattern, and the connection's number of
+           subscriptions.
         O(N) where N is the number of patterns
     """),
     _command(errors=("BUSY",))(f"""
         SSUBSCRIBE shardchannel [shardchannel ...]
-        Listens for messages published to shard channels. There is one shard, which every node serves.
+        Subscribes this connection to shard channels. There is one shard, which every node serves.
 
-        It works like SUBSCRIBE, but messages arrive as `smessage`, and the confirmed number counts only shard
-        channels.
-        * shardchannel ...: The channels to listen to, at most {limits.SUBSCRIPTIONS_MAX} per connection,
-          including those of SUBSCRIBE.
-        -> push: For each channel an array: `ssubscribe`, the channel, and the number of subscriptions that
-           the connection has.
+        It works like SUBSCRIBE, but messages arrive as `smessage`, and the subscription count in the reply
+        includes only shard channels.
+        * shardchannel ...: The channels to subscribe to, at most {limits.SUBSCRIPTIONS_MAX} per connection,
+          including channels subscribed to with SUBSCRIBE.
+        -> push: One message per channel: `ssubscribe`, the channel, and the connection's number of
+           subscriptions.
         O(N) where N is the number of channels
     """),
     _command()("""
         SUNSUBSCRIBE [shardchannel [shardchannel ...]]
-        Stops listening to messages published to shard channels.
+        Unsubscribes this connection from shard channels.
         * shardchannel ... (default all)
-        -> push: For each channel an array: `sunsubscribe`, the channel, and the number of subscriptions that
-           the connection has.
+        -> push: One message per channel: `sunsubscribe`, the channel, and the connection's number of
+           subscriptions.
         O(N) where N is the number of channels
     """),
     _command(flags=())("""
         PUBSUB
-        Commands about active channels and patterns.
+        Inspects channels and subscriptions.
         Depends on subcommand.
     """),
     _look()("""
         PUBSUB CHANNELS [pattern]
-        Returns the active channels, which are those with subscribers.
-        -> array: The channels. If there are very many, only some of them.
+        Lists the channels that have subscribers.
+        -> array: The channels. A very long list is truncated.
         O(N) where N is the number of channels
     """),
     help_of("PUBSUB", Group.PUBSUB),
@@ -133,20 +134,20 @@ COMMANDS = (
     """),
     _look()("""
         PUBSUB NUMSUB [channel [channel ...]]
-        Returns the number of subscribers of channels.
+        Counts the subscribers of each given channel.
         * channel ... (default none)
         -> array: Each channel, followed by the number of its subscribers.
         O(N) where N is the number of channels
     """),
     _look()("""
         PUBSUB SHARDCHANNELS [pattern]
-        Returns the active shard channels.
-        -> array: The channels. If there are very many, only some of them.
+        Lists the shard channels that have subscribers.
+        -> array: The channels. A very long list is truncated.
         O(N) where N is the number of channels
     """),
     _look()("""
         PUBSUB SHARDNUMSUB [shardchannel [shardchannel ...]]
-        Returns the number of subscribers of shard channels.
+        Counts the subscribers of each given shard channel.
         * shardchannel ... (default none)
         -> array: Each channel, followed by the number of its subscribers.
         O(N) where N is the number of channels

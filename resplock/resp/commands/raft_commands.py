@@ -22,10 +22,10 @@ _NO_LEADER = ("CLUSTERDOWN",)
 _STATE = """
         - state (bulk string): `leading` or `following`; `forming` (waiting for the other nodes of a new
           cluster), `joining` (waiting for RAFT.ADD), `loading` (applying its log), `leaderless` (there is no
-          leader), `unlinked` (disconnected from the leader), `removed`, `claimed` (another cluster has this
-          node as a member, so it makes no decisions), `differing` (its lock table differs from that of the
-          others), `stuck` (it cannot apply a command, because of an unexpected error), or `deleted` (the data
-          directory of this node was deleted or moved while the node was running).
+          leader), `unlinked` (disconnected from the leader), `removed`, `claimed` (another cluster lists this
+          node as a member, so it does not take part in consensus), `differing` (its state has diverged from
+          the other nodes), `stuck` (it failed to apply a command because of an internal error), or `deleted`
+          (its data directory was deleted or moved while it was running).
         - state_ms (integer): How long the node has been in this state, in milliseconds.
 """
 
@@ -40,16 +40,16 @@ COMMANDS = (
 
         Each peer has these fields: `id`, `address`, `is_voter`, `next_index`, `match_index`, `is_active`
         (whether it responded within an election timeout), `last_active` (milliseconds since its last
-        response), `snapshot_in_progress`, `replication_lag` (the number of log entries that it is behind) and
+        response), `snapshot_in_progress`, `replication_lag` (how many log entries it is behind) and
         `consecutive_failures` (unanswered heartbeats). The connection to the peer is described by
         `connected`, `last_error`, `pending_rpcs` (appends in flight) and `tls` (whether it is encrypted).
 
-        `tables` has the fields `age_ms` (the time since the comparison), `index` (the log entry as of which
-        they were compared), `groups` (the IDs of the nodes that hold the same, the largest group first),
-        `is_decided` (whether the first group is right, because it is a majority), `differing` (the nodes that
-        differ from it, or all if it is not), `keys` (up to {limits.DIFFERING_KEYS_MAX} keys that differ and
-        that you may read, each with its database before it), `has_more` (whether there are more) and `others`
-        (what else differs, in words).
+        `tables` has these fields: `age_ms` (the time since the consistency check), `index` (the log index at
+        which the states were compared), `groups` (the node IDs, grouped by identical state, largest group
+        first), `is_decided` (whether the first group is a majority, and therefore authoritative), `differing`
+        (the nodes that have diverged from that group, or all nodes if there is no majority), `keys` (up to
+        {limits.DIFFERING_KEYS_MAX} diverged keys that the user may read, each preceded by its database),
+        `has_more` (whether more keys have diverged) and `others` (a description of any other differences).
         -> map: The state of Raft on this node.
         - id (bulk string): The ID of this node.
         - role (bulk string): `leader`, `follower`, `candidate` or `learner`.
@@ -58,53 +58,51 @@ COMMANDS = (
         - last_log_index (integer): The index of the last log entry.
         - last_log_term (integer): The term of that entry.
         - commit_index (integer): The index of the last entry known to be committed.
-        - last_applied (integer): The index of the last entry applied to the lock table.
+        - last_applied (integer): The index of the last entry applied to the state machine.
         - snapshot_index (integer): The index of the last entry in the newest snapshot.
         - snapshot_term (integer): The term of that entry.
-        - removed (integer): 1 if this node has been removed from the cluster, which is permanent, otherwise
-          0.
+        - removed (integer): 1 if this node has been permanently removed from the cluster, otherwise 0.
         - transferring_to (bulk string or nil): The ID of the node to which leadership is being transferred,
           or nil.
         - members (array): A map for each node of the cluster, including this one: `id`, `address`, `is_voter`
-          and `peer_port`, at which the other nodes reach it.
+          and `peer_port` (the port for connections from other nodes).
         - peers (array): On the leader, a map for each other node, with the fields described above. Empty on
           other nodes.
         - version (bulk string): The version of resplock that this node runs.
-        - feature_level (integer): The feature level, which sets the rules by which all nodes apply commands.
+        - feature_level (integer): The cluster's feature level, which determines how all nodes apply commands.
           See `RAFT.UPGRADE`.
         - newest_level (integer): The highest feature level that this node supports.
-        - upgrade (bulk string or nil): On the leader, a text that says what the switch to a higher feature
-          level is waiting for, or nil.
+        - upgrade (bulk string or nil): On the leader, what a pending feature level upgrade is waiting for;
+          otherwise nil.
         {_STATE}
         - message (bulk string): The same text as in `RAFT.HEALTH`.
-        - advice (bulk string): What an operator can do, or an empty string if nothing needs to be done.
-        - build (bulk string): Which build of that version it is: see `resplock --version`.
-        - tables (map or nil): On the leader, what it found when it last compared the lock tables of all
-          nodes, with the fields described above; nil on other nodes, and before the first comparison.
+        - advice (bulk string): The recommended operator action, or an empty string if none is needed.
+        - build (bulk string): The build identifier, as shown by `resplock --version`.
+        - tables (map or nil): On the leader, the result of the last consistency check, with the fields
+          described above. Nil on other nodes, and before the first check.
     """),
     _look("""
         RAFT.PROPOSALS
-        Returns statistics of the commands that this node proposed or forwarded.
-        -> map: Counts since the node was started. They include commands of the node itself.
+        Returns statistics for the commands that this node proposed or forwarded.
+        -> map: Counters since the node started, including the node's internal commands.
         - total (integer): The number of commands.
         - pending (integer): Commands that have no outcome yet.
-        - successful (integer): Commands that were decided, whatever the outcome.
+        - successful (integer): Commands that were committed, regardless of their result.
         - failed (integer): Commands whose outcome is unknown, because the leader was lost.
-        - cancelled (integer): Commands that were refused because a limit was reached.
+        - cancelled (integer): Commands that were rejected because a limit was reached.
         - expired (integer): Commands that timed out without being proposed, because there was no leader.
-        - average_latency_ms (double): The average time from being proposed or forwarded to being answered, in
-          milliseconds.
-        - max_latency_ms (double): The longest such time, in milliseconds.
+        - average_latency_ms (double): The average time from proposal or forwarding to reply, in milliseconds.
+        - max_latency_ms (double): The maximum latency, in milliseconds.
     """),
     _led("""
         RAFT.ADD id address
-        Adds a node that was started with --join to the cluster.
+        Adds a node to the cluster. The node must have been started with --join.
 
-        The reply comes once the other nodes have committed the new one as a non-voting member. It becomes a
-        voter automatically when it has caught up. The command can be repeated safely.
+        The command returns once the cluster has committed the new node as a learner (a non-voting member).
+        The node is promoted to voter automatically when it has caught up. The command is idempotent.
         * id: The --node-id of the new node.
-        * address: The node's `host:port[@peerport]`, as clients and the other nodes reach it. The peer port
-          is port + 10000 by default.
+        * address: The node's `host:port[@peerport]`, which must be reachable by clients and by the other
+          nodes. The peer port is port + 10000 by default.
         -> simple string: OK.
         Depends on the round-trip time between nodes.
     """),
@@ -112,8 +110,8 @@ COMMANDS = (
         RAFT.REMOVE id
         Removes a node from the cluster permanently. Its data directory cannot be used to rejoin.
 
-        The command fails if too few of the remaining nodes respond, because the cluster could then not decide
-        anything. Remove nodes that are permanently lost first.
+        The command fails if too few of the remaining nodes respond, because the cluster would lose its
+        quorum. Remove permanently failed nodes first.
         * id: The node to remove. The reply is OK even if there is no such node.
         -> simple string: OK.
         Depends on the round-trip time between nodes.
@@ -121,46 +119,47 @@ COMMANDS = (
     _led("""
         RAFT.TRANSFER [id]
         Transfers leadership to another node.
-        * id: The node to transfer to. By default it is the most up-to-date one.
+        * id: The new leader. Defaults to the most up-to-date node.
         -> simple string: OK, once the other node is the leader.
         Depends on the round-trip time between nodes.
     """),
     _command(errors=_NO_LEADER, since="0.3.0")("""
         RAFT.UPGRADE
-        Enables the new features of the release that all nodes run.
+        Raises the cluster's feature level, which enables the new features of the release that all nodes run.
 
-        After an update, the nodes keep to the rules of the old release, so that the update can be undone.
-        They switch automatically after `--upgrade-after`, or immediately with this command. After that, no
-        node can return to the old release.
+        After a rolling upgrade, the cluster stays at the previous release's feature level, so that it can be
+        rolled back. The level rises automatically after `--upgrade-after`, or immediately with this command.
+        After that, no node can be rolled back.
         -> simple string: OK, even if there was nothing to enable.
         Depends on the round-trip time between nodes.
     """),
     _command(errors=_NO_LEADER, since="0.4.0")(f"""
         RAFT.COMPARE [TRUST id]
-        Compares the lock tables of all nodes now, and repairs them.
+        Runs a consistency check across all nodes immediately, and resyncs the nodes that have diverged.
 
-        The leader does so every {limits.COMPARED_EVERY_MS // 60_000} minutes by itself. Nodes that run 0.3.0
-        or an earlier release are left out. `RAFT.STATUS` on the leader names the keys that differ. Nodes that
-        differ from the majority get its table, one after the other.
-        * TRUST (default the majority is right, if there is one): The node whose lock table is right. It
-          becomes the leader, and all nodes that differ from it get its table, whatever the majority holds.
-        -> bulk string: Which nodes hold the same, and which differ from them.
+        The leader also runs this check automatically every {limits.COMPARED_EVERY_MS // 60_000} minutes.
+        Nodes that run 0.3.0 or earlier are excluded. `RAFT.STATUS` on the leader lists the diverged keys.
+        Nodes that have diverged from the majority are resynced from a snapshot, one at a time.
+        * TRUST (default the majority, if there is one): The node whose state is authoritative. It becomes the
+          leader, and all nodes that differ from it are resynced from it, even if they are a majority.
+        -> bulk string: A summary of which nodes are consistent and which have diverged.
         O(N) on each node where N is the number of keys, without blocking other commands
     """),
     _command(errors=_NO_LEADER, since="0.4.0")("""
         RAFT.SKIP index
         Skips a command that no node can apply.
 
-        If an unexpected error comes up on all nodes, the leader skips the command by itself, and its client
-        gets an error. It does not do so if somebody may have been told that the command was carried out:
-        because a node is missing, or because nodes were restarted since. Then an operator has to decide.
+        If a command causes an internal error on all nodes, the leader skips it automatically, and its client
+        gets an error. The leader does not do so if a client may already have been told that the command
+        succeeded, which is possible if a node is unreachable or if nodes have restarted since. In that case,
+        an operator must decide.
         * index: The log index of the command, which `resplock status` shows.
-        -> simple string: OK, once the nodes go on behind the command.
+        -> simple string: OK, once the nodes have resumed applying entries.
         Depends on the round-trip time between nodes.
     """),
     _command()("""
         RAFT.SNAPSHOT
-        Saves a snapshot of the lock table on this node.
+        Saves a snapshot of this node's state machine.
         -> map: The snapshot, once it is on disk.
         - index (integer): The index of the last log entry in the snapshot.
         - term (integer): The term of that entry.
@@ -170,9 +169,9 @@ COMMANDS = (
     """),
     _command(since="0.3.0")(f"""
         RAFT.READ index term offset
-        Returns a part of the file of a snapshot, for `resplock backup`.
-        * index: The index that RAFT.SNAPSHOT gave.
-        * term: The term that RAFT.SNAPSHOT gave.
+        Returns a chunk of a snapshot file. Used by `resplock backup`.
+        * index: The index returned by RAFT.SNAPSHOT.
+        * term: The term returned by RAFT.SNAPSHOT.
         * offset: The number of bytes to skip.
         -> bulk string: Up to {limits.SNAPSHOT_PART_BYTES // 1024} KiB; empty at the end of the file.
         O(N) where N is the number of bytes returned
@@ -185,13 +184,13 @@ COMMANDS = (
         - message (bulk string): The reason for the status.
         - leader (bulk string or nil): The ID of the leader, or nil if none is known.
         - term (integer): The current term.
-        - applied (integer): The index of the last entry applied to the lock table.
+        - applied (integer): The index of the last entry applied to the state machine.
         - locks (integer): The number of locks that are held.
         - waiters (integer): The number of clients that are waiting.
         - uptime_ms (integer): The time since the node was started, in milliseconds.
         {_STATE}
-        - advice (bulk string): What an operator can do, or an empty string if nothing needs to be done.
-        - differing (array): On the leader, the IDs of the nodes whose lock tables differ from the majority's,
-          or of all if no majority agrees. See `RAFT.STATUS`.
+        - advice (bulk string): The recommended operator action, or an empty string if none is needed.
+        - differing (array): On the leader, the IDs of the nodes that have diverged from the majority, or of
+          all nodes if there is no majority. See `RAFT.STATUS`.
     """),
 )

@@ -141,17 +141,16 @@ _GLOSSARY = Glossary(
     {"numkeys": Count(0, limits.ARGUMENTS_MAX), "key ...": Key(), "LIBRARYNAME": Pattern()},
 )
 _LIMITED = (
-    "Every node runs the script, so the number of steps and bytes it can use is limited. Beyond that it "
-    "ends with an error, and has changed nothing. After other errors its changes up to then remain, as in "
-    "Redis."
+    "Every node runs the script, so it has a budget of steps and bytes. A script that exceeds the budget "
+    "fails, and its writes are rolled back. After any other error, earlier writes remain, as in Redis."
 )
 _LUA = (
-    "Scripts are written in the subset of Lua 5.1 that lock libraries use. Any other feature is rejected "
-    "by name before the script runs."
+    "Scripts are written in the subset of Lua 5.1 that lock libraries use. A script that uses any other "
+    "feature is rejected before it runs, with an error that names the feature."
 )
 _FRESH = (
-    "Each call runs the library from the start, then the function, so changes to the library's variables "
-    "are lost after the call."
+    "Each call runs the library's top-level code and then the function, so changes to the library's "
+    "variables do not persist between calls."
 )
 
 _command = partial(command, group=Group.SCRIPTING, flags=(Flag.NOSCRIPT,), glossary=_GLOSSARY)
@@ -179,19 +178,19 @@ _function = partial(
 COMMANDS = (
     _script(grammar=Grammar("EVAL", -3, _evaluation()))("""
         EVAL script numkeys key [key ...] [arg [arg ...]]
-        Executes a server-side Lua script.
+        Runs a Lua script atomically.
         -> bulk string: The value that the script returns, of any type.
         O(N) where N is the number of steps executed
     """),
     _script(errors=_NOT_CACHED, grammar=Grammar("EVALSHA", -3, _evaluation(by_sha=True)))("""
         EVALSHA sha1 numkeys key [key ...] [arg [arg ...]]
-        Executes a server-side Lua script by SHA1 digest.
+        Runs a cached Lua script, identified by its SHA1 digest.
         -> bulk string: The value that the script returns, of any type.
         O(N) where N is the number of steps executed
     """),
     _script(flags=_RUN_READ_ONLY, grammar=Grammar("EVAL_RO", -3, _evaluation(read_only=True)))("""
         EVAL_RO script numkeys key [key ...] [arg [arg ...]]
-        Executes a read-only server-side Lua script.
+        Runs a Lua script that is not allowed to write.
         -> bulk string: The value that the script returns, of any type.
         O(N) where N is the number of steps executed
     """),
@@ -201,13 +200,13 @@ COMMANDS = (
         grammar=Grammar("EVALSHA_RO", -3, _evaluation(by_sha=True, read_only=True)),
     )("""
         EVALSHA_RO sha1 numkeys key [key ...] [arg [arg ...]]
-        Executes a read-only server-side Lua script by SHA1 digest.
+        Runs a cached Lua script that is not allowed to write, identified by its SHA1 digest.
         -> bulk string: The value that the script returns, of any type.
         O(N) where N is the number of steps executed
     """),
     command(group=Group.SCRIPTING)("""
         SCRIPT
-        Commands about the script cache.
+        Manages the script cache.
     """),
     _command(
         ops.LoadScript, grammar=Grammar("script|load", 3, lambda argv, db: ops.LoadScript(argv[2]))
@@ -223,15 +222,15 @@ COMMANDS = (
         grammar=Grammar("script|exists", -3, lambda argv, db: ops.ScriptsExist(tuple(argv[2:]))),
     )("""
         SCRIPT EXISTS sha1 [sha1 ...]
-        Determines whether scripts exist in the script cache.
+        Checks whether scripts are in the script cache.
         * sha1 ...: The SHA1 digests of the scripts.
-        -> array: For each script 1 if it exists, otherwise 0.
+        -> array: For each digest, 1 if the script is cached, otherwise 0.
         O(N) where N is the number of digests
         Tips: request_policy:all_shards response_policy:agg_logical_and
     """),
     _command(ops.FlushScripts, grammar=Grammar("script|flush", -2, _flush))("""
         SCRIPT FLUSH [ASYNC | SYNC]
-        Removes all scripts from the script cache.
+        Empties the script cache.
         -> simple string: OK.
         O(N) where N is the number of cached scripts
         Tips: request_policy:all_nodes response_policy:all_succeeded
@@ -239,23 +238,23 @@ COMMANDS = (
     help_of("SCRIPT", Group.SCRIPTING),
     _function(grammar=Grammar("FCALL", -3, _call(read_only=False)))("""
         FCALL function numkeys key [key ...] [arg [arg ...]]
-        Invokes a function.
+        Runs a function from a loaded library.
         -> bulk string: The value that the script returns, of any type.
         O(N) where N is the number of steps executed
     """),
     _function(flags=_RUN_READ_ONLY, grammar=Grammar("FCALL_RO", -3, _call(read_only=True)))("""
         FCALL_RO function numkeys key [key ...] [arg [arg ...]]
-        Invokes a read-only function.
+        Runs a read-only function from a loaded library.
         -> bulk string: The value that the script returns, of any type.
         O(N) where N is the number of steps executed
     """),
     command(group=Group.SCRIPTING)("""
         FUNCTION
-        Commands about functions.
+        Manages function libraries.
     """),
     _command(ops.LoadLibrary, flags=_GROW, grammar=Grammar("function|load", -3, _load_library))(f"""
         FUNCTION LOAD [REPLACE] function-code
-        Creates a library of functions on all nodes.
+        Loads a function library on all nodes.
 
         {_LUA}
 
@@ -272,7 +271,7 @@ COMMANDS = (
         grammar=Grammar("function|delete", 3, lambda argv, db: ops.DeleteLibrary(argv[2])),
     )("""
         FUNCTION DELETE library-name
-        Deletes a library and its functions.
+        Removes a library, including its functions.
         * library-name: The name of the library.
         -> simple string: OK.
         O(N) where N is the number of functions in the library
@@ -282,15 +281,15 @@ COMMANDS = (
         ops.FlushLibraries, flags=_WRITE, grammar=Grammar("function|flush", -2, _flush_libraries)
     )("""
         FUNCTION FLUSH [ASYNC | SYNC]
-        Deletes all libraries.
+        Removes every library.
         -> simple string: OK.
         O(N) where N is the number of functions
         Tips: request_policy:all_shards response_policy:all_succeeded
     """),
     _command(ops.ListLibraries, grammar=Grammar("function|list", -2, _list_libraries))("""
         FUNCTION LIST [LIBRARYNAME library-name-pattern] [WITHCODE]
-        Returns information about all libraries.
-        * LIBRARYNAME (default any): Only libraries whose name matches this glob.
+        Lists the libraries and their functions.
+        * LIBRARYNAME (default any): Only libraries whose name matches this glob pattern.
         * WITHCODE: Include the source of each library.
         -> array: A map for each library.
         O(N) where N is the number of functions
@@ -310,7 +309,7 @@ COMMANDS = (
         ops.DumpLibraries, grammar=Grammar("function|dump", 2, lambda argv, db: ops.DumpLibraries())
     )("""
         FUNCTION DUMP
-        Dumps all libraries into a serialized binary payload.
+        Serializes all libraries, for FUNCTION RESTORE.
         -> bulk string: The payload, for `FUNCTION RESTORE`.
         O(N) where N is the length of the payload
     """),
@@ -320,7 +319,7 @@ COMMANDS = (
         grammar=Grammar("function|restore", -3, _restore_libraries),
     )("""
         FUNCTION RESTORE serialized-value [FLUSH | APPEND | REPLACE]
-        Restores all libraries from a payload.
+        Loads the libraries that FUNCTION DUMP serialized.
         * serialized-value: The payload that `FUNCTION DUMP` returned.
         * FLUSH | APPEND | REPLACE as policy (default APPEND): How to handle existing libraries: FLUSH deletes
           them all first, APPEND keeps them and fails if a name is taken, REPLACE replaces those of the same

@@ -22,7 +22,7 @@ _command = partial(command, group=Group.SENTINEL, flags=_FLAGS, glossary=_GLOSSA
 COMMANDS = (
     _command(flags=())("""
         SENTINEL
-        Commands for Sentinel clients.
+        Describes the cluster to Redis Sentinel clients.
         Depends on subcommand.
     """),
     _command(errors=("NOQUORUM",))("""
@@ -32,7 +32,7 @@ COMMANDS = (
     """),
     _command()("""
         SENTINEL GET-MASTER-ADDR-BY-NAME master-name
-        Returns the address of the leader, or of the last known one while there is none.
+        Returns the leader's address or, while there is no leader, the last known leader's address.
 
         When the leader changes, every node publishes `resplock old-host old-port new-host new-port` to the
         channel `+switch-master`, to which Sentinel clients subscribe.
@@ -43,12 +43,12 @@ COMMANDS = (
     _command()("""
         SENTINEL MASTER master-name
         Returns the state of the leader, as known to this node.
-        -> map: The fields of Sentinel, with bulk strings as values. While no leader is known, `flags`
+        -> map: The same fields as in Sentinel, all as bulk strings. While no leader is known, `flags`
            contains `s_down` and `o_down`.
     """),
     _command()("""
         SENTINEL MASTERS
-        Returns a list of all monitored masters, of which there is one.
+        Lists the monitored masters. There is always exactly one.
         -> array: One map, as in SENTINEL MASTER.
     """),
     _command()("""

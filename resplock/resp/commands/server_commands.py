@@ -44,63 +44,63 @@ _config = partial(command, group=Group.SERVER, flags=ADMIN_ANYTIME, glossary=_GL
 COMMANDS = (
     _about_commands(bare=True)("""
         COMMAND
-        Returns detailed information about all commands.
-        -> array: For each command an array of its name, arity, flags, first key, last key, step, ACL
+        Returns the arity, flags, key positions and other metadata of every command.
+        -> array: One array per command, with its name, arity, flags, first key, last key, step, ACL
            categories, tips, key specifications and subcommands, as in Redis 7, or nil if the name is unknown.
         O(N) where N is the number of commands
         Tips: nondeterministic_output_order
     """),
     _about_commands()("""
         COMMAND COUNT
-        Returns a count of commands.
+        Returns the number of commands that the server supports.
         -> integer: The number of commands, without subcommands.
     """),
     _about_commands()("""
         COMMAND DOCS [command-name [command-name ...]]
-        Returns documentary information about one, multiple or all commands.
+        Returns the documentation of the given commands.
         -> map: A map for each known command, by name, as in Redis 7.
         O(N) where N is the number of commands to look up
         Tips: nondeterministic_output_order
     """),
     _about_commands()("""
         COMMAND GETKEYS command [arg [arg ...]]
-        Extracts the key names from an arbitrary command.
+        Returns the keys in a command invocation, without running it.
         -> array: The keys.
         O(N) where N is the number of arguments of the command
     """),
     _about_commands()("""
         COMMAND GETKEYSANDFLAGS command [arg [arg ...]]
-        Extracts the key names and access flags for an arbitrary command.
-        -> array: For each key an array of the key and its access flags.
+        Returns the keys in a command invocation and how each is accessed, without running it.
+        -> array: One array per key, with the key and its access flags.
         O(N) where N is the number of arguments of the command
     """),
     help_of("COMMAND", Group.SERVER, categories=("connection",)),
     _about_commands()("""
         COMMAND INFO [command-name [command-name ...]]
-        Returns information about one, multiple or all commands.
-        -> array: For each command an array of its name, arity, flags, first key, last key, step, ACL
+        Returns the arity, flags, key positions and other metadata of the given commands.
+        -> array: One array per command, with its name, arity, flags, first key, last key, step, ACL
            categories, tips, key specifications and subcommands, as in Redis 7, or nil if the name is unknown.
         O(N) where N is the number of commands to look up
         Tips: nondeterministic_output_order
     """),
     _about_commands()("""
         COMMAND LIST [FILTERBY <MODULE module-name | ACLCAT category | PATTERN pattern>]
-        Returns a list of command names.
+        Lists the names of the supported commands.
         * FILTERBY (default all)
-        -> array: The names, including those of subcommands.
+        -> array: The names, including subcommand names.
         O(N) where N is the number of commands
         Tips: nondeterministic_output_order
     """),
     _command()("""
         CONFIG
-        Commands about configuration parameters.
+        Reads and changes configuration parameters.
         Depends on subcommand.
     """),
     _config()(f"""
         CONFIG GET parameter [parameter ...]
-        Returns the effective values of configuration parameters.
-        * parameter ...: Names or globs, at most {limits.CONFIG_PATTERNS_MAX} with
-          {limits.CONFIG_PATTERNS_BYTES_MAX} bytes in all.
+        Returns this node's current values of configuration parameters.
+        * parameter ...: Names or glob patterns: at most {limits.CONFIG_PATTERNS_MAX}, with a total size of
+          {limits.CONFIG_PATTERNS_BYTES_MAX} bytes.
         -> map: The matching parameters and their values.
         O(N) where N is the number of configuration parameters
     """),
@@ -109,45 +109,45 @@ COMMANDS = (
         CONFIG RESETSTAT
         Resets this node's statistics in INFO.
 
-        The statistics of the cluster, such as those in LOCK.STATS, are not reset.
+        Cluster-wide statistics, such as LOCK.STATS, are not reset.
         -> simple string: OK.
         O(N) where N is the number of connections
     """),
     _config()("""
         CONFIG REWRITE
-        Always fails, because settings come from options, the environment or a file, which are never changed.
+        Always fails, because the server never modifies its flags, environment or configuration file.
         -> nothing: Never sent, because the command always fails.
     """),
     _config(excess="syntax error")(f"""
         CONFIG SET parameter value [parameter value ...]
-        Sets configuration parameters of this node until it restarts, either all of them or none.
+        Atomically changes configuration parameters on this node. The changes last until the node restarts.
 
-        These can be changed: {", ".join(f"`{name}`" for name in SETTABLE)}. Any other may be set to the value
-        that it has, which tools do to be sure.
+        These parameters can be changed: {", ".join(f"`{name}`" for name in SETTABLE)}. Any other parameter
+        can be set only to its current value, as some tools do as a precaution.
         -> simple string: OK.
         O(N) where N is the number of configuration parameters
         Tips: request_policy:all_nodes response_policy:all_succeeded
     """),
     _command(flags=ANYTIME, categories=("dangerous",))("""
         INFO [section [section ...]]
-        Returns information and statistics about the node, in Redis's sections.
+        Returns this node's status and statistics, in the same sections as Redis.
 
-        With more than 200 connections, the fields that sum over all of them (`blocked_clients`,
+        With more than 200 connections, the fields that aggregate over all connections (`blocked_clients`,
         `mem_clients_normal`, `total_commands_processed`, `instantaneous_ops_per_sec` and `total_net_*`) are
-        cached for 1 ms per 10 connections, which is 1 s with 10,000.
+        cached for 1 ms per 10 connections, or 1 s with 10,000 connections.
         * section ... (default the default sections): The sections to return.
         -> verbatim string: Lines of `field:value`, grouped under `# Section` lines.
         Tips: nondeterministic_output request_policy:all_shards response_policy:special
     """),
     _command()("""
         MODULE
-        Commands about modules, which are not supported.
+        Inspects modules. Loading modules is not supported.
         Depends on subcommand.
     """),
     help_of("MODULE", Group.SERVER),
     _command(flags=(Flag.ADMIN, Flag.NOSCRIPT))("""
         MODULE LIST
-        Returns all loaded modules, of which there are none.
+        Accepted for compatibility with Redis. No modules are ever loaded.
         -> array: Always empty.
         Tips: nondeterministic_output_order
     """),
@@ -160,25 +160,25 @@ COMMANDS = (
     _command(flags=_SAVE)("""
         BGSAVE [SCHEDULE]
         Saves a snapshot on this node in the background.
-        * SCHEDULE: Accepted as in Redis, but has no effect.
+        * SCHEDULE: Accepted for compatibility with Redis, but has no effect.
         -> simple string: The same text as in Redis.
         O(N) where N is the number of locks
     """),
     _command(flags=_SAVE)("""
         BGREWRITEAOF
-        Saves a snapshot on this node in the background, which shortens the log.
+        Saves a snapshot on this node in the background, which compacts the Raft log.
         -> simple string: The same text as in Redis.
         O(N) where N is the number of locks
     """),
     _command(flags=_FAST_ANYTIME, categories=("admin", "dangerous"))("""
         LASTSAVE
-        Returns the time of the last snapshot, or of this node's start if there is none.
+        Returns the time of this node's last snapshot, or its start time if it has no snapshot.
         -> integer: A Unix timestamp in seconds.
         Tips: nondeterministic_output
     """),
     _command(ops.CountLocks, READ, categories=("keyspace",))("""
         DBSIZE
-        Returns the number of keys in the database, which are the locks that are held.
+        Counts the keys (the held locks) in the selected database.
         -> integer: The number of locks that are held in the selected database.
         Tips: request_policy:all_shards response_policy:agg_sum
     """),
@@ -199,8 +199,8 @@ COMMANDS = (
     _command(flags=(*ADMIN_ANYTIME, Flag.NO_MULTI, Flag.ALLOW_BUSY))("""
         SHUTDOWN [NOSAVE | SAVE] [NOW] [FORCE] [ABORT]
         Stops the node. All acknowledged writes are already on disk.
-        * NOSAVE | SAVE as save-selector: Accepted as in Redis, but has no effect, because there is nothing to
-          save.
+        * NOSAVE | SAVE as save-selector: Accepted for compatibility with Redis, but has no effect, because
+          there is nothing to save.
         * NOW: Stop without waiting for clients or other nodes.
         * FORCE: Stop even if an error occurs.
         * ABORT: Always an error, as in Redis when no shutdown is in progress.

@@ -15,7 +15,7 @@ from resplock.resp.command import Group, command
 from resplock.resp.commands.elements import BOUNDS, DRAWN, GLOSSARY
 from resplock.resp.flags import ADD, ADD_SLOWLY, READ, READ_SLOWLY, WRITE
 
-TOGETHER = (f"The keys may have {COMBINED_ELEMENTS_MAX:,} members together.",)
+TOGETHER = (f"The input keys can have at most {COMBINED_ELEMENTS_MAX:,} members in total.",)
 """The size limit note in the documentation of each command that combines several keys."""
 
 _DRAWN = Block(
@@ -34,36 +34,36 @@ _command = partial(
 COMMANDS = (
     _command(ops.AddMembers, ADD, "RW insert", notes=BOUNDS)("""
         SADD key member [member ...]
-        Adds one or more members to a set. Creates the key if it doesn't exist.
+        Adds members to a set, creating the set if necessary.
         -> integer: The number of members that were added.
         O(N) where N is the number of members
     """),
     _command(ops.RemoveElements, WRITE, "RW delete")("""
         SREM key member [member ...]
-        Removes one or more members from a set. Deletes the set if the last member was removed.
+        Removes members from a set. A set that becomes empty is deleted.
         -> integer: The number of members that were removed.
         O(N) where N is the number of members
     """),
     _command(ops.CountElements, READ, "RO")("""
         SCARD key
-        Returns the number of members in a set.
+        Counts the members of a set.
         -> integer: The number of members, or 0 if the key doesn't exist.
     """),
     _command(ops.HasElements, READ, "RO")("""
         SISMEMBER key member
-        Determines whether a set has a member.
+        Checks whether a set contains a member.
         -> integer: 1 if it exists, or 0 if it doesn't or the key doesn't exist.
     """),
     _command(ops.HasElements, READ)("""
         SMISMEMBER key member [member ...]
-        Determines whether multiple members belong to a set.
-        -> array: 1 for each that the set has, and 0 for the others.
+        Checks which of the given members a set contains.
+        -> array: For each member, 1 if the set contains it, otherwise 0.
         O(N) where N is the number of members
     """),
     _command(ops.GetElements, READ_SLOWLY)("""
         SMEMBERS key
-        Returns all members of a set.
-        -> set: Empty if the key doesn't exist.
+        Lists the members of a set.
+        -> set: The members; empty if the key doesn't exist.
         O(N) where N is the number of members
         Tips: nondeterministic_output_order
     """),
@@ -73,68 +73,67 @@ COMMANDS = (
         where={"source": Key(does="RW access delete"), "destination": Key(does="RW insert")},
     )("""
         SMOVE source destination member
-        Moves a member from one set to another.
-        * source: The set to take it from.
-        * destination: The set to add it to.
+        Removes a member from one set and adds it to another, atomically.
+        * source: The set to remove the member from.
+        * destination: The set to add the member to.
         * member: The member.
-        -> integer: 1 if it was moved, or 0 if the first set doesn't have it.
+        -> integer: 1 if the member was moved, or 0 if the source set doesn't contain it.
     """),
     _command(ops.PopMembers, WRITE, "RW access delete")("""
         SPOP key [count]
-        Returns one or more random members from a set after removing them. Deletes the set if the last member
-        was popped.
+        Pops random members from a set. A set that becomes empty is deleted.
         * count (default one): The number of members.
         -> bulk string: Without a count, the member.
         -> set: With a count, the members.
-        -> nil: Without a count, the key doesn't exist.
+        -> nil: The key doesn't exist, and no count was given.
         O(N) where N is the number of elements returned
         Tips: nondeterministic_output
     """),
     _command(ops.DrawElements, READ_SLOWLY, where={"count": _DRAWN})("""
         SRANDMEMBER key [count]
-        Returns one or more random members of a set.
-        -> bulk string: Without a count, one of them.
+        Picks random members from a set, without removing them.
+        -> bulk string: Without a count, one random element.
         -> array: With a count, the members.
-        -> nil: Without a count, the key doesn't exist.
+        -> nil: The key doesn't exist, and no count was given.
         O(N) where N is the number of elements returned
         Tips: nondeterministic_output
     """),
     _command(ops.ScanElements, READ_SLOWLY)(f"""
         SSCAN key cursor [MATCH pattern] [COUNT count]
-        Iterates over members of a set, one page at a time.
-        * COUNT (default {SCAN_COUNT_DEFAULT}): About how many to return. Values over {SCAN_COUNT_MAX} count
-          as {SCAN_COUNT_MAX}.
+        Scans the members of a set, one page at a time.
+        * COUNT (default {SCAN_COUNT_DEFAULT}): The approximate number of elements per page, capped at
+          {SCAN_COUNT_MAX}.
         -> array: Two elements: the cursor of the next page as a bulk string, which is `0` after the last
-           page, and an array of members of a set. It can be empty before the end.
+           page, and an array of members. Any page can be empty.
         O(log(N)+M) for every call, where N is the number of elements and M is COUNT
         Tips: nondeterministic_output
     """),
     _command(ops.CombineMembers, READ_SLOWLY, notes=TOGETHER)("""
         SUNION key [key ...]
-        Returns the members of any of several sets.
+        Computes the union of sets.
         -> set: The members.
-        O(N) where N is the number of members of all keys
+        O(N) where N is the total number of members in all keys
         Tips: nondeterministic_output_order
     """),
     _command(ops.CombineMembers, READ_SLOWLY, notes=TOGETHER)("""
         SINTER key [key ...]
-        Returns the members that several sets have in common.
+        Computes the intersection of sets.
         -> set: The members.
-        O(N) where N is the number of members of all keys
+        O(N) where N is the total number of members in all keys
         Tips: nondeterministic_output_order
     """),
     _command(ops.CombineMembers, READ_SLOWLY, notes=TOGETHER)("""
         SDIFF key [key ...]
-        Returns the members of the first that the others don't have, of several sets.
+        Computes the difference of sets: the members of the first set that are in none of the others.
         -> set: The members.
-        O(N) where N is the number of members of all keys
+        O(N) where N is the total number of members in all keys
         Tips: nondeterministic_output_order
     """),
     _command(ops.StoreMembers, ADD_SLOWLY, notes=TOGETHER + BOUNDS)("""
         SUNIONSTORE destination key [key ...]
-        Stores the members of any of several sets.
-        -> integer: The number of members of the result. If there are none, the key is deleted.
-        O(N) where N is the number of members of all keys
+        Computes the union of sets, and stores it in `destination`.
+        -> integer: The number of members in the result. An empty result deletes `destination`.
+        O(N) where N is the total number of members in all keys
     """),
     _command(
         ops.StoreMembers,
@@ -143,23 +142,22 @@ COMMANDS = (
         where={"destination": Key(does="RW update")},
     )("""
         SINTERSTORE destination key [key ...]
-        Stores the members that several sets have in common.
-        * destination: The key that gets the result.
-        * destination: The key that gets the result.
-        -> integer: The number of members of the result. If there are none, the key is deleted.
-        O(N) where N is the number of members of all keys
+        Computes the intersection of sets, and stores it in `destination`.
+        * destination: The key in which to store the result.
+        -> integer: The number of members in the result. An empty result deletes `destination`.
+        O(N) where N is the total number of members in all keys
     """),
     _command(ops.StoreMembers, ADD_SLOWLY, notes=TOGETHER + BOUNDS)("""
         SDIFFSTORE destination key [key ...]
-        Stores the members of the first that the others don't have, of several sets.
-        -> integer: The number of members of the result. If there are none, the key is deleted.
-        O(N) where N is the number of members of all keys
+        Computes the difference between the first set and the others, and stores it in `destination`.
+        -> integer: The number of members in the result. An empty result deletes `destination`.
+        O(N) where N is the total number of members in all keys
     """),
     _command(ops.CountCommon, READ_SLOWLY, notes=TOGETHER, where={"LIMIT": Integer()})("""
         SINTERCARD numkeys key [key ...] [LIMIT limit]
-        Returns the number of members that several sets have in common.
-        * LIMIT (default no limit): Count no further.
-        -> integer: Their number, at most the limit.
-        O(N) where N is the number of members of all keys
+        Counts the members in the intersection of sets.
+        * LIMIT (default no limit): Stop counting at this number.
+        -> integer: The number of members in the intersection, up to the limit.
+        O(N) where N is the total number of members in all keys
     """),
 )

@@ -16,16 +16,15 @@ from resplock.resp.notation import Glossary
 _GLOSSARY = Glossary(
     """
     * key: A list, a set or a sorted set.
-    * BY (default the element itself): Sort by the value of the key whose name this is, with the element in
-      the place of the `*`. `key->field` names a field of a hash. Without a `*`, the elements keep their
-      order.
-    * LIMIT (default all): Return only a part.
-    * offset: How many to skip.
-    * count: How many to return; -1 is all.
+    * BY (default the element itself): Sort by the values of other keys, whose names are this pattern with `*`
+      replaced by each element. `key->field` refers to a hash field. A pattern without `*` skips sorting.
+    * LIMIT (default all): Return only a range of the result.
+    * offset: The number of elements to skip.
+    * count: The maximum number of elements to return, or -1 for all.
     * GET ... as values (default the elements themselves): What to return for each element.
-    * GET: The value of the key whose name this is, as for BY; `#` is the element itself.
-    * ASC | DESC as order (default ASC): From the lowest, or from the highest.
-    * ALPHA as sorting: Sort as text, not as numbers.
+    * GET: The value of the key that this pattern refers to, as with BY. `#` is the element itself.
+    * ASC | DESC as order (default ASC): Ascending or descending order.
+    * ALPHA as sorting: Sort lexicographically instead of numerically.
     """,
     {
         "key": Key(does="RO access"),
@@ -37,8 +36,8 @@ _GLOSSARY = Glossary(
     },
 )
 _LOOKED_AT = (
-    f"BY and GET look at {SORT_LOOKED_AT_MAX:,} keys at most. A field of a hash counts as two.",
-    "They need the permission to read all keys.",
+    f"BY and GET can look up at most {SORT_LOOKED_AT_MAX:,} keys. A hash field counts as two lookups.",
+    "Both options require read permission on all keys.",
 )
 
 _command = partial(
@@ -54,17 +53,17 @@ COMMANDS = (
     _command(ops.SortElements, ADD_SLOWLY, notes=_LOOKED_AT + BOUNDS)("""
         SORT key [BY by-pattern] [LIMIT offset count] [GET get-pattern [GET get-pattern ...]] [ASC | DESC]
             [ALPHA] [STORE destination]
-        Sorts the elements in a list, a set, or a sorted set, optionally storing the result.
-        * STORE (default return the result): The key that gets the result, as a list.
-        -> array: The elements, or what GET leads to: nil if it leads nowhere.
+        Sorts a list, set or sorted set, and returns or stores the result.
+        * STORE (default return the result): The key in which to store the result, as a list.
+        -> array: The sorted elements or, with GET, the values that were looked up (nil if missing).
         -> integer: With STORE, the number of items in the new list.
         O(N*log(N)) where N is the number of elements
     """),
     _command(ops.GetSorted, (*READ_SLOWLY, Flag.MOVABLEKEYS), notes=_LOOKED_AT)("""
         SORT_RO key [BY by-pattern] [LIMIT offset count] [GET get-pattern [GET get-pattern ...]]
             [ASC | DESC] [ALPHA]
-        Returns the sorted elements of a list, a set, or a sorted set.
-        -> array: The elements, or what GET leads to: nil if it leads nowhere.
+        Sorts a list, set or sorted set, and returns the result. This is the read-only variant of SORT.
+        -> array: The sorted elements or, with GET, the values that were looked up (nil if missing).
         O(N*log(N)) where N is the number of elements
     """),
 )

@@ -20,12 +20,12 @@ from resplock.resp.flags import ADD, ADD_SLOWLY, READ, READ_SLOWLY, WRITE, WRITE
 from resplock.resp.notation import Glossary
 
 _NEW_GRANT = (
-    "A changed value is a new grant with a new fencing version. The key's expiry stays the same."
+    "Changing the value counts as a new grant, with a new fencing token. The expiry is preserved."
 )
 _OTHER_KEY = (
-    "The other key is always a new grant with a new fencing version. It gets the value and the expiry "
-    "of this key, as `SET` would set them, but no other properties of the lock: no metadata, no "
-    "`ONCLOSE`, no `DELAY`. Its waiters keep waiting."
+    "The destination always counts as a new grant, with a new fencing token. It gets the source's value "
+    "and expiry, as if set by `SET`, but not its metadata, `ONCLOSE` or `DELAY`. The destination's waiters "
+    "stay in the queue."
 )
 _ALL_OR_NONE = "Either all keys are set or none. They have no expiry."
 _DELETED = "The next waiter is granted the lock. The event is `deleted`, not `released`."
@@ -50,8 +50,8 @@ _GLOSSARY = Glossary(
     * PX: The time until the key expires.
     * EXAT: The time at which the key expires.
     * PXAT: The time at which the key expires.
-    * IDLETIME (default 0): Accepted as in Redis, but has no effect.
-    * FREQ (default 0): Accepted as in Redis, but has no effect.
+    * IDLETIME (default 0): Accepted for compatibility with Redis, but has no effect.
+    * FREQ (default 0): Accepted for compatibility with Redis, but has no effect.
     """,
     {
         "key": Key(),
@@ -104,24 +104,25 @@ COMMANDS = (
     _write(ops.SetString, ADD_SLOWLY, "RW access update variable_flags")("""
         SET key value [NX | XX | IFEQ equal | IFNE unequal] [GET]
             [EX seconds | PX milliseconds | EXAT unix-time-seconds | PXAT unix-time-milliseconds | KEEPTTL]
-        Sets the string value of a key, which takes the lock for that owner.
+        Sets a key to a string value, which acquires the lock with that value as its owner.
 
-        A different value is a new grant with a new fencing version, which `LOCK.GET` shows. The same value
-        keeps the hold and its version, and only sets the expiry.
+        Setting a different value counts as a new grant, with a new fencing token that `LOCK.GET` returns.
+        Setting the same value keeps the fencing token, and only updates the expiry.
 
-        With NX it is an attempt to acquire the lock: it does not overtake any waiter, and it fails if the key
-        exists, even with the same value. Without NX it takes the lock from its holder, and the waiters keep
-        waiting.
+        With NX, SET attempts to acquire the lock: it never overtakes a waiter, and it fails if the key
+        exists, even with the same value. Without NX, it takes the lock from the current holder, and any
+        waiters stay in the queue.
 
-        With IFEQ and its own value, an owner renews its lock, and gets it from nobody else.
+        An owner can renew its lock with IFEQ and its own value, which never takes the lock from another
+        owner.
 
-        For keys that begin with `--retry-safe-prefix`, NX with the key's current value is taken for a retry:
-        it gets the same reply as the first request, and the key does not expire earlier. This also applies to
+        For keys that start with `--retry-safe-prefix`, NX with the key's current value is treated as a retry:
+        it gets the same reply as the original request, and never shortens the TTL. This also applies to
         `SETNX` and between MULTI and EXEC, but not in scripts.
         * NX | XX | IFEQ | IFNE as condition (default always)
         * NX: Only if the key doesn't exist, which makes it an attempt to acquire the lock.
         * XX: Only if the key exists.
-        * IFNE: Only if the key has another value, or doesn't exist.
+        * IFNE: Only if the key has a different value, or doesn't exist.
         * GET: Return the previous value.
         * EX | PX | EXAT | PXAT | KEEPTTL as expiration (default no expiry)
         * KEEPTTL: Keep the current expiry.
@@ -132,30 +133,30 @@ COMMANDS = (
     """),
     _write(ops.SetString, ADD, "OW insert", errors=())("""
         SETNX key value
-        Sets the string value of a key only when the key doesn't exist.
+        Sets a key to a string value, unless the key already exists.
         -> integer: 1 if the key was set, otherwise 0.
     """),
     _write(ops.SetString, ADD_SLOWLY, "OW update", where={"seconds": _time("seconds")})("""
         SETEX key seconds value
-        Sets the string value and the expiry, in seconds, of a key.
+        Sets a key to a string value with a TTL in seconds.
         -> simple string: OK.
     """),
     _write(
         ops.SetString, ADD_SLOWLY, "OW update", where={"milliseconds": _time("milliseconds")}
     )("""
         PSETEX key milliseconds value
-        Sets the string value and the expiry, in milliseconds, of a key.
+        Sets a key to a string value with a TTL in milliseconds.
         -> simple string: OK.
     """),
     _write(ops.SetString, ADD)("""
         GETSET key value
-        Sets the string value of a key and returns its previous value.
+        Replaces a key's string value, and returns the old value.
         -> bulk string: The previous value.
         -> nil: The key doesn't exist.
     """),
     _command(ops.SetAll, ADD_SLOWLY, "OW update", batchable=False, notes=(_ALL_OR_NONE,))("""
         MSET key value [key value ...]
-        Sets the string values of one or more keys atomically.
+        Sets several keys to string values atomically.
         * value: The owner.
         -> simple string: OK.
         O(N) where N is the number of keys
@@ -165,7 +166,7 @@ COMMANDS = (
         ops.SetAll, ADD_SLOWLY, "OW insert", batchable=False, notes=(_ALL_OR_NONE,), errors=()
     )("""
         MSETNX key value [key value ...]
-        Sets the string values of one or more keys atomically, only when none of the keys exist.
+        Sets several keys to string values atomically, unless any of them already exists.
         * value: The owner.
         -> integer: 1 if the keys were set, or 0 if one of them exists or has waiters.
         O(N) where N is the number of keys
@@ -173,38 +174,37 @@ COMMANDS = (
     """),
     _write(ops.Increment, ADD, notes=(_NEW_GRANT,))("""
         INCR key
-        Increments the integer value of a key by one.
+        Adds 1 to the integer stored at a key.
         -> integer: The value after the operation.
     """),
     _write(ops.Increment, ADD, notes=(_NEW_GRANT,))("""
         DECR key
-        Decrements the integer value of a key by one.
+        Subtracts 1 from the integer stored at a key.
         -> integer: The value after the operation.
     """),
     _write(ops.Increment, ADD, notes=(_NEW_GRANT,))("""
         INCRBY key increment
-        Increments the integer value of a key by a number.
+        Adds an amount to the integer stored at a key.
         -> integer: The value after the operation.
     """),
     _write(ops.Increment, ADD, notes=(_NEW_GRANT,))("""
         DECRBY key decrement
-        Decrements the integer value of a key by a number.
+        Subtracts an amount from the integer stored at a key.
         -> integer: The value after the operation.
     """),
     _write(ops.IncrementDecimal, ADD, where={"increment": Decimal()})(f"""
         INCRBYFLOAT key increment
-        Increments the decimal value of a key by a number.
+        Adds an amount to the decimal number stored at a key.
 
         {_NEW_GRANT}
 
-        It computes with exact decimals, while Redis uses floating point, where 1000.1 becomes
-        1000.09999999999999998.
+        The arithmetic is exact. Redis uses floating point, where 1000.1 becomes 1000.09999999999999998.
         * increment: The number to add, such as `0.1`, `-7` or `3e2`.
         -> bulk string: The value after the operation, with at most 17 decimal places.
     """),
     _write(ops.Append, ADD, "RW insert", notes=(_NEW_GRANT,))("""
         APPEND key value
-        Appends a string to the value of a key.
+        Adds bytes to the end of a string value.
         -> integer: The length of the new value, in bytes.
         O(N) where N is the length of the value
     """),
@@ -225,33 +225,34 @@ COMMANDS = (
         MGET key [key ...]
         Returns the string values of one or more keys atomically.
         -> array: The value of each key, or nil if it doesn't exist or is a shared lock or a semaphore. If the
-           values have more than {VALUES_BYTES_MAX} bytes in all, the reply is an error.
+           values have more than {VALUES_BYTES_MAX} bytes in total, the reply is an error.
         O(N) where N is the number of keys
         Tips: request_policy:multi_shard
     """),
     _command(ops.GetRange, READ_SLOWLY)("""
         GETRANGE key start end
-        Returns a substring of the string stored at a key.
-        * end: Both positions are included. Negative ones count from the end of the value.
-        -> bulk string: The substring, which is empty if the range contains nothing.
+        Gets a byte range of a string value.
+        * end: Both offsets are inclusive. A negative offset counts from the end of the value.
+        -> bulk string: The substring, or an empty string if the range is empty.
         O(N) where N is the length of the returned string
     """),
     _command(ops.GetRange, READ_SLOWLY)("""
         SUBSTR key start end
-        Returns a substring of the string stored at a key.
-        * end: Both positions are included. Negative ones count from the end of the value.
-        -> bulk string: The substring, which is empty if the range contains nothing.
+        Gets a byte range of a string value. This is the old name of GETRANGE.
+        * end: Both offsets are inclusive. A negative offset counts from the end of the value.
+        -> bulk string: The substring, or an empty string if the range is empty.
         O(N) where N is the length of the returned string
     """),
     _command(ops.CompareStrings, READ_SLOWLY)(f"""
         LCS key1 key2 [LEN] [IDX] [MINMATCHLEN min-match-len] [WITHMATCHLEN]
         Finds the longest common subsequence of two string values.
 
-        The product of the two lengths can be at most {COMPARED_MAX}. In scripts, it needs feature level 15.
+        The product of the two lengths can be at most {COMPARED_MAX}. Calling it from a script requires
+        feature level 15.
         * LEN: Return only the length of the subsequence.
         * IDX: Return the positions of the subsequence in both values.
-        * MINMATCHLEN (default 0): With IDX, leave out matches that are shorter than this.
-        * WITHMATCHLEN: With IDX, return the length of each match too.
+        * MINMATCHLEN (default 0): With IDX, omit matches that are shorter than this.
+        * WITHMATCHLEN: With IDX, also return the length of each match.
         -> bulk string: The subsequence, which is empty if the values have nothing in common.
         -> integer: With LEN, the length of the subsequence.
         -> map: With IDX, a map of `matches`, an array of the matching ranges from last to first, each with
@@ -260,14 +261,14 @@ COMMANDS = (
     """),
     _write(ops.GetDelete, WRITE, "RW access delete")("""
         GETDEL key
-        Returns the string value of a key after deleting the key.
+        Deletes a key, and returns the string value that it had.
         -> bulk string: The value.
         -> nil: The key doesn't exist.
     """),
     _write(ops.GetExpire, WRITE)("""
         GETEX key
             [EX seconds | PX milliseconds | EXAT unix-time-seconds | PXAT unix-time-milliseconds | PERSIST]
-        Returns the string value of a key after setting its expiry.
+        Gets a key's string value, and optionally changes its expiry.
         * EX | PX | EXAT | PXAT | PERSIST as expiration (default keep the current expiry)
         * PERSIST: Remove the expiry.
         -> bulk string: The value.
@@ -275,7 +276,7 @@ COMMANDS = (
     """),
     _command(ops.GetLength, READ, "RO")("""
         STRLEN key
-        Returns the length of a string value.
+        Gets the size of a string value in bytes.
         -> integer: The length in bytes, or 0 if the key doesn't exist.
     """),
     _write(ops.DeleteIf, WRITE, "RW access delete")("""
@@ -287,21 +288,21 @@ COMMANDS = (
         DELEX key [IFEQ equal | IFNE unequal]
         Deletes a key, optionally only if its value does or does not match.
 
-        With IFEQ and its own value, an owner releases the lock.
+        An owner can release its lock with IFEQ and its own value.
         * IFEQ | IFNE as condition (default always)
-        * IFNE: Only if the key has another value.
+        * IFNE: Only if the key has a different value.
         -> integer: 1 if the key was deleted, otherwise 0.
     """),
     _write_key(ops.Delete, WRITE_SLOWLY, "RM delete", notes=(_DELETED,), errors=())("""
         DEL key [key ...]
-        Deletes one or more keys, which takes the locks from their holders.
+        Deletes keys, which revokes the locks from their holders.
         -> integer: The number of keys that were deleted.
         O(N+M) where N is the number of keys and M the number of their elements or holders
         Tips: request_policy:multi_shard response_policy:agg_sum
     """),
     _write_key(ops.Delete, WRITE, "RM delete", notes=(_DELETED,), errors=())("""
         UNLINK key [key ...]
-        Deletes one or more keys, which takes the locks from their holders.
+        Deletes keys, like DEL.
         -> integer: The number of keys that were deleted.
         O(N+M) where N is the number of keys and M the number of their elements or holders
         Tips: request_policy:multi_shard response_policy:agg_sum
@@ -314,7 +315,7 @@ COMMANDS = (
         where={"newkey": Key(does="OW update")},
     )(f"""
         RENAME key newkey
-        Renames a key and overwrites the destination.
+        Renames a key, replacing any existing key with the new name.
 
         {_OTHER_KEY}
 
@@ -331,13 +332,13 @@ COMMANDS = (
         where={"newkey": Key(does="OW insert")},
     )(f"""
         RENAMENX key newkey
-        Renames a key only when the new key doesn't exist.
+        Renames a key, unless a key with the new name already exists.
 
         {_OTHER_KEY}
 
         The old key is granted to its next waiter, as after `DEL`.
         * newkey: The new key.
-        -> integer: 1, or 0 if the key doesn't exist, or if the other key exists or has waiters.
+        -> integer: 1 if the key was renamed, or 0 if the new key exists or has waiters.
         O(1) for a string; O(N) for a hash, set, sorted set or list, where N is the number of elements
     """),
     _key(
@@ -352,25 +353,25 @@ COMMANDS = (
 
         {_OTHER_KEY}
         * destination: The key to copy to.
-        * DB (default the selected one): The database of the destination.
+        * DB (default the selected database): The database of the destination.
         * REPLACE: Overwrite the destination if it exists.
-        -> integer: 1, or 0 if the key doesn't exist, or if the other key exists or has waiters.
+        -> integer: 1 on success, or 0 if the source doesn't exist or the destination exists or has waiters.
         O(1) for a string; O(N) for a hash, set, sorted set or list, where N is the number of elements
     """),
     _key(ops.Copy, WRITE, batchable=False)(f"""
         MOVE key db
-        Moves a key to another database.
+        Transfers a key from the selected database to another one.
 
         {_OTHER_KEY}
 
-        In scripts, it needs feature level 15.
+        Calling it from a script requires feature level 15.
         * db: The database to move the key to.
-        -> integer: 1, or 0 if the key doesn't exist, or if the other key exists or has waiters.
+        -> integer: 1 on success, or 0 if the source doesn't exist or the destination exists or has waiters.
         O(1) for a string; O(N) for a hash, set, sorted set or list, where N is the number of elements
     """),
     _key(ops.DumpString, READ_SLOWLY)("""
         DUMP key
-        Returns a serialized representation of the value of a key, for `RESTORE` here or in Redis.
+        Serializes a key's value, for `RESTORE` in resplock or in Redis.
 
         The payload contains only the value, not the expiry. Scripts cannot call it.
         -> bulk string: The serialized value, with a checksum.
@@ -387,7 +388,7 @@ COMMANDS = (
         batchable=False,
     )("""
         RESTORE key ttl serialized-value [REPLACE] [ABSTTL] [IDLETIME seconds] [FREQ frequency]
-        Creates a key from the serialized representation of a value.
+        Creates a key from a payload that DUMP serialized.
 
         It works like `SET`, or without REPLACE like `SET` with NX. The payload must contain a string.
 
@@ -415,34 +416,34 @@ COMMANDS = (
     """),
     _key(ops.GetType, READ, "RO", errors=())("""
         TYPE key
-        Determines the type of value stored at a key.
-        -> simple string: `string`, or `shared` or `semaphore` for a lock that can have several owners, or
-           `none` if the key doesn't exist.
+        Returns a key's type.
+        -> simple string: `string`, `hash`, `set`, `zset` or `list`; `shared` or `semaphore` for a lock that
+           can have several holders; or `none` if the key doesn't exist.
     """),
     _write_key(ops.Expire, WRITE, "RW update", glossary=_LIFETIMES, notes=(_PAST,))("""
         EXPIRE key seconds [NX | XX | GT | LT]
-        Sets the expiry of a key in seconds.
+        Sets a key's TTL in seconds.
         -> integer: 1 if the expiry was set, or 0 if the key doesn't exist or the condition was not met.
     """),
     _write_key(ops.Expire, WRITE, "RW update", glossary=_LIFETIMES, notes=(_PAST,))("""
         PEXPIRE key milliseconds [NX | XX | GT | LT]
-        Sets the expiry of a key in milliseconds.
+        Sets a key's TTL in milliseconds.
         -> integer: 1 if the expiry was set, or 0 if the key doesn't exist or the condition was not met.
     """),
     _write_key(ops.Expire, WRITE, "RW update", glossary=_LIFETIMES, notes=(_PAST,))("""
         EXPIREAT key unix-time-seconds [NX | XX | GT | LT]
-        Sets the expiry of a key to a Unix timestamp.
+        Sets a key to expire at a Unix timestamp in seconds.
         -> integer: 1 if the expiry was set, or 0 if the key doesn't exist or the condition was not met.
     """),
     _write_key(ops.Expire, WRITE, "RW update", glossary=_LIFETIMES, notes=(_PAST,))("""
         PEXPIREAT key unix-time-milliseconds [NX | XX | GT | LT]
-        Sets the expiry of a key to a Unix timestamp in milliseconds.
+        Sets a key to expire at a Unix timestamp in milliseconds.
         -> integer: 1 if the expiry was set, or 0 if the key doesn't exist or the condition was not met.
     """),
     _write_key(ops.Persist, WRITE, "RW update")("""
         PERSIST key
         Removes the expiry of a key.
-        -> integer: 1, or 0 if the key doesn't exist or has no expiry.
+        -> integer: 1 if the expiry was removed, or 0 if the key doesn't exist or has no expiry.
     """),
     _key(ops.GetTtl, READ, errors=())("""
         TTL key

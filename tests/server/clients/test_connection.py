@@ -489,7 +489,7 @@ def test_a_client_that_has_ended_is_closed_at_once_behind_a_protocol_error(
 # --- commands that are too large -----------------------------------------------------------------
 
 
-TOO_MANY = "ERR a command may have 1024 arguments at most, its name included, and this one has 1026"
+TOO_MANY = "ERR too many arguments: at most 1024 are allowed, including the command name, got 1026"
 
 
 def test_a_command_that_is_too_large_is_refused_in_its_place(
@@ -515,7 +515,7 @@ def test_a_command_that_is_too_large_breaks_a_transaction_off(
     server.settle()
     _, queued, refused, aborted = client.take()
     assert queued == b"QUEUED"
-    assert "an argument may have 65536 bytes at most" in str(refused)
+    assert "argument too long: at most 65536 bytes are allowed" in str(refused)
     assert str(aborted).startswith("EXECABORT")
     assert ask(server, client, b"GET", b"a") == [None]
 
