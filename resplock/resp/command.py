@@ -370,6 +370,11 @@ class Command:
         """The positions of the keys, derived from the declared arguments."""
         return self._finder.specs
 
+    @property
+    def key_spec_indexes(self) -> tuple[int | None, ...]:
+        """For each of `arguments`, the index of its entry in `key_specs`, or None if it has no keys."""
+        return self._finder.spec_indexes
+
     def keys(self, argv: list[bytes]) -> list[bytes]:
         """Return the keys in `argv`, which must match the arity.
 

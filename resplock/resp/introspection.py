@@ -160,24 +160,32 @@ def _command_docs(command: Command) -> dict[str, Any]:
         "complexity": command.complexity,
     }
     if command.arguments:
-        shown["arguments"] = _docs_of_all(command.arguments)
+        shown["arguments"] = [
+            each
+            for argument, spec_index in zip(
+                command.arguments, command.key_spec_indexes, strict=True
+            )
+            for each in _argument_docs(argument, spec_index)
+        ]
     if command.subcommands:
         shown["subcommands"] = {sub.full_name: command_docs(sub) for sub in command.subcommands}
     return shown
 
 
-def _docs_of_all(arguments: tuple[Argument, ...]) -> list[dict[str, Any]]:
-    return [shown for argument in arguments for shown in _argument_docs(argument)]
+def _docs_of_all(arguments: tuple[Argument, ...], spec_index: int | None) -> list[dict[str, Any]]:
+    return [shown for argument in arguments for shown in _argument_docs(argument, spec_index)]
 
 
-def _argument_docs(argument: Argument) -> list[dict[str, Any]]:
+def _argument_docs(argument: Argument, spec_index: int | None) -> list[dict[str, Any]]:
     """Describe an argument in the format of COMMAND DOCS.
 
     That format has no counted lists, so such a list becomes an integer followed by the items.
+
+    spec_index: the index of the key specification that covers the argument's keys, if it has any.
     """
     if not argument.counted:
-        return [_flagged(argument, _typed(argument))]
-    items = _typed(argument)
+        return [_flagged(argument, _typed(argument, spec_index))]
+    items = _typed(argument, spec_index)
     number = {"name": argument.counted.name, "type": "integer"}
     inner = items.pop("arguments", None)
     items["flags"] = _simple_set(("multiple",))
@@ -189,12 +197,12 @@ def _argument_docs(argument: Argument) -> list[dict[str, Any]]:
     return [_flagged(argument, block | {"arguments": [number, items]})]
 
 
-def _typed(argument: Argument) -> dict[str, Any]:
+def _typed(argument: Argument, spec_index: int | None) -> dict[str, Any]:
     name = argument.name
     match argument:
         case Key():
-            # Assumes that a key with its own flags is the second of two; see `Command.key_specs`.
-            return {"name": name, "type": "key", "key_spec_index": int(bool(argument.does))}
+            assert spec_index is not None, f"{name} has no key specification"
+            return {"name": name, "type": "key", "key_spec_index": spec_index}
         case Pattern():
             return {"name": name, "type": "pattern"}
         case Integer(unix_time=True):
@@ -206,9 +214,11 @@ def _typed(argument: Argument) -> dict[str, Any]:
         case PureToken():
             return {"name": name, "type": "pure-token"}
         case OneOf():
-            return {"name": name, "type": "oneof", "arguments": _docs_of_all(argument.arguments)}
+            parts = _docs_of_all(argument.arguments, spec_index)
+            return {"name": name, "type": "oneof", "arguments": parts}
         case Block():
-            return {"name": name, "type": "block", "arguments": _docs_of_all(argument.arguments)}
+            parts = _docs_of_all(argument.arguments, spec_index)
+            return {"name": name, "type": "block", "arguments": parts}
         case _:
             return {"name": name, "type": "string"}
 

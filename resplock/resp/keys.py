@@ -47,7 +47,9 @@ class KeyFinder:
     """
 
     def __init__(self, arguments: tuple[Argument, ...], first: int, *, can_repeat: bool) -> None:
-        self.specs = _joined(_key_specs(arguments, first))
+        self.specs, indexes = _joined(_key_specs(arguments, first))
+        self.spec_indexes = tuple(indexes.get(position) for position in range(len(arguments)))
+        """For each top-level argument, the index of its specification in `specs`, or None without keys."""
         self._can_repeat = can_repeat
         options = [part for each in arguments for part in (each, *each.parts) if part.token]
         self._option_sizes = {each.token.encode(): least_size_given(each) for each in options}
@@ -90,34 +92,43 @@ class KeyFinder:
         return found
 
 
-def _joined(specs: Iterator[KeySpec]) -> tuple[KeySpec, ...]:
-    """Merge the specifications of adjacent single keys."""
+def _joined(specs: Iterator[tuple[int, KeySpec]]) -> tuple[tuple[KeySpec, ...], dict[int, int]]:
+    """Merge the specifications of adjacent single keys.
+
+    Return the result, and a map from each argument's position to the index of its specification.
+    """
     found: list[KeySpec] = []
-    for spec in specs:
+    indexes: dict[int, int] = {}
+    for position, spec in specs:
         if found and spec == KeySpec(found[-1].index + found[-1].more + 1):
             found[-1] = msgspec.structs.replace(found[-1], more=found[-1].more + 1)
         else:
             found.append(spec)
-    return tuple(found)
+        indexes[position] = len(found) - 1
+    return tuple(found), indexes
 
 
-def _key_specs(arguments: tuple[Argument, ...], index: int) -> Iterator[KeySpec]:
-    """Yield the key specifications of `arguments`, the first of which is at `index` in argv."""
-    for number, argument in enumerate(arguments, 1):
+def _key_specs(arguments: tuple[Argument, ...], index: int) -> Iterator[tuple[int, KeySpec]]:
+    """Yield the position in `arguments` and the key specification of each argument that has keys.
+
+    index: the argv index of the first argument.
+    """
+    for position, argument in enumerate(arguments):
         group = (argument, *argument.parts)
         keys = [part for part in group if isinstance(part, Key)]
         if keys:
             assert len(keys) == 1, "one key in a block"
             keyword = argument.token.encode()
             step = max(len(argument.parts), 1)
-            yield KeySpec(
+            spec = KeySpec(
                 index,
                 keyword,
                 argument.counted is not None,
                 step,
                 argument.multiple,
                 does=keys[0].does,
-                behind=sum(map(least_size, arguments[number:])) if argument.multiple else 0,
+                behind=sum(map(least_size, arguments[position + 1 :])) if argument.multiple else 0,
             )
+            yield position, spec
         if not is_option(argument):
             index += least_size(argument)

@@ -177,6 +177,43 @@ def test_every_command_has_docs() -> None:
     assert list(ask("COMMAND", "DOCS", "nope", "PING", "Client|Id")) == [b"ping", b"client|id"]
 
 
+def key_spec_indexes(arguments: list[dict[bytes, Any]]) -> list[int]:
+    """Return the `key_spec_index` of each key argument, in syntax order."""
+    indexes = []
+    for argument in arguments:
+        if argument[b"type"] == b"key":
+            indexes.append(argument[b"key_spec_index"])
+        indexes += key_spec_indexes(argument.get(b"arguments", []))
+    return indexes
+
+
+@pytest.mark.parametrize(
+    ("name", "expected"),
+    [
+        ("get", [0]),
+        ("lcs", [0, 0]),  # one specification covers both keys
+        ("rename", [0, 1]),
+        ("lmove", [0, 1]),
+        ("lmpop", [0]),
+        ("sunion", [0]),
+        ("zunionstore", [0, 1]),
+        ("sort", [0, 1]),
+    ],
+)
+def test_key_spec_index(name: str, expected: list[int]) -> None:
+    arguments = ask("COMMAND", "DOCS", name)[name.encode()][b"arguments"]
+    assert key_spec_indexes(arguments) == expected
+
+
+def test_key_arguments_refer_to_every_key_specification_in_order() -> None:
+    for command in EVERY:
+        name = command.full_name
+        indexes = key_spec_indexes(
+            ask("COMMAND", "DOCS", name)[name.encode()].get(b"arguments", [])
+        )
+        assert list(dict.fromkeys(indexes)) == list(range(len(command.key_specs))), name
+
+
 def test_acquire_and_its_options() -> None:
     docs = ask("COMMAND", "DOCS", "LOCK.ENQUEUE", "LOCK.ACQUIRE")
     for name in (b"lock.enqueue", b"lock.acquire"):
