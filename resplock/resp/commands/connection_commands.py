@@ -104,7 +104,7 @@ COMMANDS = (
         Blocks until the given number of other nodes have persisted this connection's earlier writes.
 
         Every acknowledged write is already on disk on a quorum, with or without this command. Only the leader
-        tracks replication beyond the quorum; any other node immediately returns the quorum size.
+        tracks replication beyond the quorum; any other node immediately returns the quorum size minus one.
         * numreplicas: The number of other nodes to wait for.
         -> integer: The number of other nodes that have the writes on disk.
         Tips: request_policy:all_shards response_policy:agg_min
