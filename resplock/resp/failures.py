@@ -98,6 +98,11 @@ ERRORS: dict[str, ErrorCode] = {
             "Correct the credentials. The connection's state is unchanged.",
         ),
         ErrorCode(
+            "NOPERM",
+            "The user's ACL rules do not allow the command, or one of its keys or channels.",
+            "Find the denial with ACL LOG, and grant the permission with ACL SETUSER.",
+        ),
+        ErrorCode(
             "DENIED",
             "The node is in protected mode: it has no password, and accepts only local connections. It "
             "sends this error as soon as a client connects, then closes the connection.",

@@ -62,8 +62,8 @@ _TITLES = {
     Group.SORTED_SET: (
         "Sorted sets",
         (
-            "These commands work as in Redis. Each key is a lock, and its members are the holders, ordered by "
-            "score."
+            "These commands work as in Redis. Each key is a lock, and its members are the holders, ordered "
+            "by score."
         ),
     ),
     Group.LIST: ("Lists", "These commands work as in Redis. Lists have items, but no holders."),
@@ -86,8 +86,8 @@ _TITLES = {
     Group.CLUSTER: (
         "Redis Cluster",
         (
-            "These commands let Redis Cluster clients find the leader. There is one shard, whose master is the "
-            "leader."
+            "These commands let Redis Cluster clients find the leader. There is one shard, whose master is "
+            "the leader."
         ),
     ),
     Group.SENTINEL: (

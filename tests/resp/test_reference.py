@@ -1,5 +1,6 @@
 """The reference page: it is what the command table says, and all of it."""
 
+import ast
 import re
 from pathlib import Path
 
@@ -35,6 +36,23 @@ def test_everything_declared_is_on_the_page() -> None:
             assert reply.when in section
         for conflict in command.conflicts:
             assert f"- `{conflict.one}` with `{conflict.other}`: {conflict.why}" in section
+
+
+def test_every_error_code_in_the_server_source_is_documented() -> None:
+    """Some codes, such as NOPERM, are raised without being declared by any command."""
+    package = Path(reference.__file__).parents[1]
+    raised = {
+        word.value
+        for folder in ("acl", "resp", "server")
+        for path in (package / folder).rglob("*.py")
+        if "CommandError(" in (source := path.read_text(encoding="utf-8"))
+        for call in ast.walk(ast.parse(source))
+        if isinstance(call, ast.Call) and getattr(call.func, "id", "") == "CommandError"
+        for word in call.args[1:]
+        if isinstance(word, ast.Constant)
+    }
+    assert "NOPERM" in raised
+    assert raised <= set(ERRORS)
 
 
 def test_the_fields_of_a_reply_are_described_once() -> None:
