@@ -189,7 +189,7 @@ def test_a_glossary_can_be_extended() -> None:
         ("TEST a\n* b: The other one.", "TEST: its syntax has no 'b'"),
         (
             "TEST a\n-> number: 1.",
-            "TEST a: cannot parse '-> number: 1.', see resplock.resp.notation",
+            f"TEST a: cannot parse '-> number: 1.', see {Glossary.__module__}",
         ),
     ],
 )
