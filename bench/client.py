@@ -53,7 +53,7 @@ class Client:
         """Send one command and return its field-value reply as a dict. Raises ErrorReply."""
         reply = self.call(*argv)
         if not isinstance(reply, list):
-            raise BenchError(f"{' '.join(argv)} answered {reply!r}, which is not a map")
+            raise BenchError(f"{' '.join(argv)} returned {reply!r} instead of a map")
         return dict(zip((field.decode() for field in reply[::2]), reply[1::2], strict=True))
 
     def pipeline(self, batches: Iterable[list[bytes]]) -> Iterator[Any]:
@@ -89,5 +89,5 @@ def encode(*argv: str) -> bytes:
 def checked(reply: Any, command: str) -> Any:
     """Return the reply, or raise ErrorReply if it is an error."""
     if isinstance(reply, hiredis.HiredisError):
-        raise ErrorReply(f"{command} answered: {reply}")
+        raise ErrorReply(f"{command} failed: {reply}")
     return reply

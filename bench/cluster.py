@@ -116,7 +116,7 @@ class Cluster:
 
         No client may write in the meantime.
         """
-        return self._wait(leader_of_whole, "the nodes do not have the same log")
+        return self._wait(leader_of_whole, "the nodes' logs have not converged")
 
     def terms(self) -> dict[str, int]:
         """Return the term of each node that replies, by node ID."""

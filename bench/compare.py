@@ -52,9 +52,11 @@ def measure(
     cpu_s = [before + process.cpu_s() for before, process in zip(cpu_s, processes, strict=True)]
     found = parse_result(done.stdout, done.stderr)
     if done.returncode or found["errors"] or found["refusals"] or not found["all_cycles"]:
-        raise BenchError(f"lockbench at {point} against {server.name} saw errors: {found}")
+        raise BenchError(f"lockbench at {point} against {server.name} reported errors: {found}")
     if server.processes()[0] is not processes[0]:
-        raise BenchError(f"at {point} the leader of {server.name} changed: not a fair run")
+        raise BenchError(
+            f"the leader of {server.name} changed at load point {point}, so the run is invalid"
+        )
     return Run(
         server=server.label,
         point=str(point),
@@ -81,16 +83,22 @@ def measure_point(
 def parse_options() -> argparse.Namespace:
     parser = argparse.ArgumentParser(prog="python -m bench.compare", description=__doc__)
     parser.formatter_class = argparse.RawDescriptionHelpFormatter
-    parser.add_argument("--nodes", type=int, default=1, help="of resplock (default: 1)")
-    parser.add_argument("--pairs", type=int, default=5, help="runs of each server (default: 5)")
-    parser.add_argument("--seconds", type=float, default=3, help="of each run (default: 3)")
-    parser.add_argument("--warmup", type=float, default=1, help="seconds before (default: 1)")
+    parser.add_argument(
+        "--nodes", type=int, default=1, help="number of resplock nodes (default: 1)"
+    )
+    parser.add_argument("--pairs", type=int, default=5, help="runs per server (default: 5)")
+    parser.add_argument(
+        "--seconds", type=float, default=3, help="duration of each run (default: 3)"
+    )
+    parser.add_argument(
+        "--warmup", type=float, default=1, help="warm-up seconds per run (default: 1)"
+    )
     parser.add_argument(
         "--points",
         type=parse_points,
         default=list(BOUNDS[1].least),
         metavar="LIST",
-        help="connections, or connections x pipeline (default: 1,16,64,256,16x16)",
+        help="a list of CONNECTIONS or CONNECTIONSxPIPELINE (default: 1,16,64,256,16x16)",
     )
     parser.add_argument(
         "--script",
@@ -98,14 +106,14 @@ def parse_options() -> argparse.Namespace:
         action="store_const",
         const=REDIS_PY,
         default=(),
-        help="take locks as redis-py does on both servers: SET NX PX, and EVALSHA to release",
+        help="use redis-py's commands on both servers: SET NX PX to acquire, EVALSHA to release",
     )
     parser.add_argument(
         "--redisson",
         dest="scripts",
         action="store_const",
         const=REDISSON,
-        help="take locks as Redisson does on both servers: two scripts on a hash, and DEL",
+        help="use Redisson's commands on both servers: two scripts on a hash, and DEL",
     )
     parser.add_argument(
         "--peer",
@@ -114,12 +122,12 @@ def parse_options() -> argparse.Namespace:
         action="append",
         default=[],
         metavar="NAME=HOST:PORT",
-        help="also measure this running server, with SET NX PX and DEL; it may be given several times",
+        help="also measure this running server, with SET NX PX and DEL; can be repeated",
     )
-    parser.add_argument("--only", choices=["redis", "resplock"], help="run one server alone")
-    parser.add_argument("--json", type=Path, metavar="FILE", help="write every run there too")
+    parser.add_argument("--only", choices=["redis", "resplock"], help="measure only this server")
+    parser.add_argument("--json", type=Path, metavar="FILE", help="also write every run to FILE")
     parser.add_argument(
-        "--check", action="store_true", help="exit status 1 when a ratio is too low"
+        "--check", action="store_true", help="exit with status 1 if a ratio is below its bound"
     )
     options = parser.parse_args()
     if options.nodes < 1 or options.pairs < 1 or options.seconds <= 0 or options.warmup < 0:

@@ -73,13 +73,13 @@ def cycles(together: int) -> list[bytes]:
 def measure_costs(server: Server) -> Iterator[Line]:
     """Measure the costs of an empty node. The CPU time per lock cycle is measured by bench.compare."""
     idle = cost_of(server, lambda: time.sleep(IDLE_S))
-    yield Line("processor time of an idle node, of one core", idle.cpu_ms / IDLE_S / 10, "%")
+    yield Line("CPU usage of an idle node, relative to one core", idle.cpu_ms / IDLE_S / 10, "%")
     with Client(server.connect()) as client:
         for together in (1, TOGETHER):
             received = client.received
             cost = cost_of(server, partial(send, client, cycles(together), together))
             to_files_kb = cost.written_kb - (client.received - received) / 1e3
-            what = f"written to files for 1,000 cycles, {together} at a time"
+            what = f"file writes per 1,000 cycles, {together} in flight"
             yield Line(what, to_files_kb * 1000 / CYCLES, "kB")
         for _ in client.hold(((f"held:{number}", "me") for number in range(HOLDS)), TTL_MS):
             pass
@@ -89,5 +89,5 @@ def measure_costs(server: Server) -> Iterator[Line]:
         ]
         for together in (1, TOGETHER):
             cost = cost_of(server, partial(send, client, renewals, together))
-            what = f"processor time of {HOLDS:,} renewals, {together} at a time"
+            what = f"CPU time for {HOLDS:,} renewals, {together} in flight"
             yield Line(what, cost.cpu_ms, "ms")

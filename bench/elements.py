@@ -30,11 +30,11 @@ end
 _OTHERS = [f"large:other:{number}" for number in range(1_000)]
 _POPS: Commands = [("SPOP", name, str(_ELEMENTS - 1)) for name in _SETS]
 _WORK: dict[str, Commands] = {
-    "a script that adds members until it is stopped": [("EVAL", _ADD, "1", _SORTED_SETS[0])],
+    "a script that adds members until it hits a limit": [("EVAL", _ADD, "1", _SORTED_SETS[0])],
     "the same with 1,001 keys": [("EVAL", _ADD, "1001", _SORTED_SETS[0], *_OTHERS)],
     "8 such scripts in one pipeline": [("EVAL", _ADD, "1", _SORTED_SETS[0])] * 8,
     "8 scripts that change 2,000 scores": [("EVAL", _SHIFT, "1", _SORTED_SETS[0])] * 8,
-    "a transaction of 60 SPOP": [("MULTI",), *_POPS, ("EXEC",)],
+    "60 SPOP in one transaction": [("MULTI",), *_POPS, ("EXEC",)],
     "60 SPOP in one pipeline": _POPS,
     "30 ZREMRANGEBYRANK in one pipeline": [
         ("ZREMRANGEBYRANK", name, "0", str(_ELEMENTS - 2)) for name in _SORTED_SETS

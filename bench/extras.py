@@ -207,10 +207,14 @@ def compare(server: Server, options: argparse.Namespace, name: str) -> str:
 def parse_options() -> argparse.Namespace:
     parser = argparse.ArgumentParser(prog="python -m bench.extras", description=__doc__)
     parser.formatter_class = argparse.RawDescriptionHelpFormatter
-    parser.add_argument("--only", choices=EXTRAS, help="measure one of them")
+    parser.add_argument("--only", choices=EXTRAS, help="measure only this feature")
     parser.add_argument("--connections", type=int, default=64, help="(default: 64)")
-    parser.add_argument("--locks", type=int, default=100_000, help="of each run (default: 100,000)")
-    parser.add_argument("--pairs", type=int, default=8, help="runs of each kind (default: 8)")
+    parser.add_argument(
+        "--locks", type=int, default=100_000, help="locks per run (default: 100,000)"
+    )
+    parser.add_argument(
+        "--pairs", type=int, default=8, help="pairs of runs per feature (default: 8)"
+    )
     return parser.parse_args()
 
 
@@ -221,7 +225,9 @@ def main() -> int:
         parent = data_parent()
         make_certificates(parent / "certs")
         with Server(parent) as server:
-            print(f"{setting(parent, server.version())}; {options.pairs} pairs, by turns")
+            print(
+                f"{setting(parent, server.version())}; {options.pairs} pairs in alternating order"
+            )
             print("            without/s     with/s  ratio  interval       CPU    CPU")
             for name in [options.only] if options.only else EXTRAS:
                 print(compare(server, options, name), flush=True)

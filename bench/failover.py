@@ -116,7 +116,7 @@ class Rounds:
         gap_s = longest_gap(self.load.grants, began_s, time.perf_counter())
         self.load.drain(DRAIN_S)
         if self.cluster.leader() is leader:
-            raise BenchError(f"RAFT.TRANSFER was answered, and {leader.id} still leads")
+            raise BenchError(f"RAFT.TRANSFER succeeded, but {leader.id} is still the leader")
         return gap_s
 
     def _leader_under_load(self) -> Node:
@@ -126,7 +126,7 @@ class Rounds:
         self.load.forget()
         self.load.run(self.rng.uniform(*LOADED_S))
         if not self.load.grants:
-            raise BenchError(f"no lock was granted before the event: {self.load.outcomes}")
+            raise BenchError(f"no lock was granted before the fault: {self.load.outcomes}")
         return leader
 
     def _until_grant(self, leader: Node, number: signal.Signals) -> float:
@@ -161,17 +161,17 @@ def kinds(election_timeout_ms: int) -> dict[str, Kind]:
     """Return the scenarios, keyed by their name for --only."""
     return {
         "kill": Kind(
-            "kill -9 of the leader, to the first grant",
+            "kill -9 of the leader, until the first grant",
             Rounds.kill,
             [Limit(50, 100), Limit(99, 1000)],
         ),
         "pause": Kind(
-            "SIGSTOP of the leader, to the first grant",
+            "SIGSTOP of the leader, until the first grant",
             Rounds.pause,
             [Limit(100, TIMEOUTS_MAX * election_timeout_ms)],
         ),
         "transfer": Kind(
-            "transfer of leadership, longest time without a grant",
+            "leadership transfer, longest gap between grants",
             Rounds.transfer,
             [Limit(99, 50)],
         ),
@@ -231,14 +231,20 @@ def parse_options() -> argparse.Namespace:
         description=__doc__,
         formatter_class=argparse.RawDescriptionHelpFormatter,
     )
-    parser.add_argument("--rounds", type=int, default=100, help="of each kind (default: 100)")
+    parser.add_argument(
+        "--rounds", type=int, default=100, help="rounds per scenario (default: 100)"
+    )
     parser.add_argument("--nodes", type=int, default=3, help="default: 3")
-    parser.add_argument("--clients", type=int, default=8, help="on each node (default: 8)")
+    parser.add_argument("--clients", type=int, default=8, help="clients per node (default: 8)")
     parser.add_argument("--election-timeout-ms", type=int, default=500, help="default: 500")
-    parser.add_argument("--seed", type=int, default=1, help="of when in a round (default: 1)")
+    parser.add_argument(
+        "--seed", type=int, default=1, help="random seed for the fault timing (default: 1)"
+    )
     parser.add_argument("--only", choices=list(kinds(500)))
-    parser.add_argument("--json", type=Path, metavar="FILE", help="write the results there too")
-    parser.add_argument("--check", action="store_true", help="exit status 1 when one took too long")
+    parser.add_argument("--json", type=Path, metavar="FILE", help="also write the results to FILE")
+    parser.add_argument(
+        "--check", action="store_true", help="exit with status 1 if a failover is too slow"
+    )
     options = parser.parse_args()
     if options.rounds < 1 or options.clients < 1 or options.nodes < 3:
         parser.error("--rounds and --clients must be at least 1, --nodes at least 3")

@@ -51,17 +51,21 @@ def parse_options() -> argparse.Namespace:
     parser = argparse.ArgumentParser(prog="python -m bench.far", description=__doc__)
     parser.formatter_class = argparse.RawDescriptionHelpFormatter
     parser.add_argument(
-        "--delay-ms", type=float, default=1, help="from one node to another (default: 1)"
+        "--delay-ms", type=float, default=1, help="one-way delay between nodes (default: 1)"
     )
     parser.add_argument(
         "--points",
         type=parse_points,
         default=[Point(1), Point(16), Point(64), Point(256)],
         metavar="LIST",
-        help="connections, or connections x pipeline (default: 1,16,64,256)",
+        help="a list of CONNECTIONS or CONNECTIONSxPIPELINE (default: 1,16,64,256)",
     )
-    parser.add_argument("--seconds", type=float, default=3, help="of each run (default: 3)")
-    parser.add_argument("--warmup", type=float, default=1, help="seconds before (default: 1)")
+    parser.add_argument(
+        "--seconds", type=float, default=3, help="duration of each run (default: 3)"
+    )
+    parser.add_argument(
+        "--warmup", type=float, default=1, help="warm-up seconds per run (default: 1)"
+    )
     options = parser.parse_args()
     if options.delay_ms < 0 or options.seconds <= 0 or options.warmup < 0:
         parser.error("--delay-ms, --seconds and --warmup must be positive")
@@ -82,7 +86,7 @@ def measure(cluster: Cluster, options: argparse.Namespace) -> None:
         )
         found = parse_result(done.stdout, done.stderr)
         if done.returncode or found["errors"] or not found["all_cycles"]:
-            raise BenchError(f"lockbench at {point} saw errors: {found}")
+            raise BenchError(f"lockbench at {point} reported errors: {found}")
         progress("")
         p50_ms, p99_ms = found["acquire_p50_us"] / 1000, found["acquire_p99_us"] / 1000
         print(f"{point!s:>11} {found['cycles_per_s']:9,.0f} {p50_ms:9.2f} ms {p99_ms:6.2f} ms")
@@ -97,7 +101,7 @@ def main() -> int:
             SlowLinks(NODES, options.delay_ms / 1000) as links,
             Cluster(parent, NODES, kind=lambda path, id: FarNode(path, id, links)) as cluster,
         ):
-            what = f"{options.delay_ms:g} ms from node to node"
+            what = f"{options.delay_ms:g} ms one-way delay between nodes"
             print(f"{setting(parent, cluster.version())}; {what}")
             measure(cluster, options)
     except BenchError as error:

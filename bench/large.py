@@ -45,11 +45,11 @@ def measure_large(cluster: Cluster, holds: int, places: int, subscribers: int) -
                 pass
 
         yield from beside(
-            cluster, f"KEEPALIVE of {holds:,} holds", lambda: client.call("LOCK.KEEPALIVE", "me")
+            cluster, f"KEEPALIVE of {holds:,} locks", lambda: client.call("LOCK.KEEPALIVE", "me")
         )
         yield from beside(cluster, f"{places:,} LOCK.ENQUEUE in one pipeline", ask_for_places)
         with listening(leader, [("PSUBSCRIBE", "__lock__:*")] * subscribers):
-            what = f"{_TOLD:,} locks of which {subscribers:,} subscribers hear"
+            what = f"{_TOLD:,} acquires, each notifying {subscribers:,} subscribers"
             yield from beside(cluster, what, take_locks)
 
 
@@ -64,6 +64,6 @@ def beside(cluster: Cluster, what: str, work: Callable[[], object]) -> Iterator[
         took_s = time.perf_counter() - began_s
     progress("")
     yield Line(what, took_s, "s")
-    yield Line("  longest PING meanwhile, at the leader", probe.found.max_ms, "ms", PING_MS_MAX)
+    yield Line("  max PING latency on the leader", probe.found.max_ms, "ms", PING_MS_MAX)
     elections = max(cluster.terms().values()) - max(terms.values())
-    yield Line("  elections meanwhile", elections, "", 0, 0)
+    yield Line("  elections", elections, "", 0, 0)

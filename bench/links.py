@@ -48,14 +48,14 @@ class SlowLinks:
     def __enter__(self) -> Self:
         """Create the namespaces. Raises BenchError if the system does not allow it."""
         if sys.platform != "linux" or os.geteuid() != 0:
-            raise BenchError("slow links need network namespaces: run this on Linux, as root")
+            raise BenchError("delayed links require network namespaces: run this on Linux as root")
         try:
             for number, name in enumerate(self._names, 1):
                 self._devices[number] = self._add(number, name)
         except (OSError, subprocess.CalledProcessError) as error:
             self._remove()
             why = getattr(error, "stderr", None) or error
-            raise BenchError(f"this system refuses a network namespace: {why}") from error
+            raise BenchError(f"cannot create a network namespace: {why}") from error
         self._relay.start()
         return self
 

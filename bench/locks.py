@@ -82,8 +82,8 @@ async def measure_kind(kind: Kind, port: int, options: argparse.Namespace) -> li
     ours, theirs = costs_ms.values()
     ratios = [one / other for one, other in zip(ours, theirs, strict=True)]
     return [
-        Line(f"{name}: processor time of a lock", statistics.median(ours), "ms"),
-        Line("redis-py's own Lock: the same", statistics.median(theirs), "ms"),
+        Line(f"{name}: CPU time per lock", statistics.median(ours), "ms"),
+        Line("redis-py's Lock: CPU time per lock", statistics.median(theirs), "ms"),
         Line("ratio", statistics.median(ratios), ""),
     ]
 
@@ -93,7 +93,7 @@ def measure(options: argparse.Namespace) -> Iterator[Line]:
     with Resplock(parent) as server:
         print(
             f"{setting(parent, server.version(), f'redis-py {redis.__version__}')}; "
-            f"{options.pairs} pairs of {options.locks} locks, by turns"
+            f"{options.pairs} pairs of {options.locks} locks in alternating order"
         )
         for kind in KINDS:
             yield from asyncio.run(measure_kind(kind, server.port, options))
@@ -102,9 +102,9 @@ def measure(options: argparse.Namespace) -> Iterator[Line]:
 def parse_options() -> argparse.Namespace:
     parser = argparse.ArgumentParser(prog="python -m bench.locks", description=__doc__)
     parser.formatter_class = argparse.RawDescriptionHelpFormatter
-    parser.add_argument("--locks", type=int, default=500, help="of each run (default: 500)")
-    parser.add_argument("--pairs", type=int, default=15, help="runs of each class (default: 15)")
-    parser.add_argument("--json", type=Path, metavar="FILE", help="write the results there too")
+    parser.add_argument("--locks", type=int, default=500, help="locks per run (default: 500)")
+    parser.add_argument("--pairs", type=int, default=15, help="runs per class (default: 15)")
+    parser.add_argument("--json", type=Path, metavar="FILE", help="also write the results to FILE")
     options = parser.parse_args()
     if options.locks < 1 or options.pairs < 1:
         parser.error("--locks and --pairs must be at least 1")

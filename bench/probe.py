@@ -35,7 +35,7 @@ def probe(port: int) -> list[float]:
             sent = time.perf_counter()
             connection.sendall(PING)
             if connection.recv(64) != b"+PONG\r\n":
-                raise SystemExit("probe: the server did not answer PING with PONG")
+                raise SystemExit("probe: the server did not reply to PING with PONG")
             answered = time.perf_counter()
             latencies.append(answered - sent)
             due = max(due, sent) + INTERVAL_S

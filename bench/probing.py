@@ -31,7 +31,7 @@ class Probe:
     @property
     def found(self) -> Pings:
         """The probe's result, available after the `with` block has exited."""
-        assert self._found is not None, "the probe is not done"
+        assert self._found is not None, "the probe has not finished"
         return self._found
 
     def __enter__(self) -> Self:

@@ -109,8 +109,8 @@ class Report:
             print("\nEach ratio is the median of its pairs.")
         if self.bounds.others:
             print(
-                f"{', '.join(self.bounds.others)}: their ratios with three nodes, from such a "
-                "machine and not from this run. CPU: leader/follower/follower."
+                f"{', '.join(self.bounds.others)}: three-node ratios measured on a similar "
+                "machine, not in this run. CPU: leader/follower/follower."
             )
 
     def _others(self, points: list[Point]) -> str:

@@ -133,8 +133,8 @@ def probed(server: Server, lines: list[Line], when: str, limit: float | None) ->
         time.sleep(0.5)
     found = probe.found
     lines.append(Line(f"PING {when}: median of {found.pings:,}", found.p50_ms, "ms"))
-    lines.append(Line(f"PING {when}: 99 %", found.p99_ms, "ms"))
-    lines.append(Line(f"PING {when}: longest", found.max_ms, "ms", limit))
+    lines.append(Line(f"PING {when}: p99", found.p99_ms, "ms"))
+    lines.append(Line(f"PING {when}: max", found.max_ms, "ms", limit))
 
 
 def take_snapshot(client: Client) -> dict[str, Any]:
@@ -155,7 +155,7 @@ def measure_memory(server: Server, options: argparse.Namespace) -> Iterator[Line
     yield Line("resident memory, empty", server.memory_mb(), "MB")
     with Client(server.connect()) as client:
         yield Line(
-            "acquires a second while loading, one connection", load(client, options.locks), ""
+            "acquires per second while loading, one connection", load(client, options.locks), ""
         )
         yield Line(
             f"resident memory, {options.locks:,} locks",
@@ -163,7 +163,7 @@ def measure_memory(server: Server, options: argparse.Namespace) -> Iterator[Line
             "MB",
             MEMORY_MB_MAX * growth(options),
         )
-        with probed(server, stalls, "at rest", None):
+        with probed(server, stalls, "when idle", None):
             time.sleep(1)
         with light_traffic(server), probed(server, stalls, "under light traffic", None):
             time.sleep(2)
@@ -184,9 +184,9 @@ def measure_memory(server: Server, options: argparse.Namespace) -> Iterator[Line
                 time.sleep(0.5)
     yield from stalls
     yield Line(
-        "resident memory after all that", server.memory_mb(), "MB", MEMORY_MB_MAX * growth(options)
+        "resident memory at the end", server.memory_mb(), "MB", MEMORY_MB_MAX * growth(options)
     )
-    yield Line("resident memory, its peak", server.memory_mb("VmHWM"), "MB")
+    yield Line("peak resident memory", server.memory_mb("VmHWM"), "MB")
 
 
 def measure_restart(server: Server, options: argparse.Namespace) -> Iterator[Line]:
@@ -205,15 +205,15 @@ def measure_restart(server: Server, options: argparse.Namespace) -> Iterator[Lin
     after[-1] = first
     for name, old, new in zip(names, before, after, strict=True):
         if (old["owner"], old["version"]) != (new["owner"], new["version"]):
-            raise BenchError(f"after the restart {name} is {new}, and was {old}")
+            raise BenchError(f"{name} changed across the restart, from {old} to {new}")
     after_what = f"{options.locks:,} locks and {options.further:,} log entries"
     yield Line(
         f"restart until PING, {after_what}", answered_s, "s", RESTART_S_MAX * growth(options)
     )
     yield Line(
-        "restart until the first LOCK.GET is right", right_s, "s", RESTART_S_MAX * growth(options)
+        "restart until the first correct LOCK.GET", right_s, "s", RESTART_S_MAX * growth(options)
     )
-    yield Line("locks compared with before", len(names), "")
+    yield Line("locks verified after the restart", len(names), "")
     yield Line(
         "resident memory after the restart",
         server.memory_mb(),
@@ -231,14 +231,14 @@ def measure_connections(server: Server, options: argparse.Namespace) -> Iterator
             if client.call("PING") != b"PONG":
                 raise BenchError(f"connection {number} was refused")
         after = server.memory_mb()
-    yield Line("resident memory, no connection", before, "MB")
+    yield Line("resident memory, no connections", before, "MB")
     yield Line(
         f"resident memory, {options.connections:,} idle connections",
         after,
         "MB",
         CONNECTIONS_MB_MAX,
     )
-    yield Line("each connection", (after - before) * 1e3 / options.connections, "kB")
+    yield Line("memory per connection", (after - before) * 1e3 / options.connections, "kB")
 
 
 def parse_options() -> argparse.Namespace:
@@ -249,13 +249,13 @@ def parse_options() -> argparse.Namespace:
     )
     parser.add_argument("--locks", type=int, default=LOCKS, help="default: 1000000")
     parser.add_argument(
-        "--further", type=int, default=100_000, help="commands after the snapshot, default: 100000"
+        "--further", type=int, default=100_000, help="commands after the snapshot (default: 100000)"
     )
     parser.add_argument("--connections", type=int, default=10_000, help="default: 10000")
     parser.add_argument("--only", choices=["memory", "restart", "connections", "costs"])
-    parser.add_argument("--json", type=Path, metavar="FILE", help="write the results there too")
+    parser.add_argument("--json", type=Path, metavar="FILE", help="also write the results to FILE")
     parser.add_argument(
-        "--check", action="store_true", help="exit status 1 when one is out of bounds"
+        "--check", action="store_true", help="exit with status 1 if a result is out of bounds"
     )
     options = parser.parse_args()
     if options.locks < 1 or options.further < 2 or options.connections < 1:

@@ -161,12 +161,12 @@ class Server:
         while time.monotonic() < deadline:
             status = self.process.poll()
             if status is not None:
-                raise BenchError(f"{self.name} ended with status {status}:\n{tail(output)}")
+                raise BenchError(f"{self.name} exited with status {status}:\n{tail(output)}")
             if self._answers_ping():
                 return
             time.sleep(0.005)
         raise BenchError(
-            f"{self.name} did not answer in {self.start_deadline_s:.0f} s:\n{tail(output)}"
+            f"{self.name} did not reply within {self.start_deadline_s:.0f} s:\n{tail(output)}"
         )
 
     def end(self, signum: signal.Signals) -> None:
@@ -254,7 +254,7 @@ class Resplock(Server):
 
     def version(self) -> str:
         version = output_of([sys.executable, "-m", "resplock", "--version"]).splitlines()[0]
-        return f"{version}, {'compiled' if compiled.is_current() else 'from its sources'}"
+        return f"{version}, {'compiled' if compiled.is_current() else 'pure Python'}"
 
 
 def cpu_s_of(pid: int) -> float:
@@ -284,7 +284,7 @@ def file_system(path: Path) -> str:
         if path.resolve().is_relative_to(point) and len(point) >= len(best):
             best, kind = point, found
     if kind in ("tmpfs", "ramfs"):
-        raise BenchError(f"{path} is in memory ({kind}), where syncing costs nothing")
+        raise BenchError(f"{path} is on an in-memory file system ({kind}), so syncs would be free")
     return kind
 
 
@@ -304,8 +304,8 @@ def raise_file_limit(files: int, option: str) -> None:
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     if hard != resource.RLIM_INFINITY and hard < files:
         raise BenchError(
-            f"{files:,} open files are needed and the limit is {hard:,}: raise it (ulimit -Hn), "
-            f"or ask for fewer with {option}"
+            f"{files:,} open files are needed, but the limit is {hard:,}: raise it (ulimit -Hn), "
+            f"or reduce {option}"
         )
     if soft != resource.RLIM_INFINITY and soft < files:
         resource.setrlimit(resource.RLIMIT_NOFILE, (files, hard))

@@ -96,9 +96,9 @@ def show(point: Point, result: Result) -> None:
     lines = [
         ("connections", str(point)),
         ("minutes of load", f"{result.minutes:g}"),
-        ("cycles of acquire and release", f"{cycles:,}"),
-        ("cycles a second", f"{load['cycles_per_s']:,.0f}"),
-        ("acquire, 99 %", f"{load['acquire_p99_us'] / 1000:,.1f} ms"),
+        ("acquire-release cycles", f"{cycles:,}"),
+        ("cycles per second", f"{load['cycles_per_s']:,.0f}"),
+        ("acquire latency, p99", f"{load['acquire_p99_us'] / 1000:,.1f} ms"),
         ("longest time without a reply", f"{load['longest_gap_us'] / 1000:,.1f} ms"),
         ("errors", f"{load['errors']:,}"),
         ("leader, before and after", " ".join(result.leaders)),
@@ -123,10 +123,12 @@ def parse_options() -> argparse.Namespace:
         "--point",
         type=parse_point,
         default=Point(64),
-        help="connections, or connections x pipeline, such as 16x16 (default: 64)",
+        help="CONNECTIONS or CONNECTIONSxPIPELINE, such as 16x16 (default: 64)",
     )
-    parser.add_argument("--json", type=Path, metavar="FILE", help="write the result there too")
-    parser.add_argument("--check", action="store_true", help="exit status 1 after an election")
+    parser.add_argument("--json", type=Path, metavar="FILE", help="also write the result to FILE")
+    parser.add_argument(
+        "--check", action="store_true", help="exit with status 1 if there is an election"
+    )
     options = parser.parse_args()
     if options.minutes <= 0 or options.nodes < 1:
         parser.error("--minutes and --nodes must be positive")

@@ -134,7 +134,7 @@ class Waiters:
                     until_s = time.perf_counter() + listen_s
                 told += more
         if not told:
-            raise BenchError(f"nobody was told of a release in {DEADLINE_S:.0f} s")
+            raise BenchError(f"no waiter was granted the lock within {DEADLINE_S:.0f} s")
         return told
 
     def hand_over_all(self) -> list[HandOver]:
@@ -147,9 +147,13 @@ class Waiters:
                 if self._receive(key.data) and self._holder is not None:
                     self._release()
             if time.perf_counter() > deadline_s:
-                raise BenchError(f"{len(self._told)} of {self.count} in {DEADLINE_S:.0f} s")
+                raise BenchError(
+                    f"only {len(self._told)} of {self.count} waiters got a grant within {DEADLINE_S:.0f} s"
+                )
         if self._promised != self._told or len(self._told) != self.count:
-            raise BenchError(f"{len(self._promised)} were promoted and {len(self._told)} told")
+            raise BenchError(
+                f"{len(self._promised)} waiters were promoted, but {len(self._told)} got a grant"
+            )
         return [
             HandOver(waiter.sent_s, waiter.acknowledged_s, told_s)
             for waiter, told_s in self._handed_over[done:]
@@ -157,7 +161,7 @@ class Waiters:
 
     def _release(self) -> None:
         waiter, self._holder = self._holder, None
-        assert waiter is not None, "nobody holds the lock"
+        assert waiter is not None, "the lock has no holder"
         self._releasing = waiter
         waiter.sent_s = time.perf_counter()
         waiter.connection.sendall(waiter.release)
@@ -176,7 +180,7 @@ class Waiters:
     def _take_acknowledgement(self, waiter: Waiter, reply: dict[str, Any]) -> None:
         waiter.acknowledged_s = time.perf_counter()
         if reply.get("released") != 1:
-            raise BenchError(f"the release of {waiter.owner} was answered {reply}")
+            raise BenchError(f"unexpected reply to the release by {waiter.owner}: {reply}")
         if reply["promoted"] is None:
             self._is_over = True
         else:
@@ -186,7 +190,7 @@ class Waiters:
         now_s = time.perf_counter()
         owner = waiter.owner.encode()
         if reply["status"] != b"granted" or owner in self._told or self._holder is not None:
-            raise BenchError(f"{waiter.owner} was told out of turn: {reply}")
+            raise BenchError(f"{waiter.owner} was granted the lock out of order: {reply}")
         assert self._releasing is not None
         self._handed_over.append((self._releasing, now_s))
         self._told.add(owner)
@@ -198,5 +202,5 @@ class Waiters:
             with Client(node.connect()) as client:
                 while (found := client.call_map("RAFT.HEALTH")["waiters"]) != count:
                     if time.monotonic() > deadline_s:
-                        raise BenchError(f"{found} of {count} wait, as {node.id} sees it")
+                        raise BenchError(f"{node.id} reports only {found} of {count} waiters")
                     time.sleep(POLL_S)

@@ -3,8 +3,8 @@
 Requires the repository's .venv and gcc. `make bench-waiting` installs them and runs this benchmark.
 
     chain        many clients block in LOCK.ACQUIRE ... WAIT on one lock and release it when granted:
-                 handovers per second versus the lock cycles of one uncontended connection, the
-                 number of clients that a release wakes, and memory per waiter
+                 handoffs per second versus the lock cycles of one uncontended connection, the
+                 number of clients woken per release, and memory per waiter
     latency      handover latency with a short queue, versus twice the median uncontended acquire
                  (one round trip and one entry synced on a quorum)
     refusals     throughput of `SET NX PX` on held locks, versus redis-py lock cycles on free locks
@@ -127,7 +127,7 @@ def found_by(command: list[str], refused: bool = False) -> dict[str, Any]:
     found = parse_result(done.stdout, done.stderr)
     wanted, unwanted = ("refusals", "all_cycles") if refused else ("all_cycles", "refusals")
     if done.returncode or found["errors"] or found[unwanted] or not found[wanted]:
-        raise BenchError(f"lockbench saw what it should not: {found}")
+        raise BenchError(f"lockbench reported unexpected replies: {found}")
     return found
 
 
@@ -151,7 +151,7 @@ def measure_chain_on(
     progress(f"{who}: connecting")
     with Waiters(nodes, count, f"chain-{next(_names)}") as waiters:
         connected_mb = memory_mb(cluster)
-        progress(f"{who}: lining up")
+        progress(f"{who}: queueing")
         waiters.line_up()
         waiting_mb = memory_mb(cluster)
         woken = [waiters.hand_over_once(LISTEN_S) for _ in range(min(SINGLE_HANDOVERS, count // 2))]
@@ -161,19 +161,19 @@ def measure_chain_on(
         took_s = time.perf_counter() - began_s
     progress("")
     alone = mean_of(before, measure_alone(leader, ALONE_S))
-    yield Line("cycles a second, one connection to the leader", alone.cycles_per_s, "")
+    yield Line("cycles per second, one connection to the leader", alone.cycles_per_s, "")
     yield Line(
-        f"hand-overs a second, {who}", len(handovers) / took_s, "", at_least=alone.cycles_per_s
+        f"handoffs per second, {who}", len(handovers) / took_s, "", at_least=alone.cycles_per_s
     )
     for word, most in (("fewest", min(woken)), ("most", max(woken))):
-        yield Line(f"clients that a release wakes, {word} of {len(woken)}", most, "", 1, 1)
+        yield Line(f"clients woken per release, {word} of {len(woken)}", most, "", 1, 1)
     for node in cluster.nodes:
         role = role_of(node, leader)
         place_kb = (waiting_mb[node.id] - connected_mb[node.id]) * 1000 / count
-        yield Line(f"memory of each of {who}: {role}", place_kb, "kB")
+        yield Line(f"memory per waiter, {who}: {role}", place_kb, "kB")
         if node in nodes:
             connection_kb = (connected_mb[node.id] - empty_mb[node.id]) * 1000 / count * len(nodes)
-            yield Line(f"  and of its connection, while idle: {role}", connection_kb, "kB")
+            yield Line(f"  plus its idle connection: {role}", connection_kb, "kB")
 
 
 def memory_mb(cluster: Cluster) -> dict[str, float]:
@@ -215,7 +215,7 @@ def latency_lines(who: str, unit_ms: float, handovers: list[HandOver]) -> Iterat
     most_ms = UNITS_MAX * unit_ms
     yield Line("uncontended acquire, one connection to the leader: p50", unit_ms, "ms")
     for what, times_ms in (("acknowledged", acknowledged_ms), ("sent", sent_ms)):
-        what = f"{who}: release {what} to next told"
+        what = f"{who}: release {what} to next grant"
         yield Line(f"{what}, p50", percentile(times_ms, 50), "ms", most_ms)
         yield Line(f"{what}, p99", percentile(times_ms, 99), "ms")
 
@@ -235,7 +235,7 @@ def measure_refusals(start: Start, options: argparse.Namespace) -> Iterator[Line
             for number in range(SHARED_NAMES):
                 client.call("SET", f"held:{number}", "somebody")
         for number in range(options.pairs):
-            progress(f"refused tries: {bar(number, options.pairs)}")
+            progress(f"rejected acquires: {bar(number, options.pairs)}")
             free = lockbench.command(leader, point, options.seconds, WARMUP_S, scripts=REDIS_PY)
             granted.append(found_by(free)["cycles_per_s"])
             held = lockbench.command(
@@ -244,10 +244,10 @@ def measure_refusals(start: Start, options: argparse.Namespace) -> Iterator[Line
             refused.append(found_by(held, refused=True)["refusals"] / options.seconds)
     progress("")
     ratio = statistics.median(b / a for a, b in zip(granted, refused, strict=True))
-    who = f"a second, {point} connections: median"
+    who = f"per second, {point} connections: median"
     yield Line(f"locks granted and released {who}", statistics.median(granted), "")
-    yield Line(f"tries refused {who}", statistics.median(refused), "")
-    yield Line("  as a multiple of those granted", ratio, "", at_least=REFUSED_TO_GRANTED_MIN)
+    yield Line(f"acquires rejected {who}", statistics.median(refused), "")
+    yield Line("  ratio of rejected to granted", ratio, "", at_least=REFUSED_TO_GRANTED_MIN)
 
 
 # --- expiry --------------------------------------------------------------------------------------
@@ -267,7 +267,7 @@ def measure_expiry_on(cluster: Cluster, options: argparse.Namespace) -> Iterator
             if held % 10_000 == 0:
                 progress(f"{held:,} of {options.locks:,} locks")
         cluster.wait_until_whole()
-        progress("setting when they end")
+        progress("aligning the deadlines")
         end_s = end_together(client, min(OWNERS, options.locks))
     terms = cluster.terms()
     probes = [Probe(node) for node in cluster.nodes]
@@ -280,14 +280,14 @@ def measure_expiry_on(cluster: Cluster, options: argparse.Namespace) -> Iterator
         took_s = wait_until_empty(cluster, end_s)
     progress("")
     elections = max(cluster.terms().values()) - max(terms.values())
-    yield Line("locks that end in one millisecond", options.locks, "")
-    yield Line("  until every node has ended all of them", took_s, "s", EXPIRED_S_MAX)
-    yield Line("  elections meanwhile", elections, "", 0, 0)
+    yield Line("locks that expire in the same millisecond", options.locks, "")
+    yield Line("  time until every node has removed them", took_s, "s", EXPIRED_S_MAX)
+    yield Line("  elections", elections, "", 0, 0)
     for node, probe in zip(cluster.nodes, probes, strict=True):
         found = probe.found
-        what = f"  PING meanwhile, {role_of(node, leader)}"
+        what = f"  PING during expiry, {role_of(node, leader)}"
         yield Line(f"{what}: p99 of {found.pings:,}", found.p99_ms, "ms", PING_MS_MAX)
-        yield Line(f"{what}: longest", found.max_ms, "ms")
+        yield Line(f"{what}: max", found.max_ms, "ms")
 
 
 def owner_of(number: int) -> str:
@@ -309,7 +309,7 @@ def end_together(client: Client, owners: int) -> float:
         while True:
             left_ms = round((end_s - time.perf_counter()) * 1000) - late_ms
             if left_ms < EXPIRY_AHEAD_MS // 5:
-                raise BenchError("renewing the locks takes too long for them to end together")
+                raise BenchError("renewing the locks is too slow to align their deadlines")
             client.call("LOCK.KEEPALIVE", owner_of(number), "TTL", str(left_ms))
             found = client.call_map("LOCK.GET", f"end:{number}")
             off_ms: int = found["expires_at"] - first["expires_at"]
@@ -326,7 +326,7 @@ def wait_until_empty(cluster: Cluster, end_s: float) -> float:
         clients = [stack.enter_context(Client(node.connect())) for node in cluster.nodes]
         while any(client.call_map("RAFT.HEALTH")["locks"] for client in clients):
             if time.perf_counter() > deadline_s:
-                raise BenchError(f"not all locks ended in {EXPIRY_DEADLINE_S:.0f} s")
+                raise BenchError(f"not all locks expired within {EXPIRY_DEADLINE_S:.0f} s")
             time.sleep(POLL_S)
     return time.perf_counter() - end_s
 
@@ -361,14 +361,14 @@ def measure_subscribers_on(
                 rates[kind].append(found_by(command)["cycles_per_s"])
     progress("")
     yield Line(
-        f"cycles a second, {point} connections, no subscriber: median",
+        f"cycles per second, {point} connections, no subscribers: median",
         statistics.median(rates["none"]),
         "",
     )
     what = f"cost of {count} subscribers,"
     outside = cost_percent(rates["none"], rates["outside"])
-    yield Line(f"{what} each to a key outside the load", outside, "%", COST_PERCENT_MAX)
-    yield Line(f"{what} each to every key", cost_percent(rates["none"], rates["every"]), "%")
+    yield Line(f"{what} each on an unrelated key", outside, "%", COST_PERCENT_MAX)
+    yield Line(f"{what} each on all keys", cost_percent(rates["none"], rates["every"]), "%")
 
 
 def cost_percent(without: list[float], with_them: list[float]) -> float:
@@ -414,22 +414,34 @@ def parse_options() -> argparse.Namespace:
         formatter_class=argparse.RawDescriptionHelpFormatter,
     )
     parser.add_argument("--nodes", type=int, default=3, help="default: 3")
-    parser.add_argument("--waiters", type=int, default=10_000, help="of chain (default: 10000)")
-    parser.add_argument("--line", type=int, default=64, help="waiters of latency (default: 64)")
-    parser.add_argument("--rounds", type=int, default=20, help="of latency (default: 20)")
-    parser.add_argument("--locks", type=int, default=100_000, help="of expiry (default: 100000)")
+    parser.add_argument(
+        "--waiters", type=int, default=10_000, help="waiters in `chain` (default: 10000)"
+    )
+    parser.add_argument("--line", type=int, default=64, help="waiters in `latency` (default: 64)")
+    parser.add_argument("--rounds", type=int, default=20, help="rounds of `latency` (default: 20)")
+    parser.add_argument(
+        "--locks", type=int, default=100_000, help="locks in `expiry` (default: 100000)"
+    )
     parser.add_argument("--subscribers", type=int, default=100, help="default: 100")
     parser.add_argument(
-        "--connections", type=int, default=64, help="of refusals and subscribers (default: 64)"
+        "--connections",
+        type=int,
+        default=64,
+        help="connections in `refusals` and `subscribers` (default: 64)",
     )
-    parser.add_argument("--pairs", type=int, default=5, help="runs of these (default: 5)")
     parser.add_argument(
-        "--seconds", type=float, default=2, help="of each of these runs (default: 2)"
+        "--pairs",
+        type=int,
+        default=5,
+        help="pairs of runs in `refusals` and `subscribers` (default: 5)",
+    )
+    parser.add_argument(
+        "--seconds", type=float, default=2, help="duration of each of those runs (default: 2)"
     )
     parser.add_argument("--only", choices=list(MEASURES))
-    parser.add_argument("--json", type=Path, metavar="FILE", help="write the results there too")
+    parser.add_argument("--json", type=Path, metavar="FILE", help="also write the results to FILE")
     parser.add_argument(
-        "--check", action="store_true", help="exit status 1 when one is out of bounds"
+        "--check", action="store_true", help="exit with status 1 if a result is out of bounds"
     )
     options = parser.parse_args()
     if not 2 <= options.waiters <= WAITERS_MAX or options.line < 1:

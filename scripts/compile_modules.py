@@ -110,7 +110,7 @@ class Progress:
     def __init__(self) -> None:
         self._began = time.monotonic()
         self._is_over = threading.Event()
-        self.step = "reading the sources"
+        self.step = "reading the source files"
         threading.Thread(target=self._tell, daemon=True).start()
 
     def say(self, text: str) -> None:

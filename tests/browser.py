@@ -17,8 +17,8 @@ VARIABLE = "RESPLOCK_CHROMIUM"
 _NAMES = ("chromium", "chromium-browser", "google-chrome", "google-chrome-stable")
 
 HOW_TO_GET_ONE = (
-    "no Chromium was found: install it (`apt-get install chromium` on Debian), run "
-    f"`.venv/bin/playwright install chromium`, or name the program in {VARIABLE}"
+    "Chromium was not found: install it (`apt-get install chromium` on Debian), run "
+    f"`.venv/bin/playwright install chromium`, or set {VARIABLE} to its path"
 )
 
 _QUIET = (

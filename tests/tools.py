@@ -17,7 +17,7 @@ def find_tool(name: str) -> str:
     if found is None:
         pytest.fail(
             f"this test needs {name}, which is neither on PATH nor in .tools/bin. `make test-all` "
-            f"fetches it where it can (scripts/fetch-redis says why it could not); or install it: "
+            f"tries to fetch it (run scripts/fetch-redis to see why that failed). To install it: "
             f"redis-tools, redis-server and strace on Debian and Ubuntu, redis and strace elsewhere.",
             pytrace=False,
         )

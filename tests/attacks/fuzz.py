@@ -157,7 +157,7 @@ def converse(server: Server, pieces: list[bytes]) -> tuple[list[object], bool]:
         while True:
             readable, _, _ = select.select([link.socket], [], [], deadline - time.monotonic())
             if not readable:
-                raise Finding("it neither answers nor closes")
+                raise Finding("the server neither replies nor closes the connection")
             try:
                 data = link.socket.recv(1 << 20)
             except ConnectionResetError:
@@ -174,12 +174,12 @@ def replies_in(received: bytes, *, whole: bool) -> list[object]:
     try:
         replies, is_whole = parse_replies(received)
     except hiredis.ProtocolError as error:
-        raise Finding(f"its replies are not RESP: {error}: {received[-200:]!r}") from error
+        raise Finding(f"the replies are not valid RESP: {error}: {received[-200:]!r}") from error
     if whole and not is_whole:
-        raise Finding(f"half a reply: {received[-200:]!r}")
+        raise Finding(f"truncated reply: {received[-200:]!r}")
     for reply in replies:
         if isinstance(reply, hiredis.ReplyError) and set("\r\n\0") & set(str(reply)):
-            raise Finding(f"an error of several lines: {reply!s}")
+            raise Finding(f"multi-line error: {reply!s}")
     return replies
 
 
@@ -206,7 +206,7 @@ def attack(server: Server, seed: int, number: int) -> None:
             again, was_reset_again = converse(server, others)
             counts = answers_in(replies), answers_in(again)
             if not (was_reset or was_reset_again) and counts[0] != counts[1]:
-                raise Finding(f"{counts[0]} replies, in other pieces {counts[1]}")
+                raise Finding(f"{counts[0]} replies, but split differently {counts[1]}")
     except (Finding, OSError) as error:
         raise Finding(f"seed {seed}, input {number}, {pieces!r}: {error}") from error
 

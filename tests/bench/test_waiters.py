@@ -94,11 +94,11 @@ class TestWaiters:
         with waiters_of(FakeNode(wakes=0), 3) as waiters:
             waiters.line_up()
             monkeypatch.setattr("bench.waiters.DEADLINE_S", 0.05)
-            with pytest.raises(BenchError, match="nobody was told"):
+            with pytest.raises(BenchError, match="no waiter was granted"):
                 waiters.hand_over_once(0.02)
 
     def test_two_woken_by_one_release_are_seen(self) -> None:
         with waiters_of(FakeNode(wakes=2), 6) as waiters:
             waiters.line_up()
-            with pytest.raises(BenchError, match="out of turn"):
+            with pytest.raises(BenchError, match="out of order"):
                 waiters.hand_over_once(0.2)

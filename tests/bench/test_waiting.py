@@ -36,10 +36,10 @@ def value_of(lines: list[Line], what: str) -> float:
 def test_a_handover_is_measured_from_the_release_and_from_its_acknowledgement() -> None:
     handovers = [HandOver(1.0, 1.002, 1.005), HandOver(2.0, 2.004, 2.003)]
     lines = list(latency_lines("2 waiters", 2.0, handovers))
-    assert value_of(lines, "acknowledged to next told, p50") == pytest.approx(-1)
-    assert value_of(lines, "acknowledged to next told, p99") == pytest.approx(3)
-    assert value_of(lines, "sent to next told, p50") == pytest.approx(3)
-    assert value_of(lines, "sent to next told, p99") == pytest.approx(5)
+    assert value_of(lines, "acknowledged to next grant, p50") == pytest.approx(-1)
+    assert value_of(lines, "acknowledged to next grant, p99") == pytest.approx(3)
+    assert value_of(lines, "sent to next grant, p50") == pytest.approx(3)
+    assert value_of(lines, "sent to next grant, p99") == pytest.approx(5)
     assert {line.at_most for line in lines} == {None, 4.0}
     assert not any(line.missed for line in lines)
 
@@ -59,11 +59,11 @@ def test_a_short_chain(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(waiting, "LISTEN_S", 0.02)
     options = argparse.Namespace(waiters=12)
     lines = list(measure_chain(lambda: Cluster(tmp_path, 3), options))
-    assert [line.value for line in lines if "wakes" in line.what] == [1, 1, 1, 1]
-    rates = [line for line in lines if "hand-overs" in line.what]
+    assert [line.value for line in lines if "woken" in line.what] == [1, 1, 1, 1]
+    rates = [line for line in lines if "handoffs" in line.what]
     assert [line.what for line in rates] == [
-        "hand-overs a second, 12 waiters on the leader",
-        "hand-overs a second, 12 waiters on all nodes",
+        "handoffs per second, 12 waiters on the leader",
+        "handoffs per second, 12 waiters on all nodes",
     ]
     assert all(line.value > 0 and line.at_least for line in rates)
 
@@ -71,9 +71,11 @@ def test_a_short_chain(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
 def test_refused_tries_are_counted_beside_granted_locks(tmp_path: Path) -> None:
     options = argparse.Namespace(connections=4, pairs=1, seconds=0.2)
     lines = list(measure_refusals(lambda: Cluster(tmp_path, 3), options))
-    granted, refused = (value_of(lines, what) for what in ("granted and released", "tries refused"))
+    granted, refused = (
+        value_of(lines, what) for what in ("granted and released", "acquires rejected")
+    )
     assert granted > 0
-    assert value_of(lines, "as a multiple") == pytest.approx(refused / granted)
+    assert value_of(lines, "ratio of rejected") == pytest.approx(refused / granted)
 
 
 def test_a_load_that_finds_its_locks_held_is_no_measurement(cluster: Cluster) -> None:
@@ -83,7 +85,7 @@ def test_a_load_that_finds_its_locks_held_is_no_measurement(cluster: Cluster) ->
             client.call("SET", f"held:{number}", "somebody")
     command = Lockbench().command(leader, Point(1), 0.1, 0.0, held="held")
     assert found_by(command, refused=True)["refusals"] > 0
-    with pytest.raises(BenchError, match="should not"):
+    with pytest.raises(BenchError, match="unexpected replies"):
         found_by(command)
 
 
@@ -93,7 +95,7 @@ def test_locks_end_together(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> 
     lines = list(measure_expiry(lambda: Cluster(tmp_path, 3), options))
     assert 0 <= value_of(lines, "until every node") < 10
     assert value_of(lines, "elections") == 0
-    assert value_of(lines, "PING meanwhile, leader: p99") > 0
+    assert value_of(lines, "PING during expiry, leader: p99") > 0
 
 
 def test_subscribers_listen_while_the_block_runs(cluster: Cluster) -> None:

@@ -94,7 +94,7 @@ class Machine:
         self._process.kill()  # this kills its init, and so every process
         self._process.wait()
         self._process = None
-        eventually(self._is_gone, f"the end of all processes of {self.id}")
+        eventually(self._is_gone, f"the exit of all processes of {self.id}")
         shutil.rmtree(self._directory, ignore_errors=True)
 
     def _is_gone(self) -> bool:

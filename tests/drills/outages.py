@@ -65,7 +65,7 @@ class Outages:
 
     def check(self) -> None:
         """Compare each node's data with the clients' replies, and with the other nodes."""
-        eventually(self._has_ended, "the end of what ends by itself")
+        eventually(self._has_ended, "the expiry of all temporary tokens")
         self.cluster.wait_until_whole()
         found = {node.id: faults(self.told, data_of(node)) for node in self.cluster}
         assert not any(found.values()), found

@@ -200,7 +200,7 @@ class Site:
             )
 
         try:
-            eventually(is_whole, "a whole cluster", deadline_s=5 * DEADLINE_S)
+            eventually(is_whole, "a healthy cluster", deadline_s=5 * DEADLINE_S)
         except AssertionError as error:
             found = [self.status(id, user, password) for id in self.nodes]
             raise AssertionError(f"{error}: {found}") from None

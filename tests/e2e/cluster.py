@@ -85,7 +85,7 @@ class ClusterNode(ServerProcess):
 
     def shows(self, text: str, deadline_s: float = DEADLINE_S) -> None:
         """Wait until the node's log contains `text`."""
-        eventually(lambda: text in self.log(), f"{self.id} says {text!r}", deadline_s=deadline_s)
+        eventually(lambda: text in self.log(), f"{self.id} logs {text!r}", deadline_s=deadline_s)
 
 
 def _as_text(value: Any) -> Any:
@@ -228,7 +228,7 @@ class Cluster:
             )
 
         try:
-            eventually(whole, "a whole cluster", deadline_s=deadline_s)
+            eventually(whole, "a healthy cluster", deadline_s=deadline_s)
         except AssertionError as error:
             raise AssertionError(f"{error}: {self.describe()}") from None
 
@@ -247,7 +247,7 @@ class Cluster:
         for node in self:
             status = node.status() or {}
             shown = {name: value for name, value in status.items() if name != "peers"}
-            state = "paused" if node.paused else "runs" if node.running else "does not run"
+            state = "paused" if node.paused else "running" if node.running else "stopped"
             lines.append(f"{node.id} {state}: {shown}")
         return "\n".join(lines)
 

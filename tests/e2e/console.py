@@ -27,7 +27,7 @@ def console(url: str, directory: Path) -> Iterator[str]:
         match = re.search(r"ready on (\S+)", line)
         assert match, line + log.read_text()
         yield match[1]
-        assert process.poll() is None, "it has ended"
+        assert process.poll() is None, "the console has exited"
     finally:
         process.send_signal(signal.SIGTERM)
         process.wait()

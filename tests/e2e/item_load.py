@@ -100,7 +100,7 @@ class ItemLoad:
     def run_until_answered(self, more: int) -> None:
         """Wait for `more` additional replies."""
         enough = self._answered() + more
-        eventually(lambda: self._answered() >= enough, f"{more} answers under load")
+        eventually(lambda: self._answered() >= enough, f"{more} replies under load")
 
     def _answered(self) -> int:
         assert all(client.is_alive() for client in self._clients)

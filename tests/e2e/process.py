@@ -150,7 +150,7 @@ class ServerProcess:
 
     def begin(self) -> None:
         """Start the process without waiting for it to be ready."""
-        assert self._process is None, "it runs already"
+        assert self._process is None, "the server is already running"
         with self.log_file.open("a") as log:
             self._process = begin(
                 [
@@ -215,7 +215,7 @@ class ServerProcess:
         try:
             status = process.wait(deadline_s)
         except subprocess.TimeoutExpired:
-            raise AssertionError(f"it does not end:\n{self.log()}") from None
+            raise AssertionError(f"the server did not exit:\n{self.log()}") from None
         if process.stdout is not None:
             process.stdout.close()
         self._process = None

@@ -60,7 +60,7 @@ class Terminal:
                 data = os.read(self._ours, 65_536)
             except OSError:  # the program has exited
                 data = b""
-            assert data, f"it ended without {pattern!r}: {self._unread!r}"
+            assert data, f"the program exited without printing {pattern!r}: {self._unread!r}"
             self._unread = (self._unread + data.decode(errors="replace")).replace("\r\n", "\n")
         read, self._unread = self._unread[: match.end()], self._unread[match.end() :]
         return read

@@ -153,7 +153,7 @@ class Wire:
             case b"%":
                 pairs = [(self.receive(), self.receive()) for _ in range(int(rest))]
                 found = Map(pairs)
-                assert len(found) == len(pairs), f"a field twice: {pairs}"
+                assert len(found) == len(pairs), f"duplicate field: {pairs}"
                 return found
             case b"=":
                 text = self._bulk(int(rest))
@@ -172,7 +172,7 @@ class Wire:
         except ConnectionResetError:
             raise Closed from None
         if not line.endswith(b"\r\n"):
-            assert not line, f"a reply that was cut off: {line!r}"
+            assert not line, f"truncated reply: {line!r}"
             raise Closed
         return line[:-2]
 

@@ -76,8 +76,8 @@ def main() -> None:
     """Run the command line. Exit with status 1 if the builds differ."""
     parser = argparse.ArgumentParser(prog="python -m tests.forms", description=__doc__)
     parser.add_argument("programs", nargs="*", choices=("all", *PROGRAMS), default="all")
-    parser.add_argument("--seeds", type=int, default=100, help="how many (default 100)")
-    parser.add_argument("--start", type=int, default=1, help="the first (default 1)")
+    parser.add_argument("--seeds", type=int, default=100, help="the number of seeds (default: 100)")
+    parser.add_argument("--start", type=int, default=1, help="the first seed (default: 1)")
     options = parser.parse_args()
     if not compiled.is_current():
         parser.error("there is no machine code of these sources: run `make compile`")

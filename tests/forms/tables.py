@@ -165,7 +165,9 @@ class Log:
             for _ in range(self._rng.randrange(4)):
                 chunk = self._snapshot.next_chunk()
                 if chunk is None:
-                    assert self._chunks == self._moment, "a snapshot of more than one moment"
+                    assert self._chunks == self._moment, (
+                        "the snapshot is not a consistent point in time"
+                    )
                     self._snapshot = None
                     break
                 self._chunks.append(chunk)

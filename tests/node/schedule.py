@@ -122,7 +122,7 @@ class Asker:
 
     def deliver(self, results: Sequence[Result]) -> None:
         """Record the results. Commands that were submitted together get their results together."""
-        assert self.outstanding, f"{self.label} was answered twice: {results}"
+        assert self.outstanding, f"{self.label} got two replies: {results}"
         asked = self.outstanding.popleft()
         wanted = 1 if isinstance(asked.commands, Query) else len(asked.commands)
         assert len(results) == wanted, f"{self.label}: {len(results)} answers to {wanted} commands"
@@ -582,7 +582,7 @@ class Schedule:
                     self.arrive(*way, wire.popleft())
             if not moved and not any(server.node.busy for server in self.servers.values()):
                 return
-        raise AssertionError("it never comes to rest")
+        raise AssertionError("the cluster never becomes idle")
 
     def heal(self) -> None:
         """Heal all faults. Within a bounded time, all commands must get replies and all servers must
@@ -599,7 +599,7 @@ class Schedule:
                 return
         waiting = [client.label for client in self.present() if client.outstanding]
         leaders = [server.id for server in self.leaders()]
-        raise AssertionError(f"it does not recover: waiting {waiting}, leaders {leaders}")
+        raise AssertionError(f"the cluster does not recover: waiting {waiting}, leaders {leaders}")
 
     def wait_for_the_gone(self) -> None:
         """Advance time until no state of disconnected clients and dead processes remains."""
@@ -632,7 +632,7 @@ class Schedule:
         assert tables[0] == tables[1] == tables[2], "the replicas differ"
         assert all(operator.answers == 1 for operator in self.operators)
         replay = Replay(self.history)
-        assert image(replay.table) == tables[0], "the replicas are not what their log says"
+        assert image(replay.table) == tables[0], "the replicas do not match their log"
         for client in self.clients:
             last = 0
             for asked in client.asked:
@@ -650,7 +650,7 @@ class Schedule:
             self.met[type(result).__name__] += 1
             where = replay.places.get(encode_batch([command]), 0)
             if where:
-                assert where > last, f"{client.label}: {command} passed an earlier one"
+                assert where > last, f"{client.label}: {command} overtook an earlier one"
                 last = where
             if isinstance(result, CERTAIN):
                 assert not where, f"{client.label}: {result} for {command}, which is at {where}"
@@ -695,19 +695,23 @@ class Schedule:
         where = replay.places.get(encode_batch(asked.commands), 0)
         present = self.servers[client.id.node].incarnation
         if where and client.has_left and client.id.incarnation == present:
-            assert client.id in replay.gone, f"{client.label} has left, and the log does not know"
+            assert client.id in replay.gone, (
+                f"{client.label} has disconnected, but the log does not record it"
+            )
             end = replay.ends.get(where)
             if isinstance(end, Granted) and not asked.results:
                 self.met["given back"] += 1
                 is_known = client.id.node in self.has_installed or end.version in replay.undelivered
-                assert is_known, f"{client.label} has left, and keeps {end}"
+                assert is_known, f"{client.label} has disconnected, but keeps {end}"
         [operation] = asked.commands
         assert isinstance(operation, Acquire)
         if operation.options is not None and operation.options.on_close:
             lock = replay.table.locks.get(operation.name)
             hold = lock.hold_of(operation.owner) if lock is not None else None
             clients = [hold.terms.client] if hold is not None and hold.terms is not None else []
-            assert client.id not in clients, f"{client.label} has left, and holds for ever"
+            assert client.id not in clients, (
+                f"{client.label} has disconnected, but its hold is never released"
+            )
 
     def judge_query(self, client: Asker, asked: Asked, replay: Replay) -> None:
         if not asked.results or isinstance(asked.results[0], CERTAIN):
@@ -746,7 +750,7 @@ class Replay:
         self._states: list[dict[bytes, tuple[bytes, int]]] = [{}]
         last = 0
         for first, entry in sorted(history.items()):
-            assert first == last + 1, f"nobody has applied what is at {last + 1}"
+            assert first == last + 1, f"no server has applied the entry at {last + 1}"
             last = entry.last
             self._apply(entry)
 

@@ -335,7 +335,7 @@ class Trio:
                 server.node.has_ready() or server.node.busy for server in self.servers.values()
             ):
                 return
-        raise AssertionError("the network never comes to rest")
+        raise AssertionError("the network never becomes idle")
 
     def pass_time(self, duration_ms: int) -> None:
         for _ in range(duration_ms // TICK_MS):

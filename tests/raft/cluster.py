@@ -120,7 +120,7 @@ class Cluster:
     def leader(self) -> RaftCore:
         """Return the leader with the highest term."""
         leaders = self.leaders()
-        assert leaders, "nobody leads"
+        assert leaders, "there is no leader"
         return max(leaders, key=lambda core: core.term)
 
     def log_of(self, id: str) -> list[Entry]:
@@ -233,7 +233,7 @@ class Cluster:
         if not self.syncs_late:
             self.sync(id)
         for read in ready.reads:
-            assert read.index <= core.applied_index, "answered before it was applied"
+            assert read.index <= core.applied_index, "a read completed before its index was applied"
             server.answered[read.read_id] = read.index
             self.safety.read_answered(read.read_id, read.index)
         server.lost.extend(ready.reads_lost)
@@ -323,7 +323,7 @@ class Cluster:
             if not self.flying:
                 return
             self.deliver_some()
-        raise AssertionError("the cluster does not come to rest")
+        raise AssertionError("the cluster never becomes idle")
 
     def isolate(self, id: str) -> None:
         """Drop all messages to and from a server."""
@@ -367,7 +367,7 @@ class Cluster:
             now_ms = due_ms.pop(id)
             self.core(id).campaign_early()
             self.settle()
-        raise AssertionError("early pre-votes without end")
+        raise AssertionError("early pre-votes never stop")
 
     # --- test actions ----------------------------------------------------------------------------
 

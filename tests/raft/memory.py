@@ -69,7 +69,7 @@ class MemoryLog:
             self.hard_state = ready.hard_state
         if ready.entries:
             self.cut(Index(ready.entries[0].first))
-            assert ready.entries[0].first == self.last_index + 1, "a gap on disk"
+            assert ready.entries[0].first == self.last_index + 1, "the log has a gap"
             self.kept.extend(ready.entries)
             self.unsynced.extend(ready.entries)
         if ready.sync:
@@ -89,7 +89,7 @@ class MemoryLog:
         """Drop the entries from `first` on."""
         if self.kept and first <= self.last_index:
             at = self._position(first)
-            assert self.kept[at].first == first, "half an entry overwritten"
+            assert self.kept[at].first == first, "an entry was partially overwritten"
             del self.kept[at:]
             self.unsynced = [entry for entry in self.unsynced if entry.last < first]
 

@@ -342,7 +342,7 @@ class Schedule:
             core.quorum_first = False  # all followers must now catch up without a tick
         goal = cluster.leader().last_index
         self.pass_time(rounds, lambda: self.go_on(goal))
-        assert self.go_on(goal), "the cluster has recovered, but does not go on"
+        assert self.go_on(goal), "the cluster has recovered, but makes no progress"
         cluster.safety.check_logs()
 
     def pass_time(self, rounds: int, is_done: Callable[[], bool]) -> None:

@@ -241,7 +241,7 @@ class _Runner:
             if (message.from_id, message.to_id) == (from_id, to_id) and isinstance(message, kinds)
         ]
         if not found:
-            raise ValueError(f"no {kind} is under way from {from_id} to {to_id}")
+            raise ValueError(f"no {kind} is in flight from {from_id} to {to_id}")
         return found
 
     def do_lose(self, kind: str, to_id: str = "") -> None:

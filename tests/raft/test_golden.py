@@ -37,7 +37,7 @@ def test_what_no_script_may_say() -> None:
     """A slip of the pen is an error, not a line that does nothing."""
     with pytest.raises(ValueError, match="no such command: deliberate n1"):
         rewrite("deliberate n1\n")
-    with pytest.raises(ValueError, match="no append is under way from n1 to n2"):
+    with pytest.raises(ValueError, match="no append is in flight from n1 to n2"):
         rewrite("cluster 3\n\ndeliver n1 n2 append\n")
     with pytest.raises(ValueError, match="no such change: dismiss"):
         rewrite("cluster 3\n\nchange n1 dismiss n2\n")

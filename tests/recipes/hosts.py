@@ -57,7 +57,9 @@ class Host:
     def ends(self) -> int:
         """Wait for the command to exit, and return its exit status."""
         eventually(
-            lambda: self._process.poll() is not None, self.printed() or "it ends", deadline_s=90
+            lambda: self._process.poll() is not None,
+            self.printed() or "the command exits",
+            deadline_s=90,
         )
         return self._process.returncode
 
@@ -134,7 +136,7 @@ class Site:
             process = int(last[1]) if last[0] == referee.BEGUN else after
             return process if process != after and _runs(process) else 0
 
-        return eventually(look, "somebody works", deadline_s=60)
+        return eventually(look, "a running job", deadline_s=60)
 
     def host_of(self, process: int) -> Host:
         """Return the host on which a process runs."""

@@ -100,7 +100,7 @@ class FakeLoop:
             if not self.soon:
                 return turns
             self.turn()
-        raise AssertionError("the loop never comes to rest")
+        raise AssertionError("the event loop never becomes idle")
 
     def fire(self) -> None:
         """Fire all pending timers, regardless of their delays."""
@@ -417,7 +417,7 @@ class FakeClient:
     def take(self) -> list[Any]:
         """Return the replies received since the last call."""
         replies, whole = parse_replies(self.received[self._read :])
-        assert whole, "half a reply"
+        assert whole, "truncated reply"
         self._read = len(self.transport.sent)
         return replies
 

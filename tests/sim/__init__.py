@@ -23,29 +23,29 @@ Simulated environment:
     network          peer links with loss, delay, reordering and partitions
     transfer         snapshot transfers
     faults           fault injection, and the operator who repairs the cluster
-    images           a fault: several machines restart from stale disk images
-    ballast          a canary key that faults corrupt on one replica
+    disk_images      a fault: several machines restart from stale disk images
+    canary           a canary key that faults corrupt on one replica
 
 Workloads, some with their own checks:
 
     clients          clients of the LOCK.* commands, and their connections
-    asking           the lock types and options that those clients request
+    acquire_options  the lock types and options that those clients request
     strings          Redis-style locks, using string commands and scripts
-    jobs             producers and consumers of lists and sorted sets (I13, I14)
+    queue_workers    producers and consumers of lists and sorted sets (I13, I14)
     libraries        clients that lock like Redisson and Symfony, with hashes and sorted sets
     library_scripts  the Lua scripts of those clients
-    members          clients of ACL users whose permissions keep changing (I15, I16, I25)
-    pioneers         clients that use new commands during a rolling upgrade
-    failing          commands that raise an internal error (I21)
+    acl_users        clients of ACL users whose permissions keep changing (I15, I16, I25)
+    upgrade_clients  clients that use new commands during a rolling upgrade
+    poison_commands  commands that raise an internal error (I21)
 
 Checkers:
 
     observer         reports each applied entry to the checks
     entry            the record of one applied entry
     safety           Raft's safety properties, and the state machine invariants
-    locks            compares the state machine with the reference model
+    model_check      compares the state machine with the reference model
     elements         a model of locks stored in hashes and sorted sets (I17, I18)
-    naming           the client that each hold is attributed to (I22)
+    attribution      the client that each hold is attributed to (I22)
     reply_checks     replies about expiry and release (I23, I24)
     skips            skipped commands, and snapshots around them (I26)
     history          the clients' requests and replies (H1 to H7)
@@ -54,5 +54,5 @@ Checkers:
 Mutation testing:
 
     mutants          the search for seeds that detect mutants; mutants_*.py hold more mutants, by topic
-    planting         registers and applies mutants
+    mutation         registers and applies mutants
 """

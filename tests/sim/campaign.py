@@ -26,8 +26,8 @@ _START_MAX = 10**12
 def main(argv: list[str] | None = None) -> None:
     """Run the command line. Exit with status 1 if a seed failed."""
     parser = argparse.ArgumentParser(prog="python -m tests.sim", description=__doc__)
-    parser.add_argument("seed", nargs="?", type=int, help="replay this one, with its trace")
-    parser.add_argument("--seeds", type=int, default=100, help="how many (default 100)")
+    parser.add_argument("seed", nargs="?", type=int, help="replay this seed and print its trace")
+    parser.add_argument("--seeds", type=int, default=100, help="the number of seeds (default: 100)")
     parser.add_argument("--start", type=int, help="the first seed (default: a random one)")
     parser.add_argument("--jobs", type=int, default=os.cpu_count() or 1, help="processes")
     parser.add_argument("--pure-python", action="store_true", help="ignore the compiled build")

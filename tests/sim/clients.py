@@ -186,7 +186,7 @@ class Connection:
     def deliver(self, results: Sequence[Result]) -> None:
         """Send the replies to the oldest calls. Give back grants and items if the client has left."""
         if len(results) > len(self._owed):
-            raise Violation(f"{self.id} is told {results}, and has asked nothing more")
+            raise Violation(f"{self.id} got {results} without a pending call")
         for result in results:
             command = self._owed.popleft().command
             if isinstance(result, Taken):

@@ -101,13 +101,13 @@ class Disk(MemoryLog):
         assert self._written is None
         if hard_state is not None:
             before = self.hard_state
-            assert hard_state.term >= before.term, "a term is forgotten"
+            assert hard_state.term >= before.term, "the term decreased"
             if hard_state.term == before.term:
-                assert before.vote in ("", hard_state.vote), "a vote is forgotten"
+                assert before.vote in ("", hard_state.vote), "the vote changed within a term"
         for entry in entries:
             if entry.kind is EntryKind.CONFIG:
                 assert configuration_of(entry).level <= self.level, (
-                    "an old release could start here"
+                    "the data needs a newer feature level than the disk records"
                 )
         if self.is_full:
             raise DiskFull
@@ -139,7 +139,7 @@ class Disk(MemoryLog):
             self.cut(first)
             self._unsynced.clear()
             self._set_mark()
-        assert first == self.last_index + 1, "a gap on disk"
+        assert first == self.last_index + 1, "the log has a gap"
         self.kept.extend(entries)
 
     def sync_mark(self) -> None:
@@ -148,7 +148,9 @@ class Disk(MemoryLog):
 
     def store(self, file: SnapshotFile) -> None:
         """Store a snapshot file durably, and keep only the newest ones. Raises DiskFull."""
-        assert configuration_level(file.meta) <= self.level, "an old release could start here"
+        assert configuration_level(file.meta) <= self.level, (
+            "the data needs a newer feature level than the disk records"
+        )
         if self.is_full:
             raise DiskFull
         self.files = [each for each in self.files if each.meta.index != file.meta.index]

@@ -110,7 +110,7 @@ class Rules:
         """Run a script on the model, and check that the real reply matches."""
         number = int(operation.arguments[-1])
         if number in self.outcomes:
-            raise Violation(f"H10: {operation} takes effect again")
+            raise Violation(f"H10: {operation} took effect twice")
         self.outcomes[number] = outcome
         lock = self._locks[operation.names[0]]
         before, answered = f"{lock}", answer_of(outcome)
@@ -124,7 +124,7 @@ class Rules:
             rule = "I1" if operation.script in GRANTING else "I7"
             asked = f"{NAMES[operation.script]} {operation.names[0]!r} {operation.arguments}"
             raise Violation(
-                f"{rule}: {asked} at {self._stamp_ms} ms is answered {answered}, not {wanted}: {before}"
+                f"{rule}: {asked} at {self._stamp_ms} ms returned {answered}, expected {wanted}: {before}"
             )
 
     def _run_on_hash(self, operation: Evaluate, lock: Lock) -> int | None:
@@ -213,18 +213,20 @@ class Rules:
         """Check that each new element has a new fencing token, and each release has its message."""
         messages = [each.channel for each in entry.events if isinstance(each, Published)]
         if messages != self._released:
-            raise Violation(f"I18: entry {entry.first} releases {self._released}, tells {messages}")
+            raise Violation(
+                f"I18: entry {entry.first} releases {self._released}, but publishes {messages}"
+            )
         events = [each for each in entry.events if isinstance(each, Event)]
         told = []
         for event in events:
             if event.kind == "acquired":
                 if is_of_library(event.name) and event.version <= self._last_version:
-                    raise Violation(f"I2: {event} after version {self._last_version}")
+                    raise Violation(f"I2: {event} follows fencing token {self._last_version}")
                 self._last_version = max(event.version, self._last_version)
                 if event.name in self._locks:
                     told.append(event)
         if [(each.name, each.owner) for each in told] != [each[:2] for each in self._added]:
-            raise Violation(f"entry {entry.first} adds {self._added}, and tells {told}")
+            raise Violation(f"entry {entry.first} adds {self._added}, but has the events {told}")
         for event, (name, owner, hold) in zip(told, self._added, strict=True):
             hold.version = event.version
             self.versions.add((name, owner, event.version))
@@ -232,7 +234,7 @@ class Rules:
             if event.name not in self._locks or event.kind == "del":
                 continue
             if not self.knows(event.name, event.owner, event.version):
-                raise Violation(f"I17: {event} is of no element that ever was")
+                raise Violation(f"I17: {event} refers to an element that never existed")
 
     def knows(self, name: LockName, owner: bytes, version: int) -> bool:
         """Return whether this element ever existed."""
@@ -251,14 +253,16 @@ class Rules:
         there, elements = table.locks.get(name), elements_of(table, name)
         if there is not None and 0 < there.next_deadline_ms <= self._stamp_ms:
             if self._ends_are_prompt:
-                raise Violation(f"I8: {name!r} has not ended at {self._stamp_ms} ms: {there}")
+                raise Violation(f"I8: {name!r} has not expired at {self._stamp_ms} ms: {there}")
             there, elements = None, []
         held = {owner: (int(each.value), each.version) for owner, each in elements}
         wanted = {owner: (each.value, each.version) for owner, each in lock.holds.items()}
         if held != wanted:
-            raise Violation(f"I17: at {self._stamp_ms} ms {name!r} has {held}, not {wanted}")
+            raise Violation(f"I17: at {self._stamp_ms} ms {name!r} has {held}, expected {wanted}")
         if there is not None and there.next_deadline_ms != lock.until_ms:
-            raise Violation(f"I8: {name!r} ends at {there.next_deadline_ms}, not {lock.until_ms}")
+            raise Violation(
+                f"I8: {name!r} expires at {there.next_deadline_ms}, expected {lock.until_ms}"
+            )
 
 
 def elements_of(table: LockTable, name: LockName) -> list[tuple[bytes, Element]]:
@@ -272,5 +276,5 @@ def answer_of(outcome: Scripted) -> int | None:
     if outcome.resp2[:1] == b":":
         return int(outcome.resp2[1:])
     if outcome.resp2 != b"$-1\r\n":
-        raise Violation(f"a script has failed: {outcome}")
+        raise Violation(f"a script failed: {outcome}")
     return None

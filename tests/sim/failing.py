@@ -183,7 +183,7 @@ class Caller:
         for call in self.calls.values():
             is_there = table.locks.get(call.name) is not None
             if isinstance(call.result, Number) and not (is_there or call.is_overruled):
-                raise Violation(f"I21: {call.name!r} was acknowledged, and is not there")
+                raise Violation(f"I21: {call.name!r} was acknowledged, but does not exist")
             is_open = call.result is None or isinstance(call.result, Number | InDoubt)
             if is_there and not is_open:
-                raise Violation(f"I21: {call.name!r} is there, and was answered {call.result}")
+                raise Violation(f"I21: {call.name!r} exists, but the reply was {call.result}")

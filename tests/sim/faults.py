@@ -115,13 +115,13 @@ class Faults:
         """Suspend a process for a while, as with SIGSTOP and SIGCONT."""
         process = self._victim()
         if process is not None and not process.is_stopped:
-            self._world.note(process.id, "is stopped")
+            self._world.note(process.id, "is suspended")
             process.stop()
             self._world.after(self._lasts(), self._go_on, process)
 
     def _go_on(self, process: Process) -> None:
         if not process.is_dead and process.is_stopped:
-            self._world.note(process.id, "goes on")
+            self._world.note(process.id, "resumes")
             process.go_on()
 
     def restart_all(self) -> None:
@@ -181,7 +181,9 @@ class Faults:
         network, knobs = self._simulation.network, self._simulation.knobs
         network.loss = self.rng.choice((0.05, 0.3))
         network.jitter = self.rng.choice((50 * MS, 400 * MS))
-        self._world.note("net", f"loses {network.loss}, delays up to {network.jitter} us")
+        self._world.note(
+            "net", f"has packet loss {network.loss} and delays up to {network.jitter} us"
+        )
 
         def mend() -> None:
             network.loss = 0.0 if self.is_over else knobs.loss
@@ -195,7 +197,7 @@ class Faults:
         """Slow down one machine's syncs for a while."""
         host = self.rng.choice(self._simulation.hosts())
         host.sync_factor = self.rng.choice((10, 100))
-        self._world.note(host.id, f"syncs {host.sync_factor} times as slowly")
+        self._world.note(host.id, f"syncs {host.sync_factor} times slower")
 
         def mend() -> None:
             host.sync_factor = 1
@@ -222,13 +224,13 @@ class Faults:
         dice = self.rng.randrange(3)
         if dice == 0 and host.disk.files:
             host.disk.files[-1].is_damaged = True
-            self._world.note(host.id, "has a damaged snapshot")
+            self._world.note(host.id, "has a corrupt snapshot")
         elif dice == 1 and host.disk.kept:
             host.disk.lose_tail(self.rng.randrange(1, 5))
             self._world.note(host.id, "has lost the end of its log")
         else:
             host.disk.is_damaged = True
-            self._world.note(host.id, "has a damaged log")
+            self._world.note(host.id, "has a corrupt log")
 
     def wipe(self) -> None:
         """Delete a server's data directory."""
@@ -245,14 +247,14 @@ class Faults:
             return
         process = self.rng.choice(processes)
         ballast.put_into(process.node.table, ballast.WRONG)
-        self._world.note(process.id, "has a wrong key in its table")
+        self._world.note(process.id, "has a corrupt canary key")
 
     def copy_disk(self) -> None:
         """Take an image of a machine's disk, and restore it later."""
         host = self._expendable()
         if host is not None:
             image = host.disk.image()
-            self._world.note(host.id, f"is copied: its log ends at {image.end}")
+            self._world.note(host.id, f"is imaged: its log ends at {image.end}")
             self._world.after(self._lasts(_MARKS_KNOWN), self._put_back, host, image)
 
     def _put_back(self, host: Host, image: Disk) -> None:
@@ -275,7 +277,7 @@ class Faults:
         ):
             return
         host.kill()
-        self._world.note(host.id, f"gets its old disk back, whose log ends at {image.end}")
+        self._world.note(host.id, f"is restored from a stale image, whose log ends at {image.end}")
         host.disk = image
         host.has_lost_entries = True
 
@@ -299,7 +301,7 @@ class Faults:
         host = self.rng.choice(self._simulation.hosts())
         jump_ms = self.rng.choice((-3_600_000, -5_000, 700, 5_000, 3_600_000))
         host.clock.unix_offset_ms += jump_ms
-        self._world.note(host.id, f"has its unix time moved by {jump_ms} ms")
+        self._world.note(host.id, f"has its wall clock stepped by {jump_ms} ms")
 
     # --- operator actions -------------------------------------------------------------------------
 
@@ -408,7 +410,7 @@ class Operator:
         version = VERSIONS.get(release, "")
         if (host.release, host.version) != (release, version):
             host.release, host.version = release, version
-            self._world.note(host.id, f"gets a release that knows feature level {release}")
+            self._world.note(host.id, f"gets a release that supports feature level {release}")
             host.kill()
 
     # --- reconciliation ---------------------------------------------------------------------------
@@ -448,13 +450,13 @@ class Operator:
         processes = self._simulation.processes()
         if processes:
             process = self._rng.choice(processes)
-            self._world.note(process.id, f"is asked for {request}")
+            self._world.note(process.id, f"receives {request}")
             process.call(process.node.administer, self, request)
 
     def deliver(self, results: Sequence[Result]) -> None:
         """Handle the reply to a request."""
         self._asked_until = 0
-        self._world.note("op", f"is answered {results[0]!r}")
+        self._world.note("op", f"gets the reply {results[0]!r}")
 
     def abort(self) -> None:
         """Ignore the lost connection."""

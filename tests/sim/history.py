@@ -194,7 +194,7 @@ class History:
                 raise Violation(f"call {call.number} {call.command} took effect {outcomes}")
             if call.is_answered and call.result not in outcomes and not call.is_refused_try:
                 raise Violation(
-                    f"call {call.number} {call.command} was answered {call.result}, and the log "
+                    f"call {call.number} {call.command} got the reply {call.result}, but the log "
                     f"says {outcomes}"
                 )
 
@@ -207,7 +207,9 @@ class History:
             match call.command, call.result:
                 case ((Acquire(owner=owner) | AcquireAll(owner=owner)), Granted(version=version)):
                     if owners.setdefault(version, owner) != owner:
-                        raise Violation(f"{owner} and {owners[version]} have version {version}")
+                        raise Violation(
+                            f"{owner} and {owners[version]} both have fencing token {version}"
+                        )
                     first_returned[version] = min(first_returned.get(version, NEVER), call.returned)
         for call in self.calls:
             tag = tag_of(call.command)
@@ -227,7 +229,7 @@ class History:
             before = bisect_right(times, invoked - 1) if invoked < NEVER else 0
             if before and highest[before - 1] > version:
                 raise Violation(
-                    f"version {version} was asked for after {highest[before - 1]} was granted"
+                    f"fencing token {version} was requested after {highest[before - 1]} was granted"
                 )
 
     def _check_released(self) -> None:
@@ -246,7 +248,9 @@ class History:
                     Granted(version=version),
                 ):
                     if released.get((name, version), NEVER) < call.invoked:
-                        raise Violation(f"version {version} is used after its release: {call}")
+                        raise Violation(
+                            f"fencing token {version} is used after its release: {call}"
+                        )
 
     def _check_refusals(self) -> None:
         """H1: the hold that caused a rejection had not already ended when the acquire was sent.
@@ -257,7 +261,9 @@ class History:
             match call.command, call.result:
                 case Acquire(name=name, request=b""), Held(version=version) if version:
                     if self.over.get((name, version), NEVER) < call.invoked:
-                        raise Violation(f"a stale refusal: version {version} was over: {call}")
+                        raise Violation(
+                            f"stale rejection: the hold with token {version} had ended: {call}"
+                        )
 
     def _check_ttls(self, rate_max: float) -> None:
         """H7: no hold expires before its TTL has passed since the request was sent."""

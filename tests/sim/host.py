@@ -111,7 +111,7 @@ class Host:
         try:
             voting_mark = self.disk.recover()
         except Damaged as damage:
-            self.world.note(self.id, f"refuses to start: {damage} is damaged")
+            self.world.note(self.id, f"refuses to start: {damage} is corrupt")
             self.simulation.operator.replace(self)
             return False
         self.incarnation = self.simulation.next_incarnation()
@@ -265,7 +265,7 @@ class Process:
             self.core.take_log_report(peer.host.uuid, peer.core.report_log())
             self._store_staleness()
             if self.core.has_gone_back:
-                raise Violation(f"{self.id} believes that its memory was replaced")
+                raise Violation(f"{self.id} wrongly concludes that its own state is stale")
         # A real 0.3.0 leader rejects nothing and would crash immediately. The simulated one treats all peers
         # as 0.3.0 nodes, so it rejects the commands that crash that release.
         version = peer.version if self.version else ""
@@ -393,7 +393,7 @@ class Process:
         if (replaced := node.take_replaced()) is not None:
             self._replaced(replaced)
             if ballast.is_right(table) and not ballast.is_right(node.table):
-                raise Violation(f"{self.id} had the right table, and was given a wrong one")
+                raise Violation(f"{self.id} had a correct state, but was resynced to a corrupt one")
         if node.core.last_index > last:
             self.simulation.safety.appended(self, last)
         self._work()
@@ -415,7 +415,7 @@ class Process:
                 if ready.sync:
                     return
             self._finish(ready)
-        raise Violation(f"{self.id} has always something to do")
+        raise Violation(f"{self.id} never becomes idle")
 
     def _write(self, ready: Ready) -> None:
         host = self.host
@@ -531,7 +531,9 @@ class Process:
         if rebuilding.work(lambda: self.host.rng.random() < 0.2):
             self._rebuilds = False
             self.node.rebuilt(rebuilding)
-            self.world.note(self.id, f"has its table anew, as of {self.core.applied_index}")
+            self.world.note(
+                self.id, f"has rebuilt its state machine through {self.core.applied_index}"
+            )
         else:
             self.world.after(1 * MS, self.call, self._go_on_rebuilding, rebuilding)
 
@@ -616,7 +618,7 @@ class Process:
 
     def _replaced(self, meta: SnapshotMeta) -> None:
         """Record a resync, which replaces the state machine but keeps the log."""
-        self.world.note(self.id, f"has another table, as of {meta.index}")
+        self.world.note(self.id, f"has resynced from the snapshot at {meta.index}")
         self.host.disk.replaced(meta)
         self.simulation.safety.installed(self, meta)
 

@@ -72,7 +72,9 @@ class Ledger:
         for item in _items_in(taken):
             if item in self._told:
                 before = self._told[item]
-                raise Violation(f"I14: {item!r} is told to {id}, and was told to {before}")
+                raise Violation(
+                    f"I14: {item!r} is delivered to {id}, but was already delivered to {before}"
+                )
             self._told[item] = id
 
     def follow(self, entry: Entry, ended: Sequence[Ended | Offered], table: LockTable) -> None:
@@ -105,25 +107,35 @@ class Ledger:
             delivery = table.item_waits.deliveries.get(ticket)
             for earlier, wanted in self._waiting.items():
                 if delivery and earlier < ticket and delivery.name in wanted.names:
-                    raise Violation(f"I13: {ticket} has got {delivery}, and {earlier} still waits")
+                    raise Violation(
+                        f"I13: {ticket} got {delivery} while {earlier} is still blocked"
+                    )
         for ticket, wanted in self._waiting.items():
             if any(table.locks.get(name) for name in wanted.names):
-                raise Violation(f"I13: {ticket} waits for {wanted.names}, of which one has items")
+                raise Violation(
+                    f"I13: {ticket} is blocked on {wanted.names}, although one has items"
+                )
         if self._waiting.keys() != table.item_waits.waits.keys():
-            raise Violation(f"I13: {[*self._waiting]} wait, and not {[*table.item_waits.waits]}")
+            raise Violation(
+                f"I13: expected the blocked tickets {[*self._waiting]}, found {[*table.item_waits.waits]}"
+            )
 
     def check_at_rest(self, table: LockTable) -> None:
         """Check that no client is still blocked, and that no item was lost or duplicated."""
         if self._waiting or table.item_waits.deliveries:
             left = table.item_waits.deliveries
-            raise Violation(f"H6: at rest {self._waiting} wait, and {left} are on their way")
+            raise Violation(
+                f"H6: after convergence, {self._waiting} are blocked and {left} are in transit"
+            )
         kept = {item for name in KEYS for item in items_of(table, name)}
         for item in sorted(self._pushed - kept - self._told.keys()):
             id = self._claimed.get(item)
             if id is None or not (id in self._gone or self._process_of(id).is_dead):
-                raise Violation(f"I14: {item!r} is lost: it was last on its way to {id}")
+                raise Violation(f"I14: {item!r} is lost: it was last in transit to {id}")
         for item in sorted(kept & self._told.keys()):
-            raise Violation(f"I14: {item!r} was told to {self._told[item]}, and is in its list")
+            raise Violation(
+                f"I14: {item!r} was delivered to {self._told[item]}, but is still in its list"
+            )
 
     def _process_of(self, id: ClientId) -> Process:
         return self._simulation.connections[id].process

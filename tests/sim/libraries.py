@@ -81,7 +81,7 @@ class Calls:
                 if call.is_refused or (
                     isinstance(call.result, Scripted) and call.result != outcome
                 ):
-                    raise Violation(f"H5: {call}, and the log says {outcome}")
+                    raise Violation(f"H5: {call}, but the log has {outcome}")
             elif isinstance(call.result, Scripted):
                 self._check_read(call)
         for name, resource in self.resources.items():
@@ -101,7 +101,7 @@ class Calls:
         if script in GRANTING:
             if not self.rules.was_held(names[0], owner, call.invoked, call.returned):
                 raise Violation(
-                    f"H1: {call}, and nobody else had the lock: {self.rules.held[names[0]]}"
+                    f"H1: {call}, but no other owner held the lock: {self.rules.held[names[0]]}"
                 )
 
 
@@ -245,7 +245,7 @@ class Program:
     def _use(self, info: LockInfo) -> None:
         """Read the lock's resource, and write it back after a random delay, even if the lock is lost."""
         if not self._all.rules.knows(info.name, self._owner, info.version):
-            raise Violation(f"H2: {info} has a version that nobody was given")
+            raise Violation(f"H2: {info} has a fencing token that was never granted")
         resource = self._all.resources[info.name]
         read = resource.read(info.version)
         if read is not None:

@@ -87,7 +87,7 @@ class Locks:
         for got, wanted in compared:
             if got != wanted:
                 raise Violation(
-                    f"entry {entry.first}, {entry.operations}: {got}, and should be {wanted}"
+                    f"entry {entry.first}, {entry.operations}: got {got}, expected {wanted}"
                 )
 
     def _check_askers(self, entry: Entry) -> None:
@@ -95,7 +95,7 @@ class Locks:
         for operation in entry.operations:
             if options_of(operation).client in self._gone:
                 raise Violation(
-                    f"H9: entry {entry.first}: {operation} comes after its client's end"
+                    f"H9: entry {entry.first}: {operation} follows its client's disconnect"
                 )
             if isinstance(operation, Disconnect):
                 self._gone.update(operation.clients)

@@ -133,7 +133,7 @@ class Rules:
                     call = self._logged(int(number), outcome)
                     is_allowed = call.name in (self._changes[user] or [(0, frozenset())])[-1][1]
                     if isinstance(outcome, Scripted) and (outcome.resp2 == _ADDED) != is_allowed:
-                        raise Violation(f"I15: at {index} {user!r} is answered {outcome}: {call}")
+                        raise Violation(f"I15: at {index} {user!r} got {outcome}: {call}")
                     if outcome == Scripted(_ADDED):
                         _check_database(call, table)
 
@@ -141,16 +141,16 @@ class Rules:
         present = self._present.get(name, 0)
         if is_done != (before == present):
             raise Violation(
-                f"I16: {name!r} was changed at {present}, and a change of that at {before} is done: "
+                f"I16: {name!r} was changed at {present}, but a change based on {before} reports success: "
                 f"{is_done}"
             )
 
     def _logged(self, number: int, outcome: Result) -> Call:
         call = self.calls[number]
         if call.outcome is not None:
-            raise Violation(f"H10: {call} took effect again: {outcome}")
+            raise Violation(f"H10: {call} took effect twice: {outcome}")
         if self._latest.get(call.connection, -1) > number:
-            raise Violation(f"H10: {call} comes after a later one of the same client")
+            raise Violation(f"H10: {call} took effect after a later call of the same client")
         self._latest[call.connection] = number
         call.outcome = outcome
         return call
@@ -162,27 +162,27 @@ class Rules:
         told = max([at for at, _ in changes if self.answered.get(at, NEVER) < appended], default=0)
         if not any(call.name in allowed for at, allowed in changes if at >= told):
             raise Violation(
-                f"I15: {call.name!r} is changed at {index} for {user!r}, who was told at {told} that it "
-                f"may not: {changes[-3:]}"
+                f"I15: {call.name!r} is changed at {index} by {user!r}, whose permission was revoked "
+                f"at {told}: {changes[-3:]}"
             )
 
     def check_at_rest(self) -> None:
         """Check that every call to a live process got a reply, and that the replies match the log."""
         for call in self.calls:
             if call.result is None and not call.connection.process.is_dead:
-                raise Violation(f"H6: {call} was never answered")
+                raise Violation(f"H6: {call} never got a reply")
             if call.is_refused and call.outcome not in (None, call.result):
-                raise Violation(f"H5: {call} was refused, and has taken effect")
+                raise Violation(f"H5: {call} was rejected, but took effect")
             is_done = isinstance(call.result, Number) or call.result == Scripted(_ADDED)
             if is_done and call.result != call.outcome:
-                raise Violation(f"H5: {call} was not done as its client was told")
+                raise Violation(f"H5: {call} has a reply that does not match the log")
 
 
 def _check_database(call: Call, table: LockTable) -> None:
     """Check that a script added its number to the set in database 0. Nothing removes members."""
     found = table.collections.get(call.name)
     if found is None or b"%d" % call.number not in found.elements:
-        raise Violation(f"I25: the script of {call} wrote to another database than it selected")
+        raise Violation(f"I25: the script of {call} wrote to a database that it did not select")
 
 
 def _sets_of(user: User) -> frozenset[LockName]:

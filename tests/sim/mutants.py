@@ -964,19 +964,21 @@ def _write(found: dict[str, Caught]) -> None:
 def _print_table(found: dict[str, Caught]) -> None:
     for name, plant in MUTANTS.items():
         caught = found.get(name)
-        seed = f"seed {caught.seed:>3}" if caught else "NOT YET "
+        seed = f"seed {caught.seed:>3}" if caught else "NO SEED "
         sys.stdout.write(f"{name:<52} {seed}  {(plant.__doc__ or '').splitlines()[0]}\n")
         if caught:
             sys.stdout.write(f"{'':<52}           -> {caught.violation[:110]}\n")
     caught = sum(name in found for name in MUTANTS)
-    sys.stdout.write(f"{caught} of {len(MUTANTS)} planted bugs are caught\n")
+    sys.stdout.write(f"{caught} of {len(MUTANTS)} mutants are detected\n")
 
 
 def main(argv: list[str] | None = None) -> None:
     """Run the command line. Exit with status 1 if a mutant is not detected."""
     parser = argparse.ArgumentParser(prog="python -m tests.sim.mutants")
-    parser.add_argument("--search", action="store_true", help="look for seeds anew")
-    parser.add_argument("names", nargs="*", help="only these (default: all)")
+    parser.add_argument(
+        "--search", action="store_true", help="search for new seeds and record them"
+    )
+    parser.add_argument("names", nargs="*", help="the mutants to search for (default: all)")
     options = parser.parse_args(argv)
     found = record()
     if options.search:

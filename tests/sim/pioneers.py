@@ -89,10 +89,12 @@ def check_known(process: Process, entry: Entry) -> None:
     for operation in decode_batch(entry.payload):
         for each in operation.steps if isinstance(operation, Execute) else (operation,):
             if level_of(each) > process.release:
-                raise Violation(f"{process.id} must apply {each}, which its release does not know")
+                raise Violation(
+                    f"{process.id} must apply {each}, which its release does not support"
+                )
             has_tokens = process.node.table.feature_level >= levels.RELEASE_0_3
             if not process.version and has_tokens and _is_fatal(each):
-                raise Violation(f"{process.id} runs release 0.3.0, and ends at {each}")
+                raise Violation(f"{process.id} runs release 0.3.0, which would crash at {each}")
 
 
 def _is_fatal(operation: Any) -> bool:

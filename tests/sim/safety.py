@@ -151,7 +151,7 @@ class Safety:
         core = process.core
         steps = core.membership.steps
         if len(steps) < 2:
-            raise Violation(f"{core.id} appended a configuration, which is not in effect")
+            raise Violation(f"{core.id} appended a configuration that did not take effect")
         (before_index, before), (_, after) = steps[-2:]
         if after.level > before.level:
             self._check_level(process, after)
@@ -161,7 +161,7 @@ class Safety:
         for member in after.voters:
             has = self._simulation.servers[member.uuid].disk.durable_index
             if member.uuid not in known and has < core.term_start:
-                raise Violation(f"{member.id} is made a voter and has the log up to {has} only")
+                raise Violation(f"{member.id} is promoted to voter with a log that ends at {has}")
 
     def _check_level(self, process: Process, raised: Configuration) -> None:
         """Check that the leader raises the feature level only if every member is connected and supports
@@ -190,10 +190,10 @@ class Safety:
             if error is not None and not isinstance(error, Planted | _AppliedAll):
                 raise Violation(f"{process.id} failed: {type(error).__name__}: {error}") from error
         elif self._simulation.failing and not ballast.is_right(process.node.table):
-            raise Violation(f"I21: {process.id} goes on with a table that is half changed")
+            raise Violation(f"I21: {process.id} continues with a partially modified state machine")
         found = process.node.comparison.last
         if found is not None and not found.are_equal and found.keys != (ballast.NAME,):
-            raise Violation(f"I10: {process.id} has compared the tables: {found}, {found.keys}")
+            raise Violation(f"I10: {process.id} found diverged replicas: {found}, {found.keys}")
         if core.has_forgotten or process.host.disk.awaits_catch_up:
             self._check_stale(process)
         if not self.has_intact_quorum and core.is_leader:
@@ -224,11 +224,11 @@ class Safety:
         if not disk.awaits_catch_up:
             return
         if core.role not in (Role.FOLLOWER, Role.LEARNER):
-            raise Violation(f"pitfall 26: {core.id} is stale, and is a {core.role.name}")
+            raise Violation(f"pitfall 26: {core.id} is stale, but is a {core.role.name}")
         vote = (core.term, core.vote)
         before = self._stale_votes.setdefault(process.incarnation, vote)
         if vote != before and core.vote not in ("", core.id):
-            raise Violation(f"pitfall 26: {core.id} is stale, and votes for {core.vote}")
+            raise Violation(f"pitfall 26: {core.id} is stale, but votes for {core.vote}")
 
     def _check_applied(self, process: Process, committed: Sequence[Entry]) -> None:
         """Check state machine safety: all replicas apply the same entries in the same order."""
@@ -238,23 +238,25 @@ class Safety:
                 if (not history or history[-1].term != entry.term) and (
                     entry.kind is not EntryKind.NOOP
                 ):
-                    raise Violation(f"term {entry.term} begins with {entry}, not with a no-op")
+                    raise Violation(f"term {entry.term} starts with {entry} instead of a no-op")
                 if entry.kind is EntryKind.CONFIG:
                     configuration = configuration_of(entry)
                     self._configurations.append((entry.first, configuration))
                     self._level = max(self._level, configuration.level)
                     if configuration.level < self._level:
-                        raise Violation(f"the feature level falls at {entry.first}")
+                        raise Violation(f"the feature level decreases at {entry.first}")
                 history.append(entry)
                 self._lasts.append(entry.last)
             elif history[process.position] != entry:
                 raise Violation(
-                    f"{process.id} applied {entry}, where {history[process.position]} was applied"
+                    f"{process.id} applied {entry}, but another replica applied {history[process.position]}"
                 )
             process.position += 1
             check_known(process, entry)
             if process.node.table.feature_level > process.release:
-                raise Violation(f"{process.id} applies by rules that its release does not know")
+                raise Violation(
+                    f"{process.id} applies at a feature level that its release does not support"
+                )
         if process.position % _LOGS_EVERY == 0:
             self.check_logs(process)
         if process.position % _CONFIGURATION_EVERY == 0:
@@ -282,7 +284,7 @@ class Safety:
         if core.log.tail:
             self._newest_configurations[process] = (core.log.tail[-1], expected)
         if expected is not None and core.configuration != expected:
-            raise Violation(f"{core.id} goes by {core.configuration}, its log says {expected}")
+            raise Violation(f"{core.id} uses {core.configuration}, but its log has {expected}")
 
     def _check_durable(self, process: Process, index: int, term: int) -> None:
         """Check that a committed entry is durable on a quorum of voters."""
@@ -295,15 +297,15 @@ class Safety:
                 have.append(member.id)
         if len(have) <= len(voters) // 2:
             raise Violation(
-                f"{process.id} committed index {index} of term {term}, which of {len(voters)} voters "
-                f"only {' '.join(have)} have on their disks"
+                f"{process.id} committed index {index} of term {term}, but of {len(voters)} voters "
+                f"only {' '.join(have)} have it on disk"
             )
 
     def _check_leader(self, process: Process) -> None:
         """Check election safety and leader completeness."""
         core = process.core
         if self.leaders.setdefault(core.term, core.id) != core.id:
-            raise Violation(f"{self.leaders[core.term]} and {core.id} lead term {core.term}")
+            raise Violation(f"{self.leaders[core.term]} and {core.id} both lead term {core.term}")
         self._world.note(core.id, f"leads term {core.term}")
         self._check_elected(process)
         index, term, seen_in = self.high_commit
@@ -325,7 +327,7 @@ class Safety:
         ]
         if len(votes) <= len(voters) // 2:
             raise Violation(
-                f"{core.id} leads term {core.term} of {len(voters)} voters by the votes of "
+                f"{core.id} leads term {core.term} of {len(voters)} voters with the votes of only "
                 f"{' '.join(votes)}"
             )
 
@@ -353,24 +355,28 @@ class Safety:
         disk = process.host.disk
         durable = disk.hard_state
         if message.term > durable.term and not isinstance(message, PreVoteRequest):
-            raise Violation(f"{message} left before its term was durable: {durable}")
+            raise Violation(f"{message} was sent before its term was durable: {durable}")
         match message:
             case VoteReply(granted=True):
                 self._check_vote(process, message)
             case AppendReply(accepted=True) | HeartbeatReply():
                 if message.match_index > disk.durable_index:
-                    raise Violation(f"{message} left, and its disk has {disk.durable_index}")
+                    raise Violation(
+                        f"{message} was sent, but the log is durable only through {disk.durable_index}"
+                    )
 
     def _check_vote(self, process: Process, message: VoteReply) -> None:
         disk = process.host.disk
         if disk.has_lost and not process.core.has_had_all:
-            raise Violation(f"{message} left, and its log has lost entries before {disk.mark}")
+            raise Violation(f"{message} was sent, but the log has lost entries before {disk.mark}")
         durable = disk.hard_state
         if durable.term == message.term and durable.vote != message.to_id:
-            raise Violation(f"{message} left before the vote was durable: {durable}")
+            raise Violation(f"{message} was sent before the vote was durable: {durable}")
         key = (message.term, process.host.uuid)
         if self.votes.setdefault(key, message.to_id) != message.to_id:
-            raise Violation(f"{process.id} votes for {self.votes[key]} and in {message}")
+            raise Violation(
+                f"{process.id} voted for {self.votes[key]}, and votes again in {message}"
+            )
 
     # --- the state machine ------------------------------------------------------------------------
 
@@ -390,10 +396,14 @@ class Safety:
         # The level rises only after a configuration entry's state was recorded, so skip those indexes.
         is_known = meta.index > 0 and all(at != meta.index for at, _ in self._configurations)
         if is_known and self._states.get(meta.index, b"") not in (b"", self._image(table)):
-            raise Violation(f"{process.id}: the snapshot at {meta.index} is not the state there")
+            raise Violation(
+                f"{process.id}: the snapshot at {meta.index} does not match the state at that index"
+            )
         known = self._versions_at(meta.index)
         if table.last_version < known:
-            raise Violation(f"{process.id}: the snapshot at {meta.index} forgets version {known}")
+            raise Violation(
+                f"{process.id}: the snapshot at {meta.index} forgets fencing token {known}"
+            )
 
     def installed(self, process: Process, meta: SnapshotMeta) -> None:
         """Record that the process's state machine was replaced by the snapshot `meta`."""
@@ -414,10 +424,12 @@ class Safety:
             self._results[first] = results
         elif self._results[first] != results:
             raise Violation(
-                f"I10: {process.id} made {results} of entry {first}, others {self._results[first]}"
+                f"I10: {process.id} got {results} for entry {first}, others got {self._results[first]}"
             )
         if self._stamps[last] != table.last_version:
-            raise Violation(f"I10: {process.id} is at version {table.last_version} after {last}")
+            raise Violation(
+                f"I10: {process.id} is at fencing token {table.last_version} after {last}"
+            )
         if last % _STATE_EVERY == 0:
             image = self._image(table)
             if self._states.setdefault(last, image) != image:
@@ -599,7 +611,7 @@ class Safety:
         """Check that all replicas have the same state, and that each is internally consistent."""
         images = {process.id: self._image(process.node.table) for process in processes}
         if len(set(images.values())) > 1:
-            raise Violation(f"the states differ at rest: {images}")
+            raise Violation(f"the replicas differ after convergence: {images}")
         for process in processes:
             process.node.table.check()
 
@@ -615,13 +627,13 @@ class Safety:
         knobs = self._simulation.knobs
         is_known = "corrupt" in knobs.faults and not has_copies and len(wrong) < len(processes)
         if wrong and (knobs.has_failures or is_known):
-            raise Violation(f"{' '.join(wrong)} still have what a fault has changed")
+            raise Violation(f"{' '.join(wrong)} still have the corrupt canary key")
 
     def check_nobody_waits(self, table: LockTable) -> None:
         """H6: once the clients have stopped, every wait ends."""
         places = list(table.queues.places.values())
         if places:
-            raise Violation(f"H6: {places} wait for ever")
+            raise Violation(f"H6: {places} wait forever")
 
     def check_nothing_leaks(self) -> None:
         """H9: a disconnected client has no holds, once there was time to log the disconnect."""
@@ -637,7 +649,9 @@ class Safety:
                 if max(gone, calm_since) < since - knobs.node_gone_ms * MS:
                     raise Violation(f"H9: {hold} outlives its client")
             elif self._nobody_knows_of(hold, since - knobs.waiter_grace_ms * MS):
-                raise Violation(f"H9: {hold} was granted to who had gone")
+                raise Violation(
+                    f"H9: {hold} was granted to a disconnected client, and never released"
+                )
 
     def _nobody_knows_of(self, hold: ModelHold, since: int) -> bool:
         """Return whether the hold was granted to a waiter that disconnected before it got the reply."""

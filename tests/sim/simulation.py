@@ -188,7 +188,7 @@ class Simulation:
 
     def _heal(self) -> None:
         """Stop injecting faults, repair the active ones, and upgrade all servers."""
-        self.world.note("sim", "all is mended")
+        self.world.note("sim", "all faults are healed")
         self.safety.calm_since = min(self.safety.calm_since, self.world.now + 5 * S)
         self.faults.is_over = True
         self.operator.restarts_at_once = True
@@ -210,7 +210,7 @@ class Simulation:
         while self.world.now < bound:
             self.world.run(self.world.now + 500 * MS)
         if self.operator.is_busy and not self._is_window_too_small():
-            raise Violation(f"the membership is not what it should be: {self._states()}")
+            raise Violation(f"the membership is not the desired one: {self._states()}")
         unanswered = [
             call
             for call in self.history.calls
@@ -219,9 +219,9 @@ class Simulation:
             and not (call.is_answered or call.is_refused or self._is_excused(call))
         ]
         if unanswered:
-            raise Violation(f"{unanswered[0]} was not answered in a healed cluster")
+            raise Violation(f"{unanswered[0]} got no reply in a healed cluster")
         if sum(call.is_answered for call in self.history.calls) <= answered:
-            raise Violation(f"no answers in a healed cluster: {self._states()}")
+            raise Violation(f"no replies in a healed cluster: {self._states()}")
 
     def _is_window_too_small(self) -> bool:
         """Return whether a learner may be unable to catch up until the clients stop.
@@ -294,7 +294,7 @@ class Simulation:
                 is_departing = any(process.node.departing for process in self.processes())
                 if not (is_departing or self.operator.is_busy):
                     return
-        raise Violation(f"the replicas do not come to one state: {self._states()}")
+        raise Violation(f"the replicas do not converge: {self._states()}")
 
     def _longest_end(self) -> int:
         """Return an upper bound on the remaining waits and grace periods, including an `Errand`'s."""
@@ -312,7 +312,9 @@ class Simulation:
             self.safety.check_logs(process)
         table = processes[0].node.table
         if table.feature_level != levels.NEWEST:
-            raise Violation(f"all are updated, and the feature level is {table.feature_level}")
+            raise Violation(
+                f"all servers are upgraded, but the feature level is {table.feature_level}"
+            )
         self.safety.check_nobody_waits(table)
         self.safety.check_nothing_leaks()
         for caller in self.failing:

@@ -367,7 +367,7 @@ def _reply(result: Any, done: str, not_done: str) -> tuple[Any, ...] | None:
             return done, value
         case Done() | Number():
             return (done,)
-    raise AssertionError(f"no answer to a string command: {result}")
+    raise AssertionError(f"unexpected reply to a string command: {result}")
 
 
 def _steps_of_script(command: Evaluate, result: Any) -> Iterator[tuple[LockName, dict[str, Any]]]:

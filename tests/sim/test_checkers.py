@@ -166,7 +166,7 @@ class TestALearnerBehindATinyWindow:
 
     def test_must_still_be_promoted(self, monkeypatch):
         monkeypatch.setattr(Operator, "is_busy", True)
-        assert "do not come to one state" in self.simulation().run().violation
+        assert "do not converge" in self.simulation().run().violation
 
 
 def test_reordering_is_drawn_with_small_appends_but_not_with_a_large_window_of_them():

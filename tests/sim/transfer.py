@@ -146,7 +146,7 @@ class Attempt:
             return
         offer = incoming.state.offer
         assert offer is not None
-        assert crc32(incoming.data) == offer.crc, "a snapshot was put together wrongly"
+        assert crc32(incoming.data) == offer.crc, "a snapshot was reassembled incorrectly"
         chunks = msgspec.msgpack.decode(bytes(incoming.data), type=list[bytes])
         incoming.state.reset()
         incoming.data.clear()

@@ -52,7 +52,7 @@ class World:
         """Schedule `action` to run after `delay_us`."""
         self._serial += 1
         if self._serial > EVENTS_MAX:
-            raise Violation("too many events: something goes round in circles")
+            raise Violation("too many events: probably a livelock")
         heappush(self._heap, (self.now + delay_us, self._serial, action, arguments))
 
     def run(self, until_us: int) -> None:

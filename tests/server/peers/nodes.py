@@ -40,7 +40,7 @@ async def eventually(condition: Callable[[], Any], what: str = "") -> None:
     """Poll until the condition holds."""
     until = time.monotonic() + DEADLINE_S
     while not condition():
-        assert time.monotonic() < until, f"it never came to pass: {what or condition}"
+        assert time.monotonic() < until, f"timed out waiting for: {what or condition}"
         await asyncio.sleep(0.002)
 
 
