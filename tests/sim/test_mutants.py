@@ -61,7 +61,7 @@ def test_the_table_names_every_bug(capsys: pytest.CaptureFixture[str]) -> None:
     assert ended.value.code == 0
     table = capsys.readouterr().out
     assert all(name in table for name in MUTANTS)
-    assert f"{len(MUTANTS)} of {len(MUTANTS)} planted bugs are caught" in table
+    assert f"{len(MUTANTS)} of {len(MUTANTS)} mutants are detected" in table
 
 
 def test_a_search_finds_a_seed_and_records_it(
