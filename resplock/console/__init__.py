@@ -3,13 +3,13 @@
     listener.py     the listening socket and the HTTP server
     app.py          the JSON API
     web.py          HTTP headers, request bodies and errors
-    people.py       logged-in users and their browser sessions
+    sessions.py     logged-in users and their browser sessions
     observer.py     background tasks that poll the cluster for one user
     samples.py      time series of rates
     lock_events.py  the subscription to lock events
     history.py      the recent events of each lock
     locks.py        searching, showing and breaking locks
-    texts.py        encoding keys for URLs
+    key_ids.py      encoding keys for URLs
     client.py       sends a user's commands to the cluster, with failover
     nodes.py        the known nodes, and the order in which to try them
     static/         the front end, in plain HTML, CSS and JavaScript modules

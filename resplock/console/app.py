@@ -10,7 +10,7 @@
     POST /api/break       {"id": "orders%2F42", "version": 7, "reason": ""}
 
 A request without a session gets only a 401 error. Logging out and breaking a lock also need the session's
-CSRF token; see `people.Session`. A reverse proxy may add any path prefix.
+CSRF token; see `sessions.Session`. A reverse proxy may add any path prefix.
 """
 
 from __future__ import annotations
@@ -33,17 +33,17 @@ from starlette.staticfiles import StaticFiles
 
 from resplock import __version__
 from resplock.console import locks
-from resplock.console.client import Login, NotLoggedIn, Refused, Unreachable
-from resplock.console.people import People, Session
-from resplock.console.texts import key_of
+from resplock.console.client import AuthFailed, Credentials, Rejected, Unreachable
+from resplock.console.key_ids import decode_key
+from resplock.console.sessions import Session, SessionStore
 from resplock.console.web import (
     AnyPrefix,
-    SafeHeaders,
-    number,
+    SecurityHeaders,
+    handle_http_error,
+    int_param,
+    json_response,
+    non_local_reason,
     read_body,
-    reply,
-    show_error,
-    why_foreign,
 )
 from resplock.resp.quoting import readable
 
@@ -68,13 +68,13 @@ class BreakForm(msgspec.Struct):
     reason: str = ""
 
 
-def make_app(people: People, port: int, *, requires_login: bool = False) -> Starlette:
+def make_app(store: SessionStore, port: int, *, requires_login: bool = False) -> Starlette:
     """Return the console as an ASGI application.
 
     port: the listening port, which is part of the cookie's name.
     requires_login: whether to deny all access while the cluster has no password.
     """
-    console = Console(people, port, requires_login)
+    console = Console(store, port, requires_login)
     routes = [
         Route("/", console.page),
         Route("/api/session", console.session, methods=["GET", "POST"]),
@@ -88,12 +88,12 @@ def make_app(people: People, port: int, *, requires_login: bool = False) -> Star
     ]
     return Starlette(
         routes=routes,
-        middleware=[Middleware(SafeHeaders), Middleware(AnyPrefix)],
+        middleware=[Middleware(SecurityHeaders), Middleware(AnyPrefix)],
         exception_handlers={
-            HTTPException: show_error,
-            Unreachable: _show_unreachable,
-            NotLoggedIn: console.turn_out,
-            Refused: _show_refused,
+            HTTPException: handle_http_error,
+            Unreachable: _handle_unreachable,
+            AuthFailed: console.handle_auth_failure,
+            Rejected: _handle_rejected,
         },
         lifespan=console.lifespan,
     )
@@ -102,8 +102,8 @@ def make_app(people: People, port: int, *, requires_login: bool = False) -> Star
 class Console:
     """The HTTP request handlers."""
 
-    def __init__(self, people: People, port: int, requires_login: bool) -> None:
-        self._people = people
+    def __init__(self, store: SessionStore, port: int, requires_login: bool) -> None:
+        self._store = store
         self._requires_login = requires_login
         self._cookie = f"resplock_console_{port}"
         """The session cookie's name. It includes the port, because browsers share cookies across ports."""
@@ -111,13 +111,13 @@ class Console:
     @asynccontextmanager
     async def lifespan(self, _: Starlette) -> AsyncIterator[None]:
         """Run the background tasks for the lifetime of the application."""
-        sweeper = asyncio.create_task(self._people.end_idle())
-        self._people.observe_without_login()
+        sweeper = asyncio.create_task(self._store.expire_idle_sessions())
+        self._store.observe_anonymous()
         try:
             yield
         finally:
             sweeper.cancel()
-            await self._people.close()
+            await self._store.close()
 
     async def page(self, _: Request) -> Response:
         """Serve the HTML page, which loads all data through the API."""
@@ -127,56 +127,56 @@ class Console:
 
     async def session(self, request: Request) -> Response:
         """Return this browser's session, or start one if the cluster has no password."""
-        session = await self._people.find(request.cookies.get(self._cookie, ""))
+        session = await self._store.find(request.cookies.get(self._cookie, ""))
         if session is not None:
-            return reply(_described(session))
+            return json_response(_session_json(session))
         return self._with_cookie(request, await self._log_in_without_password(request))
 
     async def _log_in_without_password(self, request: Request) -> Session:
-        """Start a session without a password. Raises HTTPException, NotLoggedIn or Unreachable."""
-        opened = await self._people.log_in(None)
-        if reason := self._stranger(request):
-            await self._people.log_out(opened)
+        """Start a session without a password. Raises HTTPException, AuthFailed or Unreachable."""
+        session = await self._store.log_in(None)
+        if reason := self._anonymous_denial(request):
+            await self._store.log_out(session)
             raise HTTPException(403, f"the cluster has no password, {reason}")
-        return opened
+        return session
 
     async def log_in(self, request: Request) -> Response:
         """Log in as a user of the cluster."""
         form = await read_body(request, LoginForm)
         if not form.password:  # redis-py would skip authentication
             raise HTTPException(401, "the password is missing")
-        if self._stranger(request):
+        if self._anonymous_denial(request):
             # A cluster without a password accepts any password for its default user.
-            with suppress(NotLoggedIn):
+            with suppress(AuthFailed):
                 await self._log_in_without_password(request)
-        opened = await self._people.log_in(Login(form.user, form.password))
-        before = await self._people.find(request.cookies.get(self._cookie, ""))
-        if before is not None:
-            await self._people.log_out(before)
-        return self._with_cookie(request, opened)
+        session = await self._store.log_in(Credentials(form.user, form.password))
+        previous = await self._store.find(request.cookies.get(self._cookie, ""))
+        if previous is not None:
+            await self._store.log_out(previous)
+        return self._with_cookie(request, session)
 
     async def log_out(self, request: Request) -> Response:
         """End the session of this browser."""
-        await self._people.log_out(await self._acting(request))
-        response = reply({})
+        await self._store.log_out(await self._require_csrf_session(request))
+        response = json_response({})
         response.delete_cookie(self._cookie)
         return response
 
-    async def turn_out(self, request: Request, error: Exception) -> Response:
+    async def handle_auth_failure(self, request: Request, error: Exception) -> Response:
         """Reply 401 because the cluster rejected the credentials, and end all sessions that use them."""
-        session = await self._people.find(request.cookies.get(self._cookie, ""))
+        session = await self._store.find(request.cookies.get(self._cookie, ""))
         if session is not None and not request.url.path.endswith("/api/login"):
-            await self._people.turn_out(session.person)
-        return reply({"error": str(error)}, 401)
+            await self._store.log_out_user(session.user)
+        return json_response({"error": str(error)}, 401)
 
-    def _stranger(self, request: Request) -> str:
+    def _anonymous_denial(self, request: Request) -> str:
         """Return why a request may not log in without a password; empty if it may."""
         if self._requires_login:
             return "and this console wants one (--require-login)"
-        return why_foreign(request)
+        return non_local_reason(request)
 
     def _with_cookie(self, request: Request, session: Session) -> Response:
-        response = reply(_described(session))
+        response = json_response(_session_json(session))
         response.set_cookie(
             self._cookie,
             session.cookie,
@@ -186,19 +186,19 @@ class Console:
         )
         return response
 
-    async def _seeing(self, request: Request) -> Session:
+    async def _require_session(self, request: Request) -> Session:
         """Return the session of a read-only request, and mark its page as open. Raises HTTPException."""
-        session = await self._people.find(request.cookies.get(self._cookie, ""))
+        session = await self._store.find(request.cookies.get(self._cookie, ""))
         if session is None:
             raise HTTPException(401, "log in first")
-        session.person.observer.look()
+        session.user.observer.note_request()
         return session
 
-    async def _acting(self, request: Request) -> Session:
+    async def _require_csrf_session(self, request: Request) -> Session:
         """Return the session of a modifying request after checking its CSRF token. Raises HTTPException."""
-        session = await self._seeing(request)
+        session = await self._require_session(request)
         token = request.headers.get(TOKEN_HEADER, "")
-        if not secrets.compare_digest(token.encode(), session.action_token.encode()):
+        if not secrets.compare_digest(token.encode(), session.csrf_token.encode()):
             raise HTTPException(403, f"the header {TOKEN_HEADER} is not that of this session")
         return session
 
@@ -206,55 +206,57 @@ class Console:
 
     async def overview(self, request: Request) -> Response:
         """Return the cluster overview, and the samples taken after the time `after`."""
-        after_ms = number(request, "after")
-        observer = (await self._seeing(request)).person.observer
-        return reply({"cluster": observer.overview, "samples": observer.samples.after(after_ms)})
+        after_ms = int_param(request, "after")
+        observer = (await self._require_session(request)).user.observer
+        return json_response(
+            {"cluster": observer.overview, "samples": observer.samples.after(after_ms)}
+        )
 
     async def locks(self, request: Request) -> Response:
         """Return one page of the locks that match the query."""
-        client = (await self._seeing(request)).person.client
-        given = request.query_params
+        client = (await self._require_session(request)).user.client
+        params = request.query_params
         query = locks.Query(
-            given.get("name", ""),
-            given.get("owner", ""),
-            given.get("metadata", ""),
-            bool(given.get("contested")),
+            params.get("name", ""),
+            params.get("owner", ""),
+            params.get("metadata", ""),
+            bool(params.get("contested")),
         )
-        count = number(request, "count", range(locks.PAGE_LOCKS + 1)) or locks.PAGE_LOCKS
-        cursor = given.get("cursor", "")
+        count = int_param(request, "count", range(locks.PAGE_SIZE + 1)) or locks.PAGE_SIZE
+        cursor = params.get("cursor", "")
         try:
             page = await locks.search(client, query, cursor, count, time.monotonic)
         except ValueError as error:
             raise HTTPException(400, str(error)) from error
-        return reply(page)
+        return json_response(page)
 
     async def lock(self, request: Request) -> Response:
         """Return one lock (None if it is free) and its events."""
-        person = (await self._seeing(request)).person
-        key = key_of(request.query_params.get("id", ""))
-        lock = await locks.show(person.client, key)
-        return reply(
-            {"name": readable(key), "lock": lock, "history": person.observer.events.of(key)}
+        user = (await self._require_session(request)).user
+        key = decode_key(request.query_params.get("id", ""))
+        lock = await locks.get_lock(user.client, key)
+        return json_response(
+            {"name": readable(key), "lock": lock, "history": user.observer.events.for_lock(key)}
         )
 
     async def break_lock(self, request: Request) -> Response:
         """Break a lock as the logged-in user."""
-        client = (await self._acting(request)).person.client
+        client = (await self._require_csrf_session(request)).user.client
         form = await read_body(request, BreakForm)
-        await locks.break_lock(client, key_of(form.id), form.version, form.reason)
-        return reply({})
+        await locks.break_lock(client, decode_key(form.id), form.version, form.reason)
+        return json_response({})
 
 
-def _described(session: Session) -> dict[str, str]:
-    login = session.person.login
-    user = (login.user or "default") if login else ""
-    return {"user": user, "token": session.action_token, "version": __version__}
+def _session_json(session: Session) -> dict[str, str]:
+    credentials = session.user.credentials
+    name = (credentials.user or "default") if credentials else ""
+    return {"user": name, "token": session.csrf_token, "version": __version__}
 
 
-async def _show_unreachable(_: Request, error: Exception) -> Response:
-    return reply({"error": f"no node of the cluster answers: {error}"}, 503)
+async def _handle_unreachable(_: Request, error: Exception) -> Response:
+    return json_response({"error": f"no node of the cluster answers: {error}"}, 503)
 
 
-async def _show_refused(_: Request, error: Exception) -> Response:
-    assert isinstance(error, Refused)
-    return reply({"error": str(error)}, 403 if error.is_denied else 409)
+async def _handle_rejected(_: Request, error: Exception) -> Response:
+    assert isinstance(error, Rejected)
+    return json_response({"error": str(error)}, 403 if error.is_denied else 409)

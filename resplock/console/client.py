@@ -26,21 +26,21 @@ from resplock.client.retries import ErrorKind, classify
 from resplock.console.history import CHANNELS
 from resplock.console.nodes import Node, Nodes
 
-Word: TypeAlias = str | bytes | int
+Argument: TypeAlias = str | bytes | int
 LockMessage: TypeAlias = tuple[bytes, bytes]
 """The channel and the payload of a lock event."""
 
 CONNECTIONS_MAX = 8
 """The maximum number of connections per user and node. Further commands wait for a free one."""
 _REPLY_TIMEOUT_S = 2.0
-_PATIENCE_S = 4.0
+_RETRY_TIMEOUT_S = 4.0
 """How long a command is retried across nodes. A new leader is elected within a second."""
-_PAUSE_S = 0.1
-_QUIET_S = 2.0
+_RETRY_DELAY_S = 0.1
+_IDLE_PING_S = 2.0
 """How long a subscription may be silent before the node is checked with PING."""
 
 
-class Login(NamedTuple):
+class Credentials(NamedTuple):
     """A user's credentials."""
 
     user: str
@@ -51,41 +51,41 @@ class Unreachable(Exception):
     """No node responds, or none can serve the command for now. The message is the last node's error."""
 
 
-class NotLoggedIn(Exception):
+class AuthFailed(Exception):
     """The cluster requires a password, or has rejected the credentials."""
 
 
-class Refused(Exception):
+class Rejected(Exception):
     """The cluster rejected the command with an error that a retry would not fix."""
 
-    def __init__(self, text: str, *, is_denied: bool = False, is_repeated: bool = False) -> None:
+    def __init__(self, text: str, *, is_denied: bool = False, was_retried: bool = False) -> None:
         """text: the error reply.
         is_denied: whether the user lacks permission.
-        is_repeated: whether an earlier attempt got no reply, and may have taken effect.
+        was_retried: whether an earlier attempt got no reply, and may have taken effect.
         """
         super().__init__(text)
         self.code = text.partition(" ")[0]
         self.is_denied = is_denied
-        self.is_repeated = is_repeated
+        self.was_retried = was_retried
 
 
 class Client(Protocol):
     """The console's interface to a cluster. Tests implement it without a server."""
 
     async def verify(self) -> None:
-        """Check the credentials by authenticating again. Raises NotLoggedIn or Unreachable."""
+        """Check the credentials by authenticating again. Raises AuthFailed or Unreachable."""
 
-    async def ask(self, *words: Word) -> Any:
-        """Execute a command that is safe to retry. Raises Unreachable, NotLoggedIn or Refused."""
+    async def execute(self, *args: Argument) -> Any:
+        """Execute a command that is safe to retry. Raises Unreachable, AuthFailed or Rejected."""
 
-    async def ask_node(self, node: Node, *words: Word) -> Any:
-        """Execute a command on one specific node. Raises the same errors as `ask`."""
+    async def execute_on(self, node: Node, *args: Argument) -> Any:
+        """Execute a command on one specific node. Raises the same errors as `execute`."""
 
     def events(self, keys: Collection[bytes] | None) -> AsyncGenerator[LockMessage | None]:
         """Subscribe to the events of the locks in `keys`, or of all locks if it is None.
 
         Yield each event, and None while there are none. The generator ends when the connection is lost.
-        Raises the same errors as `ask`.
+        Raises the same errors as `execute`.
         """
 
     async def close(self) -> None:
@@ -95,51 +95,51 @@ class Client(Protocol):
 class ClusterClient:
     """The redis-py implementation of `Client`."""
 
-    def __init__(self, nodes: Nodes, login: Login | None) -> None:
-        """login: None for a cluster without a password."""
+    def __init__(self, nodes: Nodes, credentials: Credentials | None) -> None:
+        """credentials: None for a cluster without a password."""
         self._nodes = nodes
-        self._login = login
+        self._credentials = credentials
         self._clients: dict[Node, Any] = {}
-        self._subscriptions = 0
+        self._subscription_count = 0
 
     async def verify(self) -> None:
-        """Authenticate on a new connection. Raises NotLoggedIn or Unreachable."""
-        fresh = ClusterClient(self._nodes, self._login)
+        """Authenticate on a new connection. Raises AuthFailed or Unreachable."""
+        fresh = ClusterClient(self._nodes, self._credentials)
         try:
-            await fresh.ask("PING")
-        except Refused:
+            await fresh.execute("PING")
+        except Rejected:
             pass  # authenticated, but not permitted to run PING
         finally:
             await fresh.close()
 
-    async def ask(self, *words: Word) -> Any:
-        """Try the nodes in turn, and return the first reply. Raises Unreachable, NotLoggedIn or Refused."""
+    async def execute(self, *args: Argument) -> Any:
+        """Try the nodes in turn, and return the first reply. Raises Unreachable, AuthFailed or Rejected."""
         clock = asyncio.get_running_loop().time
-        until = clock() + _PATIENCE_S
-        is_repeated = False
+        deadline = clock() + _RETRY_TIMEOUT_S
+        was_retried = False
         while True:
-            async with aclosing(self._nodes_to_ask()) as nodes:
+            async with aclosing(self._candidate_nodes()) as nodes:
                 async for node in nodes:
                     try:
-                        reply = await self._connected(node).execute_command(*words)
+                        reply = await self._redis_for(node).execute_command(*args)
                     except (RedisError, OSError) as error:
-                        is_repeated |= self._is_in_doubt(error, is_repeated)
-                        reason = f"{node.host}:{node.port}: {_reason(error)}"
+                        was_retried |= self._is_in_doubt(error, was_retried)
+                        reason = f"{node.host}:{node.port}: {_describe_error(error)}"
                     else:
                         self._nodes.prefer(node)
                         return reply
-            if clock() > until:
+            if clock() > deadline:
                 raise Unreachable(reason)
-            await asyncio.sleep(_PAUSE_S)
+            await asyncio.sleep(_RETRY_DELAY_S)
 
-    async def _nodes_to_ask(self) -> AsyncGenerator[Node]:
+    async def _candidate_nodes(self) -> AsyncGenerator[Node]:
         """Yield the preferred node, then the others in the order in which they reply to PING.
 
         The PINGs are concurrent, so any number of unreachable nodes costs only one timeout.
         """
         preferred, *others = self._nodes.in_order()
         yield preferred
-        pings = [asyncio.create_task(self._answering(node)) for node in others]
+        pings = [asyncio.create_task(self._probe(node)) for node in others]
         try:
             for ping in asyncio.as_completed(pings):
                 node = await ping
@@ -149,58 +149,58 @@ class ClusterClient:
             for task in pings:
                 task.cancel()
 
-    async def _answering(self, node: Node) -> Node | None:
+    async def _probe(self, node: Node) -> Node | None:
         """Return the node if it replies to PING, even with an authentication or permission error."""
         try:
-            await self.ask_node(node, "PING")
+            await self.execute_on(node, "PING")
         except Unreachable:
             return None
-        except (NotLoggedIn, Refused):
+        except (AuthFailed, Rejected):
             pass
         return node
 
-    def _is_in_doubt(self, error: Exception, is_repeated: bool) -> bool:
+    def _is_in_doubt(self, error: Exception, was_retried: bool) -> bool:
         """Return whether the command may have taken effect. Raise if a retry elsewhere would not help."""
-        kind = _check(error, is_repeated)
+        kind = _classify_or_raise(error, was_retried)
         if isinstance(error, MovedError):
             self._nodes.prefer(Node(error.host, error.port))
         return kind is ErrorKind.IN_DOUBT
 
-    async def ask_node(self, node: Node, *words: Word) -> Any:
-        """Return the reply of one node. Raises Unreachable, NotLoggedIn or Refused."""
+    async def execute_on(self, node: Node, *args: Argument) -> Any:
+        """Return the reply of one node. Raises Unreachable, AuthFailed or Rejected."""
         try:
-            return await self._connected(node).execute_command(*words)
+            return await self._redis_for(node).execute_command(*args)
         except (RedisError, OSError) as error:
-            _check(error)
-            raise Unreachable(_reason(error)) from error
+            _classify_or_raise(error)
+            raise Unreachable(_describe_error(error)) from error
 
     async def events(self, keys: Collection[bytes] | None) -> AsyncGenerator[LockMessage | None]:
         """Yield events from one node; see `Client`. Successive calls rotate through the nodes, starting with
         the least preferred, so that the leader is used last.
         """
         nodes = self._nodes.in_order()
-        self._subscriptions += 1
-        node = nodes[-self._subscriptions % len(nodes)]
-        async with self._connected(node).pubsub() as subscription:
+        self._subscription_count += 1
+        node = nodes[-self._subscription_count % len(nodes)]
+        async with self._redis_for(node).pubsub() as subscription:
             try:
                 if keys is None:
                     await subscription.psubscribe(CHANNELS + b"*")
                 else:
                     await subscription.subscribe(*(CHANNELS + key for key in keys))
                 while True:
-                    message = await subscription.get_message(timeout=_QUIET_S)
+                    message = await subscription.get_message(timeout=_IDLE_PING_S)
                     if message is None:
-                        await self._check_life(node)
+                        await self._check_alive(node)
                     is_event = message is not None and message["type"] in ("message", "pmessage")
                     yield (message["channel"], message["data"]) if is_event else None
             except (RedisError, OSError) as error:
-                _check(error)
+                _classify_or_raise(error)
 
-    async def _check_life(self, node: Node) -> None:
-        """Raise Unreachable or NotLoggedIn unless the node replies to PING."""
+    async def _check_alive(self, node: Node) -> None:
+        """Raise Unreachable or AuthFailed unless the node replies to PING."""
         try:
-            await self.ask_node(node, "PING")
-        except Refused:
+            await self.execute_on(node, "PING")
+        except Rejected:
             pass  # an error reply also shows that the node is alive
 
     async def close(self) -> None:
@@ -209,14 +209,14 @@ class ClusterClient:
         for client in clients.values():
             await client.aclose()
 
-    def _connected(self, node: Node) -> Any:
+    def _redis_for(self, node: Node) -> Any:
         client = self._clients.get(node)
         if client is None:
-            login = self._login or Login("", "")
+            credentials = self._credentials or Credentials("", "")
             arguments = {
                 **self._nodes.arguments(node),
-                "username": login.user or None,
-                "password": login.password or None,
+                "username": credentials.user or None,
+                "password": credentials.password or None,
                 "protocol": 3,
                 "socket_timeout": _REPLY_TIMEOUT_S,
                 "socket_connect_timeout": _REPLY_TIMEOUT_S,
@@ -229,18 +229,18 @@ class ClusterClient:
         return client
 
 
-def _check(error: Exception, is_repeated: bool = False) -> ErrorKind:
-    """Classify an error after which another node may be tried. Otherwise raise NotLoggedIn or Refused."""
+def _classify_or_raise(error: Exception, was_retried: bool = False) -> ErrorKind:
+    """Classify an error after which another node may be tried. Otherwise raise AuthFailed or Rejected."""
     if isinstance(error, AuthenticationError | AuthorizationError):
-        raise NotLoggedIn(str(error)) from error
+        raise AuthFailed(str(error)) from error
     kind = classify(error)
     if kind not in (ErrorKind.NOT_EXECUTED, ErrorKind.IN_DOUBT):
         is_denied = isinstance(error, NoPermissionError)
-        raise Refused(str(error), is_denied=is_denied, is_repeated=is_repeated) from error
+        raise Rejected(str(error), is_denied=is_denied, was_retried=was_retried) from error
     return kind
 
 
-def _reason(error: Exception) -> str:
+def _describe_error(error: Exception) -> str:
     """Return a one-line description of an error."""
     cause = error.__cause__ or error.__context__
     if isinstance(cause, OSError) and cause.strerror:

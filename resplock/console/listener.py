@@ -10,13 +10,13 @@ from typing import Any
 import uvicorn
 
 from resplock.console.app import make_app
-from resplock.console.client import ClusterClient, Login
+from resplock.console.client import ClusterClient, Credentials
 from resplock.console.nodes import Node, Nodes
 from resplock.console.observer import Observer
-from resplock.console.people import People, Person
+from resplock.console.sessions import SessionStore, UserContext
 
 _BACKLOG = 128
-_FAREWELL_S = 2
+_SHUTDOWN_GRACE_S = 2
 """The grace period for in-flight requests after a shutdown signal."""
 
 
@@ -30,31 +30,33 @@ def bind(host: str, port: int) -> socket.socket:
 
 def serve(
     listener: socket.socket,
-    given: Mapping[Node, Mapping[str, Any]],
+    seeds: Mapping[Node, Mapping[str, Any]],
     ready: Callable[[], None],
     *,
     requires_login: bool,
 ) -> None:
     """Serve the console until SIGINT or SIGTERM.
 
-    given: the seed nodes, each with its redis-py connection arguments.
+    seeds: the seed nodes, each with its redis-py connection arguments.
     ready: called just before the server starts; the socket is already listening.
     requires_login: see `make_app`.
     """
-    nodes = Nodes(given)
-    database = next(iter(given.values())).get("db", 0)
+    nodes = Nodes(seeds)
+    database = next(iter(seeds.values())).get("db", 0)
 
-    def meet(login: Login | None) -> Person:
-        client = ClusterClient(nodes, login)
-        return Person(login, client, Observer(client, nodes, database))
+    def make_user(credentials: Credentials | None) -> UserContext:
+        client = ClusterClient(nodes, credentials)
+        return UserContext(credentials, client, Observer(client, nodes, database))
 
-    app = make_app(People(meet), listener.getsockname()[1], requires_login=requires_login)
+    app = make_app(
+        SessionStore(make_user), listener.getsockname()[1], requires_login=requires_login
+    )
     config = uvicorn.Config(
         app,
         log_level="warning",
         access_log=False,
         server_header=False,
-        timeout_graceful_shutdown=_FAREWELL_S,
+        timeout_graceful_shutdown=_SHUTDOWN_GRACE_S,
     )
     ready()
     with suppress(KeyboardInterrupt):  # uvicorn re-raises SIGINT after it has shut down

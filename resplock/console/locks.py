@@ -13,21 +13,21 @@ from typing import Any, TypeAlias
 
 import msgspec
 
-from resplock.console.client import Client, Refused, Word
-from resplock.console.texts import id_of
+from resplock.console.client import Argument, Client, Rejected
+from resplock.console.key_ids import encode_key
 from resplock.resp.quoting import readable
 
-PAGE_LOCKS = 50
+PAGE_SIZE = 50
 CONTENDED_SHOWN = 10
 SHOWN_MAX = 100
 """The maximum number of holders, and of waiters, that are shown for one lock."""
-_CONTESTED_AT_ONCE = 1000
+_CONTESTED_BATCH = 1000
 _SEARCH_S = 0.3
 """How long a search runs before it returns partial results. A filter may match few of many locks."""
-SHARE_MOST = 20
+PAUSE_FACTOR = 20
 """The pause before a search is repeated, as a multiple of its duration, to limit the cluster's load."""
-_FIRST = b"0"
-_GLOB = "*?"
+_START_CURSOR = b"0"
+_WILDCARDS = "*?"
 """The characters that make a search text a glob; any other text is a substring search. Brackets are excluded
 because many names contain them.
 """
@@ -90,18 +90,18 @@ class Query(msgspec.Struct):
     metadata: str = ""
     is_contested: bool = False
 
-    def words(self) -> list[Word]:
+    def args(self) -> list[Argument]:
         """Return the filter arguments for LOCK.LIST. Raises ValueError for malformed metadata."""
-        words: list[Word] = []
+        args: list[Argument] = []
         if self.name:
-            words += ["MATCH", _glob(self.name)]
+            args += ["MATCH", _to_glob(self.name)]
         if self.owner:
-            words += ["OWNER", _glob(self.owner)]
+            args += ["OWNER", _to_glob(self.owner)]
         if self.is_contested:
-            words.append("CONTESTED")
-        if pairs := _pairs(self.metadata):
-            words += ["META", len(pairs) // 2, *pairs]
-        return words
+            args.append("CONTESTED")
+        if pairs := _parse_metadata(self.metadata):
+            args += ["META", len(pairs) // 2, *pairs]
+        return args
 
 
 class Page(msgspec.Struct):
@@ -122,78 +122,80 @@ async def search(
     An empty `cursor` starts the search. A page may be short or empty before the search is complete; the
     caller then continues with the returned cursor.
     """
-    words = query.words()
-    at = cursor.encode() or _FIRST
+    args = query.args()
+    position = cursor.encode() or _START_CURSOR
     found: list[Reply] = []
-    began = clock()
+    started = clock()
     while True:
         wanted = count - len(found)
-        at, locks = await client.ask("LOCK.LIST", "CURSOR", at, *words, "COUNT", wanted)
+        position, locks = await client.execute(
+            "LOCK.LIST", "CURSOR", position, *args, "COUNT", wanted
+        )
         found += locks
-        if at == _FIRST or len(found) >= count or clock() >= began + _SEARCH_S:
+        if position == _START_CURSOR or len(found) >= count or clock() >= started + _SEARCH_S:
             break
-    pause_s = (clock() - began) * SHARE_MOST
-    cursor = "" if at == _FIRST else at.decode()
-    return Page([lock_of(each) for each in found], cursor, round(pause_s * 1000))
+    pause_s = (clock() - started) * PAUSE_FACTOR
+    cursor = "" if position == _START_CURSOR else position.decode()
+    return Page([parse_lock(each) for each in found], cursor, round(pause_s * 1000))
 
 
 async def most_contended(client: Client) -> list[Lock]:
     """Return the locks with the longest queues, longest first."""
-    at = _FIRST
+    position = _START_CURSOR
     top: list[Reply] = []
     while True:
-        words = ("LOCK.LIST", "CURSOR", at, "CONTESTED", "COUNT", _CONTESTED_AT_ONCE)
-        at, locks = await client.ask(*words)
+        args = ("LOCK.LIST", "CURSOR", position, "CONTESTED", "COUNT", _CONTESTED_BATCH)
+        position, locks = await client.execute(*args)
         top = heapq.nlargest(
             CONTENDED_SHOWN, [*top, *locks], key=lambda lock: lock[b"waiter_count"]
         )
-        if at == _FIRST:
-            return [lock_of(each) for each in top]
+        if position == _START_CURSOR:
+            return [parse_lock(each) for each in top]
 
 
-async def show(client: Client, key: bytes) -> Lock | None:
+async def get_lock(client: Client, key: bytes) -> Lock | None:
     """Return one lock and its queue with LOCK.GET, or None if it has no holders or waiters."""
-    reply = await client.ask("LOCK.GET", key, "WAITERS")
-    return None if reply is None else lock_of(reply, SHOWN_MAX)
+    reply = await client.execute("LOCK.GET", key, "WAITERS")
+    return None if reply is None else parse_lock(reply, SHOWN_MAX)
 
 
 async def break_lock(client: Client, key: bytes, version: int, reason: str) -> None:
-    """End a hold with LOCK.BREAK. Raises Refused, including when the hold has already ended.
+    """End a hold with LOCK.BREAK. Raises Rejected, including when the hold has already ended.
 
     version: the hold's fencing token; 0 for all holds of the lock.
     """
-    words: list[Word] = ["LOCK.BREAK", key]
+    args: list[Argument] = ["LOCK.BREAK", key]
     if version:
-        words += ["VERSION", version]
+        args += ["VERSION", version]
     if reason:
-        words += ["REASON", reason]
+        args += ["REASON", reason]
     try:
-        await client.ask(*words)
-    except Refused as error:
+        await client.execute(*args)
+    except Rejected as error:
         # After a retry, these errors suggest that the first attempt ended the hold and its reply was lost.
-        if not (error.is_repeated and error.code in ("NOTHELD", "STALE")):
+        if not (error.was_retried and error.code in ("NOTHELD", "STALE")):
             raise
 
 
-def lock_of(reply: Reply, shown: int = 1) -> Lock:
+def parse_lock(reply: Reply, shown: int = 1) -> Lock:
     """Convert a reply to a `Lock`, with at most `shown` holders and `shown` waiters."""
     holders = reply.get(b"holders")
     if holders is None:
         holders = [reply] if reply[b"owner"] is not None else []
     return Lock(
-        id_of(reply[b"key"]),
+        encode_key(reply[b"key"]),
         readable(reply[b"key"]),
         (reply.get(b"type") or reply[b"mode"]).decode(),
         reply[b"limit"],
         reply[b"version"],
         reply[b"waiter_count"],
         len(holders),
-        [_holder(each) for each in holders[:shown]],
-        [_waiter(each) for each in reply.get(b"waiters", ())[:shown]],
+        [_parse_holder(each) for each in holders[:shown]],
+        [_parse_waiter(each) for each in reply.get(b"waiters", ())[:shown]],
     )
 
 
-def _holder(reply: Reply) -> Holder:
+def _parse_holder(reply: Reply) -> Holder:
     metadata = {readable(name): readable(value) for name, value in reply[b"metadata"].items()}
     return Holder(
         readable(reply[b"owner"]),
@@ -203,17 +205,17 @@ def _holder(reply: Reply) -> Holder:
         reply.get(b"permits", 1),
         metadata,
         reply.get(b"slot"),
-        _client(reply),
+        _describe_client(reply),
     )
 
 
-def _client(reply: Reply) -> str:
+def _describe_client(reply: Reply) -> str:
     name, user, address = (reply.get(each) for each in (b"client_name", b"user", b"address"))
-    words = [name or b"", b"user " + user if user else b"", address or b""]
-    return ", ".join([readable(word) for word in words if word])
+    args = [name or b"", b"user " + user if user else b"", address or b""]
+    return ", ".join([readable(word) for word in args if word])
 
 
-def _waiter(reply: Reply) -> Waiter:
+def _parse_waiter(reply: Reply) -> Waiter:
     return Waiter(
         readable(reply[b"owner"]),
         readable(reply[b"client_id"] or b""),
@@ -224,28 +226,28 @@ def _waiter(reply: Reply) -> Waiter:
     )
 
 
-def _glob(text: str) -> str:
+def _to_glob(text: str) -> str:
     """Convert a search text to a glob: unchanged if it has a wildcard, otherwise a substring match.
 
     An escape sequence may stand for an unprintable character or for itself, so it becomes a wildcard.
     """
-    if any(each in text for each in _GLOB):
+    if any(each in text for each in _WILDCARDS):
         return text
     parts = [re.sub(r"[\\[]", r"\\\g<0>", part) for part in _ESCAPE.split(text)]
     return f"*{'*'.join(parts)}*"
 
 
-def _pairs(text: str) -> list[str]:
+def _parse_metadata(text: str) -> list[str]:
     """Parse `host=web-1 "team=a b"` into alternating fields and values. Raises ValueError.
 
     Without such quoting, a value extends to the next field: `note=it's me team=b`.
     """
     try:
-        words = shlex.split(text)
+        args = shlex.split(text)
     except ValueError:  # an unbalanced quote is part of a value
-        words = []
-    if words and all(word.find("=") > 0 for word in words):
-        return [part for word in words for part in word.split("=", 1)]
+        args = []
+    if args and all(word.find("=") > 0 for word in args):
+        return [part for word in args for part in word.split("=", 1)]
     before, *pairs = _FIELD.split(text.strip())
     if before:
         raise ValueError(f"{before!r} is not metadata: it has the form field=value")

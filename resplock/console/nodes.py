@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from typing import Any, NamedTuple
 
-_KNOWN_MAX = 100
+_DISCOVERED_MAX = 100
 """The maximum number of discovered addresses. A cluster has far fewer nodes."""
 
 
@@ -22,28 +22,32 @@ class Node(NamedTuple):
 class Nodes:
     """The configured seed nodes, and the members discovered through them."""
 
-    def __init__(self, given: Mapping[Node, Mapping[str, Any]]) -> None:
-        """given: at least one seed node, each with its redis-py connection arguments.
+    def __init__(self, seeds: Mapping[Node, Mapping[str, Any]]) -> None:
+        """seeds: at least one seed node, each with its redis-py connection arguments.
 
         Discovered nodes use the arguments of the first seed node.
         """
-        self._given = given
-        self._shared = next(iter(given.values()))
-        self._found: tuple[Node, ...] = ()
-        self._first: Node = next(iter(given))
+        self._seeds = seeds
+        self._default_arguments = next(iter(seeds.values()))
+        self._discovered: tuple[Node, ...] = ()
+        self._preferred: Node = next(iter(seeds))
 
     def arguments(self, node: Node) -> dict[str, Any]:
         """Return the redis-py connection arguments for a node."""
-        return {**self._given.get(node, self._shared), "host": node.host, "port": node.port}
+        return {
+            **self._seeds.get(node, self._default_arguments),
+            "host": node.host,
+            "port": node.port,
+        }
 
     def in_order(self) -> list[Node]:
         """Return the nodes in the order in which to try them: the leader first, if it is known."""
-        return list(dict.fromkeys((self._first, *self._found, *self._given)))
+        return list(dict.fromkeys((self._preferred, *self._discovered, *self._seeds)))
 
-    def found(self, members: Iterable[Node]) -> None:
+    def set_members(self, members: Iterable[Node]) -> None:
         """Replace the discovered nodes with the cluster's current members."""
-        self._found = tuple(members)[:_KNOWN_MAX]
+        self._discovered = tuple(members)[:_DISCOVERED_MAX]
 
     def prefer(self, node: Node) -> None:
         """Try this node first from now on, because it is the leader or replied when others did not."""
-        self._first = node
+        self._preferred = node

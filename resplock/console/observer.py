@@ -16,9 +16,9 @@ import msgspec
 
 from resplock.addresses import split_host
 from resplock.cluster_status import Answers, ClusterStatus, NoAnswer, NodeStatus, Row
-from resplock.console.client import Client, NotLoggedIn, Refused, Unreachable
+from resplock.console.client import AuthFailed, Client, Rejected, Unreachable
 from resplock.console.lock_events import LockEvents
-from resplock.console.locks import SHARE_MOST, Lock, most_contended
+from resplock.console.locks import PAUSE_FACTOR, Lock, most_contended
 from resplock.console.nodes import Node, Nodes
 from resplock.console.samples import Sample, Samples
 
@@ -26,7 +26,7 @@ _SAMPLE_EVERY_S = 2.0
 _VERIFY_EVERY = 15
 """The number of samples between checks that the credentials are still valid."""
 _CONTENDED_EVERY_S = 2.0
-_WATCHED_S = 10.0
+_PAGE_OPEN_S = 10.0
 """How long a page counts as open after its last request."""
 _RECONNECT_S = 0.5
 _EVENTS_PER_S = ("acquisitions_per_s", "releases_per_s")
@@ -66,17 +66,17 @@ class Observer:
         self.overview = Overview()
         self.samples = Samples()
         self.events = LockEvents(client, database)
-        self._refusals: dict[str, str] = {}
+        self._denials: dict[str, str] = {}
         """The denied commands and their errors. They are retried only occasionally, because the cluster logs
         every denial.
         """
-        self._seen_at = 0.0
-        self._open = asyncio.Event()
+        self._last_request_at = 0.0
+        self._page_open = asyncio.Event()
 
-    def look(self) -> None:
+    def note_request(self) -> None:
         """Record that a page is open."""
-        self._seen_at = time.monotonic()
-        self._open.set()
+        self._last_request_at = time.monotonic()
+        self._page_open.set()
 
     async def run(self) -> None:
         """Run the three tasks until the cluster rejects the credentials."""
@@ -95,7 +95,7 @@ class Observer:
         while True:
             try:
                 await step()
-            except NotLoggedIn:
+            except AuthFailed:
                 return
             except Unreachable:
                 await asyncio.sleep(_RECONNECT_S)
@@ -106,7 +106,7 @@ class Observer:
         """Verify the credentials, then take `_VERIFY_EVERY` samples."""
         try:
             await self._client.verify()
-            self._refusals = {}
+            self._denials = {}
             for _ in range(_VERIFY_EVERY):
                 await self._take_sample()
                 await asyncio.sleep(_SAMPLE_EVERY_S)
@@ -118,41 +118,41 @@ class Observer:
         now_ms = _now_ms()
         sample = Sample(now_ms, {}, {}, {})
         view = Overview(problem="", contended=self.overview.contended)
-        entry = await self._permitted("RAFT.STATUS")
-        has_leader = entry is None or await self._look_at_nodes(_by_text(entry), view, sample)
+        entry = await self._execute_if_permitted("RAFT.STATUS")
+        has_leader = entry is None or await self._poll_nodes(_decode(entry), view, sample)
         view.stats = await self._stats() if has_leader else {}
-        self.events.set_pace(sum(view.stats.get(name, 0) for name in _EVENTS_PER_S))
+        self.events.set_event_rate(sum(view.stats.get(name, 0) for name in _EVENTS_PER_S))
         sample.waiters = view.stats.get("waiters")
-        view.refusals = self._refusals
+        view.refusals = self._denials
         self.samples.add(sample, view.stats)
         self.overview = view
 
     async def _stats(self) -> dict[str, int]:
         """Return the reply to LOCK.STATS; empty if it is unavailable, for example without a quorum."""
         try:
-            stats: dict[str, int] = _by_text(await self._permitted("LOCK.STATS") or {})
+            stats: dict[str, int] = _decode(await self._execute_if_permitted("LOCK.STATS") or {})
         except Unreachable:
             return {}
         return stats
 
-    async def _permitted(self, command: str, node: Node | None = None) -> Any:
+    async def _execute_if_permitted(self, command: str, node: Node | None = None) -> Any:
         """Execute a command, on `node` if given. Return None if the cluster rejects it."""
-        if command in self._refusals:
+        if command in self._denials:
             return None
         try:
             if node is None:
-                return await self._client.ask(command)
-            return await self._client.ask_node(node, command)
-        except Refused as error:
-            self._refusals[command] = str(error)
+                return await self._client.execute(command)
+            return await self._client.execute_on(node, command)
+        except Rejected as error:
+            self._denials[command] = str(error)
             return None
 
-    async def _look_at_nodes(self, entry: NodeStatus, view: Overview, sample: Sample) -> bool:
+    async def _poll_nodes(self, entry: NodeStatus, view: Overview, sample: Sample) -> bool:
         """Poll all nodes to fill in `view` and `sample`. Return whether any node knows a leader."""
         members = {each["id"]: Node(*split_host(each["address"])) for each in entry["members"]}
-        self._nodes.found(members.values())
-        asked = await asyncio.gather(*(self._ask(node) for node in members.values()))
-        answers: Answers = dict(zip(members, (status for status, _ in asked), strict=True))
+        self._nodes.set_members(members.values())
+        polled = await asyncio.gather(*(self._poll_node(node) for node in members.values()))
+        answers: Answers = dict(zip(members, (status for status, _ in polled), strict=True))
         if isinstance(answers.get(entry["id"]), NoAnswer):
             answers[entry["id"]] = entry  # it replied, though not at its advertised address
         cluster = ClusterStatus(entry, answers)
@@ -162,7 +162,7 @@ class Observer:
         ]
         if isinstance(answers.get(cluster.leader_id or ""), dict) and cluster.leader_id in members:
             self._nodes.prefer(members[cluster.leader_id])
-        for row, (_, info) in zip(cluster.rows(), asked, strict=True):
+        for row, (_, info) in zip(cluster.rows(), polled, strict=True):
             view.nodes.append(
                 NodeView(row, info.get("connected_clients"), info.get("used_memory_human", ""))
             )
@@ -172,44 +172,44 @@ class Observer:
                 sample.lags[row.id] = row.lag
         return cluster.leader_id is not None
 
-    async def _ask(self, node: Node) -> tuple[NodeStatus | NoAnswer, dict[str, Any]]:
+    async def _poll_node(self, node: Node) -> tuple[NodeStatus | NoAnswer, dict[str, Any]]:
         """Return a node's replies to RAFT.STATUS and INFO."""
         try:
-            status = await self._permitted("RAFT.STATUS", node)
-            info = await self._permitted("INFO", node)
+            status = await self._execute_if_permitted("RAFT.STATUS", node)
+            info = await self._execute_if_permitted("INFO", node)
         except Unreachable as error:
             return NoAnswer(str(error)), {}
-        return _by_text(status) or NoAnswer("its status is refused"), info or {}
+        return _decode(status) or NoAnswer("its status is refused"), info or {}
 
     # --- contention ------------------------------------------------------------------------------
 
     async def _find_contended(self) -> None:
         """Wait until a page is open, refresh the locks with the longest queues, then pause."""
-        if time.monotonic() - self._seen_at > _WATCHED_S:
-            self._open.clear()
-            await self._open.wait()
-        began = time.monotonic()
+        if time.monotonic() - self._last_request_at > _PAGE_OPEN_S:
+            self._page_open.clear()
+            await self._page_open.wait()
+        started = time.monotonic()
         try:
             self.overview.contended = await most_contended(self._client)
-        except Refused as error:
-            self._refusals["LOCK.LIST"] = str(error)
+        except Rejected as error:
+            self._denials["LOCK.LIST"] = str(error)
             await asyncio.sleep(_SAMPLE_EVERY_S * _VERIFY_EVERY)
-        took_s = time.monotonic() - began
-        await asyncio.sleep(max(_CONTENDED_EVERY_S, took_s * SHARE_MOST))
+        elapsed_s = time.monotonic() - started
+        await asyncio.sleep(max(_CONTENDED_EVERY_S, elapsed_s * PAUSE_FACTOR))
 
 
 def _now_ms() -> int:
     return time.time_ns() // 1_000_000
 
 
-def _by_text(value: Any) -> Any:
+def _decode(value: Any) -> Any:
     """Decode all byte strings in a reply, recursively."""
     match value:
         case bytes():
             return value.decode(errors="replace")
         case dict():
-            return {_by_text(name): _by_text(each) for name, each in value.items()}
+            return {_decode(name): _decode(each) for name, each in value.items()}
         case list():
-            return [_by_text(each) for each in value]
+            return [_decode(each) for each in value]
         case _:
             return value

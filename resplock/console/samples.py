@@ -35,22 +35,22 @@ class Samples:
     """A ring buffer of the latest samples."""
 
     def __init__(self) -> None:
-        self._kept: deque[Sample] = deque(maxlen=SAMPLES_MAX)
+        self._samples: deque[Sample] = deque(maxlen=SAMPLES_MAX)
         self._totals: Mapping[str, int] = {}
         self._totals_at_ms = 0
 
     def add(self, sample: Sample, totals: Mapping[str, int]) -> None:
         """Store a sample, and compute its rates from the previous totals. totals: empty if unknown."""
-        passed_s = (sample.at_ms - self._totals_at_ms) / 1000
-        if totals and self._totals and passed_s > 0:
+        elapsed_s = (sample.at_ms - self._totals_at_ms) / 1000
+        if totals and self._totals and elapsed_s > 0:
             sample.rates = {
-                name: round(max(totals[name] - self._totals[name], 0) / passed_s, 1)
+                name: round(max(totals[name] - self._totals[name], 0) / elapsed_s, 1)
                 for name in RATES
             }
         if totals:
             self._totals, self._totals_at_ms = totals, sample.at_ms
-        self._kept.append(sample)
+        self._samples.append(sample)
 
     def after(self, at_ms: int) -> list[Sample]:
         """Return the samples taken after `at_ms`."""
-        return list(dropwhile(lambda sample: sample.at_ms <= at_ms, self._kept))
+        return list(dropwhile(lambda sample: sample.at_ms <= at_ms, self._samples))

@@ -32,7 +32,7 @@ _HEADERS = {
 }
 
 
-class SafeHeaders:
+class SecurityHeaders:
     """ASGI middleware that adds security headers against cross-origin access and script injection."""
 
     def __init__(self, app: ASGIApp) -> None:
@@ -68,7 +68,7 @@ class AnyPrefix:
         await self._app(scope, receive, send)
 
 
-def why_foreign(request: Request) -> str:
+def non_local_reason(request: Request) -> str:
     """Return why a request may come from another machine or origin; empty if it is local.
 
     A local reverse proxy may hide the client's address and the host name that the browser used. That host
@@ -83,19 +83,19 @@ def why_foreign(request: Request) -> str:
     for host in hosts:
         if host != "localhost" and not is_loopback(host or ""):
             return f"so open the console as localhost, not as {host}"
-    is_passed_on = request.scope["http_version"] == "1.0" or any(map(headers.get, _OF_PROXIES))
+    is_proxied = request.scope["http_version"] == "1.0" or any(map(headers.get, _PROXY_HEADERS))
     if (
-        is_passed_on and "X-Forwarded-For" not in headers
+        is_proxied and "X-Forwarded-For" not in headers
     ):  # that header would have supplied the client's address
         return "and a web server before the console does not say who connects (X-Forwarded-For)"
     return ""
 
 
-_OF_PROXIES = ("Via", "Forwarded", "X-Real-IP", "X-Forwarded-Proto", "X-Forwarded-Host")
+_PROXY_HEADERS = ("Via", "Forwarded", "X-Real-IP", "X-Forwarded-Proto", "X-Forwarded-Host")
 """Headers that only reverse proxies add. HTTP 1.0 is another sign: nginx uses it, and browsers do not."""
 
 
-def reply(value: Any, status: int = 200) -> Response:
+def json_response(value: Any, status: int = 200) -> Response:
     """Return a JSON response that must not be cached."""
     return Response(
         msgspec.json.encode(value),
@@ -105,10 +105,10 @@ def reply(value: Any, status: int = 200) -> Response:
     )
 
 
-async def show_error(_: Request, error: Exception) -> Response:
+async def handle_http_error(_: Request, error: Exception) -> Response:
     """Return an HTTPException as JSON."""
     assert isinstance(error, HTTPException)
-    return reply({"error": error.detail}, error.status_code)
+    return json_response({"error": error.detail}, error.status_code)
 
 
 async def read_body(request: Request, kind: type[Body]) -> Body:
@@ -129,7 +129,7 @@ async def read_body(request: Request, kind: type[Body]) -> Body:
         raise HTTPException(400, str(error)) from error
 
 
-def number(request: Request, name: str, allowed: Sequence[int] = range(2**53)) -> int:
+def int_param(request: Request, name: str, allowed: Sequence[int] = range(2**53)) -> int:
     """Return an integer query parameter, or 0 if it is missing. Raises HTTPException."""
     text = request.query_params.get(name, "0")
     if not (text.isdecimal() and len(text) < 17 and int(text) in allowed):

@@ -6,7 +6,7 @@ import asyncio
 from collections.abc import AsyncGenerator, Callable, Collection
 from typing import Any
 
-from resplock.console.client import LockMessage, Login, NotLoggedIn, Unreachable, Word
+from resplock.console.client import Argument, AuthFailed, Credentials, LockMessage, Unreachable
 from resplock.console.nodes import Node
 from tests.e2e.waiting import DEADLINE_S
 
@@ -67,7 +67,7 @@ class FakeCluster:
         """passwords: the password of each user, or None to accept any login."""
         self.passwords = passwords
         self.is_up = True
-        self.calls: list[tuple[str, tuple[Word, ...]]] = []
+        self.calls: list[tuple[str, tuple[Argument, ...]]] = []
         """The user and the words of each command received."""
         self.replies: dict[str, Any] = {
             "RAFT.STATUS": STATUS,
@@ -82,20 +82,20 @@ class FakeCluster:
         """An error to raise to subscribers instead of sending events."""
         self.subscriptions: list[Collection[bytes] | None] = []
 
-    def client(self, login: Login | None) -> FakeClient:
-        return FakeClient(self, login)
+    def client(self, credentials: Credentials | None) -> FakeClient:
+        return FakeClient(self, credentials)
 
-    def sent(self, command: str) -> list[tuple[Word, ...]]:
+    def sent(self, command: str) -> list[tuple[Argument, ...]]:
         """Return the arguments of each call of `command`."""
-        return [words[1:] for _, words in self.calls if words[0] == command]
+        return [args[1:] for _, args in self.calls if args[0] == command]
 
 
 class FakeClient:
     """One logged-in user's client of a `FakeCluster`."""
 
-    def __init__(self, cluster: FakeCluster, login: Login | None) -> None:
+    def __init__(self, cluster: FakeCluster, credentials: Credentials | None) -> None:
         self.cluster = cluster
-        self.login = login
+        self.credentials = credentials
         self.is_closed = False
 
     async def verify(self) -> None:
@@ -104,21 +104,24 @@ class FakeClient:
         passwords = self.cluster.passwords
         if passwords is None:
             return
-        if self.login is None or passwords.get(self.login.user) != self.login.password:
-            raise NotLoggedIn("wrong password")
+        if (
+            self.credentials is None
+            or passwords.get(self.credentials.user) != self.credentials.password
+        ):
+            raise AuthFailed("wrong password")
 
-    async def ask(self, *words: Word) -> Any:
+    async def execute(self, *args: Argument) -> Any:
         await self.verify()
-        self.cluster.calls.append((self.login.user if self.login else "", words))
-        reply = self.cluster.replies[str(words[0])]
+        self.cluster.calls.append((self.credentials.user if self.credentials else "", args))
+        reply = self.cluster.replies[str(args[0])]
         if hasattr(reply, "__next__"):
             reply = next(reply)
         if isinstance(reply, Exception):
             raise reply
         return reply
 
-    async def ask_node(self, node: Node, *words: Word) -> Any:
-        return await self.ask(*words)
+    async def execute_on(self, node: Node, *args: Argument) -> Any:
+        return await self.execute(*args)
 
     async def events(self, keys: Collection[bytes] | None) -> AsyncGenerator[LockMessage | None]:
         await self.verify()

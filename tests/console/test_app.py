@@ -9,10 +9,10 @@ import httpx
 import pytest
 
 from resplock.console.app import TOKEN_HEADER, make_app
-from resplock.console.client import Login, Refused
+from resplock.console.client import Credentials, Rejected
 from resplock.console.nodes import Nodes
 from resplock.console.observer import Observer
-from resplock.console.people import People, Person
+from resplock.console.sessions import SessionStore, UserContext
 from resplock.console.web import BODY_BYTES_MAX
 from tests.console.fakes import HERE, FakeCluster
 
@@ -55,11 +55,11 @@ async def console(cluster: FakeCluster, *, requires_login: bool = False) -> Asyn
     """A console of a cluster; gives a function that opens browsers."""
     nodes = Nodes({HERE: {}})
 
-    def meet(login: Login | None) -> Person:
-        client = cluster.client(login)
-        return Person(login, client, Observer(client, nodes, 0))
+    def make_user(credentials: Credentials | None) -> UserContext:
+        client = cluster.client(credentials)
+        return UserContext(credentials, client, Observer(client, nodes, 0))
 
-    app = make_app(People(meet), 7400, requires_login=requires_login)
+    app = make_app(SessionStore(make_user), 7400, requires_login=requires_login)
     async with AsyncExitStack() as stack:
         await stack.enter_async_context(app.router.lifespan_context(app))
 
@@ -226,7 +226,7 @@ class TestBreaking:
     async def test_who_may_not_is_told_so(self, open_browser: Open, cluster: FakeCluster) -> None:
         browser = await open_browser()
         await browser.log_in("ann", "secret")
-        cluster.replies["LOCK.BREAK"] = Refused("User ann has no permissions", is_denied=True)
+        cluster.replies["LOCK.BREAK"] = Rejected("User ann has no permissions", is_denied=True)
         response = await browser.post("/api/break", BREAK)
         assert (response.status_code, response.json()) == (
             403,

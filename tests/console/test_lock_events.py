@@ -5,8 +5,8 @@ from collections.abc import AsyncIterator, Callable
 
 import pytest
 
-from resplock.console.client import Refused
-from resplock.console.lock_events import BUSY_PER_S, OPENED_MAX, LockEvents
+from resplock.console.client import Rejected
+from resplock.console.lock_events import NARROW_ABOVE_PER_S, VIEWED_MAX, LockEvents
 from tests.console.fakes import FakeCluster, eventually
 
 
@@ -36,25 +36,25 @@ def subscribed(cluster: FakeCluster, keys: set[bytes] | None) -> Callable[[], bo
 async def test_all_locks_are_heard_while_events_are_few(
     events: LockEvents, cluster: FakeCluster
 ) -> None:
-    events.set_pace(BUSY_PER_S)
+    events.set_event_rate(NARROW_ABOVE_PER_S)
     await eventually(subscribed(cluster, None))
-    assert events.of(b"a").since_ms > 0
+    assert events.for_lock(b"a").since_ms > 0
 
 
 async def test_a_busy_cluster_is_only_heard_about_open_locks(
     events: LockEvents, cluster: FakeCluster
 ) -> None:
     await eventually(subscribed(cluster, None))
-    events.of(b"a")
-    events.set_pace(BUSY_PER_S + 1)
+    events.for_lock(b"a")
+    events.set_event_rate(NARROW_ABOVE_PER_S + 1)
     cluster.events.put_nowait(None)
     await eventually(subscribed(cluster, {b"a"}))
-    await eventually(lambda: events.of(b"a").since_ms > 0)
-    events.set_pace(BUSY_PER_S - 1)
-    assert events.of(b"b").since_ms == 0
+    await eventually(lambda: events.for_lock(b"a").since_ms > 0)
+    events.set_event_rate(NARROW_ABOVE_PER_S - 1)
+    assert events.for_lock(b"b").since_ms == 0
     cluster.events.put_nowait(None)
     await eventually(subscribed(cluster, {b"a", b"b"}))
-    events.set_pace(0)
+    events.set_event_rate(0)
     cluster.events.put_nowait(None)
     await eventually(subscribed(cluster, None))
 
@@ -62,19 +62,19 @@ async def test_a_busy_cluster_is_only_heard_about_open_locks(
 async def test_only_the_locks_opened_last_are_heard(
     events: LockEvents, cluster: FakeCluster
 ) -> None:
-    events.set_pace(BUSY_PER_S + 1)
-    keys = [b"%d" % number for number in range(OPENED_MAX + 3)]
+    events.set_event_rate(NARROW_ABOVE_PER_S + 1)
+    keys = [b"%d" % number for number in range(VIEWED_MAX + 3)]
     for key in keys:
-        events.of(key)
+        events.for_lock(key)
     cluster.events.put_nowait(None)
     await eventually(subscribed(cluster, set(keys[3:])))
 
 
 async def test_who_may_not_hear_all_hears_of_open_locks(cluster: FakeCluster) -> None:
-    cluster.refusal = Refused("no permissions to access a channel")
+    cluster.refusal = Rejected("no permissions to access a channel")
     events = LockEvents(cluster.client(None), database=0)
     await events.listen()
-    events.of(b"a")
+    events.for_lock(b"a")
     cluster.refusal = None
     async with asyncio.TaskGroup() as tasks:
         task = tasks.create_task(events.listen())
@@ -83,8 +83,8 @@ async def test_who_may_not_hear_all_hears_of_open_locks(cluster: FakeCluster) ->
 
 
 async def test_the_reason_of_a_refusal_is_told(events: LockEvents, cluster: FakeCluster) -> None:
-    cluster.refusal = Refused("no permissions to access a channel")
-    events.set_pace(BUSY_PER_S + 1)  # which makes it subscribe anew
+    cluster.refusal = Rejected("no permissions to access a channel")
+    events.set_event_rate(NARROW_ABOVE_PER_S + 1)  # which makes it subscribe anew
     cluster.events.put_nowait(None)
-    await eventually(lambda: events.of(b"a").refusal)
-    assert events.of(b"a").refusal == "no permissions to access a channel"
+    await eventually(lambda: events.for_lock(b"a").refusal)
+    assert events.for_lock(b"a").refusal == "no permissions to access a channel"

@@ -6,8 +6,8 @@ from typing import Any
 import pytest
 
 from resplock.console import locks
-from resplock.console.client import Refused
-from resplock.console.locks import PAGE_LOCKS, SHARE_MOST, Query
+from resplock.console.client import Rejected
+from resplock.console.locks import PAGE_SIZE, PAUSE_FACTOR, Query
 from tests.console.fakes import FakeCluster, lock
 
 
@@ -37,31 +37,31 @@ class TestSearch:
         ],
     )
     def test_a_query_becomes_arguments_of_lock_list(self, query: Query, words: list[Any]) -> None:
-        assert query.words() == words
+        assert query.args() == words
 
     @pytest.mark.parametrize("text", ["host", "=web-1", "host a=b"])
     def test_metadata_that_cannot_be_read_is_an_error(self, text: str) -> None:
         with pytest.raises(ValueError, match="field=value"):
-            Query(metadata=text).words()
+            Query(metadata=text).args()
 
     async def test_a_page_is_filled_from_several_replies(self) -> None:
         cluster = FakeCluster()
         cluster.replies["LOCK.LIST"] = iter(
             [(b"1-aa", [lock(b"b")]), (b"2-bb", []), (b"0", [lock(b"a")])]
         )
-        page = await locks.search(cluster.client(None), Query(), "", PAGE_LOCKS, still)
+        page = await locks.search(cluster.client(None), Query(), "", PAGE_SIZE, still)
         assert [each.name for each in page.locks] == ["b", "a"]
         assert page.cursor == ""
         assert [words[1] for words in cluster.sent("LOCK.LIST")] == [b"0", b"1-aa", b"2-bb"]
-        assert cluster.sent("LOCK.LIST")[1][-1] == PAGE_LOCKS - 1
+        assert cluster.sent("LOCK.LIST")[1][-1] == PAGE_SIZE - 1
 
     async def test_a_full_page_ends_with_a_cursor(self) -> None:
         cluster = FakeCluster()
-        full = [lock(b"%d" % number) for number in range(PAGE_LOCKS)]
+        full = [lock(b"%d" % number) for number in range(PAGE_SIZE)]
         cluster.replies["LOCK.LIST"] = (b"9-ff", full)
-        page = await locks.search(cluster.client(None), Query(), "3-aa", PAGE_LOCKS, still)
-        assert (len(page.locks), page.cursor) == (PAGE_LOCKS, "9-ff")
-        assert cluster.sent("LOCK.LIST") == [("CURSOR", b"3-aa", "COUNT", PAGE_LOCKS)]
+        page = await locks.search(cluster.client(None), Query(), "3-aa", PAGE_SIZE, still)
+        assert (len(page.locks), page.cursor) == (PAGE_SIZE, "9-ff")
+        assert cluster.sent("LOCK.LIST") == [("CURSOR", b"3-aa", "COUNT", PAGE_SIZE)]
 
     async def test_a_long_search_stops_and_is_repeated_later(self) -> None:
         cluster = FakeCluster()
@@ -70,12 +70,12 @@ class TestSearch:
         client = cluster.client(None)
         page = await locks.search(client, Query(owner="x"), "", 10, lambda: next(seconds))
         assert (page.locks, page.cursor) == ([], "9-ff")
-        assert page.pause_ms == 2000 * SHARE_MOST
+        assert page.pause_ms == 2000 * PAUSE_FACTOR
 
 
 class TestLock:
     def test_bytes_become_text_that_can_be_read(self) -> None:
-        shown = locks.lock_of(lock(b"a\xff/\xe2\x80\xaeb\n", b"<b>", metadata={b"host": b"x"}))
+        shown = locks.parse_lock(lock(b"a\xff/\xe2\x80\xaeb\n", b"<b>", metadata={b"host": b"x"}))
         assert shown.name == r"a\xff/\u202eb\n"
         assert shown.id == "a%FF%2F%E2%80%AEb%0A"
         assert (shown.holders[0].owner, shown.holders[0].metadata) == ("<b>", {"host": "x"})
@@ -83,14 +83,14 @@ class TestLock:
     def test_a_lock_with_several_holders_has_them_all(self) -> None:
         holders = [{**lock(b"", owner), b"permits": 2} for owner in (b"r1", b"r2")]
         reply = lock(b"k", None, mode=b"semaphore", holders=holders)
-        shown = locks.lock_of(reply, shown=10)
+        shown = locks.parse_lock(reply, shown=10)
         assert [(each.owner, each.permits) for each in shown.holders] == [("r1", 2), ("r2", 2)]
-        in_a_list = locks.lock_of(reply)
+        in_a_list = locks.parse_lock(reply)
         assert (in_a_list.holder_count, in_a_list.holders) == (2, shown.holders[:1])
 
     def test_a_holder_has_its_number(self) -> None:
         holders = [{**lock(b"", b"a"), b"slot": 0}, lock(b"", b"b")]
-        shown = locks.lock_of(lock(b"k", None, mode=b"semaphore", holders=holders), shown=10)
+        shown = locks.parse_lock(lock(b"k", None, mode=b"semaphore", holders=holders), shown=10)
         assert [each.slot for each in shown.holders] == [0, None]
 
     @pytest.mark.parametrize(
@@ -105,10 +105,10 @@ class TestLock:
         ],
     )
     def test_a_holder_has_its_client(self, known: dict[str, Any], shown: str) -> None:
-        assert [each.client for each in locks.lock_of(lock(b"k", **known)).holders] == [shown]
+        assert [each.client for each in locks.parse_lock(lock(b"k", **known)).holders] == [shown]
 
     def test_a_lock_that_is_only_waited_for_has_no_holder(self) -> None:
-        assert locks.lock_of(lock(b"k", None, waiter_count=1)).holders == []
+        assert locks.parse_lock(lock(b"k", None, waiter_count=1)).holders == []
 
     async def test_the_longest_queues_come_first(self) -> None:
         cluster = FakeCluster()
@@ -124,13 +124,13 @@ class TestBreak:
         await locks.break_lock(cluster.client(None), b"k", 7, "the host is gone")
         assert cluster.sent("LOCK.BREAK") == [(b"k", "VERSION", 7, "REASON", "the host is gone")]
 
-    @pytest.mark.parametrize("is_repeated", [True, False])
-    async def test_a_hold_that_the_first_try_has_ended_is_broken(self, is_repeated: bool) -> None:
+    @pytest.mark.parametrize("was_retried", [True, False])
+    async def test_a_hold_that_the_first_try_has_ended_is_broken(self, was_retried: bool) -> None:
         cluster = FakeCluster()
-        cluster.replies["LOCK.BREAK"] = Refused("STALE it has another", is_repeated=is_repeated)
+        cluster.replies["LOCK.BREAK"] = Rejected("STALE it has another", was_retried=was_retried)
         breaking = locks.break_lock(cluster.client(None), b"k", 7, "")
-        if is_repeated:
+        if was_retried:
             await breaking
         else:
-            with pytest.raises(Refused):
+            with pytest.raises(Rejected):
                 await breaking

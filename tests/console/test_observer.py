@@ -5,7 +5,7 @@ from collections.abc import AsyncIterator
 
 import pytest
 
-from resplock.console.client import Login, Refused, Unreachable
+from resplock.console.client import Credentials, Rejected, Unreachable
 from resplock.console.nodes import Nodes
 from resplock.console.observer import Observer
 from tests.console.fakes import HERE, STATUS, FakeCluster, eventually, lock
@@ -21,7 +21,7 @@ def cluster() -> FakeCluster:
 
 @pytest.fixture
 async def observer(cluster: FakeCluster) -> AsyncIterator[Observer]:
-    made = Observer(cluster.client(Login("ann", "secret")), Nodes({HERE: {}}), database=0)
+    made = Observer(cluster.client(Credentials("ann", "secret")), Nodes({HERE: {}}), database=0)
     task = asyncio.create_task(made.run())
     yield made
     task.cancel()
@@ -38,8 +38,8 @@ async def test_the_nodes_are_seen_with_their_numbers(observer: Observer) -> None
 
 async def test_events_are_remembered(observer: Observer, cluster: FakeCluster) -> None:
     cluster.events.put_nowait((b"__lock__:a", EVENT))
-    await eventually(lambda: observer.events.of(b"a").events)
-    heard = observer.events.of(b"a")
+    await eventually(lambda: observer.events.for_lock(b"a").events)
+    heard = observer.events.for_lock(b"a")
     assert heard.events[0].owner == "me"
     assert heard.since_ms > 0
 
@@ -50,14 +50,14 @@ async def test_queues_are_looked_for_while_a_page_is_open(
     cluster.replies["LOCK.LIST"] = (b"0", [lock(b"a", waiter_count=3)])
     await eventually(lambda: not observer.overview.problem)
     assert cluster.sent("LOCK.LIST") == []
-    observer.look()
+    observer.note_request()
     await eventually(lambda: observer.overview.contended)
 
 
 async def test_what_the_person_may_not_see_is_named(
     observer: Observer, cluster: FakeCluster
 ) -> None:
-    cluster.replies["INFO"] = Refused("no permissions for 'info'", is_denied=True)
+    cluster.replies["INFO"] = Rejected("no permissions for 'info'", is_denied=True)
     await eventually(lambda: not observer.overview.problem)
     assert observer.overview.refusals == {"INFO": "no permissions for 'info'"}
     assert observer.overview.nodes[0].clients is None
@@ -79,7 +79,7 @@ async def test_the_nodes_are_seen_without_a_majority(
 
 async def test_a_lost_cluster_is_a_problem_until_it_is_back(cluster: FakeCluster) -> None:
     cluster.is_up = False
-    observer = Observer(cluster.client(Login("ann", "secret")), Nodes({HERE: {}}), database=0)
+    observer = Observer(cluster.client(Credentials("ann", "secret")), Nodes({HERE: {}}), database=0)
     async with asyncio.TaskGroup() as tasks:
         task = tasks.create_task(observer.run())
         await eventually(lambda: observer.overview.problem == "connection refused")
@@ -89,14 +89,14 @@ async def test_a_lost_cluster_is_a_problem_until_it_is_back(cluster: FakeCluster
 
 
 async def test_it_ends_when_the_login_is_refused(cluster: FakeCluster) -> None:
-    observer = Observer(cluster.client(Login("ann", "old")), Nodes({HERE: {}}), database=0)
+    observer = Observer(cluster.client(Credentials("ann", "old")), Nodes({HERE: {}}), database=0)
     await asyncio.wait_for(observer.run(), DEADLINE_S)
 
 
 def test_the_leader_is_asked_first_and_then_all_others() -> None:
     members = [HERE._replace(port=port) for port in (1, 2)]
     nodes = Nodes({HERE: {"db": 3, "host": "x"}})
-    nodes.found(members)
+    nodes.set_members(members)
     nodes.prefer(members[1])
     assert nodes.in_order() == [members[1], members[0], HERE]
     assert nodes.arguments(members[0]) == {"db": 3, "host": "127.0.0.1", "port": 1}

@@ -94,7 +94,7 @@ def test_the_page_says_what_is_lost_and_goes_on_by_itself(
     cluster.leader().call("LOCK.ACQUIRE", "orders/41", "worker-a", "TTL", 600_000)
     page.goto(f"{address}#/cluster")
     nodes = page.get_by_role("region", name="Nodes")
-    banner = page.locator("#trouble")
+    banner = page.locator("#banner")
     expect(nodes.locator("tr.leader")).to_have_count(1)
 
     one, *others = cluster
@@ -120,7 +120,7 @@ def test_the_page_outlives_a_console_that_fails(
     server = make_server().start()
     server.call("LOCK.ACQUIRE", "orders/41", "worker-a", "TTL", 600_000)
     page.clock.install()
-    banner, health = page.locator("#trouble"), page.get_by_text("1 node, 1 up; ")
+    banner, health = page.locator("#banner"), page.get_by_text("1 node, 1 up; ")
     with console(f"redis://127.0.0.1:{server.port}", tmp_path) as address:
         page.goto(address)
         expect(health).to_be_visible()
@@ -204,6 +204,6 @@ async def test_machines_that_are_gone_are_waited_for_once(server: ServerProcess)
         ports = [*(each.getsockname()[1] for each in gone), server.port]
         client = ClusterClient(Nodes({Node(HOST, port): {} for port in ports}), None)
         try:
-            assert await client.ask("PING")
+            assert await client.execute("PING")
         finally:
             await client.close()

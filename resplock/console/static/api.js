@@ -1,79 +1,79 @@
 // Questions to the console, and what became of the connection.
 
 /** The console refused, and says why. */
-export class Refusal extends Error {}
+export class RequestError extends Error {}
 
 /** The cluster wants a login, or another one. */
-export class LoggedOut extends Error {}
+export class AuthError extends Error {}
 
 /** No node of the cluster answers, or the console itself does not. This passes. */
-export class Trouble extends Error {}
+export class ConnectionError extends Error {}
 
-const PATIENCE_MS = 15_000; // longer than the console tries one node after another
+const REQUEST_TIMEOUT_MS = 15_000; // longer than the console tries one node after another
 
 let token = "";
 
 /** Called with a text when the connection is lost, and with "" when it is back. */
 export const connection = { changed: () => {}, loggedOut: () => {} };
 
-async function ask(path, { signal, ...options } = {}) {
-  const limit = new AbortController();
-  const giveUp = () => limit.abort();
-  const timer = setTimeout(giveUp, PATIENCE_MS);
-  signal?.addEventListener("abort", giveUp);
+async function request(path, { signal, ...options } = {}) {
+  const controller = new AbortController();
+  const abort = () => controller.abort();
+  const timer = setTimeout(abort, REQUEST_TIMEOUT_MS);
+  signal?.addEventListener("abort", abort);
   let response, body;
   try {
-    response = await fetch(path, { ...options, signal: limit.signal, credentials: "same-origin" });
+    response = await fetch(path, { ...options, signal: controller.signal, credentials: "same-origin" });
     body = await response.json();
   } catch (error) {
     if (signal?.aborted) throw error;
-    throw new Trouble("The console does not answer. Is it still running?");
+    throw new ConnectionError("The console does not answer. Is it still running?");
   } finally {
     clearTimeout(timer);
-    signal?.removeEventListener("abort", giveUp);
+    signal?.removeEventListener("abort", abort);
   }
   if (response.ok) return body;
-  if (response.status === 401) throw new LoggedOut(body.error);
-  if (response.status >= 500) throw new Trouble(`Connection lost: ${body.error}`);
-  throw new Refusal(body.error);
+  if (response.status === 401) throw new AuthError(body.error);
+  if (response.status >= 500) throw new ConnectionError(`Connection lost: ${body.error}`);
+  throw new RequestError(body.error);
 }
 
 export function get(path, query = {}, signal = undefined) {
-  const words = Object.entries(query).filter(([, value]) => value);
-  return ask(words.length ? `${path}?${new URLSearchParams(words)}` : path, { signal });
+  const params = Object.entries(query).filter(([, value]) => value);
+  return request(params.length ? `${path}?${new URLSearchParams(params)}` : path, { signal });
 }
 
 export function post(path, body) {
   const headers = { "Content-Type": "application/json", "X-Resplock-Token": token };
-  return ask(path, { method: "POST", headers, body: JSON.stringify(body) });
+  return request(path, { method: "POST", headers, body: JSON.stringify(body) });
 }
 
 export async function session() {
-  return remember(await post("api/session", {}));
+  return storeToken(await post("api/session", {}));
 }
 
 export async function logIn(user, password) {
-  return remember(await post("api/login", { user, password }));
+  return storeToken(await post("api/login", { user, password }));
 }
 
-function remember(found) {
-  token = found.token;
-  return found;
+function storeToken(info) {
+  token = info.token;
+  return info;
 }
 
-const troubles = new Map(); // what is wrong, by the question that has no answer
+const errors = new Map(); // what is wrong, by the question that has no answer
 
-function note(task, trouble) {
-  if (trouble) troubles.set(task, trouble);
-  else troubles.delete(task);
-  connection.changed(troubles.values().next().value ?? "");
+function setError(task, message) {
+  if (message) errors.set(task, message);
+  else errors.delete(task);
+  connection.changed(errors.values().next().value ?? "");
 }
 
 /**
  * Repeat a question until the signal ends it. task(signal) returns the milliseconds until the next time, which
  * must not be long; a hidden page asks nothing. The function that is returned asks at once.
  */
-export function repeat(task, signal) {
+export function poll(task, signal) {
   let wake = () => {};
   const pause = (ms) =>
     new Promise((resolve) => {
@@ -86,18 +86,18 @@ export function repeat(task, signal) {
       if (!document.hidden) {
         try {
           next = await task(signal);
-          if (!signal.aborted) note(task, "");
+          if (!signal.aborted) setError(task, "");
         } catch (error) {
           if (signal.aborted) return;
-          if (error instanceof LoggedOut) return connection.loggedOut();
-          if (!(error instanceof Trouble || error instanceof Refusal)) reportError(error);
-          note(task, error.message);
+          if (error instanceof AuthError) return connection.loggedOut();
+          if (!(error instanceof ConnectionError || error instanceof RequestError)) reportError(error);
+          setError(task, error.message);
         }
       }
       await pause(next);
     }
   };
-  signal.addEventListener("abort", () => note(task, ""));
+  signal.addEventListener("abort", () => setError(task, ""));
   run();
   return () => wake();
 }

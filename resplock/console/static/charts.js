@@ -1,6 +1,6 @@
 // A line chart of samples, drawn by uPlot.
 
-import { el, write } from "./dom.js";
+import { el, setText } from "./dom.js";
 import uPlot from "./vendor/uplot/uPlot.esm.js";
 
 const HEIGHT = 200;
@@ -12,7 +12,7 @@ const dark = matchMedia("(prefers-color-scheme: dark)");
  */
 export function chart(title, valuesOf, signal) {
   const canvas = el("div", { "aria-hidden": "true" });
-  const latest = el("p", { class: "unseen" });
+  const latest = el("p", { class: "visually-hidden" });
   const element = el("section", { class: "card chart" }, el("h2", {}, title), canvas, latest);
   let plot = null;
   let names = [];
@@ -28,19 +28,19 @@ export function chart(title, valuesOf, signal) {
   };
   const show = (samples) => {
     const values = samples.map(valuesOf);
-    const found = [...new Set(values.flatMap(Object.keys))];
+    const seriesNames = [...new Set(values.flatMap(Object.keys))];
     data = [
       samples.map((sample) => sample.at_ms / 1000),
-      ...found.map((name) => values.map((each) => each[name] ?? null)),
+      ...seriesNames.map((name) => values.map((each) => each[name] ?? null)),
     ];
-    const isSame = plot && found.join() === names.join();
-    names = found;
+    const isSame = plot && seriesNames.join() === names.join();
+    names = seriesNames;
     element.hidden = names.length === 0; // a single node is never behind
     if (isSame) plot.setData(data);
     else draw();
     requestAnimationFrame(showLatest);
     const last = values.at(-1) ?? {};
-    write(latest, names.map((name) => `${name}: ${last[name] ?? "unknown"}`).join(", "));
+    setText(latest, names.map((name) => `${name}: ${last[name] ?? "unknown"}`).join(", "));
   };
   const resized = new ResizeObserver(() => {
     if (plot && plot.width !== canvas.clientWidth)
@@ -59,8 +59,8 @@ function options(names, width) {
   const style = getComputedStyle(document.documentElement);
   const color = (name) => style.getPropertyValue(`--${name}`).trim();
   const axis = {
-    stroke: color("quiet"),
-    grid: { stroke: color("line"), width: 1 },
+    stroke: color("muted"),
+    grid: { stroke: color("border"), width: 1 },
     ticks: { show: false },
     font: "12px system-ui",
   };
@@ -68,7 +68,7 @@ function options(names, width) {
     width,
     height: HEIGHT,
     cursor: { points: { size: 7 }, drag: { x: false, y: false } },
-    scales: { y: { range: (_, least, most) => [0, Math.max(most * 1.1, 1)] } },
+    scales: { y: { range: (_, min, max) => [0, Math.max(max * 1.1, 1)] } },
     axes: [
       {
         ...axis,
@@ -83,11 +83,11 @@ function options(names, width) {
     ],
     series: [
       { label: "Time", value: "{HH}:{mm}:{ss}" },
-      ...names.map((name, at) => ({
+      ...names.map((name, index) => ({
         label: name,
-        stroke: color(`series-${(at % 5) + 1}`),
+        stroke: color(`series-${(index % 5) + 1}`),
         width: 2,
-        dash: at >= 5 ? [6, 4] : undefined,
+        dash: index >= 5 ? [6, 4] : undefined,
         points: { show: false },
       })),
     ],

@@ -1,9 +1,9 @@
 // The nodes of the cluster, and its rates over time.
 
 import { chart } from "./charts.js";
-import { count, el, list, write } from "./dom.js";
+import { el, formatCount, renderList, setText } from "./dom.js";
 import { tile } from "./locks.js";
-import { follow } from "./overview.js";
+import { subscribe } from "./overview.js";
 
 const COLUMNS = ["Node", "Role", "Address", "Behind", "Version", "Clients", "Memory", "Link"];
 const RATES = {
@@ -20,13 +20,13 @@ export function showCluster(main, { signal }) {
   const totals = el("dl", { class: "tiles" });
   const refusals = el("ul", { class: "advice" });
   const charts = [
-    chart("Locks a second", (sample) => renamed(sample.rates), signal),
+    chart("Locks a second", (sample) => labelRates(sample.rates), signal),
     chart("Commands a second, by node", (sample) => sample.commands, signal),
     chart("Log entries that a node is behind", (sample) => sample.lags, signal),
   ];
 
   main.replaceChildren(
-    el("h1", { class: "unseen" }, "Cluster"),
+    el("h1", { class: "visually-hidden" }, "Cluster"),
     advice,
     refusals,
     el(
@@ -44,46 +44,46 @@ export function showCluster(main, { signal }) {
   );
 
   const show = (cluster, samples) => {
-    list(rows, cluster.nodes, (node) => node.status.id, nodeRow);
-    list(advice, cluster.advice, String, line);
-    list(refusals, Object.entries(cluster.refusals), String, ([command, reason]) =>
-      line(`${command}: ${reason}`),
+    renderList(rows, cluster.nodes, (node) => node.status.id, nodeRow);
+    renderList(advice, cluster.advice, String, adviceItem);
+    renderList(refusals, Object.entries(cluster.refusals), String, ([command, reason]) =>
+      adviceItem(`${command}: ${reason}`),
     );
     const { stats } = cluster;
     const shown = Object.entries(RATES).map(([name, label]) => [`Locks ${label}`, stats[name]]);
-    list(totals, stats.acquisitions === undefined ? [] : shown, ([name]) => name, tile);
+    renderList(totals, stats.acquisitions === undefined ? [] : shown, ([name]) => name, tile);
     for (const each of charts) each.show(samples);
   };
-  follow(show, signal);
+  subscribe(show, signal);
 }
 
-function renamed(rates) {
+function labelRates(rates) {
   return Object.fromEntries(Object.entries(rates).map(([name, rate]) => [RATES[name], rate]));
 }
 
-function line(text) {
+function adviceItem(text) {
   return [el("li", {}, text), () => {}];
 }
 
 function nodeRow() {
-  const cells = COLUMNS.map((name, at) =>
-    el(at ? "td" : "th", { "data-label": name, scope: at ? null : "row" }),
+  const cells = COLUMNS.map((name, index) =>
+    el(index ? "td" : "th", { "data-label": name, scope: index ? null : "row" }),
   );
   const row = el("tr", {}, ...cells);
   const update = ({ status, clients, memory }) => {
     row.className = status.role;
-    const behind = status.lag === null ? "–" : count(status.lag);
+    const lag = status.lag === null ? "–" : formatCount(status.lag);
     const texts = [
       status.id,
       status.role,
       status.address,
-      behind,
+      lag,
       status.version,
-      count(clients),
+      formatCount(clients),
       memory || "–",
       status.link || "–",
     ];
-    cells.forEach((cell, at) => write(cell, texts[at]));
+    cells.forEach((cell, index) => setText(cell, texts[index]));
   };
   return [row, update];
 }

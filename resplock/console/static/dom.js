@@ -19,7 +19,7 @@ export function el(tag, properties = {}, ...children) {
 }
 
 /** Set the text of an element, if it has changed: a selection in it then stays. */
-export function write(element, text) {
+export function setText(element, text) {
   if (element.textContent !== String(text)) element.textContent = text;
 }
 
@@ -27,70 +27,70 @@ export function write(element, text) {
  * Show one child for each item, and keep those that are there already, with the focus.
  * make(item) returns [element, update]; update(item) is called at once and whenever the item comes again.
  */
-export function list(parent, items, keyOf, make) {
+export function renderList(parent, items, keyOf, make) {
   const focused = document.activeElement;
-  const before = parent.made ?? new Map();
-  const made = new Map();
+  const previous = parent.renderedItems ?? new Map();
+  const entries = new Map();
   for (const item of items) {
     const key = keyOf(item);
-    const entry = before.get(key) ?? make(item);
-    before.delete(key);
-    made.set(key, entry);
+    const entry = previous.get(key) ?? make(item);
+    previous.delete(key);
+    entries.set(key, entry);
     entry[1](item);
   }
-  for (const [element] of before.values()) element.remove();
+  for (const [element] of previous.values()) element.remove();
   let next = parent.firstChild;
-  for (const [element] of made.values()) {
+  for (const [element] of entries.values()) {
     if (element === next) next = next.nextSibling;
     else parent.insertBefore(element, next);
   }
-  parent.made = made;
+  parent.renderedItems = entries;
   // An element that is moved loses the focus.
   if (parent.contains(focused) && focused !== document.activeElement) focused.focus({ preventScroll: true });
 }
 
-const whole = new Intl.NumberFormat("en");
+const numberFormat = new Intl.NumberFormat("en");
 
-export function count(number) {
-  return number === null || number === undefined ? "–" : whole.format(number);
+export function formatCount(number) {
+  return number === null || number === undefined ? "–" : numberFormat.format(number);
 }
 
 /** "1 lock", "2 locks" */
-export function counted(number, noun) {
-  return `${count(number)} ${noun}${number === 1 ? "" : "s"}`;
+export function pluralize(number, noun) {
+  return `${formatCount(number)} ${noun}${number === 1 ? "" : "s"}`;
 }
 
-export function duration(ms) {
+export function formatDuration(ms) {
   const seconds = Math.max(Math.ceil(ms / 1000), 0);
   if (seconds < 60) return `${seconds} s`;
   if (seconds < 3600) return `${Math.floor(seconds / 60)} min ${seconds % 60} s`;
   return `${Math.floor(seconds / 3600)} h ${Math.floor((seconds % 3600) / 60)} min`;
 }
 
-export function clock(ms) {
+export function formatTime(ms) {
   return new Date(ms).toLocaleTimeString("en-GB");
 }
 
 // --- times that run down -----------------------------------------------------------------------------
 
-const ends = new WeakMap();
+const deadlines = new WeakMap();
 
 /** Let an element show how much of a time to live is left. 0 is for ever. */
-export function runDown(element, ttl_ms) {
-  ends.set(element, ttl_ms ? performance.now() + ttl_ms : Infinity);
-  element.classList.add("runs-down");
-  tell(element);
+export function startCountdown(element, ttl_ms) {
+  deadlines.set(element, ttl_ms ? performance.now() + ttl_ms : Infinity);
+  element.classList.add("countdown");
+  renderCountdown(element);
 }
 
 /** Let an element show a text again. */
-export function stop(element, text) {
-  element.classList.remove("runs-down");
-  write(element, text);
+export function stopCountdown(element, text) {
+  element.classList.remove("countdown");
+  setText(element, text);
 }
 
-function tell(element) {
-  const until = ends.get(element);
-  write(element, until === Infinity ? "no expiry" : duration(until - performance.now()));
+function renderCountdown(element) {
+  const deadline = deadlines.get(element);
+  setText(element, deadline === Infinity ? "no expiry" : formatDuration(deadline - performance.now()));
 }
 
-setInterval(() => document.querySelectorAll(".runs-down").forEach(tell), 500);
+setInterval(() => document.querySelectorAll(".countdown").forEach(renderCountdown), 500);

@@ -1,7 +1,7 @@
 // One lock: its holders, its queue, its history, and breaking it.
 
-import { get, post, Refusal, repeat } from "./api.js";
-import { clock, count, counted, duration, el, list, runDown, write } from "./dom.js";
+import { get, poll, post, RequestError } from "./api.js";
+import { el, formatCount, formatDuration, formatTime, pluralize, renderList, setText, startCountdown } from "./dom.js";
 import { lastSearch } from "./locks.js";
 
 export function showLock(main, { argument, signal }) {
@@ -32,48 +32,48 @@ export function showLock(main, { argument, signal }) {
     ),
   );
 
-  const ask = repeat(async () => {
-    let found;
+  const refresh = poll(async () => {
+    let response;
     try {
-      found = await get("api/lock", { id }, signal);
+      response = await get("api/lock", { id }, signal);
     } catch (error) {
-      if (!(error instanceof Refusal)) throw error;
-      write(state, error.message);
+      if (!(error instanceof RequestError)) throw error;
+      setText(state, error.message);
       return 2000;
     }
-    const { lock, history } = found;
-    write(name, found.name);
-    write(state, lock ? described(lock) : "Nobody holds this lock.");
+    const { lock, history } = response;
+    setText(name, response.name);
+    setText(state, lock ? describeLock(lock) : "Nobody holds this lock.");
     const held = lock?.holders ?? [];
-    list(
+    renderList(
       holders,
       held,
       (holder) => `${holder.owner} ${holder.version}`,
-      (holder) => holderItem(holder, found.name, () => ask()),
+      (holder) => holderItem(holder, response.name, () => refresh()),
     );
     const others = (lock?.holder_count ?? 0) - held.length;
-    write(moreHolders, others > 0 ? `and ${count(others)} more` : "");
+    setText(moreHolders, others > 0 ? `and ${formatCount(others)} more` : "");
     const waiters = lock?.waiters ?? [];
-    list(queue, waiters, (waiter) => waiter.owner, waiterItem);
+    renderList(queue, waiters, (waiter) => waiter.owner, waiterItem);
     const more = (lock?.waiter_count ?? 0) - waiters.length;
-    write(noQueue, waiters.length === 0 ? "Nobody is waiting." : more > 0 ? `and ${count(more)} more` : "");
-    list(
+    setText(noQueue, waiters.length === 0 ? "Nobody is waiting." : more > 0 ? `and ${formatCount(more)} more` : "");
+    renderList(
       events,
       history.events,
       (event) => `${event.event} ${event.owner} ${event.version} ${event.at_ms}`,
       eventItem,
     );
-    write(since, describedHistory(history));
+    setText(since, describeHistory(history));
     return 1000;
   }, signal);
 
   function holderItem(holder, lockName, done) {
-    const left = el("span", { class: "number" });
+    const remaining = el("span", { class: "number" });
     const open = () => breakLock({ id, lockName, holder, done });
-    const facts = [
+    const details = [
       `version ${holder.version}`,
-      holder.acquired_at ? `since ${clock(holder.acquired_at)}` : "",
-      holder.permits > 1 ? counted(holder.permits, "permit") : "",
+      holder.acquired_at ? `since ${formatTime(holder.acquired_at)}` : "",
+      holder.permits > 1 ? pluralize(holder.permits, "permit") : "",
       holder.slot === null ? "" : `number ${holder.slot}`,
       holder.client && `client ${holder.client}`,
       ...Object.entries(holder.metadata).map(([field, value]) => `${field}=${value}`),
@@ -85,33 +85,33 @@ export function showLock(main, { argument, signal }) {
         "div",
         {},
         el("span", { class: "name" }, holder.owner),
-        el("small", {}, facts.filter(Boolean).join(" · ")),
+        el("small", {}, details.filter(Boolean).join(" · ")),
       ),
-      left,
+      remaining,
       el(
         "button",
         { type: "button", class: "danger", onclick: open, "aria-label": `Break the hold of ${holder.owner}` },
         "Break …",
       ),
     );
-    return [item, ({ ttl_ms }) => runDown(left, ttl_ms)];
+    return [item, ({ ttl_ms }) => startCountdown(remaining, ttl_ms)];
   }
 }
 
-function described({ mode, limit, holder_count, waiter_count }) {
-  const kind = mode === "semaphore" ? `semaphore with ${counted(limit, "permit")}` : `${mode} lock`;
-  return `${kind}, ${holder_count ? counted(holder_count, "holder") : "free"}, ${count(waiter_count)} waiting`;
+function describeLock({ mode, limit, holder_count, waiter_count }) {
+  const kind = mode === "semaphore" ? `semaphore with ${pluralize(limit, "permit")}` : `${mode} lock`;
+  return `${kind}, ${holder_count ? pluralize(holder_count, "holder") : "free"}, ${formatCount(waiter_count)} waiting`;
 }
 
-function describedHistory({ events, since_ms, refusal }) {
+function describeHistory({ events, since_ms, refusal }) {
   if (refusal) return `Your user cannot see events: ${refusal}`;
   if (!since_ms) return "The console is not listening for events at the moment.";
-  return `${events.length ? "" : "Nothing has happened yet. "}The console has been listening since ${clock(since_ms)}.`;
+  return `${events.length ? "" : "Nothing has happened yet. "}The console has been listening since ${formatTime(since_ms)}.`;
 }
 
 function waiterItem(waiter) {
   const waited = el("span", { class: "number" });
-  const facts = [
+  const details = [
     waiter.client && `client ${waiter.client}`,
     waiter.priority && `priority ${waiter.priority}`,
   ];
@@ -122,11 +122,11 @@ function waiterItem(waiter) {
       "div",
       {},
       el("span", { class: "name" }, waiter.owner),
-      el("small", {}, facts.filter(Boolean).join(" · ")),
+      el("small", {}, details.filter(Boolean).join(" · ")),
     ),
     waited,
   );
-  return [item, ({ enqueued_at }) => write(waited, `for ${duration(Date.now() - enqueued_at)}`)];
+  return [item, ({ enqueued_at }) => setText(waited, `for ${formatDuration(Date.now() - enqueued_at)}`)];
 }
 
 function eventItem(event) {
@@ -146,8 +146,8 @@ function eventItem(event) {
     ),
   );
   const update = ({ at_ms, count: number }) => {
-    write(time, clock(at_ms));
-    write(times, number > 1 ? ` ${count(number)} times` : "");
+    setText(time, formatTime(at_ms));
+    setText(times, number > 1 ? ` ${formatCount(number)} times` : "");
   };
   return [item, update];
 }
@@ -161,18 +161,18 @@ function breakLock({ id, lockName, holder, done }) {
     autocomplete: "off",
     placeholder: "The host is gone",
   });
-  const answer = el("p", { class: "error", role: "alert" });
+  const errorText = el("p", { class: "error", role: "alert" });
   const confirm = el("button", { class: "danger" }, "Break the lock");
   const submit = async (event) => {
     event.preventDefault();
     confirm.disabled = true;
-    write(answer, "");
+    setText(errorText, "");
     try {
       await post("api/break", { id, version: holder.version, reason: reason.value });
       dialog.close();
       done();
     } catch (error) {
-      write(answer, error.message);
+      setText(errorText, error.message);
       confirm.disabled = false;
     }
   };
@@ -192,7 +192,7 @@ function breakLock({ id, lockName, holder, done }) {
       ),
       el("label", { for: "reason" }, "Reason, for the log and the history"),
       reason,
-      answer,
+      errorText,
       el(
         "div",
         { class: "buttons" },

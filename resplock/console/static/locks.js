@@ -1,8 +1,8 @@
 // The locks that match a search, a page at a time, and those with the longest queues.
 
-import { get, Refusal, repeat } from "./api.js";
-import { count, counted, el, list, runDown, stop, write } from "./dom.js";
-import { follow } from "./overview.js";
+import { get, poll, RequestError } from "./api.js";
+import { el, formatCount, pluralize, renderList, setText, startCountdown, stopCountdown } from "./dom.js";
+import { subscribe } from "./overview.js";
 
 const FIELDS = [
   { name: "name", label: "Name", hint: "orders or orders/*" },
@@ -40,25 +40,25 @@ export function showLocks(main, { query, signal }) {
   const rows = el("tbody");
   const summary = el("p", { class: "summary", role: "status" }, "Searching …");
   const back = el("button", { type: "button", onclick: () => turn(() => cursors.pop()) }, "Previous page");
-  const forth = el("button", { type: "button", onclick: () => turn(() => cursors.push(next)) }, "Next page");
+  const forward = el("button", { type: "button", onclick: () => turn(() => cursors.push(next)) }, "Next page");
   const queues = el("ol", { class: "queues" });
   const noQueues = el("p", { class: "hint" }, "Nobody is waiting.");
   const tiles = el("dl", { class: "tiles" });
 
   const search = () => {
-    const words = new URLSearchParams();
-    for (const input of inputs) if (input.value) words.set(input.name, input.value);
-    if (contested.checked) words.set("contested", "1");
-    return words;
+    const params = new URLSearchParams();
+    for (const input of inputs) if (input.value) params.set(input.name, input.value);
+    if (contested.checked) params.set("contested", "1");
+    return params;
   };
   const remember = () => {
-    const words = String(search());
-    lastSearch = words && `?${words}`;
+    const params = String(search());
+    lastSearch = params && `?${params}`;
   };
   remember();
   const turn = (change) => {
     change();
-    ask();
+    refresh();
     scrollTo(0, 0);
   };
   let typing;
@@ -68,13 +68,13 @@ export function showLocks(main, { query, signal }) {
       remember();
       history.replaceState(null, "", `#/locks${lastSearch}`);
       cursors = [""];
-      write(summary, "Searching …");
-      ask();
+      setText(summary, "Searching …");
+      refresh();
     }, TYPING_MS);
   };
 
   main.replaceChildren(
-    el("h1", { class: "unseen" }, "Locks"),
+    el("h1", { class: "visually-hidden" }, "Locks"),
     tiles,
     el(
       "form",
@@ -84,8 +84,8 @@ export function showLocks(main, { query, signal }) {
         oninput: searchAgain,
         onsubmit: (event) => event.preventDefault(),
       },
-      ...FIELDS.map(({ name, label }, at) =>
-        el("div", {}, el("label", { for: `search-${name}` }, label), inputs[at]),
+      ...FIELDS.map(({ name, label }, index) =>
+        el("div", {}, el("label", { for: `search-${name}` }, label), inputs[index]),
       ),
       el("label", { class: "check" }, contested, "Only with waiters"),
     ),
@@ -111,17 +111,17 @@ export function showLocks(main, { query, signal }) {
           ),
           rows,
         ),
-        el("div", { class: "pages" }, summary, back, forth),
+        el("div", { class: "pages" }, summary, back, forward),
       ),
       el("section", { class: "card" }, el("h2", {}, "Longest queues"), queues, noQueues),
     ),
   );
 
-  const present = () => ({ ...Object.fromEntries(search()), cursor: cursors.at(-1) });
+  const currentQuery = () => ({ ...Object.fromEntries(search()), cursor: cursors.at(-1) });
   let shown = ""; // the search whose locks are in the table
 
-  const ask = repeat(async () => {
-    const query = present();
+  const refresh = poll(async () => {
+    const query = currentQuery();
     const asked = JSON.stringify(query);
     const found = [];
     let pause = 0;
@@ -130,12 +130,12 @@ export function showLocks(main, { query, signal }) {
       try {
         page = await get("api/locks", { ...query, count: PAGE_LOCKS - found.length }, signal);
       } catch (error) {
-        if (!(error instanceof Refusal)) throw error;
-        list(rows, [], String, lockRow);
-        write(summary, error.message);
+        if (!(error instanceof RequestError)) throw error;
+        renderList(rows, [], String, lockRow);
+        setText(summary, error.message);
         return REFRESH_MS;
       }
-      if (asked !== JSON.stringify(present())) return 0; // another search has begun
+      if (asked !== JSON.stringify(currentQuery())) return 0; // another search has begun
       found.push(...page.locks);
       pause += page.pause_ms;
       query.cursor = page.cursor;
@@ -149,26 +149,26 @@ export function showLocks(main, { query, signal }) {
     const isSearching = cursor && found.length < PAGE_LOCKS;
     next = isSearching ? "" : cursor;
     found.sort((one, other) => (one.name < other.name ? -1 : 1));
-    list(rows, found, (lock) => lock.id, lockRow);
+    renderList(rows, found, (lock) => lock.id, lockRow);
     back.disabled = cursors.length === 1;
-    forth.disabled = !next;
+    forward.disabled = !next;
     const page = cursors.length > 1 || next ? ` on page ${cursors.length}` : "";
-    if (isSearching) write(summary, `${counted(found.length, "lock")} so far. Searching …`);
-    else write(summary, found.length ? counted(found.length, "lock") + page : "No lock matches.");
+    if (isSearching) setText(summary, `${pluralize(found.length, "lock")} so far. Searching …`);
+    else setText(summary, found.length ? pluralize(found.length, "lock") + page : "No lock matches.");
   };
 
   const showCluster = ({ contended, stats }) => {
-    list(queues, contended, (lock) => lock.id, queueRow);
+    renderList(queues, contended, (lock) => lock.id, queueRow);
     noQueues.hidden = contended.length > 0;
     const numbers = [
       ["Locks held", stats.active_locks],
       ["Waiting", stats.waiters],
       ["Granted a second", stats.acquisitions_per_s],
-      ["Average hold", stats.average_hold_ms === undefined ? null : `${count(stats.average_hold_ms)} ms`],
+      ["Average hold", stats.average_hold_ms === undefined ? null : `${formatCount(stats.average_hold_ms)} ms`],
     ];
-    list(tiles, numbers, ([name]) => name, tile);
+    renderList(tiles, numbers, ([name]) => name, tile);
   };
-  follow(showCluster, signal);
+  subscribe(showCluster, signal);
 }
 
 /** Make a tile with a name and a number. */
@@ -176,23 +176,23 @@ export function tile([name]) {
   const value = el("dd");
   return [
     el("div", {}, el("dt", {}, name), value),
-    ([, number]) => write(value, typeof number === "string" ? number : count(number)),
+    ([, number]) => setText(value, typeof number === "string" ? number : formatCount(number)),
   ];
 }
 
 function lockRow(lock) {
   const kind = el("span", { class: "tag" });
   const holder = el("td", { "data-label": "Holder" });
-  const left = el("span");
-  const fence = el("td", { "data-label": "Version", class: "number" });
+  const remaining = el("span");
+  const token = el("td", { "data-label": "Version", class: "number" });
   const waiting = el("td", { "data-label": "Waiting", class: "number" });
   const row = el(
     "tr",
     {},
     el("th", { scope: "row" }, el("a", { href: `#/lock/${lock.id}` }, lock.name), kind),
     holder,
-    el("td", { "data-label": "Expires in", class: "number" }, left),
-    fence,
+    el("td", { "data-label": "Expires in", class: "number" }, remaining),
+    token,
     waiting,
   );
   const owner = el("span", { class: "name" });
@@ -200,19 +200,19 @@ function lockRow(lock) {
   const metadata = el("small");
   holder.append(owner, others, metadata);
   const update = ({ mode, holder_count, holders: [first], version, waiter_count }) => {
-    write(kind, mode === "exclusive" ? "" : mode);
-    write(owner, first?.owner ?? "–");
-    write(others, holder_count > 1 ? ` and ${count(holder_count - 1)} more` : "");
-    write(
+    setText(kind, mode === "exclusive" ? "" : mode);
+    setText(owner, first?.owner ?? "–");
+    setText(others, holder_count > 1 ? ` and ${formatCount(holder_count - 1)} more` : "");
+    setText(
       metadata,
       Object.entries(first?.metadata ?? {})
         .map((pair) => pair.join("="))
         .join("  "),
     );
-    if (first) runDown(left, first.ttl_ms);
-    else stop(left, "–");
-    write(fence, version || "–");
-    write(waiting, waiter_count || "–");
+    if (first) startCountdown(remaining, first.ttl_ms);
+    else stopCountdown(remaining, "–");
+    setText(token, version || "–");
+    setText(waiting, waiter_count || "–");
   };
   return [row, update];
 }
@@ -221,6 +221,6 @@ function queueRow(lock) {
   const number = el("span", { class: "number" });
   return [
     el("li", {}, el("a", { href: `#/lock/${lock.id}` }, lock.name), number),
-    ({ waiter_count }) => write(number, `${count(waiter_count)} waiting`),
+    ({ waiter_count }) => setText(number, `${formatCount(waiter_count)} waiting`),
   ];
 }

@@ -1,7 +1,7 @@
 """Tracks logged-in users and their browser sessions.
 
-A `Person` represents one set of credentials. The password is kept only in memory, and only while a session
-uses it. A cluster without a password has one permanent `Person` without credentials.
+A `UserContext` represents one set of credentials. The password is kept only in memory, and only while a
+session uses it. A cluster without a password has one permanent `UserContext` without credentials.
 
 Invariant: a session ends when the cluster rejects its credentials, after `SESSION_IDLE_S` without a request,
 or when it is the least recently used of more than `SESSIONS_MAX`.
@@ -15,7 +15,7 @@ import time
 from collections import OrderedDict
 from collections.abc import Callable
 
-from resplock.console.client import Client, Login
+from resplock.console.client import Client, Credentials
 from resplock.console.observer import Observer
 
 SESSIONS_MAX = 200
@@ -24,19 +24,19 @@ _SWEEP_EVERY_S = 60.0
 _TOKEN_BYTES = 32
 
 
-class Person:
+class UserContext:
     """A logged-in user, with their cluster client and the data fetched on their behalf."""
 
-    def __init__(self, login: Login | None, client: Client, observer: Observer) -> None:
-        """login: None for a cluster without a password."""
-        self.login = login
+    def __init__(self, credentials: Credentials | None, client: Client, observer: Observer) -> None:
+        """credentials: None for a cluster without a password."""
+        self.credentials = credentials
         self.client = client
         self.observer = observer
         self.task: asyncio.Task[None] | None = None
         """The task that runs `observer`. It ends when the cluster rejects the credentials."""
 
     @property
-    def is_refused(self) -> bool:
+    def is_revoked(self) -> bool:
         """Whether the cluster no longer accepts the credentials."""
         return self.task is not None and self.task.done()
 
@@ -44,58 +44,58 @@ class Person:
 class Session:
     """One browser session of a user."""
 
-    def __init__(self, person: Person) -> None:
-        self.person = person
+    def __init__(self, user: UserContext) -> None:
+        self.user = user
         self.cookie = secrets.token_urlsafe(_TOKEN_BYTES)
-        self.action_token = secrets.token_urlsafe(_TOKEN_BYTES)
+        self.csrf_token = secrets.token_urlsafe(_TOKEN_BYTES)
         """The CSRF token that the page sends with each action. Pages of other origins cannot read it."""
         self.used_at = time.monotonic()
 
 
-class People:
+class SessionStore:
     """All logged-in users and their sessions."""
 
-    def __init__(self, meet: Callable[[Login | None], Person]) -> None:
-        """meet: creates a `Person` whose observer is not running yet."""
-        self._meet = meet
-        self._people: dict[Login | None, Person] = {}
+    def __init__(self, make_user: Callable[[Credentials | None], UserContext]) -> None:
+        """make_user: creates a `UserContext` whose observer is not running yet."""
+        self._make_user = make_user
+        self._users: dict[Credentials | None, UserContext] = {}
         self._sessions: OrderedDict[str, Session] = OrderedDict()
 
-    async def log_in(self, login: Login | None) -> Session:
-        """Verify the credentials and start a session. Raises NotLoggedIn or Unreachable."""
-        person = self._people.get(login) or self._meet(login)
-        await person.client.verify()
-        person = self._people.setdefault(login, person)  # a concurrent login may have won
-        self.observe(person)
-        session = Session(person)
+    async def log_in(self, credentials: Credentials | None) -> Session:
+        """Verify the credentials and start a session. Raises AuthFailed or Unreachable."""
+        user = self._users.get(credentials) or self._make_user(credentials)
+        await user.client.verify()
+        user = self._users.setdefault(credentials, user)  # a concurrent login may have won
+        self.observe(user)
+        session = Session(user)
         self._sessions[session.cookie] = session
         if len(self._sessions) > SESSIONS_MAX:
             await self.log_out(next(iter(self._sessions.values())))
         return session
 
-    def observe_without_login(self) -> None:
+    def observe_anonymous(self) -> None:
         """Start observing without credentials before the first visit, so that the history starts now."""
-        self.observe(self._people.get(None) or self._meet(None))
+        self.observe(self._users.get(None) or self._make_user(None))
 
-    def observe(self, person: Person) -> None:
+    def observe(self, user: UserContext) -> None:
         """Register a user, and start their observer unless it is running."""
-        self._people[person.login] = person
-        if person.task is None or person.task.done():
-            person.task = asyncio.create_task(person.observer.run())
+        self._users[user.credentials] = user
+        if user.task is None or user.task.done():
+            user.task = asyncio.create_task(user.observer.run())
 
     async def find(self, cookie: str) -> Session | None:
         """Return the session for a cookie and mark it as used, or return None if it has ended."""
         session = self._sessions.get(cookie)
         if session is None:
             return None
-        if session.person.is_refused:
+        if session.user.is_revoked:
             await self.log_out(session)
             return None
         session.used_at = time.monotonic()
         self._sessions.move_to_end(cookie)
         return session
 
-    async def end_idle(self) -> None:
+    async def expire_idle_sessions(self) -> None:
         """End idle sessions periodically, until canceled."""
         while True:
             await asyncio.sleep(_SWEEP_EVERY_S)
@@ -103,30 +103,30 @@ class People:
             for session in [each for each in self._sessions.values() if each.used_at < oldest]:
                 await self.log_out(session)
 
-    async def turn_out(self, person: Person) -> None:
+    async def log_out_user(self, user: UserContext) -> None:
         """End all sessions of a user."""
-        for session in [each for each in self._sessions.values() if each.person is person]:
+        for session in [each for each in self._sessions.values() if each.user is user]:
             await self.log_out(session)
 
     async def log_out(self, session: Session) -> None:
         """End a session, and discard the user's password if it was their last session."""
         self._sessions.pop(session.cookie, None)
-        person = session.person
-        if person.login is None or any(each.person is person for each in self._sessions.values()):
+        user = session.user
+        if user.credentials is None or any(each.user is user for each in self._sessions.values()):
             return
-        if self._people.pop(person.login, None) is person:
-            await _part(person)
+        if self._users.pop(user.credentials, None) is user:
+            await _close_user(user)
 
     async def close(self) -> None:
         """End all sessions, stop all observers, and close their connections."""
         self._sessions.clear()
-        people, self._people = self._people, {}
-        for person in people.values():
-            await _part(person)
+        users, self._users = self._users, {}
+        for user in users.values():
+            await _close_user(user)
 
 
-async def _part(person: Person) -> None:
-    if person.task is not None:
-        person.task.cancel()
-        await asyncio.gather(person.task, return_exceptions=True)
-    await person.client.close()
+async def _close_user(user: UserContext) -> None:
+    if user.task is not None:
+        user.task.cancel()
+        await asyncio.gather(user.task, return_exceptions=True)
+    await user.client.close()

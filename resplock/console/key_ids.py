@@ -8,11 +8,11 @@ from __future__ import annotations
 from urllib.parse import quote_from_bytes, unquote_to_bytes
 
 
-def id_of(key: bytes) -> str:
+def encode_key(key: bytes) -> str:
     """Percent-encode a key."""
     return quote_from_bytes(key, safe="")
 
 
-def key_of(id: str) -> bytes:
-    """Decode an ID to its key; the inverse of `id_of`."""
+def decode_key(id: str) -> bytes:
+    """Decode an ID to its key; the inverse of `encode_key`."""
     return unquote_to_bytes(id)

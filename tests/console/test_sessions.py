@@ -1,0 +1,58 @@
+from __future__ import annotations
+
+from collections.abc import AsyncIterator
+
+import pytest
+
+from resplock.console import sessions as module
+from resplock.console.client import Credentials
+from resplock.console.nodes import Nodes
+from resplock.console.observer import Observer
+from resplock.console.sessions import SessionStore, UserContext
+from tests.console.fakes import HERE, FakeClient, FakeCluster
+
+ANN = Credentials("ann", "secret")
+
+
+@pytest.fixture
+def clients() -> list[FakeClient]:
+    """The client of each person, in the order of their logins."""
+    return []
+
+
+@pytest.fixture
+async def store(clients: list[FakeClient]) -> AsyncIterator[SessionStore]:
+    cluster = FakeCluster({"ann": "secret", "bob": "other"})
+
+    def make_user(credentials: Credentials | None) -> UserContext:
+        clients.append(cluster.client(credentials))
+        return UserContext(credentials, clients[-1], Observer(clients[-1], Nodes({HERE: {}}), 0))
+
+    made = SessionStore(make_user)
+    yield made
+    await made.close()
+
+
+async def test_a_person_is_forgotten_with_their_last_session(
+    store: SessionStore, clients: list[FakeClient]
+) -> None:
+    first, second = await store.log_in(ANN), await store.log_in(ANN)
+    assert first.user is second.user
+    await store.log_out(first)
+    assert not clients[0].is_closed
+    await store.log_out(second)
+    assert clients[0].is_closed
+    assert (await store.log_in(ANN)).user is not first.user
+
+
+async def test_the_oldest_session_makes_room(
+    store: SessionStore, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(module, "SESSIONS_MAX", 2)
+    sessions = [
+        await store.log_in(credentials) for credentials in (ANN, Credentials("bob", "other"))
+    ]
+    assert await store.find(sessions[0].cookie)  # which is now the one that was used last
+    sessions.append(await store.log_in(ANN))
+    found = [await store.find(session.cookie) for session in sessions]
+    assert found == [sessions[0], None, sessions[2]]
