@@ -87,8 +87,12 @@ def test_one_wrong_key_among_many_is_found(place: int) -> None:
             SetFields(name(b"k"), (b"f", b"2")),
             '"f" is "2", not "1"',
         ),
-        (SetFields(name(b"k"), (b"f", b"1")), SetFields(name(b"k"), (b"g", b"1")), '"g" is there'),
-        (AddMembers(name(b"k"), (b"m",)), AddMembers(name(b"k"), (b"o",)), '"o" is there'),
+        (
+            SetFields(name(b"k"), (b"f", b"1")),
+            SetFields(name(b"k"), (b"g", b"1")),
+            '"g" is present',
+        ),
+        (AddMembers(name(b"k"), (b"m",)), AddMembers(name(b"k"), (b"o",)), '"o" is present'),
         (
             AddScores(name(b"k"), ((1.0, b"m"),)),
             AddScores(name(b"k"), ((0.5, b"m"),)),
@@ -98,7 +102,7 @@ def test_one_wrong_key_among_many_is_found(place: int) -> None:
         (
             Acquire(name(b"k"), b"me", 1000),
             Acquire(name(b"k"), b"me", 2000),
-            "with other times or versions",
+            "timestamps or versions differ",
         ),
     ],
 )
@@ -108,9 +112,9 @@ def test_the_difference_is_shown(one: Operation, other: Operation, expected: str
 
 
 def test_a_missing_key_is_a_difference_even_if_it_is_the_last() -> None:
-    assert shown([push(b"a", b"1")], []) == ["a (list) | n1: 1 item | n2: nothing"]
+    assert shown([push(b"a", b"1")], []) == ["a (list) | n1: 1 item | n2: missing"]
     assert shown([], [SetString(name(b"a"), b"1")]) == [
-        'a (lock or string) | n1: nothing | n2: "1" with version 1'
+        'a (lock or string) | n1: missing | n2: "1" with version 1'
     ]
 
 

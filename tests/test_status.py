@@ -153,14 +153,14 @@ class TestTrouble:
         cluster = cluster_of(
             {
                 "n1": answer("n1", "leader", peers=[peer("n2"), peer("n3")]),
-                "n2": NoAnswer("no answer in time"),
+                "n2": NoAnswer("timed out"),
                 "n3": answer("n3"),
             }
         )
-        assert lines(cluster)[2].endswith("  no answer in time")
+        assert lines(cluster)[2].endswith("  timed out")
 
     def test_nodes_that_let_nobody_in_are_up(self) -> None:
-        locked = NoAnswer("it wants a password: --password", is_refusal=True)
+        locked = NoAnswer("authentication required; specify --password", is_refusal=True)
         cluster = cluster_of(
             {"n1": answer("n1", leader_id="n2"), "n2": locked, "n3": locked},
         )

@@ -13,11 +13,13 @@
 
 Shared modules:
 
-    connection.py     options for connecting to a node, with client_certificates.py
+    connection.py     options for connecting to a node, with urls.py, target.py and client_certificates.py
     cluster_client.py sending commands to all nodes, and pausing client writes
     options.py        options for the server's settings
     parameters.py     parameter types, and options for secrets
     node_urls.py      the --url option of client commands
+    units.py          durations and sizes with units
+    usage.py          sections in --help, `-h`, and suggestions for typos
     settings_file.py  the TOML configuration file
     secret_files.py   reading passwords from files
     text_files.py     detecting the encoding of a text file
@@ -36,6 +38,7 @@ import click
 from resplock import __version__, build
 from resplock.cli.parameters import CONTEXT
 from resplock.cli.sources import SourceNamingGroup, drop_service_link_vars
+from resplock.cli.usage import did_you_mean, resolve_dash_h
 
 __all__ = ["main"]
 
@@ -67,9 +70,29 @@ class _Main(SourceNamingGroup):
         if cmd_name not in _COMMAND_NAMES:
             return None
         if cmd_name not in self.list_commands(ctx):
-            ctx.fail(f"{cmd_name!r} needs the server, but only resplock's client is installed.")
+            ctx.fail(
+                f"{cmd_name!r} needs the full resplock package, but only the client is installed."
+            )
         command: click.Command = getattr(import_module(f"{__name__}.{cmd_name}"), cmd_name)
         return command
+
+    def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
+        """Parse the arguments, and reject `-h HOST` before the command, which would only print the help."""
+        if args[:1] == ["-h"] and args[1:] and args[1] not in _COMMAND_NAMES and args[1][:1] != "-":
+            ctx.fail(f"Unexpected argument {args[1]!r}: put -h HOST after the command's name.")
+        return super().parse_args(ctx, args)
+
+    def resolve_command(
+        self, ctx: click.Context, args: list[str]
+    ) -> tuple[str | None, click.Command | None, list[str]]:
+        """Return the command's name, the command and its arguments. Suggest a name for a typo."""
+        if args[0] not in _COMMAND_NAMES and not ctx.resilient_parsing:
+            if suggestion := did_you_mean(args[0], _COMMAND_NAMES):
+                ctx.fail(f"No such command {args[0]!r}. {suggestion}")
+        name, command, args = super().resolve_command(ctx, args)
+        if command is not None and not ctx.resilient_parsing:
+            args = resolve_dash_h(command, args)
+        return name, command, args
 
 
 @click.group(cls=_Main, context_settings=CONTEXT)

@@ -16,31 +16,33 @@ from typing import IO, Any
 
 import click
 
-from resplock.addresses import join_host
 from resplock.cli import options, parameters
-from resplock.cli.connection import Target, connection_options
+from resplock.cli.connection import connection_options
+from resplock.cli.target import Target
+from resplock.cli.usage import SectionedCommand
 from resplock.errors import ResplockError
 
 _STDOUT = 1
 
 
-@click.command(context_settings=options.SETTINGS_CONTEXT)
+@click.command(cls=SectionedCommand, context_settings=options.SETTINGS_CONTEXT)
 @click.argument("file", type=parameters.ExpandedPath())
 @connection_options
 def backup(file: Path, target: Target) -> None:
-    """Save all locks, users and scripts of a node in FILE.
+    """Save a snapshot of a node's locks, users and scripts to FILE.
 
-    The node goes on meanwhile. FILE appears, or is replaced, only when it is complete and was read again
-    without an error. Then the exit status is 0. `resplock restore` makes a new cluster from it.
+    The node keeps serving clients. FILE is created or replaced atomically, after the backup has been
+    verified; only then is the exit status 0. Use `resplock restore` to create a new cluster from the backup.
 
-    With `-`, the backup goes to standard output. FILE may also be a pipe.
+    If FILE is `-`, the backup is written to standard output. FILE can also be a pipe.
     """
     import redis
 
     is_stdout = _is_stdout(file)
     if is_stdout and os.isatty(_STDOUT):
-        raise click.UsageError("A backup is no text for a terminal: redirect it, or give a file.")
-    address = join_host(target.host, target.port)
+        raise click.UsageError(
+            "Refusing to write a binary backup to a terminal; specify a file or redirect stdout."
+        )
     try:
         with _atomic_output(file, is_stdout) as copy:
             with target.client() as client:
@@ -50,10 +52,10 @@ def backup(file: Path, target: Target) -> None:
             os.fsync(copy.fileno())
             locks = _verify(Path(copy.name), snapshot)
     except (redis.RedisError, ResplockError, OSError) as error:
-        click.echo(f"resplock: no backup of {address}: {target.explain(error)}", err=True)
+        click.echo(f"resplock: backup of {target} failed: {target.explain(error)}", err=True)
         sys.exit(1)
     click.echo(
-        f"{file}: {locks:,} lock{'s' if locks != 1 else ''} up to command {int(snapshot['index']):,}, "
+        f"{file}: {locks:,} lock{'s' if locks != 1 else ''} up to log index {int(snapshot['index']):,}, "
         f"{int(snapshot['bytes']):,} bytes",
         err=is_stdout,
     )
@@ -122,7 +124,7 @@ def _open_temporary(file: Path) -> IO[bytes]:
             copy.close()
             raise
         copy.close()
-    raise AssertionError("there is always another name")
+    raise AssertionError("unreachable: the loop is infinite")
 
 
 def _download(client: Any, snapshot: dict[str, Any]) -> Iterator[bytes]:
@@ -143,10 +145,10 @@ def _verify(path: Path, snapshot: dict[str, Any]) -> int:
 
     meta, chunks = read_file(path)
     if meta.index != snapshot["index"] or path.stat().st_size != snapshot["bytes"]:
-        raise StorageError("what arrived is not the snapshot that the node has taken")
+        raise StorageError("the downloaded file does not match the node's snapshot")
     if meta.index == 0:
         raise StorageError(
-            "the node has received nothing from a leader yet. Try again, or name another node."
+            "the node has not received any data from a leader yet. Retry, or use another node."
         )
     return sum(restore(chunks).locks_by_db)
 

@@ -3,14 +3,15 @@
 from __future__ import annotations
 
 import sys
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
 import click
-from msgspec.structs import replace
 
 from resplock.cli import parameters
-from resplock.cli.connection import Target
+from resplock.cli.target import Target
+from resplock.cli.units import Duration
 from resplock.errors import ConfigError
 
 
@@ -20,29 +21,30 @@ from resplock.errors import ConfigError
     "hosts",
     multiple=True,
     metavar="HOST",
-    help="A further host or node id that the servers' certificate names. It names this machine in any case. "
-    "May be repeated.",
+    help="Additional host name, IP address or node ID for the server certificate, which always includes "
+    "this machine. Can be repeated.",
 )
 @click.option(
     "--days",
     default=365,
     show_default=True,
-    type=click.IntRange(1, 3650),
-    help="How long the certificates are valid.",
+    type=Duration("days", 1, 3650),
+    metavar="DAYS",
+    help="Validity period of the certificates.",
 )
 @click.argument("directory", type=parameters.ExpandedPath())
 def certs(directory: Path, hosts: tuple[str, ...], days: int) -> None:
-    """Make certificates to try out TLS.
+    """Generate certificates for trying out TLS.
 
-    DIRECTORY gets an authority (ca.crt, ca.key), a certificate for servers (server.crt, server.key) and one
-    for clients (client.crt, client.key). Called again, it keeps the authority and renews the others.
+    Creates a CA (ca.crt, ca.key), a server certificate (server.crt, server.key) and a client certificate
+    (client.crt, client.key) in DIRECTORY. A later run keeps the CA and renews the other two.
     """
     from resplock.cli.dev_certificates import make_certificates  # slow import; skip for --help
 
     try:
         make_certificates(directory, hosts, days)
     except (ConfigError, OSError, ValueError) as error:
-        click.echo(f"resplock: no certificates made: {error}", err=True)
+        click.echo(f"resplock: cannot generate certificates: {error}", err=True)
         sys.exit(1)
     certificates = DevCertificates(directory)
     files = {name: value for name, value in certificates.settings.items() if name.endswith("_file")}
@@ -71,16 +73,19 @@ class DevCertificates:
 
     def apply_to(self, target: Target) -> Target:
         """Return a copy of `target` that connects over TLS with the client certificate."""
-        return replace(
-            target,
-            is_tls=True,
-            cacert=self.directory / "ca.crt",
-            cert=self.directory / "client.crt",
-            key=self.directory / "client.key",
-        )
+        files = {
+            "ssl_ca_certs": "ca.crt",
+            "ssl_certfile": "client.crt",
+            "ssl_keyfile": "client.key",
+        }
+        paths = {argument: str(self.directory / name) for argument, name in files.items()}
+        return replace(target, is_tls=True, arguments={**target.arguments, **paths})
 
     @property
     def client_flags(self) -> str:
         """The TLS flags for redis-cli and `resplock status`."""
         directory = self.directory
-        return f"--tls --cacert {directory / 'ca.crt'} --cert {directory / 'client.crt'} --key {directory / 'client.key'}"
+        return (
+            f"--tls --cacert {directory / 'ca.crt'} --cert {directory / 'client.crt'} "
+            f"--key {directory / 'client.key'}"
+        )

@@ -16,16 +16,34 @@ def check_files(
     ca_file: Path | None, certificate: Path | None, key: Path | None, passphrase: str
 ) -> None:
     """Raise ConfigError if the file given by --cacert, --cert or --key is unusable."""
-    from resplock.server.tls.pem_files import (  # slow import; only needed for TLS
-        KeyPair,
-        load_authority,
-    )
-
+    if certificate is None and key is not None:
+        raise ConfigError("--key requires --cert")
+    if ca_file is None and certificate is None:
+        return
+    try:
+        from resplock.server.tls import pem_files  # slow import; only needed for TLS
+    except ModuleNotFoundError:
+        _check_without_diagnosis(ca_file, certificate, key, passphrase)
+        return
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     if ca_file is not None:
-        load_authority(context, ca_file, "--cacert")
+        pem_files.load_authority(context, ca_file, "--cacert")
     if certificate is not None:
         flags = ("--cert", "--key" if key else "--cert", "--key-pass-file")
-        KeyPair(certificate, key or certificate, passphrase, flags).load_into(context)
-    elif key is not None:
-        raise ConfigError("--key needs --cert, the certificate that it belongs to")
+        pem_files.KeyPair(certificate, key or certificate, passphrase, flags).load_into(context)
+
+
+def _check_without_diagnosis(
+    ca_file: Path | None, certificate: Path | None, key: Path | None, passphrase: str
+) -> None:
+    """Load the files in a client-only installation, which lacks the server's detailed error messages."""
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    files = f"--cacert {ca_file}"
+    try:
+        if ca_file is not None:
+            context.load_verify_locations(ca_file)
+        if certificate is not None:
+            files = f"--cert {certificate} and its key (an encrypted key needs --key-pass-file)"
+            context.load_cert_chain(certificate, key, passphrase)
+    except OSError as error:
+        raise ConfigError(f"cannot load {files}: {error.strerror}") from error

@@ -17,39 +17,44 @@ import click
 from resplock.addresses import Address, ClusterNode, join_host, parse_address
 from resplock.cli import options, sources
 from resplock.cli.certs import DevCertificates
+from resplock.cli.parameters import ExpandedPath, with_options
 from resplock.cli.supervisor import Supervisor
 from resplock.errors import ConfigError, ResplockError
 
 _NODES_MAX = 9
 
 
-@click.command(context_settings=options.SETTINGS_CONTEXT)
+@click.command(cls=options.SettingsCommand, context_settings=options.SETTINGS_CONTEXT)
 @click.option(
     "--nodes",
     default=3,
     show_default=True,
     type=click.IntRange(1, _NODES_MAX),
-    help="Number of nodes; an odd number is best.",
+    metavar="N",
+    help="Number of nodes; an odd number is recommended.",
 )
-@options.with_options(options.HOST)
+@with_options(options.HOST)
 @options.setting(
     "port",
+    options.COMMON,
+    metavar="PORT",
     type=click.IntRange(1, 65535),
-    help="Port of the first node; the others use the next ports.",
+    help="Client port of the first node; the other nodes use the following ports.",
 )
 @options.setting(
     "data_dir",
+    options.COMMON,
     default=Path("resplock-cluster"),
-    type=click.Path(path_type=Path),
-    help="Directory for the nodes' data, in n1, n2, ...",
+    type=ExpandedPath(),
+    help="Parent of the nodes' data directories: n1, n2, ...",
 )
 @click.option(
     "--tls",
     "is_tls",
     is_flag=True,
-    help="Use TLS everywhere, with certificates made for this cluster in the directory certs of --data-dir.",
+    help="Use TLS for clients and peers, with certificates generated in <data-dir>/certs.",
 )
-@options.with_options(*options.SHARED, options.CONFIG)
+@with_options(*options.SHARED, options.CONFIG)
 @click.pass_context
 def cluster(
     context: click.Context,
@@ -64,9 +69,9 @@ def cluster(
 ) -> None:
     """Run a cluster of nodes on this machine.
 
-    The nodes use --port and the next ports for clients, and ports 10000 above these for each other.
-    Ctrl-C stops all nodes cleanly. A node that ends by itself is reported, and the others go on. All
-    other options are those of serve, and apply to every node.
+    The nodes listen for clients on consecutive ports from --port, and for each other on those ports plus
+    10000. Ctrl-C stops all nodes gracefully. If a node exits, this is reported and the others keep running.
+    The remaining options are the same as for `resplock serve`, and apply to every node.
     """
     try:
         members = [
@@ -114,11 +119,11 @@ def _check_cluster_size(data_dir: Path, members: list[ClusterNode]) -> None:
     if requested <= last and not omits_members:
         return
     if omits_members:
-        advice = f"RAFT.REMOVE n{last} removes one for good."
+        advice = f"To remove a node permanently, use RAFT.REMOVE n{last}."
     else:
         advice = _how_to_add(members[last], members[0].address, data_dir)
     raise ConfigError(
-        f"{data_dir}: holds a cluster of {last}, and --nodes={requested} would not change that. Start it "
+        f"{data_dir} contains a {last}-node cluster, which --nodes={requested} cannot resize. Start it "
         f"with --nodes={last}. {advice}"
     )
 
@@ -126,8 +131,8 @@ def _check_cluster_size(data_dir: Path, members: list[ClusterNode]) -> None:
 def _how_to_add(new: ClusterNode, seed: Address, data_dir: Path) -> str:
     node_flags = ["--node-id", new.id, "--host", new.address.host, "--port", str(new.address.port)]
     join_flags = ["--data-dir", str(data_dir / new.id), "--join", seed.for_clients]
+    command = shlex.join(["resplock", "serve", *node_flags, *join_flags])
     return (
-        f"Then add {new.id}: run `{shlex.join(['resplock', 'serve', *node_flags, *join_flags])}`, and call "
-        f"`RAFT.ADD {new.id} {new.address.for_clients}` on any node. From then on --nodes={new.id[1:]} "
-        "starts it, too."
+        f"Then add {new.id}: run `{command}`, and send `RAFT.ADD {new.id} {new.address.for_clients}` to "
+        f"any node. After that, --nodes={new.id[1:]} starts it too."
     )

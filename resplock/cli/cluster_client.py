@@ -18,10 +18,8 @@ from contextlib import contextmanager
 from types import FrameType
 from typing import Any
 
-from msgspec.structs import replace
-
-from resplock.addresses import join_host, split_host
-from resplock.cli.connection import Target
+from resplock.addresses import split_host
+from resplock.cli.target import Target
 
 _CONNECT_TIMEOUT_S = 2.0
 _REPLY_TIMEOUT_S = 5.0
@@ -41,9 +39,7 @@ class NodeClient:
         """reply_timeout_s: the reply timeout."""
         self.id = id
         self.target = target
-        self.client = target.client(
-            reply_timeout_s, connect_s=_CONNECT_TIMEOUT_S, is_repeated=False
-        )
+        self.client = target.client(reply_timeout_s, connect_s=_CONNECT_TIMEOUT_S, retry=False)
 
     def execute(self, *args: object, **options: bool) -> Any:
         """Send a command and return its reply. Raises Unavailable."""
@@ -52,8 +48,7 @@ class NodeClient:
         try:
             return self.client.execute_command(*args, **options)
         except redis.RedisError as error:
-            where = join_host(self.target.host, self.target.port)
-            name = f"{self.id} at {where}" if self.id else where
+            name = f"{self.id} at {self.target}" if self.id else self.target
             raise Unavailable(f"{name}: {self.target.explain(error)}") from error
 
     @property
@@ -77,7 +72,7 @@ def discover_members(entry: Target, reply_timeout_s: float) -> list[NodeClient]:
     for member in status["members"]:
         host, port = split_host(member["address"])
         is_entry = member["id"] == status["id"]  # keep the address that the user gave
-        target = entry if is_entry else replace(entry, host=host, port=port)
+        target = entry if is_entry else entry.at(host, port)
         found.append(NodeClient(member["id"], target, reply_timeout_s))
     return sorted(found, key=lambda node: node.id)
 
@@ -148,14 +143,14 @@ class ClusterClient:
         last_index = self._drain_writes()
         while True:
             info = self.execute("RAFT.SNAPSHOT")
-            self._check_deadline("taken their snapshots")
+            self._check_deadline("finish their snapshots")
             # A node that was already taking a snapshot replies with that one, which may be too old.
             if _minimum(info, "index") >= last_index:
                 return info
 
     def _drain_writes(self) -> int:
         """Wait until all nodes have applied the writes from before the pause. Return the last log index."""
-        self._wait_until(self._has_leader, "found a leader for")
+        self._wait_until(self._has_leader, "elect a leader")
         time.sleep(_POLL_INTERVAL_S)  # let each node propose or forward what it has read
         proposed = [each["total"] for each in self.execute("RAFT.PROPOSALS")]
 
@@ -163,10 +158,11 @@ class ClusterClient:
             found = zip(proposed, self.execute("RAFT.PROPOSALS"), strict=True)
             return all(each["total"] - each["pending"] >= total for total, each in found)
 
-        self._wait_until(are_proposals_resolved, "carried out")
+        self._wait_until(are_proposals_resolved, "commit the pending writes")
         last_index = max(int(each["last_log_index"]) for each in self.execute("RAFT.STATUS"))
         self._wait_until(
-            lambda: _minimum(self.execute("RAFT.STATUS"), "last_applied") >= last_index, "applied"
+            lambda: _minimum(self.execute("RAFT.STATUS"), "last_applied") >= last_index,
+            "apply the pending writes",
         )
         return last_index
 
@@ -177,14 +173,14 @@ class ClusterClient:
 
     def _wait_until(self, condition: Callable[[], bool], what: str) -> None:
         while not condition():
-            self._check_deadline(f"{what} everything that was written before")
+            self._check_deadline(what)
             time.sleep(_POLL_INTERVAL_S)
 
     def _check_deadline(self, what: str) -> None:
         if self.is_pause_expired:
             raise Unavailable(
-                f"the nodes have not {what} within {self.pause_s:g} s. `resplock status` shows their state, "
-                "and --pause gives them more time"
+                f"the nodes did not {what} within {self.pause_s:g} s. Check `resplock status`, "
+                "or increase --pause"
             )
 
 

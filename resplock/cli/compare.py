@@ -13,7 +13,10 @@ import msgspec
 
 from resplock.cli import options
 from resplock.cli.cluster_client import ClusterClient, NodeClient, Unavailable, exit_on_signals
-from resplock.cli.connection import Target, connection_options
+from resplock.cli.connection import connection_options
+from resplock.cli.target import Target
+from resplock.cli.units import Duration
+from resplock.cli.usage import SectionedCommand
 
 if TYPE_CHECKING:
     from resplock.cli.snapshot_diff import Difference
@@ -23,25 +26,25 @@ _ATTEMPTS_MAX = 4
 _NOT_COMPARED = 2
 
 
-@click.command(context_settings=options.SETTINGS_CONTEXT)
+@click.command(cls=SectionedCommand, context_settings=options.SETTINGS_CONTEXT)
 @connection_options
 @click.option(
     "--pause",
     "pause_s",
     default=10,
     show_default=True,
-    type=click.IntRange(1, 3600),
+    type=Duration("seconds", 1, 3600),
     metavar="SECONDS",
-    help="How long the writes of clients may wait at most.",
+    help="Maximum time for which client writes are paused.",
 )
 def compare(target: Target, pause_s: int) -> None:
-    """Compare what all nodes of a cluster hold.
+    """Check whether the nodes of a cluster have diverged.
 
-    The named node tells the members. Each of them takes a snapshot while the writes of all clients wait,
-    usually for a fraction of a second. The snapshots are compared: keys of all types and databases, users,
-    scripts, and clients in queues. What differs is shown with the nodes that agree on it.
+    Finds the members through any one node, and takes a snapshot on each while client writes are paused,
+    usually for less than a second. Then compares the keys of all types and databases, users, scripts and
+    waiters, and lists each difference with the nodes that agree on each value.
 
-    The exit status is 0 if all nodes hold the same, 1 if not, and 2 if they could not be compared.
+    The exit status is 0 if the nodes are consistent, 1 if they have diverged, and 2 if the comparison failed.
     """
     from resplock.errors import StorageError
 
@@ -50,11 +53,11 @@ def compare(target: Target, pause_s: int) -> None:
             has_diverged = _compare(cluster)
     except msgspec.DecodeError:
         click.echo(
-            "resplock: not compared: a node runs a later release than this command", err=True
+            "resplock: comparison failed: a node runs a newer release than this command", err=True
         )
         sys.exit(_NOT_COMPARED)
     except (Unavailable, StorageError) as error:
-        click.echo(f"resplock: not compared: {error}", err=True)
+        click.echo(f"resplock: comparison failed: {error}", err=True)
         sys.exit(_NOT_COMPARED)
     sys.exit(int(has_diverged))
 
@@ -76,9 +79,9 @@ def _compare(cluster: ClusterClient) -> bool:
         )
         if not persistent or len({each["index"] for each in snapshots}) == 1:
             break  # else a lock may have expired between the snapshots, so retry
-    waited = f"writes waited for {cluster.paused_s:.1f} s"
+    waited = f"writes were paused for {cluster.paused_s:.1f} s"
     if not persistent:
-        click.echo(f"{', '.join(names)} hold the same: {diff.keys:,} keys; {waited}")
+        click.echo(f"{', '.join(names)} are consistent: {diff.keys:,} keys; {waited}")
         return False
     _print_differences([each for key, each in diff.differences.items() if key in persistent])
     count = f"{len(persistent):,}{' or more' if diff.has_more else ''}"

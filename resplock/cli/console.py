@@ -9,20 +9,23 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from resplock.addresses import join_host
-from resplock.cli import node_urls, parameters
+from resplock.cli import parameters
+from resplock.cli.connection import console_connection_options
+from resplock.cli.target import Target
+from resplock.cli.usage import SectionedCommand
 
 if TYPE_CHECKING:
     from resplock.console.nodes import Node
 
 
-@click.command(context_settings=parameters.CONTEXT)
-@node_urls.URLS
+@click.command(cls=SectionedCommand, context_settings=parameters.CONTEXT)
+@console_connection_options
 @click.option(
     "--host",
     default="127.0.0.1",
     show_default=True,
     envvar="RESPLOCK_CONSOLE_HOST",
-    help="Address to listen on for browsers; 0.0.0.0 is every IPv4 address.",
+    help="HTTP listen address; 0.0.0.0 means all IPv4 addresses.",
 )
 @click.option(
     "--port",
@@ -30,19 +33,19 @@ if TYPE_CHECKING:
     show_default=True,
     type=click.IntRange(0, 65535),
     envvar="RESPLOCK_CONSOLE_PORT",
-    help="Port to listen on for browsers; 0 picks a free one.",
+    help="HTTP port; 0 picks a free port.",
 )
 @click.option(
     "--require-login",
     is_flag=True,
     envvar="RESPLOCK_CONSOLE_REQUIRE_LOGIN",
-    help="Serve nobody while the cluster has no password. Set this behind a web server.",
+    help="Deny all access while the cluster has no password. Set this behind a reverse proxy.",
 )
-def console(urls: Sequence[str], host: str, port: int, require_login: bool) -> None:
-    """Serve a web page that shows the locks and the nodes of a cluster.
+def console(targets: Sequence[Target], host: str, port: int, require_login: bool) -> None:
+    """Serve a web console for a cluster's locks and nodes.
 
-    People log in there as users of the cluster and may do what these may. The user and the password of --url
-    are therefore not used. A cluster without a password needs no login.
+    Visitors log in as users of the cluster and have those users' permissions, so credentials in --url are
+    ignored. If the cluster has no password, no login is required.
     """
     try:
         from resplock.console.listener import bind, serve
@@ -51,7 +54,7 @@ def console(urls: Sequence[str], host: str, port: int, require_login: bool) -> N
             f"resplock: the console needs {error.name}: pip install 'resplock[console]'", err=True
         )
         sys.exit(1)
-    nodes = _nodes(urls)
+    nodes = _nodes(targets)
     try:
         listener = bind(host, port)
     except OSError as error:
@@ -68,22 +71,10 @@ def console(urls: Sequence[str], host: str, port: int, require_login: bool) -> N
     )
 
 
-def _nodes(urls: Sequence[str]) -> dict[Node, dict[str, Any]]:
-    """Map each URL's node to its redis-py connection arguments. Raises BadParameter."""
+def _nodes(targets: Sequence[Target]) -> dict[Node, dict[str, Any]]:
+    """Map each node to its redis-py connection arguments."""
     import redis.asyncio
 
     from resplock.console.nodes import Node
 
-    nodes: dict[Node, dict[str, Any]] = {}
-    with node_urls.reading():
-        for url in urls:
-            pool: Any = redis.asyncio.ConnectionPool.from_url(url)
-            pool.make_connection()  # validates the arguments without connecting
-            arguments = {"connection_class": pool.connection_class, **pool.connection_kwargs}
-            if "path" in arguments:
-                raise ValueError(
-                    "nodes have no Unix sockets: redis://host:port or rediss://host:port"
-                )
-            node = Node(arguments.get("host", "127.0.0.1"), arguments.get("port", 6379))
-            nodes[node] = arguments
-    return nodes
+    return {Node(each.host, each.port): each.pool_arguments(redis.asyncio) for each in targets}

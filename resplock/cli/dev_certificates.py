@@ -57,13 +57,13 @@ def _load_ca(directory: Path) -> CertificateAuthority | None:
         return CertificateAuthority(x509.load_pem_x509_certificate(certificate.read_bytes()), found)
     except (ValueError, TypeError, AssertionError) as error:
         raise ConfigError(
-            f"{directory}: has an authority that this command has not made: use another directory"
+            f"{directory} contains a CA that this command did not create; use another directory"
         ) from error
 
 
 def _create_ca(directory: Path) -> CertificateAuthority:
     key = ec.generate_private_key(ec.SECP256R1())
-    name = _name("resplock trial authority")
+    name = _name("resplock development CA")
     usage = x509.KeyUsage(
         digital_signature=False,
         content_commitment=False,

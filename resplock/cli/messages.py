@@ -34,5 +34,5 @@ def flush_streams() -> None:
 def _stream(descriptor: int) -> StandardStream:
     return StandardStream(
         descriptor,
-        lambda lost: f"resplock: {lost} lines are missing here: they could not be written",
+        lambda lost: f"resplock: {lost} lines were dropped because they could not be written",
     )

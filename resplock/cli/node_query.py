@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import cast
 
-from resplock.cli.connection import Target, is_denied
+from resplock.cli.target import Target, is_denied
 from resplock.cluster_status import NoAnswer, NodeStatus
 
 _TIMEOUT_S = 2.0
@@ -15,11 +15,11 @@ def query_status(target: Target) -> NodeStatus:
     import redis  # expensive import that `serve` does not need
 
     try:
-        with target.client(_TIMEOUT_S, is_repeated=False) as client:
+        with target.client(_TIMEOUT_S, retry=False) as client:
             return cast(NodeStatus, client.execute_command("RAFT.STATUS"))
     except redis.AuthenticationError as error:
         raise NoAnswer(target.explain(error), is_refusal=True) from error
     except redis.TimeoutError as error:
-        raise NoAnswer("no answer in time") from error
+        raise NoAnswer("timed out") from error
     except redis.RedisError as error:
         raise NoAnswer(target.explain(error), is_refusal=is_denied(error)) from error

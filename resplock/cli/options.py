@@ -7,7 +7,6 @@ Surrounding whitespace is ignored, except in passwords and key prefixes.
 from __future__ import annotations
 
 from collections.abc import Callable, Container
-from functools import reduce
 from pathlib import Path
 from typing import Any, Literal, get_args, get_origin
 
@@ -19,6 +18,8 @@ from resplock.cli import secret_files, sources
 from resplock.cli.parameters import CONTEXT, ExpandedPath, Keyword, Option, secret_file
 from resplock.cli.settings_file import read_file
 from resplock.cli.text_files import QUOTES
+from resplock.cli.units import Duration
+from resplock.cli.usage import SectionedCommand, SectionOption
 from resplock.config import Settings
 from resplock.errors import ConfigError
 
@@ -28,18 +29,27 @@ SETTINGS_CONTEXT = {"auto_envvar_prefix": sources.ENVIRONMENT_PREFIX, **CONTEXT}
 _FIELDS = {field.name: field for field in msgspec.structs.fields(Settings)}
 
 
-def with_options(*options: Option) -> Option:
-    """Combine option decorators into one. --help shows the options in the given order."""
+COMMON = "Common options"
+NETWORK = "Network"
+CLIENTS = "Clients"
+REPLICATION = "Replication"
+STORAGE = "Storage"
+MONITORING = "Logging and metrics"
+TLS = "TLS"
 
-    def decorate(command: Callable[..., Any]) -> Callable[..., Any]:
-        return reduce(lambda inner, option: option(inner), reversed(options), command)
 
-    return decorate
+class SettingsCommand(SectionedCommand):
+    """A command that takes the server's settings."""
+
+    sections = (COMMON, NETWORK, CLIENTS, REPLICATION, STORAGE, MONITORING, TLS)
 
 
-def setting(name: str, *, parse: Callable[[str], Any] | None = None, **overrides: Any) -> Option:
+def setting(
+    name: str, section: str, *, parse: Callable[[str], Any] | None = None, **overrides: Any
+) -> Option:
     """Return the option for the `Settings` field `name`, with the field's default.
 
+    section: the heading under which --help lists the option.
     parse: converts the text to a value, or raises ConfigError.
     overrides: arguments for `click.option`, which override the ones derived from the field.
     """
@@ -54,7 +64,11 @@ def setting(name: str, *, parse: Callable[[str], Any] | None = None, **overrides
         flag += f"/--no-{flag[2:]}" if default else ""
     elif get_origin(kind) is Literal:
         derived["type"] = Keyword(*get_args(kind))
-    return click.option(flag, **{**derived, **overrides})
+    return click.option(flag, cls=SectionOption, section=section, **{**derived, **overrides})
+
+
+def _secret_file(name: str, section: str, help: str) -> Option:
+    return secret_file(name, cls=SectionOption, section=section, help=help)
 
 
 def _parse_callback(parse: Callable[[str], Any], absent: Any) -> Callable[..., Any]:
@@ -102,20 +116,20 @@ def password_warnings(context: click.Context) -> list[str]:
     parameter = next(each for each in context.command.params if each.name == "requirepass")
     password = context.params["requirepass"]
     if password.endswith("\n"):
-        problem = "a line feed at its end"
+        problem = "a trailing newline"
     elif password != password.strip():
-        problem = "white space around it"
+        problem = "leading or trailing whitespace"
     elif len(password) > 1 and password[0] in QUOTES and password[-1] in QUOTES:
-        problem = "quotes around it"
+        problem = "surrounding quotes"
     else:
         return []
     where = sources.hint(context, parameter)
-    return [f"the password of {where} has {problem}: clients that do not send that are refused"]
+    return [f"the password in {where} has {problem}, which clients must send too"]
 
 
 def _check_host(host: str) -> str:
     if not host:
-        raise ConfigError("it is empty; 0.0.0.0 listens on every IPv4 address")
+        raise ConfigError("it is empty; use 0.0.0.0 to listen on all IPv4 addresses")
     return host
 
 
@@ -123,97 +137,132 @@ def _check_host(host: str) -> str:
 
 HOST = setting(
     "host",
+    COMMON,
+    metavar="HOST",
     parse=_check_host,
-    help="Address to listen on. 'localhost' is both loopback addresses, '*' is every address.",
+    help="Address to listen on. 'localhost' means both loopback addresses, and '*' means all addresses.",
 )
 NODE_ID = setting(
     "node_id",
+    COMMON,
+    metavar="ID",
     parse=check_node_id,
-    help="Permanent name of this node. A data directory belongs to one node.",
+    help="Permanent ID of this node. A data directory belongs to one node ID.",
 )
 
 PER_NODE = (
     HOST,
     setting(
         "port",
+        COMMON,
         type=click.IntRange(0, 65535),
-        help="Port to listen on; 0 picks a free one.",
+        metavar="PORT",
+        help="Client port; 0 picks a free port.",
     ),
     setting(
         "data_dir",
+        COMMON,
         type=ExpandedPath(),
-        help="Directory for the log and the snapshots; created when it is missing.",
+        help="Directory for the Raft log and snapshots; created if it does not exist.",
     ),
     NODE_ID,
     setting(
         "cluster",
-        metavar="ID=HOST:PORT[@PEERPORT],...",
+        COMMON,
+        metavar="ID=HOST:PORT,...",
         parse=parse_cluster,
-        help="The first nodes of a new cluster; the same list on each of them.",
+        help="Initial members of a new cluster. Give every member the same list.",
     ),
     setting(
         "join",
-        metavar="HOST:PORT[@PEERPORT]",
+        COMMON,
+        metavar="HOST:PORT",
         parse=parse_address,
-        help="A node of the cluster to join. This node waits until RAFT.ADD adds it to that cluster.",
+        help="Any node of an existing cluster. This node waits until RAFT.ADD adds it. Here and in "
+        "--cluster, write HOST:PORT@PEERPORT for a non-default peer port.",
     ),
     setting(
         "alone",
-        help="Go on as a cluster of one, although another cluster has this node as a member. Without this "
-        "flag the node then decides nothing, because it may have lost its disk.",
+        REPLICATION,
+        help="Run as a single node even though another cluster lists this node as a member. Without this "
+        "flag, such a node rejects writes, because it may have lost its disk.",
     ),
     setting(
         "peer_port",
+        NETWORK,
         show_default="port + 10000",
         type=click.IntRange(0, 65535),
-        help="Port to which the other nodes connect.",
+        metavar="PORT",
+        help="Port for connections from other nodes.",
     ),
     setting(
         "announce_host",
+        NETWORK,
+        metavar="HOST",
         parse=str,
-        help="Host at which others reach this node, if it differs from --host. With --cluster, the list says "
-        "it.",
+        help="Host to advertise to clients and other nodes, if it differs from --host. With --cluster, the "
+        "member list provides it.",
     ),
     setting(
         "announce_port",
+        NETWORK,
         show_default="port",
         type=click.IntRange(0, 65535),
-        help="Port at which clients reach this node, if a port mapping makes it differ from --port.",
+        metavar="PORT",
+        help="Client port to advertise, if a port mapping makes it differ from --port.",
     ),
     setting(
         "tls_port",
+        TLS,
         type=click.IntRange(0, 65535),
-        help="Port for clients with TLS; 0 for none. With it, --port 0 closes the port without TLS.",
+        metavar="PORT",
+        help="Port for TLS clients; 0 disables it. If it is set, --port 0 disables the plaintext port.",
     ),
     setting(
         "announce_tls_port",
+        TLS,
         show_default="tls-port",
         type=click.IntRange(0, 65535),
-        help="Port at which clients reach this node with TLS, if a port mapping makes it differ from "
-        "--tls-port.",
+        metavar="PORT",
+        help="TLS port to advertise, if a port mapping makes it differ from --tls-port.",
     ),
     setting(
         "tls_cert_file",
+        TLS,
         type=ExpandedPath(),
-        help="This node's certificate in PEM form, followed by those between it and its authority.",
+        help="This node's certificate (PEM), followed by any intermediate certificates.",
     ),
-    setting("tls_key_file", type=ExpandedPath(), help="The private key of the certificate."),
+    setting(
+        "tls_key_file",
+        TLS,
+        type=ExpandedPath(),
+        help="Private key of the certificate.",
+    ),
     setting(
         "tls_key_file_pass",
+        TLS,
         callback=secret_files.or_from("tls_key_file_pass_file"),
-        help="Passphrase of the private key. Set RESPLOCK_TLS_KEY_FILE_PASS to keep it out of process "
-        "lists.",
+        help="Passphrase of the private key. Use RESPLOCK_TLS_KEY_FILE_PASS to keep it out of process "
+        "listings.",
     ),
-    secret_file("tls_key_file_pass", help="File with that passphrase, on one line."),
+    _secret_file(
+        "tls_key_file_pass",
+        TLS,
+        help="Read the passphrase from this file.",
+    ),
     setting(
         "metrics_port",
+        MONITORING,
         type=click.IntRange(0, 65535),
-        help="HTTP port for monitoring systems, with /metrics, /livez and /readyz; 0 for none.",
+        metavar="PORT",
+        help="HTTP port for /metrics, /livez and /readyz; 0 disables it.",
     ),
     setting(
         "metrics_host",
+        MONITORING,
+        metavar="HOST",
         show_default="host",
-        help="Address on which that port listens. It has no password.",
+        help="Address that the metrics port listens on. The port has no authentication.",
     ),
 )
 """The settings that differ between the nodes of a cluster."""
@@ -221,134 +270,171 @@ PER_NODE = (
 SHARED = (
     setting(
         "on_follower",
-        help="What a follower does with a command: forward it to the leader, or redirect the client to the "
-        "leader with -MOVED.",
+        CLIENTS,
+        help="Whether a follower forwards commands to the leader, or redirects clients with -MOVED.",
     ),
     setting(
         "announce_cluster",
-        help="Report a Redis Cluster in HELLO and INFO, for tools that insist on one.",
+        CLIENTS,
+        help="Report cluster mode in HELLO and INFO, for tools that require a Redis Cluster.",
     ),
     setting(
         "retry_safe_prefix",
+        CLIENTS,
         metavar="PREFIX",
-        help="For keys with this prefix, SET NX with the value that the key already has is taken for a "
-        "retry, and answered OK. Use it only where every program sets unique values.",
+        help="Make SET NX idempotent for keys with this prefix: if the key already has the given value, "
+        "reply OK. Safe only if every client uses unique values.",
     ),
     setting(
         "leader_lease",
-        help="Let the leader answer reads without asking the other nodes, while its lease lasts. Set it on "
-        "all nodes or on none. A dead leader is then replaced only after --election-timeout-ms.",
+        REPLICATION,
+        help="Let the leader serve reads under a lease, without contacting a quorum. Enable it on all nodes "
+        "or none. Failover then always takes a full election timeout.",
     ),
     setting(
         "requirepass",
+        COMMON,
         callback=secret_files.or_from("requirepass_file"),
         help="Password that clients must send with AUTH or HELLO.",
     ),
-    secret_file("requirepass", help="File with that password, on one line."),
+    _secret_file(
+        "requirepass",
+        COMMON,
+        help="Read the password from this file.",
+    ),
     setting(
         "protected_mode",
-        help="Without a password, refuse clients from other machines.",
+        NETWORK,
+        help="If no password is set, reject clients from other machines.",
     ),
     setting(
         "maxclients",
+        CLIENTS,
         type=click.IntRange(1, 1_000_000),
-        help="Maximum number of connections; further ones are refused.",
+        metavar="N",
+        help="Maximum number of client connections.",
     ),
     setting(
         "timeout",
-        type=click.IntRange(0),
-        help="Seconds after which an idle connection is closed; 0 never closes it.",
+        CLIENTS,
+        type=Duration("seconds", 0),
+        metavar="SECONDS",
+        help="Close a client connection that has been idle for this long; 0 disables the timeout.",
     ),
     setting(
         "snapshot_entries",
+        STORAGE,
         type=click.IntRange(0),
-        help="Take a snapshot and shorten the log after this many commands; 0 decides by the number of "
-        "locks.",
+        metavar="N",
+        help="Take a snapshot and compact the log every N commands; 0 scales N with the size of the state.",
     ),
     setting(
         "election_timeout_ms",
-        type=click.IntRange(50, 60_000),
-        help="How long a node waits for its leader before it stands for election.",
+        REPLICATION,
+        type=Duration("milliseconds", 50, 60_000),
+        metavar="MS",
+        help="How long a follower waits without hearing from the leader before it starts an election.",
     ),
     setting(
         "upgrade_after",
+        REPLICATION,
+        type=Duration("seconds", -1),
         metavar="SECONDS",
-        type=click.IntRange(-1),
-        help="After an update, how long all nodes must have run the new release before its new behaviour is "
-        "switched on. After that the update cannot be undone. -1 waits for RAFT.UPGRADE.",
+        help="How long all nodes must have run a new release before its features are enabled. After that, "
+        "the upgrade cannot be rolled back. -1 waits for RAFT.UPGRADE.",
     ),
     setting(
         "enable_debug_command",
-        help="Allow DEBUG SLEEP, which stops the node for a while, to test how clients react.",
+        CLIENTS,
+        help="Allow DEBUG SLEEP, which blocks the node, for testing clients.",
     ),
     setting(
         "tls_ca_cert_file",
+        TLS,
         type=ExpandedPath(),
-        help="The authorities whose certificates clients and other nodes may have, in PEM form.",
+        help="CA certificates (PEM) for verifying clients and other nodes.",
     ),
     setting(
         "tls_ca_cert_dir",
+        TLS,
         type=ExpandedPath(),
-        help="A directory with such authorities, prepared by `openssl rehash`.",
+        help="Directory of CA certificates, prepared with `openssl rehash`.",
     ),
     setting(
         "tls_auth_clients",
-        help="Whether clients with TLS need a certificate of their own. 'optional' accepts clients without "
-        "one.",
+        TLS,
+        help="Whether TLS clients must present a certificate. 'optional' verifies one if it is presented.",
     ),
     setting(
         "tls_auth_clients_user",
-        help="'CN' logs a client in as the user that the common name of its certificate names, without a "
-        "password.",
+        TLS,
+        help="With 'CN', authenticate a client as the user named by its certificate's common name, without "
+        "a password.",
     ),
     setting(
         "tls_protocols",
-        help="Allowed versions of TLS: 'TLSv1.2', 'TLSv1.3', or both with a space between them, which is "
-        "the default.",
+        TLS,
+        help="Allowed TLS versions: 'TLSv1.2', 'TLSv1.3', or 'TLSv1.2 TLSv1.3' (the default).",
     ),
     setting(
         "tls_ciphers",
-        help="Allowed ciphers of TLS 1.2, as a cipher list of OpenSSL. Those of TLS 1.3 are fixed.",
+        TLS,
+        help="Allowed TLS 1.2 ciphers, as an OpenSSL cipher list. TLS 1.3 ciphers are not configurable.",
     ),
     setting(
         "tls_prefer_server_ciphers",
-        help="Choose the first cipher of this node that the client knows, not the client's first one.",
+        TLS,
+        help="Use the server's cipher preference instead of the client's.",
     ),
     setting(
         "tls_auto_reload_interval",
-        type=click.IntRange(0),
+        TLS,
+        type=Duration("seconds", 0),
         metavar="SECONDS",
-        help="How often to look whether the files of TLS were replaced; 0 reads them again only on SIGHUP.",
+        help="How often to check the TLS files for changes; 0 reloads them only on SIGHUP.",
     ),
     setting(
         "tls_cluster",
-        help="Whether the nodes use TLS among themselves, both sides with a certificate. 'optional' accepts "
-        "and dials both kinds, to change a running cluster node by node.",
+        TLS,
+        help="Whether nodes use mutual TLS with each other. 'optional' allows both TLS and plaintext, for "
+        "migrating a running cluster one node at a time.",
     ),
     setting(
         "tls_cluster_ca_cert_file",
+        TLS,
         type=ExpandedPath(),
-        help="The authorities of the nodes' certificates, in PEM form, if clients have others. Whoever has a "
-        "certificate of these is taken for a node.",
+        help="Separate CA certificates (PEM) for verifying other nodes. Any certificate that they issued is "
+        "accepted as a node.",
     ),
     setting(
         "tls_cluster_names",
+        TLS,
         metavar="PATTERN,...",
-        help="Names that only the certificates of nodes have, such as '*.resplock-nodes'. By default these "
-        "are the ids and hosts of the nodes that this one knows.",
+        help="Name patterns that identify node certificates, such as '*.resplock-nodes'. The default is the "
+        "IDs and hosts of the known nodes.",
     ),
-    setting("log_level", help="The least severe log lines to write."),
-    setting("log_format", help="Format of the log lines on standard error."),
+    setting(
+        "log_level",
+        MONITORING,
+        help="Minimum severity of the messages to log.",
+    ),
+    setting(
+        "log_format",
+        MONITORING,
+        help="Format of the log, which is written to standard error.",
+    ),
 )
 """The settings that the nodes of a cluster usually share."""
+
+
+NOT_SETTINGS = {"config", "is_check"}
+"""Options of `serve` that do not configure the server."""
 
 
 def _read_config(context: click.Context, _: click.Parameter, path: Path | None) -> Path | None:
     """Make the file's settings the defaults of the other options."""
     if path is not None:
-        known = {parameter.name for parameter in context.command.params if parameter.name} - {
-            "config"
-        }
+        known = {option.name for option in context.command.params if option.name} - NOT_SETTINGS
         try:
             sources.use_file_defaults(context, read_file(path, known))
         except ConfigError as error:
@@ -361,5 +447,5 @@ CONFIG = click.option(
     type=ExpandedPath(),
     is_eager=True,
     callback=_read_config,
-    help="TOML file with any of these settings, for example: port = 7380",
+    help="Read settings from this TOML file, with lines such as: port = 7380",
 )

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 from collections.abc import Callable
+from functools import reduce
 from pathlib import Path
 from typing import Any
 
@@ -16,6 +17,15 @@ CONTEXT = {"help_option_names": ["-h", "--help"], "max_content_width": 100}
 """The context settings of every command."""
 
 Option = Callable[[Callable[..., Any]], Callable[..., Any]]
+
+
+def with_options(*options: Option) -> Option:
+    """Combine option decorators into one. --help shows the options in the given order."""
+
+    def decorate(command: Callable[..., Any]) -> Callable[..., Any]:
+        return reduce(lambda inner, option: option(inner), reversed(options), command)
+
+    return decorate
 
 
 class Keyword(click.Choice):  # type: ignore[type-arg]  # not generic in click 8.1
@@ -50,7 +60,9 @@ class ExpandedPath(click.Path):
         text = str(value).strip()
         if len(text) > 1 and text[0] in QUOTES and text[-1] in QUOTES:
             self.fail(
-                f"{text} is between quotes, which would belong to its name.", parameter, context
+                f"{text} includes quotes, which would become part of the path; remove them.",
+                parameter,
+                context,
             )
         try:
             return Path(text).expanduser()
@@ -69,7 +81,7 @@ class ExistingPath(ExpandedPath):
         try:
             path.stat()
         except OSError as error:
-            self.fail(f"{path}: cannot be read: {error.strerror}.", parameter, context)
+            self.fail(f"cannot read {path}: {error.strerror}.", parameter, context)
         return path
 
 

@@ -16,13 +16,17 @@ import click
 
 from resplock.cli import options
 from resplock.cli.cluster_client import ClusterClient, Unavailable, exit_on_signals
-from resplock.cli.connection import Target, connection_options
+from resplock.cli.connection import connection_options
+from resplock.cli.target import Target
+from resplock.cli.units import Duration
+from resplock.cli.usage import SectionedCommand
 
 _POLL_INTERVAL_S = 0.05
 _VOTER_ROLES = ("leader", "follower")
 
 
 @click.command(
+    cls=SectionedCommand,
     context_settings={**options.SETTINGS_CONTEXT, "allow_interspersed_args": False},
     options_metavar="[OPTIONS]",
 )
@@ -32,29 +36,28 @@ _VOTER_ROLES = ("leader", "follower")
     "pause_s",
     default=20,
     show_default=True,
-    type=click.IntRange(1, 3600),
+    type=Duration("seconds", 1, 3600),
     metavar="SECONDS",
-    help="How long the writes of clients may wait at most. Locks are not renewed meanwhile.",
+    help="Maximum time for which client writes, including lock renewals, are paused.",
 )
 @click.argument("command", nargs=-1, type=click.UNPROCESSED, metavar="[-- COMMAND [ARGUMENT]...]")
 def restart(target: Target, pause_s: int, command: Sequence[str]) -> None:
-    """Restart a node while the writes of all clients wait.
+    """Restart a node while client writes are paused.
 
-    All nodes take a snapshot, and COMMAND restarts one of them. Writes go on when it has started and has
-    applied everything. Without a COMMAND, restart a node in another terminal.
+    All nodes take a snapshot, and then COMMAND restarts one of them. Writes resume when that node has caught
+    up. Without COMMAND, restart a node from another terminal.
 
         resplock restart -- ssh n1 systemctl restart resplock
 
-    Nodes of release 0.3.0 have to be restarted in this way, also a single one. Otherwise items of lists could
-    be lost, or be there twice.
+    Always restart 0.3.0 nodes this way, even a single node. Otherwise, list items can be lost or duplicated.
 
-    The exit status is 0 if the node has everything again, otherwise 1.
+    The exit status is 0 if the node caught up before writes resumed, and 1 otherwise.
     """
     try:
         with exit_on_signals(), ClusterClient(target, pause_s) as cluster:
             with cluster.writes_paused():
                 restarted = _restart(cluster, command)
-            click.echo(f"{restarted}; writes waited for {cluster.paused_s:.1f} s")
+            click.echo(f"{restarted}; writes were paused for {cluster.paused_s:.1f} s")
     except Unavailable as error:
         click.echo(f"resplock: {error}", err=True)
         sys.exit(1)
@@ -77,8 +80,8 @@ def _restart(cluster: ClusterClient, command: Sequence[str]) -> str:
             outcome = str(error)
         if cluster.is_pause_expired:
             raise Unavailable(
-                f"{outcome}, but writes went on after {cluster.pause_s:g} s: when all nodes are up, "
-                "`resplock compare` tells whether they are right"
+                f"{outcome}, but writes resumed after {cluster.pause_s:g} s; when all nodes are up, "
+                "run `resplock compare` to check that they are consistent"
             )
         time.sleep(_POLL_INTERVAL_S)
 
@@ -111,4 +114,4 @@ def _run(command: Sequence[str]) -> None:
     except OSError as error:
         raise Unavailable(f"{command[0]}: {(error.strerror or str(error)).lower()}") from error
     if status:
-        raise Unavailable(f"{command[0]} has ended with exit status {status}")
+        raise Unavailable(f"{command[0]} exited with status {status}")

@@ -18,31 +18,31 @@ from resplock.types import NodeId
     "--empty",
     "is_empty",
     is_flag=True,
-    help="Make a cluster without locks instead, without a SOURCE. Its fencing versions are above those "
-    "of earlier clusters, which a new cluster's are not.",
+    help="Create a cluster without locks, instead of restoring SOURCE. Unlike those of an ordinary new "
+    "cluster, its fencing tokens exceed those of earlier clusters.",
 )
 @click.option(
     "--data-dir",
     required=True,
     type=parameters.ExpandedPath(),
-    help="The new data directory. It must not exist, or be empty.",
+    help="The new data directory. It must be empty or not exist.",
 )
 @options.NODE_ID
 @click.option(
     "--accept-data-loss",
     is_flag=True,
-    help="Restore what is left in SOURCE, even if acknowledged commands are damaged or missing.",
+    help="Restore what remains in SOURCE, even if acknowledged commands are corrupt or missing.",
 )
 @click.option(
     "--accept-clock",
     is_flag=True,
-    help="Go on although this machine's clock is behind the newest time in SOURCE. New fencing "
-    "versions depend on it.",
+    help="Continue even if this machine's clock is behind the latest timestamp in SOURCE. New fencing "
+    "tokens are derived from the clock.",
 )
 @click.option(
     "--reset-users",
     is_flag=True,
-    help="Leave out all users. Then `default` may do everything, with the password of --requirepass.",
+    help="Drop all users. The `default` user then has full access, with the password from --requirepass.",
 )
 def restore(
     source: Path | None,
@@ -53,17 +53,17 @@ def restore(
     accept_clock: bool,
     reset_users: bool,
 ) -> None:
-    """Make a new cluster from the data of one node.
+    """Create a new cluster from a backup or one node's data.
 
-    Use this when a majority of the old cluster is lost for good. SOURCE is the data directory of a stopped
-    node, or the file of a snapshot. Choose the node that has applied most. Never start the old cluster again:
-    it would grant the same locks.
+    Use this command when the old cluster has permanently lost its quorum. SOURCE is a backup, a snapshot
+    file, or the data directory of a stopped node; choose the node with the highest applied index. Never start
+    the old cluster again, because both clusters would grant the same locks.
     """
     from resplock.server.reporting import logs
     from resplock.server.restore import restore_into
 
     if is_empty is (source is not None):
-        raise click.UsageError("Give either SOURCE or --empty.")
+        raise click.UsageError("Specify either SOURCE or --empty.")
     logs.configure("warning", "text")
     try:
         result = restore_into(
@@ -79,7 +79,7 @@ def restore(
         sys.exit(1)
     locks = f"{result.locks:,} lock{'s' if result.locks != 1 else ''}"
     click.echo(
-        f"{locks}, up to command {result.index:,}; versions go on from {result.last_version + 1:,}"
+        f"{locks}, up to log index {result.index:,}; fencing tokens continue from {result.last_version + 1:,}"
     )
-    click.echo(f"start it:   resplock serve --node-id {node_id} --data-dir {data_dir}")
-    click.echo("add others: start each with --join, then RAFT.ADD")
+    click.echo(f"start it:  resplock serve --node-id {node_id} --data-dir {data_dir}")
+    click.echo("add nodes: start each with --join, then RAFT.ADD")

@@ -29,7 +29,7 @@ def read_secret(path: Path) -> str:
     if not text:
         raise ConfigError(f"{path} is empty")
     if "\n" in text:
-        raise ConfigError(f"{path} has several lines, but a secret is one line")
+        raise ConfigError(f"{path} has several lines; expected a single line with the secret")
     return text
 
 
@@ -73,4 +73,4 @@ def _is_given(context: click.Context, name: str) -> bool:
 
 def _both(context: click.Context, parameter: click.Parameter, other: str) -> click.BadParameter:
     flag = "--" + other.replace("_", "-")
-    return click.BadParameter(f"{flag} is there, too: give only one of them.", context, parameter)
+    return click.BadParameter(f"{flag} is also set; specify only one of them.", context, parameter)

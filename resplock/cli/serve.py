@@ -8,13 +8,14 @@ from typing import Any
 import click
 
 from resplock.cli import options, sources
+from resplock.cli.parameters import with_options
 from resplock.config import Settings, complete
 from resplock.errors import ConfigError, ResplockError
 
 _ARGUMENTS_KEY = f"{__name__}.arguments"
 
 
-class Serve(click.Command):
+class Serve(options.SettingsCommand):
     """The `serve` command, which can reload its settings on SIGHUP."""
 
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
@@ -71,7 +72,7 @@ def _log_in_json(context: click.Context, error: click.UsageError) -> None:
 def _settings(context: click.Context) -> Settings:
     """Build the settings from a parsed command line. Raises UsageError if they conflict."""
     values = {
-        name: value for name, value in context.params.items() if name not in ("config", "is_check")
+        name: value for name, value in context.params.items() if name not in options.NOT_SETTINGS
     }
     try:
         return complete(Settings(**values), options.explicit_settings(context))
@@ -97,7 +98,7 @@ def _check(settings: Settings) -> int:
 
 
 @click.command(cls=Serve, context_settings=options.SETTINGS_CONTEXT)
-@options.with_options(
+@with_options(
     *options.PER_NODE,
     *options.SHARED,
     options.CONFIG,
@@ -106,18 +107,20 @@ def _check(settings: Settings) -> int:
     "--check",
     "is_check",
     is_flag=True,
-    help="Only look for problems: settings, certificate, data directory, ports, other nodes and clocks. "
-    "The exit status is 1 if there are any.",
+    allow_from_autoenv=False,
+    help="Check the settings, certificate, data directory, ports, peers and clocks, and exit. The exit "
+    "status is 1 if there is a problem.",
 )
 @click.pass_context
 def serve(context: click.Context, /, is_check: bool, **_: Any) -> None:
     """Run a lock server.
 
-    Each option can also be set as RESPLOCK_<NAME> in the environment (RESPLOCK_PORT=7380) or in the file
-    of --config. A flag wins over the environment, and the environment over the file.
+    Each setting can also come from the environment as RESPLOCK_<NAME> (RESPLOCK_PORT=7380), or from the
+    --config file. Flags override the environment, which overrides the file. Durations accept units, such as
+    500ms, 30s or 1h30m.
 
-    SIGTERM and SIGINT stop the server cleanly. Every acknowledged command is on disk, so kill -9 loses
-    nothing either. After SIGHUP it reads its settings, passwords and certificates again.
+    SIGTERM and SIGINT stop the server gracefully. Every acknowledged command is on disk, so kill -9 loses no
+    data either. SIGHUP reloads the settings, passwords and certificates.
     """
     import structlog  # slow import; skip for --help
 

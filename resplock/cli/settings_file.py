@@ -12,6 +12,7 @@ from typing import Any
 import msgspec
 
 from resplock.cli.text_files import CURLY_QUOTES, decode
+from resplock.cli.usage import did_you_mean
 from resplock.errors import ConfigError
 
 
@@ -47,20 +48,24 @@ def read_file(path: Path, known: Collection[str]) -> SettingsFile:
         name = key.replace("-", "_").lower()
         line = _line_of(key, text)
         if name not in known:
-            reason = (
-                f"{path}, line {line}: there is no such setting: {key}; "
-                f"the settings are {', '.join(sorted(known))}"
-            )
-            if isinstance(value, dict):
-                reason += f", and stand in no table like [{key}]"
-            raise ConfigError(reason)
+            raise ConfigError(f"{path}, line {line}: {_unknown_setting(key, value, known)}")
         if name in file.values:
             raise ConfigError(
-                f"{path}, line {line}: {key} is there twice, see line {file.lines[name]}"
+                f"{path}, line {line}: {key} is already set on line {file.lines[name]}"
             )
         file.lines[name] = line
         file.values[name] = _as_text(name, value, file)
     return file
+
+
+def _unknown_setting(key: str, value: Any, known: Collection[str]) -> str:
+    if isinstance(value, dict):
+        return (
+            f"unknown setting: {key}. Settings belong at the top level, not in a table like [{key}]"
+        )
+    names = sorted(name.replace("_", "-") for name in known)
+    hint = did_you_mean(key.replace("_", "-"), names) or "--help lists the settings"
+    return f"unknown setting: {key}. {hint}"
 
 
 def _as_text(name: str, value: Any, file: SettingsFile) -> str:
@@ -69,9 +74,9 @@ def _as_text(name: str, value: Any, file: SettingsFile) -> str:
     if name == "cluster":
         if isinstance(value, list) and all(isinstance(node, str) for node in value):
             return ",".join(value)
-        allowed = 'text, or a list such as ["n1=10.0.0.1:7379", "n2=10.0.0.2:7379"]'
+        allowed = 'a string, or a list such as ["n1=10.0.0.1:7379", "n2=10.0.0.2:7379"]'
     else:
-        allowed = "text, an integer, true or false"
+        allowed = "a string, an integer, true or false"
     raise ConfigError(f"{file.location(name)}: {name} must be {allowed}")
 
 
@@ -95,15 +100,15 @@ def _suggest_fix(line: str) -> str:
     name, equals, value = (part.strip() for part in line.partition("="))
     for character in line:
         if character in CURLY_QUOTES:
-            return f'Write the straight quote " for {character}'
+            return f'Replace {character} with a straight quote (")'
         if character != " " and unicodedata.category(character) in ("Zs", "Cf"):
-            return f"Remove the {unicodedata.name(character)}, which cannot be seen"
+            return f"Remove the invisible character {unicodedata.name(character)}"
     if not equals:
-        return "A line has the form name = value"
+        return "Expected name = value"
     if value in ("True", "False", "TRUE", "FALSE"):
-        return f"Write {value.lower()} in small letters"
+        return f"Write {value.lower()} in lower case"
     if "\\" in value:
-        return f"Between ' and ' a \\ is no special character: {name} = '...'"
+        return f"Use single quotes for a value with backslashes: {name} = '...'"
     if value[:1] not in ("'", '"', "[", "{"):
-        return f'Text stands between quotes: {name} = "..."'
+        return f'Put the value in quotes: {name} = "..."'
     return ""

@@ -35,7 +35,7 @@ _ELEMENT_NOUNS = {
 }
 _TYPE_NAMES = {
     Mode.EXCLUSIVE: "lock or string",
-    Mode.SHARED: "lock with readers",
+    Mode.SHARED: "shared lock",
     Mode.SEMAPHORE: "semaphore",
     Mode.HASH: "hash",
     Mode.SET: "set",
@@ -204,14 +204,17 @@ def _describe(record: _Record | bytes | None) -> str:
     """Return a short description of one node's record."""
     match record:
         case None:
-            return "nothing"
+            return "missing"
         case bytes():
-            return f"others, with digest {record.hex()}"
+            return f"digest {record.hex()}"
         case Lock() if record.mode >= Mode.HASH:
             return f"version {record.holds[0].version}"
         case Lock():
             holds = [f"{_quote(each.owner)} with version {each.version}" for each in record.holds]
-            holds += [f"what is left of version {each.version}" for each in record.spent]
+            holds += [
+                f"version {each.version} in its lock-delay or minimum hold time"
+                for each in record.spent
+            ]
             return ", ".join(holds) or "free"
         case _:
             count, what = len(record.items) or len(record.elements), _ELEMENT_NOUNS[record.mode]
@@ -227,10 +230,10 @@ def _first_difference(record: object, other: object) -> str:
         theirs = dict(other.elements)
         for name, element in record.elements:
             if name not in theirs:
-                return f"{_quote(name)} is there"
+                return f"{_quote(name)} is present"
             if element.value != theirs[name].value:
                 return f"{_quote(name)} is {_value(element)}, not {_value(theirs[name])}"
-    return "with other times or versions"
+    return "timestamps or versions differ"
 
 
 def _value(element: Element) -> str:

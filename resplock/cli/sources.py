@@ -68,7 +68,7 @@ def location(context: click.Context, parameter: click.Parameter) -> str:
     if source is ParameterSource.ENVIRONMENT:
         names = parameter.envvar or f"{ENVIRONMENT_PREFIX}_{parameter.name.upper()}"
         names = [names] if isinstance(names, str) else names
-        return next(name for name in names if os.environ.get(name))
+        return next((name for name in names if os.environ.get(name)), names[0])
     if source is ParameterSource.DEFAULT_MAP:
         file: SettingsFile = context.meta[_FILE_KEY]
         return file.location(parameter.name)
@@ -77,7 +77,11 @@ def location(context: click.Context, parameter: click.Parameter) -> str:
 
 def hint(context: click.Context, parameter: click.Parameter) -> str:
     """Return a setting's name for error messages: its flag, plus its source if that is not the flag."""
-    named = parameter.get_error_hint(context)
+    named = (
+        repr(max(parameter.opts, key=len))
+        if isinstance(parameter, click.Option)
+        else parameter.get_error_hint(context)
+    )
     where = location(context, parameter)
     return f"{named} ({where})" if where else named
 

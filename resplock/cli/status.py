@@ -1,42 +1,96 @@
-"""resplock status: show the cluster's nodes as a table."""
+"""resplock status: show the cluster's nodes as a table or as JSON."""
 
 from __future__ import annotations
 
+import json
 import sys
 from collections.abc import Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
+from typing import Any
 
 import click
-from msgspec.structs import replace
 
-from resplock.addresses import join_host, split_host
+from resplock.addresses import split_host
 from resplock.cli import options
-from resplock.cli.connection import Target, connection_options
+from resplock.cli.connection import connection_options
 from resplock.cli.node_query import query_status
+from resplock.cli.target import Target
+from resplock.cli.usage import SectionedCommand
 from resplock.cluster_status import Answers, ClusterStatus, NoAnswer, NodeStatus, Row
 
 _NUMERIC_COLUMNS = ("TERM", "COMMIT", "APPLIED", "LAG")
 _HEADER = ("NODE", "ROLE", "ADDRESS", *_NUMERIC_COLUMNS, "VERSION", "LINK")
 
 
-@click.command(context_settings=options.SETTINGS_CONTEXT)
+@click.command(cls=SectionedCommand, context_settings=options.SETTINGS_CONTEXT)
 @connection_options
-def status(target: Target) -> None:
-    """Show the nodes of a cluster as a table.
+@click.option(
+    "--json",
+    "as_json",
+    is_flag=True,
+    allow_from_autoenv=False,
+    help="Print JSON instead of a table.",
+)
+def status(target: Target, as_json: bool) -> None:
+    """Show the status of a cluster's nodes.
 
-    The named node tells the members, and each of them is asked. LAG and LINK are as seen by the leader. Below
-    the table are the build, the problems of nodes that cannot serve, with advice, nodes whose locks and keys
-    differ from those of the others, and during an update what it still waits for. The exit status is 0 if the
-    cluster can decide commands, otherwise 1.
+    Finds the members through any one node, and queries each of them. LAG and LINK are the leader's view.
+    Below the table are the build, unhealthy nodes with suggested actions, diverged nodes, and the progress of
+    a rolling upgrade.
+
+    The exit status is 0 if the cluster has a leader and a quorum, and 1 otherwise.
     """
     try:
         entry = query_status(target)
     except NoAnswer as error:
-        address = join_host(target.host, target.port)
-        click.echo(f"resplock: {address} does not answer: {error}", err=True)
+        reason = f"cannot query {target}: {error}"
+        if as_json:
+            _print_json(report(ClusterStatus({"members": []}, {}), {}) | {"summary": reason})
+        click.echo(f"resplock: {reason}", err=True)
         sys.exit(1)
     answers = _query_members(entry, target)
     cluster = ClusterStatus(entry, answers)
+    if as_json:
+        _print_json(report(cluster, answers))
+    else:
+        _print_table(cluster)
+    sys.exit(0 if cluster.can_decide else 1)
+
+
+def _print_json(value: object) -> None:
+    click.echo(json.dumps(value, indent=2))
+
+
+def report(cluster: ClusterStatus, answers: Answers) -> dict[str, Any]:
+    """Return the output of --json. Every field is always present, and null if it is unknown."""
+    return {
+        "available": cluster.can_decide,
+        "leader_id": cluster.leader_id,
+        "summary": cluster.headline,
+        "divergence": cluster.differences or None,
+        "upgrade": cluster.upgrade or None,
+        "nodes": [_node_report(row, answers[row.id]) for row in cluster.rows()],
+    }
+
+
+def _node_report(row: Row, answer: NodeStatus | NoAnswer) -> dict[str, Any]:
+    reply, error = ({}, str(answer)) if isinstance(answer, NoAnswer) else (answer, None)
+    return {
+        "id": row.id,
+        "address": row.address.partition("@")[0],
+        "role": None if error else row.role,
+        "term": row.term,
+        "commit_index": row.commit,
+        "last_applied": row.applied,
+        "lag": row.lag,
+        "link": row.link or None,
+        "version": None if error else row.version,
+        **{field: reply.get(field) or None for field in ("build", "state", "message", "advice")},
+        "error": error,
+    }
+
+
+def _print_table(cluster: ClusterStatus) -> None:
     click.echo(cluster.headline)
     click.echo()
     for line, color in table(cluster.rows()):
@@ -49,7 +103,6 @@ def status(target: Target) -> None:
         click.echo(f"\n{cluster.differences}")
     if cluster.upgrade:
         click.echo(f"\n{cluster.upgrade}")
-    sys.exit(0 if cluster.can_decide else 1)
 
 
 def _query_members(entry: NodeStatus, target: Target) -> Answers:
@@ -60,7 +113,7 @@ def _query_members(entry: NodeStatus, target: Target) -> Answers:
             return entry
         try:
             host, port = split_host(member["address"])
-            return query_status(replace(target, host=host, port=port))
+            return query_status(target.at(host, port))
         except NoAnswer as error:
             return error
 

@@ -17,11 +17,11 @@ from typing import Any
 
 from resplock.addresses import ClusterNode
 from resplock.cli.certs import DevCertificates
-from resplock.cli.connection import Target
 from resplock.cli.messages import flush_streams, open_streams, print_line
 from resplock.cli.node_query import query_status
 from resplock.cli.prctl import set_parent_death_signal
 from resplock.cli.sources import ENVIRONMENT_PREFIX
+from resplock.cli.target import Target
 from resplock.cluster_status import NoAnswer
 
 _LEADER_POLL_INTERVAL_S = 0.05
@@ -105,7 +105,7 @@ class Supervisor:
         password = " --askpass" if self._common.get("requirepass") else ""
         tls = f" {self._certificates.client_flags}" if self._certificates else ""
         print_line(
-            f"ready: {leader} leads; try: redis-cli {where}-p {first.port}{password}{tls} "
+            f"ready: {leader} is the leader; try: redis-cli {where}-p {first.port}{password}{tls} "
             "LOCK.ACQUIRE orders/42 me TTL 30000"
         )
         return True
@@ -121,7 +121,11 @@ class Supervisor:
 
     async def _leader_known_to(self, child: NodeProcess) -> str | None:
         address = child.member.address
-        target = Target(address.host, address.port, password=self._common.get("requirepass") or "")
+        target = Target(
+            address.host,
+            address.port,
+            arguments={"password": self._common.get("requirepass") or None},
+        )
         if self._certificates:
             target = self._certificates.apply_to(target)
         try:
@@ -224,7 +228,7 @@ class NodeProcess:
         self.signal(signal.SIGTERM)
         done, _ = await asyncio.wait({self.exited}, timeout=_STOP_TIMEOUT_S)
         if not done:
-            print_line(f"{self.member.id} does not stop: killed", is_error=True)
+            print_line(f"{self.member.id} did not stop in time and was killed", is_error=True)
             self.signal(signal.SIGKILL)
             await self.exited
 
@@ -238,11 +242,11 @@ class NodeProcess:
         )
         status = await process.wait()
         if not self.is_exit_expected:
-            how = f"was killed by signal {-status}" if status < 0 else f"ended with status {status}"
-            restart_command = shlex.join(["resplock", "serve", *self._args, *self._common])
-            print_line(
-                f"{self.member.id} {how}; to start it again: {restart_command}", is_error=True
+            how = (
+                f"was killed by signal {-status}" if status < 0 else f"exited with status {status}"
             )
+            restart_command = shlex.join(["resplock", "serve", *self._args, *self._common])
+            print_line(f"{self.member.id} {how}; to restart it: {restart_command}", is_error=True)
         return status
 
     async def _relay(self, stream: asyncio.StreamReader, *, to_stderr: bool) -> None:

@@ -25,7 +25,7 @@ def test_a_port_that_is_taken_is_named() -> None:
     [
         ("http://10.0.0.1", "must specify one of the following schemes"),
         ("unix:///tmp/socket", "nodes have no Unix sockets"),
-        ("redis://10.0.0.1?tls=yes", "what follows its ? is not understood"),
+        ("redis://10.0.0.1?tls=yes", "unsupported query parameter"),
     ],
 )
 def test_a_url_that_cannot_be_used_is_refused_with_its_place(url: str, reason: str) -> None:

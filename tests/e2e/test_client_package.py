@@ -110,4 +110,6 @@ def test_other_commands_say_what_they_need(package: Path, tmp_path: Path) -> Non
     command = [sys.executable, "-m", "resplock", "serve"]
     done = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True)
     assert done.returncode == 2
-    assert "'serve' needs the server, but only resplock's client is installed" in done.stderr
+    assert (
+        "'serve' needs the full resplock package, but only the client is installed" in done.stderr
+    )

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import os
 import random
 import re
@@ -18,8 +19,8 @@ import redis
 from redis.cluster import RedisCluster
 from redis.sentinel import Sentinel
 
-from resplock.cli.connection import Target
 from resplock.cli.node_query import query_status
+from resplock.cli.target import Target
 from resplock.cluster_status import NoAnswer
 from tests.e2e.process import COMMAND, Ended, environment, run
 from tests.e2e.waiting import DEADLINE_S, eventually
@@ -183,7 +184,7 @@ class TestCluster:
     def test_it_runs_stops_and_keeps_its_locks(self, make_cluster: MakeCluster) -> None:
         cluster = make_cluster().start()
         assert cluster.ready_line == (
-            f"ready: {cluster.leader} leads; try: redis-cli -p {cluster.port} "
+            f"ready: {cluster.leader} is the leader; try: redis-cli -p {cluster.port} "
             "LOCK.ACQUIRE orders/42 me TTL 30000\n"
         )
         assert list(cluster.pids) == ["n1", "n2", "n3"]
@@ -239,7 +240,7 @@ class TestCluster:
         cluster = make_cluster(*flags).start()
         cluster.kill("n2")
         [line] = [line for line in cluster.errors if line.startswith("n2 was killed")]
-        how, _, again = line.rstrip().partition("; to start it again: ")
+        how, _, again = line.rstrip().partition("; to restart it: ")
         assert how == "n2 was killed by signal 9"
         with cluster.wire("n1") as wire:
             granted = wire.call("LOCK.ACQUIRE", "still", "me")
@@ -313,7 +314,7 @@ class TestCluster:
             cluster = make_cluster(nodes=1, port=port).begin()
             assert cluster.wait() == 1
         assert f"n1 | resplock: cannot listen on 127.0.0.1:{port}" in cluster.everything
-        assert "n1 ended with status 1" in cluster.everything
+        assert "n1 exited with status 1" in cluster.everything
         assert not cluster.ready_line
 
     def test_another_number_of_nodes_is_refused_until_they_are_added(
@@ -321,11 +322,11 @@ class TestCluster:
     ) -> None:
         cluster = make_cluster("--log-level=error", port=free_ports(5)).start()
         assert cluster.stop() == 0
-        for cluster.nodes, advice in ((2, "RAFT.REMOVE n3 removes one"), (5, "Then add n4: ")):
+        for cluster.nodes, advice in ((2, "use RAFT.REMOVE n3"), (5, "Then add n4: ")):
             assert cluster.begin().wait() == 1
             assert cluster.output == []
             [message] = cluster.errors
-            assert "holds a cluster of 3, and " in message
+            assert "contains a 3-node cluster, which " in message
             assert advice in message
         serve, add = re.findall("`(.*?)`", message)
         cluster.nodes = 3
@@ -434,6 +435,31 @@ class TestStatus:
         assert done.status == 1
         assert "3 nodes, 1 up" in done.output
 
+    def test_json_through_the_second_of_two_urls(self, make_cluster: MakeCluster) -> None:
+        cluster = make_cluster("--log-level=error").start()
+        dead, live = (id for id in cluster.pids if id != cluster.leader)
+        urls = ",".join(f"redis://127.0.0.1:{cluster.port_of(id)}" for id in (dead, live))
+        cluster.kill(dead)
+
+        def available() -> Ended | None:
+            done = run(*COMMAND, "status", "--json", settings={"RESPLOCK_URL": urls})
+            return done if done.status == 0 else None
+
+        report = json.loads(eventually(available).output)
+        nodes = {node["id"]: node for node in report["nodes"]}
+        assert report["available"] is True
+        assert report["leader_id"] in (live, cluster.leader)
+        assert nodes[live]["address"] == f"127.0.0.1:{cluster.port_of(live)}"
+        assert (nodes[live]["error"], nodes[live]["term"] >= 1) == (None, True)
+        assert (nodes[dead]["role"], nodes[dead]["term"]) == (None, None)
+        assert nodes[dead]["error"]
+        assert nodes[dead].keys() == nodes[live].keys()
+
+        done = status(cluster.port_of(dead), "--json")
+        failed = json.loads(done.output)
+        assert (done.status, failed["available"], failed["nodes"]) == (1, False, [])
+        assert failed.keys() == report.keys()
+
     def test_a_single_server(self, make_cluster: MakeCluster) -> None:
         cluster = make_cluster(nodes=1).start()
         done = status(cluster.port)
@@ -441,9 +467,9 @@ class TestStatus:
 
     def test_a_password(self, make_cluster: MakeCluster) -> None:
         port = make_cluster("--requirepass=open sesame", nodes=1).start().port
-        assert status(port).errors.endswith("does not answer: it wants a password: --password\n")
+        assert status(port).errors.endswith(": authentication required; specify --password\n")
         wrong = status(port, "--password=x").errors
-        assert wrong.endswith("does not answer: wrong user or password\n")
+        assert wrong.endswith(": wrong user or password\n")
         assert status(port, "--password=open sesame").status == 0
 
     def test_a_node_without_a_password_on_another_machine(self) -> None:
@@ -457,7 +483,7 @@ class TestStatus:
                 connection.close()
 
             threading.Thread(target=refuse, daemon=True).start()
-            with pytest.raises(NoAnswer, match="lets in only its own machine") as caught:
+            with pytest.raises(NoAnswer, match="accepts only local clients") as caught:
                 query_status(Target(*listener.getsockname()))
         assert caught.value.is_refusal
 
@@ -465,7 +491,7 @@ class TestStatus:
         port = free_ports(1)
         done = status(port)
         assert (done.status, done.output) == (1, "")
-        assert done.errors == f"resplock: 127.0.0.1:{port} does not answer: connection refused\n"
+        assert done.errors == f"resplock: cannot query 127.0.0.1:{port}: connection refused\n"
 
     def test_a_server_that_is_no_resplock(self, tmp_path: Path) -> None:
         port = free_ports(1)

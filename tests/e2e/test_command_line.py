@@ -44,16 +44,16 @@ class TestHelp:
         assert "speaks the Redis protocol" in done.output
         commands = done.output.partition("Commands:\n")[2].splitlines()
         assert [" ".join(line.split()) for line in commands] == [
-            "backup Save all locks, users and scripts of a node in FILE.",
-            "certs Make certificates to try out TLS.",
+            "backup Save a snapshot of a node's locks, users and scripts to FILE.",
+            "certs Generate certificates for trying out TLS.",
             "cluster Run a cluster of nodes on this machine.",
-            "compare Compare what all nodes of a cluster hold.",
-            "console Serve a web page that shows the locks and the nodes of a cluster.",
-            "restart Restart a node while the writes of all clients wait.",
-            "restore Make a new cluster from the data of one node.",
+            "compare Check whether the nodes of a cluster have diverged.",
+            "console Serve a web console for a cluster's locks and nodes.",
+            "restart Restart a node while client writes are paused.",
+            "restore Create a new cluster from a backup or one node's data.",
             "run Run a command while holding a lock.",
             "serve Run a lock server.",
-            "status Show the nodes of a cluster as a table.",
+            "status Show the status of a cluster's nodes.",
         ]
 
     def test_help_for_serve(self) -> None:
@@ -90,7 +90,7 @@ class TestHelp:
                 or not default
             )
         assert "RESPLOCK_<NAME>" in done.output
-        assert "A flag wins over" in done.output
+        assert "Flags override the environment" in " ".join(done.output.split())
         assert max(map(len, done.output.splitlines())) <= 100
 
     def test_no_command_shows_the_help(self) -> None:
@@ -208,7 +208,7 @@ class TestForms:
         finally:
             server.discard()
         assert (tmp_path / "locks").is_dir()
-        assert "'--requirepass' (RESPLOCK_REQUIREPASS) has a line feed at its end" in server.log()
+        assert "'--requirepass' (RESPLOCK_REQUIREPASS) has a trailing newline" in server.log()
 
     def test_a_directory_that_is_called_so_stays_in_use(self, tmp_path: Path) -> None:
         """What an earlier version has made of `~/x`, with its locks."""
@@ -224,7 +224,9 @@ class TestForms:
     def test_quotes_in_a_value(self, tmp_path: Path) -> None:
         """`docker run --env-file` keeps them."""
         done = run(*SERVE, cwd=tmp_path, settings={"RESPLOCK_DATA_DIR": '"/data"'})
-        refused(done, "'--data-dir' (RESPLOCK_DATA_DIR)", "quotes, which would belong to its name")
+        refused(
+            done, "'--data-dir' (RESPLOCK_DATA_DIR)", "quotes, which would become part of the path"
+        )
 
 
 class TestReadAgain:
@@ -311,7 +313,7 @@ class TestSecretFiles:
         settings = {"RESPLOCK_REQUIREPASS": "a", "RESPLOCK_REQUIREPASS_FILE": "b"}
         for each in (flags, flags[::-1]):
             done = run(*SERVE, *each, cwd=tmp_path, settings=None if flags else settings)
-            refused(done, "--requirepass", "--requirepass-file", "give only one of them")
+            refused(done, "--requirepass", "--requirepass-file", "specify only one of them")
 
 
 class TestPrecedence:
@@ -403,7 +405,7 @@ class TestBadSettings:
         cluster = "--cluster=n1=127.0.0.1:7001,n2=127.0.0.1:7002"
         for flags, words in [
             ((cluster, "--join=127.0.0.1:7001"), ["--cluster", "--join", "only one"]),
-            ((cluster, "--node-id=n3"), ["--node-id n3", "which has n1, n2"]),
+            ((cluster, "--node-id=n3"), ["--node-id n3", "which lists n1, n2"]),
             ((cluster, "--port=7002"), ["--port 7002", "n1 is 127.0.0.1:7001@17001"]),
         ]:
             refused(run(*SERVE, *flags, cwd=tmp_path), *words)
@@ -435,9 +437,9 @@ class TestBadSettings:
     @pytest.mark.parametrize(
         ("text", "words"),
         [
-            ("prot = 1", ["'--config': settings.toml, line 1", "no such setting: prot", "port"]),
-            ("[server]\nport = 1", ["no such setting: server"]),
-            ("config = 'other.toml'", ["no such setting: config"]),
+            ("prot = 1", ["'--config': settings.toml, line 1", "unknown setting: prot", "port"]),
+            ("[server]\nport = 1", ["unknown setting: server"]),
+            ("config = 'other.toml'", ["unknown setting: config"]),
             ("port = = 1", ["not valid TOML", "line 1"]),
             ("port = 1\nport = 2", ["not valid TOML", "Cannot overwrite a value"]),
             ("\nport = 'abc'", ["'--port' (settings.toml, line 2): 'abc'"]),

@@ -71,7 +71,7 @@ def test_nodes_that_differ_are_named(cluster: Cluster) -> None:
     assert node.call("RPUSH", "jobs", "a", "b") == 2
     assert node.call("LOCK.ACQUIRE", "k", "me")
     ended = compare(node)
-    assert ended.output.startswith("n1, n2, n3 hold the same: 2 keys; writes waited for 0.")
+    assert ended.output.startswith("n1, n2, n3 are consistent: 2 keys; writes were paused for 0.")
     assert (ended.status, ended.errors) == (0, "")
     change_lists(cluster["n3"], lambda items: items.append(b"b"))
     cluster.wait_until_whole()
@@ -140,14 +140,14 @@ def test_nodes_that_cannot_be_compared(cluster: Cluster, make_server: MakeServer
     assert (ended.status, ended.output) == (2, "")
     assert (
         ended.errors
-        == f"resplock: not compared: n2 at {other.host}:{other.port}: connection refused\n"
+        == f"resplock: comparison failed: n2 at {other.host}:{other.port}: connection refused\n"
     )
     alone = make_server("--requirepass=secret").start()
-    assert "it wants a password" in compare(alone).errors
+    assert "authentication required" in compare(alone).errors
     ended = compare(alone, "--password=secret")
     assert (ended.status, ended.errors) == (
         2,
-        "resplock: not compared: this cluster has only one node\n",
+        "resplock: comparison failed: this cluster has only one node\n",
     )
 
 
@@ -198,8 +198,8 @@ def test_writes_go_on_when_nobody_says_so(cluster: Cluster, tmp_path: Path) -> N
 @pytest.mark.parametrize(
     ("command", "reason"),
     [
-        (["true"], "no node was restarted, but writes went on after 1 s: when all nodes are up, "),
-        (["false"], "false has ended with exit status 1"),
+        (["true"], "no node was restarted, but writes resumed after 1 s; when all nodes are up, "),
+        (["false"], "false exited with status 1"),
         (["/nowhere"], "/nowhere: no such file or directory"),
     ],
 )
@@ -218,7 +218,7 @@ def test_a_restart_that_takes_too_long(cluster: Cluster, tmp_path: Path) -> None
         assert process.wait(DEADLINE_S) == 1
         errors.seek(0)
         assert (
-            f"n2 at {node.host}:{node.port}: connection refused, but writes went on"
+            f"n2 at {node.host}:{node.port}: connection refused, but writes resumed"
             in errors.read()
         )
 

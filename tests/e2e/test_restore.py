@@ -46,7 +46,7 @@ def test_the_majority_is_lost(make_cluster: MakeCluster, make_server: MakeServer
     fresh = make_server("--node-id=n9")
     ended = restored(survivor.data_dir, fresh, "--node-id=n9")
     assert (ended.status, ended.errors) == (0, "")
-    assert ended.output.startswith("1 lock, up to command ")
+    assert ended.output.startswith("1 lock, up to log index ")
     fresh.start()
     assert by_field(fresh.call("LOCK.GET", "kept"))["version"] == kept
     assert acquire(fresh, "lost/0", "you") > max(lost)
@@ -62,7 +62,7 @@ def test_a_cluster_without_the_old_data(make_server: MakeServer) -> None:
     fresh = make_server()
     ended = run(*COMMAND, "restore", "--empty", f"--data-dir={fresh.data_dir}")
     assert (ended.status, ended.errors) == (0, "")
-    assert ended.output.startswith("0 locks, up to command 1; ")
+    assert ended.output.startswith("0 locks, up to log index 1; ")
     fresh.start()
     assert fresh.call("LOCK.GET", "orders") is None
     assert acquire(fresh, "orders", "me") > max(first, 1_500_000_000_000_000)
@@ -106,7 +106,7 @@ def test_a_node_without_data_gives_no_backup(make_cluster: MakeCluster, tmp_path
     node.shows("waiting for the cluster to form")
     ended = run(*COMMAND, "backup", str(tmp_path / "backup"), f"--port={node.port}")
     assert (ended.status, ended.output) == (1, "")
-    assert "has received nothing from a leader yet" in ended.errors
+    assert "has not received any data from a leader yet" in ended.errors
     assert list(tmp_path.glob("backup*")) == []
 
 
@@ -116,7 +116,7 @@ def test_a_backup_needs_a_directory(make_server: MakeServer, tmp_path: Path) -> 
     for place, reason in (("file", "not a directory"), ("none", "no such file or directory")):
         ended = run(*COMMAND, "backup", str(tmp_path / place / "x"), f"--port={server.port}")
         assert (ended.status, ended.output) == (1, "")
-        assert ended.errors.startswith("resplock: no backup of ")
+        assert ended.errors.startswith("resplock: backup of ")
         assert reason in ended.errors.lower()
         assert ended.errors.count("\n") == 1
 
@@ -141,7 +141,7 @@ def test_a_node_that_ends_during_a_backup(make_server: MakeServer, tmp_path: Pat
     ended = run(*COMMAND, "backup", str(backup), f"--port={server.port}")
     reader.join()
     assert (ended.status, ended.output) == (1, "")
-    assert ended.errors.startswith("resplock: no backup of ")
+    assert ended.errors.startswith("resplock: backup of ")
     assert list(tmp_path.glob("monday*")) == []
 
 
@@ -165,7 +165,7 @@ def test_a_backup_goes_where_it_is_told(make_server: MakeServer, tmp_path: Path)
         place.mkdir()
         ended = run("bash", "-ec", command.replace("{backup}", backup), cwd=place)
         assert ended.status == 0, f"{command}: {ended.errors}"
-        assert "1 lock up to command" in ended.errors
+        assert "1 lock up to log index" in ended.errors
         contents.add((place / "monday").read_bytes())
         assert {path.name for path in place.iterdir()} <= {"monday", "pipe", "volume"}
         shutil.rmtree(place)
@@ -189,7 +189,7 @@ def test_several_backups_at_once_with_one_name(make_server: MakeServer, tmp_path
 
 def test_no_backup_goes_to_a_terminal(tmp_path: Path) -> None:
     script = ("script", "-qec", shlex.join((*COMMAND, "backup", "-")), "/dev/null")
-    assert "A backup is no text for a terminal" in run(*script, cwd=tmp_path).output
+    assert "Refusing to write a binary backup to a terminal" in run(*script, cwd=tmp_path).output
 
 
 def test_a_snapshot_is_a_backup(make_server: MakeServer, tmp_path: Path) -> None:

@@ -1,0 +1,86 @@
+"""A node's address and connection settings, and the redis-py clients that are created from them."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass, field, replace
+from typing import Any
+
+
+@dataclass(frozen=True)
+class Target:
+    """A node's address, with the credentials and TLS settings for connecting to it."""
+
+    host: str
+    port: int
+    is_tls: bool = False
+    arguments: Mapping[str, Any] = field(default_factory=dict, repr=False)
+    """Other redis-py connection arguments, such as `password`. With `path`, the target is a Unix socket."""
+
+    def __str__(self) -> str:
+        return f"[{self.host}]:{self.port}" if ":" in self.host else f"{self.host}:{self.port}"
+
+    def at(self, host: str, port: int) -> Target:
+        """Return the target for another node of the same cluster."""
+        return replace(self, host=host, port=port)
+
+    def pool_arguments(self, module: Any) -> dict[str, Any]:
+        """Return the arguments for `module.ConnectionPool`, where `module` is `redis` or `redis.asyncio`."""
+        if "path" in self.arguments:
+            return {"connection_class": module.UnixDomainSocketConnection, **self.arguments}
+        return {
+            "connection_class": module.SSLConnection if self.is_tls else module.Connection,
+            "host": self.host,
+            "port": self.port,
+            **self.arguments,
+        }
+
+    def client(
+        self, timeout_s: float = 60.0, *, connect_s: float | None = None, retry: bool = True
+    ) -> Any:
+        """Return a RESP3 client for administrative commands, which connects on first use.
+
+        timeout_s: the reply timeout, and also the connect timeout if `connect_s` is None.
+        retry: whether to retry after a connection error.
+        """
+        import redis  # expensive import that `serve` does not need
+        from redis.backoff import NoBackoff
+        from redis.retry import Retry
+
+        arguments = {
+            name: value
+            for name, value in self.arguments.items()
+            if name in ("username", "password") or name.startswith("ssl_")
+        }
+        if not retry:
+            arguments["retry"] = Retry(NoBackoff(), 0)
+        return redis.Redis(
+            self.host,
+            self.port,
+            protocol=3,
+            decode_responses=True,
+            socket_timeout=timeout_s,
+            socket_connect_timeout=connect_s,
+            ssl=self.is_tls,
+            **arguments,
+        )
+
+    def explain(self, error: BaseException) -> str:
+        """Return a one-line description of the error for an operator."""
+        import redis
+
+        if isinstance(error, redis.AuthenticationError):
+            if self.arguments.get("password"):
+                return "wrong user or password"
+            return "authentication required; specify --password"
+        if is_denied(error):
+            return "the node has no password and accepts only local clients; see --protected-mode"
+        cause = error.__cause__ or error.__context__
+        if isinstance(cause, OSError) and cause.strerror:
+            return cause.strerror.lower()
+        return str(error).replace("\n", " ")
+
+
+def is_denied(error: BaseException) -> bool:
+    """Return whether the error is the DENIED reply of a node in protected mode."""
+    return str(error).startswith("DENIED ")

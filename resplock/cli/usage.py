@@ -1,0 +1,71 @@
+"""Help output and usage errors: sections in --help, the two meanings of `-h`, and suggestions for typos."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from difflib import get_close_matches
+from typing import Any
+
+import click
+
+
+class SectionOption(click.Option):
+    """An option that `SectionedCommand` lists under the heading `section`."""
+
+    def __init__(self, *args: Any, section: str, **kwargs: Any) -> None:
+        super().__init__(*args, **kwargs)
+        self.section = section
+
+
+class SectionedCommand(click.Command):
+    """A command whose --help groups the options by section."""
+
+    sections: tuple[str, ...] = ("Options",)
+    """The leading sections; the others follow in order of appearance. Plain options go into the first."""
+
+    def format_options(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
+        rows: dict[str, list[tuple[str, str]]] = {section: [] for section in self.sections}
+        for option in self.get_params(ctx):
+            if isinstance(option, click.Option) and (row := option.get_help_record(ctx)):
+                rows.setdefault(getattr(option, "section", self.sections[0]), []).append(row)
+        for section, section_rows in rows.items():
+            if section_rows:
+                with formatter.section(section):
+                    formatter.write_dl(section_rows)
+
+
+def did_you_mean(word: str, candidates: Iterable[str]) -> str:
+    """Return a question that suggests the candidate closest to `word`, or "" if none is close."""
+    matches = get_close_matches(word.lower(), candidates, n=1, cutoff=0.7)
+    return f"Did you mean {matches[0]!r}?" if matches else ""
+
+
+def resolve_dash_h(command: click.Command, args: list[str]) -> list[str]:
+    """Return a command's arguments with a bare `-h` replaced by `--help`.
+
+    `-h HOST` selects a node, as in redis-cli. Raises UsageError if the command has no such option, because
+    printing the help would exit with status 0, which a script would take for success.
+    """
+    flags_with_value = {
+        flag
+        for option in command.params
+        if isinstance(option, click.Option) and not option.is_flag
+        for flag in option.opts
+    }
+    wraps_command = not command.context_settings.get("allow_interspersed_args", True)
+    words = enumerate(args)
+    for index, word in words:
+        if word == "--" or (wraps_command and not word.startswith("-")):
+            break
+        if word == "-h":
+            following = args[index + 1] if index + 1 < len(args) else "--"
+            if following.startswith("-"):
+                return [*args[:index], "--help", *args[index + 1 :]]
+            if word not in flags_with_value:
+                hint = " Did you mean '--host'?" if "--host" in flags_with_value else ""
+                raise click.UsageError(
+                    f"Unexpected argument {following!r}: for '{command.name}', -h shows the help.{hint}"
+                )
+        if word in flags_with_value:
+            next(words, None)
+    return args

@@ -1,0 +1,73 @@
+"""The layout of --help, the meaning of `-h`, and suggestions for typos."""
+
+from __future__ import annotations
+
+import re
+from pathlib import Path
+
+import pytest
+from click.testing import CliRunner, Result
+
+from resplock.cli import main
+from resplock.cli.run import run
+from resplock.cli.serve import serve
+from resplock.cli.status import status
+from resplock.cli.usage import resolve_dash_h
+
+
+def invoke(line: str) -> Result:
+    return CliRunner().invoke(main, line.split())
+
+
+def test_serve_lists_a_few_common_options_first() -> None:
+    _, *parts = re.split(r"^(\w[\w ]+):\n", invoke("serve --help").output, flags=re.MULTILINE)
+    assert parts[0] == "Common options"
+    assert len(parts[::2]) >= 7
+    common = re.findall(r"^  (--[\w-]+)", parts[1], re.MULTILINE)
+    assert common[:3] == ["--host", "--port", "--data-dir"]
+    assert len(common) <= 12
+
+
+def test_check_is_not_a_setting(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("RESPLOCK_IS_CHECK", "1")
+    assert serve.make_context("serve", []).params["is_check"] is False
+    (tmp_path / "s.toml").write_text("is_check = true\n")
+    result = invoke(f"serve --check --config {tmp_path}/s.toml")
+    assert result.exit_code == 2
+    assert "unknown setting: is_check" in result.output
+
+
+@pytest.mark.parametrize(
+    "line",
+    ["-h", "-h status", "status -h", "status -p 1 -h", "backup -h --tls", "serve -h", "run -h"],
+)
+def test_a_bare_dash_h_shows_the_help(line: str) -> None:
+    result = invoke(line)
+    assert result.exit_code == 0
+    assert "Show this message and exit" in result.output
+
+
+@pytest.mark.parametrize("line", ["-h n1 status", "serve -h n1", "console -h n1", "restore -h n1"])
+def test_a_stray_argument_after_dash_h_is_an_error(line: str) -> None:
+    result = invoke(line)
+    assert result.exit_code == 2
+    assert "Unexpected argument 'n1'" in result.output
+
+
+def test_dash_h_as_a_value_or_in_a_wrapped_command_is_left_alone() -> None:
+    for command, line in (
+        (status, "--password -h"),
+        (status, "-h n1"),
+        (run, "--lock -h df -h"),
+        (run, "--lock a -- df -h"),
+    ):
+        assert resolve_dash_h(command, line.split()) == line.split()
+
+
+@pytest.mark.parametrize(
+    ("typo", "name"), [("server", "serve"), ("STATUS", "status"), ("cert", "certs")]
+)
+def test_a_mistyped_command_gets_a_suggestion(typo: str, name: str) -> None:
+    result = invoke(typo)
+    assert result.exit_code == 2
+    assert f"Did you mean '{name}'?" in result.output
