@@ -144,7 +144,7 @@ class Console:
         """Log in as a user of the cluster."""
         form = await read_body(request, LoginForm)
         if not form.password:  # redis-py would skip authentication
-            raise HTTPException(401, "the password is missing")
+            raise HTTPException(401, "password is required")
         if self._anonymous_denial(request):
             # A cluster without a password accepts any password for its default user.
             with suppress(AuthFailed):
@@ -172,7 +172,7 @@ class Console:
     def _anonymous_denial(self, request: Request) -> str:
         """Return why a request may not log in without a password; empty if it may."""
         if self._requires_login:
-            return "and this console wants one (--require-login)"
+            return "and the console was started with --require-login"
         return non_local_reason(request)
 
     def _with_cookie(self, request: Request, session: Session) -> Response:
@@ -190,7 +190,7 @@ class Console:
         """Return the session of a read-only request, and mark its page as open. Raises HTTPException."""
         session = await self._store.find(request.cookies.get(self._cookie, ""))
         if session is None:
-            raise HTTPException(401, "log in first")
+            raise HTTPException(401, "login required")
         session.user.observer.note_request()
         return session
 
@@ -199,7 +199,7 @@ class Console:
         session = await self._require_session(request)
         token = request.headers.get(TOKEN_HEADER, "")
         if not secrets.compare_digest(token.encode(), session.csrf_token.encode()):
-            raise HTTPException(403, f"the header {TOKEN_HEADER} is not that of this session")
+            raise HTTPException(403, f"missing or invalid CSRF token in the {TOKEN_HEADER} header")
         return session
 
     # --- the cluster and its locks ---------------------------------------------------------------
@@ -254,7 +254,7 @@ def _session_json(session: Session) -> dict[str, str]:
 
 
 async def _handle_unreachable(_: Request, error: Exception) -> Response:
-    return json_response({"error": f"no node of the cluster answers: {error}"}, 503)
+    return json_response({"error": f"no cluster node is reachable: {error}"}, 503)
 
 
 async def _handle_rejected(_: Request, error: Exception) -> Response:

@@ -245,4 +245,4 @@ def _describe_error(error: Exception) -> str:
     cause = error.__cause__ or error.__context__
     if isinstance(cause, OSError) and cause.strerror:
         return cause.strerror.lower()
-    return str(error).replace("\n", " ") or "no answer in time"
+    return str(error).replace("\n", " ") or "timed out"

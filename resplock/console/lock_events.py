@@ -1,7 +1,7 @@
 """Subscribes to lock events on behalf of one user.
 
 While the event rate is low, the subscription covers all locks. A busy cluster sends more events than a page
-can show, so the subscription then narrows to recently opened locks. It also narrows for a user who lacks
+can show, so the subscription then narrows to recently viewed locks. It also narrows for a user who lacks
 permission for all channels.
 """
 
@@ -20,7 +20,7 @@ NARROW_ABOVE_PER_S = 5000
 """The number of events per second above which the subscription narrows."""
 _WIDEN_BELOW_PER_S = NARROW_ABOVE_PER_S // 2
 VIEWED_MAX = 20
-"""The number of recently opened locks that a narrowed subscription covers."""
+"""The number of recently viewed locks that a narrowed subscription covers."""
 _RECONNECT_S = 0.5
 _DENIED_RETRY_S = 30.0
 """The delay before subscribing again after a subscription was denied."""
@@ -44,7 +44,7 @@ class LockEvents:
         self._client = client
         self._history = History(database)
         self._viewed: dict[bytes, None] = {}
-        """The recently opened locks, most recent last."""
+        """The recently viewed locks, most recent last."""
         self._is_busy = False
         self._may_subscribe_all = True
         """Whether the user may subscribe to all locks, which requires permission for all channels."""
@@ -63,7 +63,7 @@ class LockEvents:
             self._must_resubscribe.set()
 
     def for_lock(self, key: bytes) -> EventLog:
-        """Return the events of a lock, and mark the lock as recently opened."""
+        """Return the events of a lock, and mark the lock as recently viewed."""
         self._viewed.pop(key, None)
         self._viewed[key] = None
         if len(self._viewed) > VIEWED_MAX:

@@ -250,5 +250,5 @@ def _parse_metadata(text: str) -> list[str]:
         return [part for word in args for part in word.split("=", 1)]
     before, *pairs = _FIELD.split(text.strip())
     if before:
-        raise ValueError(f"{before!r} is not metadata: it has the form field=value")
+        raise ValueError(f"invalid metadata filter {before!r}: expected field=value")
     return pairs

@@ -179,7 +179,7 @@ class Observer:
             info = await self._execute_if_permitted("INFO", node)
         except Unreachable as error:
             return NoAnswer(str(error)), {}
-        return _decode(status) or NoAnswer("its status is refused"), info or {}
+        return _decode(status) or NoAnswer("RAFT.STATUS was rejected"), info or {}
 
     # --- contention ------------------------------------------------------------------------------
 

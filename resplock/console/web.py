@@ -76,18 +76,16 @@ def non_local_reason(request: Request) -> str:
     """
     headers = request.headers
     if request.client is not None and not is_loopback(request.client.host):
-        return "so the console serves only browsers on its own machine"
+        return "so the console accepts only local connections"
     hosts = [request.url.hostname]
     if "Origin" in headers:
         hosts.append(urlsplit(headers["Origin"]).hostname)
     for host in hosts:
         if host != "localhost" and not is_loopback(host or ""):
-            return f"so open the console as localhost, not as {host}"
+            return f"so the console must be opened at localhost, not at {host}"
     is_proxied = request.scope["http_version"] == "1.0" or any(map(headers.get, _PROXY_HEADERS))
-    if (
-        is_proxied and "X-Forwarded-For" not in headers
-    ):  # that header would have supplied the client's address
-        return "and a web server before the console does not say who connects (X-Forwarded-For)"
+    if is_proxied and "X-Forwarded-For" not in headers:
+        return "and the reverse proxy does not send the client's address in X-Forwarded-For"
     return ""
 
 
@@ -117,12 +115,12 @@ async def read_body(request: Request, kind: type[Body]) -> Body:
     The content type must be application/json, which only a same-origin page can send.
     """
     if request.headers.get("Content-Type", "").partition(";")[0].strip() != "application/json":
-        raise HTTPException(415, "the body must have the type application/json")
+        raise HTTPException(415, "Content-Type must be application/json")
     body = b""
     async for chunk in request.stream():
         body += chunk
         if len(body) > BODY_BYTES_MAX:
-            raise HTTPException(413, f"the body is longer than {BODY_BYTES_MAX} bytes")
+            raise HTTPException(413, f"request body exceeds {BODY_BYTES_MAX} bytes")
     try:
         return msgspec.json.decode(body, type=kind)
     except msgspec.DecodeError as error:
@@ -133,5 +131,5 @@ def int_param(request: Request, name: str, allowed: Sequence[int] = range(2**53)
     """Return an integer query parameter, or 0 if it is missing. Raises HTTPException."""
     text = request.query_params.get(name, "0")
     if not (text.isdecimal() and len(text) < 17 and int(text) in allowed):
-        raise HTTPException(400, f"{name}: {text!r} is not a number from 0 to {allowed[-1]}")
+        raise HTTPException(400, f"{name} must be an integer from 0 to {allowed[-1]}, got {text!r}")
     return int(text)

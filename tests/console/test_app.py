@@ -94,7 +94,7 @@ class TestLogin:
     @pytest.mark.parametrize("path", VIEWS)
     async def test_nobody_sees_anything_without_it(self, open_browser: Open, path: str) -> None:
         response = await (await open_browser()).get(path)
-        assert (response.status_code, response.json()) == (401, {"error": "log in first"})
+        assert (response.status_code, response.json()) == (401, {"error": "login required"})
 
     async def test_a_wrong_password_is_refused(self, open_browser: Open) -> None:
         browser = await open_browser()

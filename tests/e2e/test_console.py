@@ -58,7 +58,7 @@ def test_an_operator_finds_a_lock_and_breaks_it(cluster: Cluster, address: str, 
     leader.call("LOCK.ENQUEUE", "orders/42", "worker-b", "WAIT", 600_000, "TTL", 600_000)
 
     page.goto(address)
-    found = page.get_by_role("region", name="Found locks")
+    found = page.get_by_role("region", name="Matching locks")
     expect(found.get_by_role("link")).to_have_count(2)
     page.get_by_label("Owner").fill("worker-a")
     expect(found.get_by_role("link")).to_have_count(1)
@@ -67,7 +67,7 @@ def test_an_operator_finds_a_lock_and_breaks_it(cluster: Cluster, address: str, 
     expect(holders).to_contain_text("worker-a")
     expect(holders).to_contain_text("host=web-1")
     expect(queue).to_contain_text("worker-b")
-    expect(page.get_by_text("has been listening since")).to_be_visible()
+    expect(page.get_by_text("Recording events since")).to_be_visible()
 
     leader.call("LOCK.RELEASE", "orders/42", "worker-a")
     expect(holders).to_contain_text("worker-b")
@@ -78,10 +78,10 @@ def test_an_operator_finds_a_lock_and_breaks_it(cluster: Cluster, address: str, 
         events.call("SUBSCRIBE", "__lock__:orders/42")
         leader.kill9()
         expect(page.get_by_text("3 nodes, 2 up; ")).to_be_visible()
-        page.get_by_role("button", name="Break the hold of worker-b").press("Enter")
+        page.get_by_role("button", name="Break the lock held by worker-b").press("Enter")
         page.get_by_label("Reason").fill("the host is gone")
         page.keyboard.press("Enter")
-        expect(page.get_by_text("Nobody holds this lock.")).to_be_visible()
+        expect(page.get_by_text("This lock is not held.")).to_be_visible()
         event = events.receive()[2]
     assert event.startswith(b"event=broken db=0 owner=worker-b")
     assert event.endswith(b"reason=the%20host%20is%20gone")
@@ -128,7 +128,7 @@ def test_the_page_outlives_a_console_that_fails(
             with page.expect_request("**/api/overview*"):
                 page.route("**/api/*", fail)
             page.clock.fast_forward(20_000)  # more than it waits for an answer
-            expect(banner).to_contain_text("The console does not answer")
+            expect(banner).to_contain_text("The console is not responding")
             expect(health).to_be_hidden()
             page.unroute("**/api/*")
             expect(banner).to_be_hidden()
@@ -151,7 +151,7 @@ def test_one_of_100_000_locks_is_found_on_a_phone(
     page.emulate_media(color_scheme="dark")
     with console(f"redis://127.0.0.1:{server.port}", tmp_path) as address:
         page.goto(address)
-        found = page.get_by_role("region", name="Found locks")
+        found = page.get_by_role("region", name="Matching locks")
         page.get_by_label("Owner").fill(owner)
         expect(found.get_by_role("link")).to_have_text([name])
         assert page.evaluate("document.documentElement.scrollWidth <= innerWidth")

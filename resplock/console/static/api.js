@@ -1,19 +1,22 @@
-// Questions to the console, and what became of the connection.
+// Requests to the console's JSON API, polling, and connection error reporting.
 
-/** The console refused, and says why. */
+/** The console rejected the request. The message gives the reason. */
 export class RequestError extends Error {}
 
-/** The cluster wants a login, or another one. */
+/** The user is not logged in, or the cluster no longer accepts their credentials. */
 export class AuthError extends Error {}
 
-/** No node of the cluster answers, or the console itself does not. This passes. */
+/** The console or the cluster is unreachable. The request should be retried. */
 export class ConnectionError extends Error {}
 
-const REQUEST_TIMEOUT_MS = 15_000; // longer than the console tries one node after another
+const REQUEST_TIMEOUT_MS = 15_000; // longer than the console's own retries across nodes
 
-let token = "";
+let token = ""; // the session's CSRF token
 
-/** Called with a text when the connection is lost, and with "" when it is back. */
+/**
+ * Callbacks that main.js sets. changed(message) is called with the current error, or with "" if there is none.
+ * loggedOut() is called when the session has ended.
+ */
 export const connection = { changed: () => {}, loggedOut: () => {} };
 
 async function request(path, { signal, ...options } = {}) {
@@ -27,7 +30,7 @@ async function request(path, { signal, ...options } = {}) {
     body = await response.json();
   } catch (error) {
     if (signal?.aborted) throw error;
-    throw new ConnectionError("The console does not answer. Is it still running?");
+    throw new ConnectionError("The console is not responding");
   } finally {
     clearTimeout(timer);
     signal?.removeEventListener("abort", abort);
@@ -61,7 +64,7 @@ function storeToken(info) {
   return info;
 }
 
-const errors = new Map(); // what is wrong, by the question that has no answer
+const errors = new Map(); // the latest error message of each failing polling task
 
 function setError(task, message) {
   if (message) errors.set(task, message);
@@ -70,8 +73,8 @@ function setError(task, message) {
 }
 
 /**
- * Repeat a question until the signal ends it. task(signal) returns the milliseconds until the next time, which
- * must not be long; a hidden page asks nothing. The function that is returned asks at once.
+ * Run task(signal) repeatedly until the signal is aborted, but not while the page is hidden. The task returns the
+ * delay before its next run, in milliseconds. Returns a function that cuts the current delay short.
  */
 export function poll(task, signal) {
   let wake = () => {};

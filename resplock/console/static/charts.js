@@ -1,4 +1,4 @@
-// A line chart of samples, drawn by uPlot.
+// Time series charts, drawn with uPlot.
 
 import { el, setText } from "./dom.js";
 import uPlot from "./vendor/uplot/uPlot.esm.js";
@@ -7,8 +7,8 @@ const HEIGHT = 200;
 const dark = matchMedia("(prefers-color-scheme: dark)");
 
 /**
- * Make a chart. valuesOf(sample) returns its numbers by the name of their line.
- * show(samples) draws them; the element also has the latest numbers as text.
+ * Create a line chart. valuesOf(sample) returns an object that maps series names to values.
+ * Returns the chart's element and show(samples), which redraws it. Screen readers get the latest values as text.
  */
 export function chart(title, valuesOf, signal) {
   const canvas = el("div", { "aria-hidden": "true" });
@@ -22,7 +22,7 @@ export function chart(title, valuesOf, signal) {
     plot?.destroy();
     plot = canvas.clientWidth ? new uPlot(options(names, canvas.clientWidth), data, canvas) : null;
   };
-  // Without a pointer over the chart, the legend has the latest numbers.
+  // Unless the pointer is over the chart, the legend shows the latest values.
   const showLatest = () => {
     if (plot && !(plot.cursor.left >= 0)) plot.setLegend({ idx: data[0].length - 1 });
   };
@@ -35,7 +35,7 @@ export function chart(title, valuesOf, signal) {
     ];
     const isSame = plot && seriesNames.join() === names.join();
     names = seriesNames;
-    element.hidden = names.length === 0; // a single node is never behind
+    element.hidden = names.length === 0; // for example, a single node has no replication lag
     if (isSame) plot.setData(data);
     else draw();
     requestAnimationFrame(showLatest);

@@ -1,14 +1,14 @@
-// The nodes of the cluster, and its rates over time.
+// The cluster view: the nodes, counters and charts.
 
 import { chart } from "./charts.js";
 import { el, formatCount, renderList, setText } from "./dom.js";
 import { tile } from "./locks.js";
 import { subscribe } from "./overview.js";
 
-const COLUMNS = ["Node", "Role", "Address", "Behind", "Version", "Clients", "Memory", "Link"];
+const COLUMNS = ["Node", "Role", "Address", "Lag", "Version", "Clients", "Memory", "Link"];
 const RATES = {
   acquisitions: "granted",
-  refusals: "refused",
+  refusals: "rejected",
   releases: "released",
   expired: "expired",
   broken: "broken",
@@ -20,9 +20,9 @@ export function showCluster(main, { signal }) {
   const totals = el("dl", { class: "tiles" });
   const refusals = el("ul", { class: "advice" });
   const charts = [
-    chart("Locks a second", (sample) => labelRates(sample.rates), signal),
-    chart("Commands a second, by node", (sample) => sample.commands, signal),
-    chart("Log entries that a node is behind", (sample) => sample.lags, signal),
+    chart("Locks per second", (sample) => labelRates(sample.rates), signal),
+    chart("Commands per second, by node", (sample) => sample.commands, signal),
+    chart("Replication lag, in log entries", (sample) => sample.lags, signal),
   ];
 
   main.replaceChildren(

@@ -1,10 +1,10 @@
-// Elements, and the text of times and numbers. Data only ever becomes text: nothing here parses HTML.
+// DOM helpers and formatting. Data is always inserted as text and never parsed as HTML.
 
-/** What the parts of a table are. On phones the style sheet shows them as blocks, and browsers forget it then. */
+/** Explicit ARIA roles for tables. Browsers drop the implicit ones when the phone layout sets `display: block`. */
 const ROLES = { table: "table", thead: "rowgroup", tbody: "rowgroup", tr: "row", td: "cell" };
 const HEADERS = { col: "columnheader", row: "rowheader" };
 
-/** Make an element. Properties that begin with "on" are listeners; null and false ones are left out. */
+/** Create an element. Properties that start with "on" are event listeners. Null and false values are skipped. */
 export function el(tag, properties = {}, ...children) {
   const element = document.createElement(tag);
   const role = ROLES[tag] ?? HEADERS[properties.scope];
@@ -18,14 +18,14 @@ export function el(tag, properties = {}, ...children) {
   return element;
 }
 
-/** Set the text of an element, if it has changed: a selection in it then stays. */
+/** Set an element's text, unless it is unchanged, so that a refresh keeps the user's selection. */
 export function setText(element, text) {
   if (element.textContent !== String(text)) element.textContent = text;
 }
 
 /**
- * Show one child for each item, and keep those that are there already, with the focus.
- * make(item) returns [element, update]; update(item) is called at once and whenever the item comes again.
+ * Render one child per item. Children are reused by keyOf(item), which preserves focus and selection.
+ * make(item) returns [element, update] for a new key. update(item) is called on every render, including the first.
  */
 export function renderList(parent, items, keyOf, make) {
   const focused = document.activeElement;
@@ -45,7 +45,7 @@ export function renderList(parent, items, keyOf, make) {
     else parent.insertBefore(element, next);
   }
   parent.renderedItems = entries;
-  // An element that is moved loses the focus.
+  // Moving an element removes its focus, so restore it.
   if (parent.contains(focused) && focused !== document.activeElement) focused.focus({ preventScroll: true });
 }
 
@@ -55,7 +55,7 @@ export function formatCount(number) {
   return number === null || number === undefined ? "–" : numberFormat.format(number);
 }
 
-/** "1 lock", "2 locks" */
+/** Format a count with its noun: "1 lock", "2 locks". */
 export function pluralize(number, noun) {
   return `${formatCount(number)} ${noun}${number === 1 ? "" : "s"}`;
 }
@@ -71,18 +71,18 @@ export function formatTime(ms) {
   return new Date(ms).toLocaleTimeString("en-GB");
 }
 
-// --- times that run down -----------------------------------------------------------------------------
+// --- countdowns --------------------------------------------------------------------------------------
 
 const deadlines = new WeakMap();
 
-/** Let an element show how much of a time to live is left. 0 is for ever. */
+/** Count down the remaining TTL in an element. A TTL of 0 means no expiry. */
 export function startCountdown(element, ttl_ms) {
   deadlines.set(element, ttl_ms ? performance.now() + ttl_ms : Infinity);
   element.classList.add("countdown");
   renderCountdown(element);
 }
 
-/** Let an element show a text again. */
+/** Replace an element's countdown with fixed text. */
 export function stopCountdown(element, text) {
   element.classList.remove("countdown");
   setText(element, text);

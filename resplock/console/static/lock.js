@@ -1,4 +1,4 @@
-// One lock: its holders, its queue, its history, and breaking it.
+// The lock details view: holders, queue, history, and the dialog that breaks a lock.
 
 import { get, poll, post, RequestError } from "./api.js";
 import { el, formatCount, formatDuration, formatTime, pluralize, renderList, setText, startCountdown } from "./dom.js";
@@ -25,7 +25,7 @@ export function showLock(main, { argument, signal }) {
       el(
         "div",
         {},
-        el("section", { class: "card" }, el("h2", {}, "Held by"), holders, moreHolders),
+        el("section", { class: "card" }, el("h2", {}, "Holders"), holders, moreHolders),
         el("section", { class: "card" }, el("h2", {}, "Queue"), queue, noQueue),
       ),
       el("section", { class: "card" }, el("h2", {}, "History"), events, since),
@@ -43,7 +43,7 @@ export function showLock(main, { argument, signal }) {
     }
     const { lock, history } = response;
     setText(name, response.name);
-    setText(state, lock ? describeLock(lock) : "Nobody holds this lock.");
+    setText(state, lock ? describeLock(lock) : "This lock is not held.");
     const held = lock?.holders ?? [];
     renderList(
       holders,
@@ -56,7 +56,7 @@ export function showLock(main, { argument, signal }) {
     const waiters = lock?.waiters ?? [];
     renderList(queue, waiters, (waiter) => waiter.owner, waiterItem);
     const more = (lock?.waiter_count ?? 0) - waiters.length;
-    setText(noQueue, waiters.length === 0 ? "Nobody is waiting." : more > 0 ? `and ${formatCount(more)} more` : "");
+    setText(noQueue, waiters.length === 0 ? "No waiters." : more > 0 ? `and ${formatCount(more)} more` : "");
     renderList(
       events,
       history.events,
@@ -71,10 +71,10 @@ export function showLock(main, { argument, signal }) {
     const remaining = el("span", { class: "number" });
     const open = () => breakLock({ id, lockName, holder, done });
     const details = [
-      `version ${holder.version}`,
+      `fencing token ${holder.version}`,
       holder.acquired_at ? `since ${formatTime(holder.acquired_at)}` : "",
       holder.permits > 1 ? pluralize(holder.permits, "permit") : "",
-      holder.slot === null ? "" : `number ${holder.slot}`,
+      holder.slot === null ? "" : `slot ${holder.slot}`,
       holder.client && `client ${holder.client}`,
       ...Object.entries(holder.metadata).map(([field, value]) => `${field}=${value}`),
     ];
@@ -90,8 +90,8 @@ export function showLock(main, { argument, signal }) {
       remaining,
       el(
         "button",
-        { type: "button", class: "danger", onclick: open, "aria-label": `Break the hold of ${holder.owner}` },
-        "Break …",
+        { type: "button", class: "danger", onclick: open, "aria-label": `Break the lock held by ${holder.owner}` },
+        "Break…",
       ),
     );
     return [item, ({ ttl_ms }) => startCountdown(remaining, ttl_ms)];
@@ -104,9 +104,9 @@ function describeLock({ mode, limit, holder_count, waiter_count }) {
 }
 
 function describeHistory({ events, since_ms, refusal }) {
-  if (refusal) return `Your user cannot see events: ${refusal}`;
-  if (!since_ms) return "The console is not listening for events at the moment.";
-  return `${events.length ? "" : "Nothing has happened yet. "}The console has been listening since ${formatTime(since_ms)}.`;
+  if (refusal) return `You do not have permission to view events: ${refusal}`;
+  if (!since_ms) return "The console is not currently subscribed to events.";
+  return `${events.length ? "" : "No events yet. "}Recording events since ${formatTime(since_ms)}.`;
 }
 
 function waiterItem(waiter) {
@@ -152,17 +152,17 @@ function eventItem(event) {
   return [item, update];
 }
 
-// --- breaking --------------------------------------------------------------------------------------
+// --- break dialog ----------------------------------------------------------------------------------
 
 function breakLock({ id, lockName, holder, done }) {
   const reason = el("input", {
     id: "reason",
     maxlength: "250",
     autocomplete: "off",
-    placeholder: "The host is gone",
+    placeholder: "Host was decommissioned",
   });
   const errorText = el("p", { class: "error", role: "alert" });
-  const confirm = el("button", { class: "danger" }, "Break the lock");
+  const confirm = el("button", { class: "danger" }, "Break lock");
   const submit = async (event) => {
     event.preventDefault();
     confirm.disabled = true;
@@ -187,10 +187,10 @@ function breakLock({ id, lockName, holder, done }) {
         "p",
         {},
         el("span", { class: "name" }, holder.owner),
-        " loses the lock, and the next in the queue gets it. ",
-        "Its program may go on working until it notices.",
+        " will lose the lock, and the next waiter will acquire it. ",
+        "The application may keep working until it detects the loss.",
       ),
-      el("label", { for: "reason" }, "Reason, for the log and the history"),
+      el("label", { for: "reason" }, "Reason (recorded in the audit log and the history)"),
       reason,
       errorText,
       el(

@@ -1,4 +1,4 @@
-// The locks that match a search, a page at a time, and those with the longest queues.
+// The lock list view: search results and the longest queues.
 
 import { get, poll, RequestError } from "./api.js";
 import { el, formatCount, pluralize, renderList, setText, startCountdown, stopCountdown } from "./dom.js";
@@ -13,7 +13,7 @@ const TYPING_MS = 250;
 const PAGE_LOCKS = 50;
 const REFRESH_MS = 1000;
 
-/** The query of the search that was shown last, to return to it. */
+/** The query string of the most recent list view, for the link back from a lock's details. */
 export let lastSearch = "";
 
 export function showLocks(main, { query, signal }) {
@@ -38,11 +38,11 @@ export function showLocks(main, { query, signal }) {
     checked: query.has("contested"),
   });
   const rows = el("tbody");
-  const summary = el("p", { class: "summary", role: "status" }, "Searching …");
+  const summary = el("p", { class: "summary", role: "status" }, "Searching…");
   const back = el("button", { type: "button", onclick: () => turn(() => cursors.pop()) }, "Previous page");
   const forward = el("button", { type: "button", onclick: () => turn(() => cursors.push(next)) }, "Next page");
   const queues = el("ol", { class: "queues" });
-  const noQueues = el("p", { class: "hint" }, "Nobody is waiting.");
+  const noQueues = el("p", { class: "hint" }, "No waiters.");
   const tiles = el("dl", { class: "tiles" });
 
   const search = () => {
@@ -68,7 +68,7 @@ export function showLocks(main, { query, signal }) {
       remember();
       history.replaceState(null, "", `#/locks${lastSearch}`);
       cursors = [""];
-      setText(summary, "Searching …");
+      setText(summary, "Searching…");
       refresh();
     }, TYPING_MS);
   };
@@ -87,14 +87,14 @@ export function showLocks(main, { query, signal }) {
       ...FIELDS.map(({ name, label }, index) =>
         el("div", {}, el("label", { for: `search-${name}` }, label), inputs[index]),
       ),
-      el("label", { class: "check" }, contested, "Only with waiters"),
+      el("label", { class: "check" }, contested, "Only locks with waiters"),
     ),
     el(
       "div",
       { class: "columns" },
       el(
         "section",
-        { class: "card", "aria-label": "Found locks" },
+        { class: "card", "aria-label": "Matching locks" },
         el(
           "table",
           { class: "locks" },
@@ -104,7 +104,7 @@ export function showLocks(main, { query, signal }) {
             el(
               "tr",
               {},
-              ...["Lock", "Holder", "Expires in", "Version", "Waiting"].map((name) =>
+              ...["Lock", "Holder", "Expires in", "Fencing token", "Waiters"].map((name) =>
                 el("th", { scope: "col" }, name),
               ),
             ),
@@ -153,8 +153,8 @@ export function showLocks(main, { query, signal }) {
     back.disabled = cursors.length === 1;
     forward.disabled = !next;
     const page = cursors.length > 1 || next ? ` on page ${cursors.length}` : "";
-    if (isSearching) setText(summary, `${pluralize(found.length, "lock")} so far. Searching …`);
-    else setText(summary, found.length ? pluralize(found.length, "lock") + page : "No lock matches.");
+    if (isSearching) setText(summary, `${pluralize(found.length, "lock")} so far. Searching…`);
+    else setText(summary, found.length ? pluralize(found.length, "lock") + page : "No matching locks.");
   };
 
   const showCluster = ({ contended, stats }) => {
@@ -162,16 +162,16 @@ export function showLocks(main, { query, signal }) {
     noQueues.hidden = contended.length > 0;
     const numbers = [
       ["Locks held", stats.active_locks],
-      ["Waiting", stats.waiters],
-      ["Granted a second", stats.acquisitions_per_s],
-      ["Average hold", stats.average_hold_ms === undefined ? null : `${formatCount(stats.average_hold_ms)} ms`],
+      ["Waiters", stats.waiters],
+      ["Grants per second", stats.acquisitions_per_s],
+      ["Average hold time", stats.average_hold_ms === undefined ? null : `${formatCount(stats.average_hold_ms)} ms`],
     ];
     renderList(tiles, numbers, ([name]) => name, tile);
   };
   subscribe(showCluster, signal);
 }
 
-/** Make a tile with a name and a number. */
+/** Create a tile that shows a labeled number. For use with renderList. */
 export function tile([name]) {
   const value = el("dd");
   return [
@@ -184,8 +184,8 @@ function lockRow(lock) {
   const kind = el("span", { class: "tag" });
   const holder = el("td", { "data-label": "Holder" });
   const remaining = el("span");
-  const token = el("td", { "data-label": "Version", class: "number" });
-  const waiting = el("td", { "data-label": "Waiting", class: "number" });
+  const token = el("td", { "data-label": "Fencing token", class: "number" });
+  const waiting = el("td", { "data-label": "Waiters", class: "number" });
   const row = el(
     "tr",
     {},

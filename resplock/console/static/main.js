@@ -1,4 +1,4 @@
-// The frame of the page: who is logged in, which view is shown, and whether the cluster answers.
+// The application shell: routing, login, the cluster health indicator and the error banner.
 
 import { AuthError, connection, ConnectionError, logIn, post, session } from "./api.js";
 import { showCluster } from "./cluster.js";
@@ -17,7 +17,7 @@ const views = { locks: showLocks, lock: showLock, cluster: showCluster };
 const titles = { locks: "Locks", lock: "Lock", cluster: "Cluster" };
 let viewController = new AbortController();
 
-/** Show the view that the address names: #/view/argument?query */
+/** Show the view for the URL fragment, which has the form #/view/argument?query. */
 function route() {
   if (location.hash === "#main") return main.focus();
   const [path, query = ""] = location.hash.slice(2).split("?");
@@ -41,7 +41,7 @@ function clearView() {
 }
 
 connection.changed = (text) => {
-  setText(banner, text && `${text}. Trying again.`.replace("?.", "?"));
+  setText(banner, text && `${text}. Retrying…`);
   banner.hidden = !text;
   main.classList.toggle("stale", Boolean(text));
 };
@@ -51,9 +51,9 @@ connection.loggedOut = () => startSession();
 // --- logging in ------------------------------------------------------------------------------------
 
 let sessionController = new AbortController();
-let user = ""; // empty for a cluster that lets in everybody, who may still log in as somebody else
+let user = ""; // empty in an anonymous session, which can still log in as a named user
 
-/** Begin with the session that this browser has, or ask for a login. */
+/** Resume this browser's session, or show the login form. */
 async function startSession() {
   clearView();
   sessionController.abort();
@@ -82,7 +82,7 @@ function showSession(info) {
   setText(account.querySelector("span"), user);
   setText(account.querySelector("button"), user ? "Log out" : "Log in");
   watchOverview(sessionController.signal, () => {
-    health.hidden = true; // it would show an earlier state
+    health.hidden = true; // the last known health is stale
   });
   subscribe(showHealth, sessionController.signal);
   route();
@@ -125,7 +125,7 @@ function showLogin() {
       el("h1", {}, "resplock"),
       el("label", { for: "user" }, "User"),
       name,
-      el("p", { class: "hint" }, "Empty for the user “default”"),
+      el("p", { class: "hint" }, "Leave empty to log in as “default”"),
       el("label", { for: "password" }, "Password"),
       password,
       button,
@@ -144,6 +144,6 @@ account.querySelector("button").addEventListener("click", async () => {
 addEventListener("hashchange", () => {
   if (header.hidden) return;
   route();
-  main.focus({ preventScroll: true }); // the link that was followed may be gone
+  main.focus({ preventScroll: true }); // the clicked link may have been removed
 });
 startSession();

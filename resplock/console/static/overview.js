@@ -1,4 +1,4 @@
-// The cluster as a whole, asked for once for all parts of the page.
+// Polls the cluster overview, and shares it among all parts of the page.
 
 import { ConnectionError, get, poll } from "./api.js";
 
@@ -9,7 +9,7 @@ const listeners = new Set();
 let cluster = null;
 let samples = [];
 
-/** Ask again and again until the signal ends it. lost() is called whenever there is no answer. */
+/** Poll the overview until the signal is aborted. onError() is called after each failed poll. */
 export function watchOverview(signal, onError) {
   cluster = null;
   samples = [];
@@ -30,7 +30,7 @@ export function watchOverview(signal, onError) {
   }, signal);
 }
 
-/** Call a listener with the cluster and its samples now, if they are known, and whenever they are new. */
+/** Call listener(cluster, samples) after each poll, and immediately if an overview is already available. */
 export function subscribe(listener, signal) {
   listeners.add(listener);
   signal.addEventListener("abort", () => listeners.delete(listener));
