@@ -2,12 +2,14 @@
 
 Three tasks run from the user's login until their last session ends. One samples the nodes and counters, one
 receives lock events, and one searches for the longest queues while a page is open. A task that cannot reach
-any node keeps retrying. All three stop when the cluster rejects the credentials.
+any node keeps retrying, and so does one that hits an internal error, which it logs and shows on the page.
+All three stop only when the cluster rejects the credentials.
 """
 
 from __future__ import annotations
 
 import asyncio
+import logging
 import time
 from collections.abc import Awaitable, Callable
 from typing import Any
@@ -29,8 +31,12 @@ _CONTENDED_EVERY_S = 2.0
 _PAGE_OPEN_S = 10.0
 """How long a page counts as open after its last request."""
 _RECONNECT_S = 0.5
+ERROR_RETRY_S = 5.0
+"""The delay before a task runs again after an internal error."""
 _EVENTS_PER_S = ("acquisitions_per_s", "releases_per_s")
 """The LOCK.STATS fields whose sum estimates the event rate."""
+
+_logger = logging.getLogger(__name__)
 
 
 class NodeView(msgspec.Struct):
@@ -45,7 +51,7 @@ class Overview(msgspec.Struct):
     """The cluster's status, as the overview page shows it."""
 
     problem: str = "not connected yet"
-    """Why no node can be reached; empty if one can."""
+    """Why the overview could not be updated; empty if it is current."""
     headline: str = ""
     can_decide: bool = False
     advice: list[str] = []
@@ -83,15 +89,15 @@ class Observer:
         steps = (self._sample, self.events.listen, self._find_contended)
         tasks = [asyncio.create_task(self._repeat(step)) for step in steps]
         try:
-            done, _ = await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
-            for task in done:
-                task.result()  # re-raises an unexpected exception
+            await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
         finally:
             for task in tasks:
                 task.cancel()
             await asyncio.gather(*tasks, return_exceptions=True)
 
     async def _repeat(self, step: Callable[[], Awaitable[None]]) -> None:
+        """Run `step` in a loop, and return only when the cluster rejects the credentials."""
+        logged = ""
         while True:
             try:
                 await step()
@@ -99,6 +105,15 @@ class Observer:
                 return
             except Unreachable:
                 await asyncio.sleep(_RECONNECT_S)
+            except Exception as error:
+                problem = (
+                    f"internal error in the console (this is a bug, please report it): {error!r}"
+                )
+                self.overview.problem = problem
+                if problem != logged:
+                    _logger.exception("failed to poll the cluster: internal error")
+                    logged = problem
+                await asyncio.sleep(ERROR_RETRY_S)
 
     # --- samples ---------------------------------------------------------------------------------
 

@@ -10,6 +10,7 @@ or when it is the least recently used of more than `SESSIONS_MAX`.
 from __future__ import annotations
 
 import asyncio
+import logging
 import secrets
 import time
 from collections import OrderedDict
@@ -22,6 +23,8 @@ SESSIONS_MAX = 200
 SESSION_IDLE_S = 12 * 3600.0
 _SWEEP_EVERY_S = 60.0
 _TOKEN_BYTES = 32
+
+_logger = logging.getLogger(__name__)
 
 
 class UserContext:
@@ -129,4 +132,7 @@ async def _close_user(user: UserContext) -> None:
     if user.task is not None:
         user.task.cancel()
         await asyncio.gather(user.task, return_exceptions=True)
-    await user.client.close()
+    try:
+        await user.client.close()
+    except Exception:  # must not stop the task that expires the other idle sessions
+        _logger.exception("failed to close the connections of a logged-out user")

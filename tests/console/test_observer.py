@@ -88,6 +88,28 @@ async def test_a_lost_cluster_is_a_problem_until_it_is_back(cluster: FakeCluster
         task.cancel()
 
 
+@pytest.mark.parametrize("command", ["RAFT.STATUS", "LOCK.LIST"])
+async def test_an_internal_error_is_logged_and_shown_and_polling_resumes(
+    cluster: FakeCluster,
+    command: str,
+    caplog: pytest.LogCaptureFixture,
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setattr("resplock.console.observer.ERROR_RETRY_S", 0)
+    good_reply, cluster.replies[command] = cluster.replies[command], KeyError("members")
+    observer = Observer(cluster.client(Credentials("ann", "secret")), Nodes({HERE: {}}), database=0)
+    observer.note_request()
+    async with asyncio.TaskGroup() as tasks:
+        task = tasks.create_task(observer.run())
+        await eventually(lambda: "KeyError('members')" in observer.overview.problem)
+        await eventually(lambda: len(cluster.sent(command)) >= 3)
+        (record,) = caplog.records  # a repeated error is logged once
+        assert record.exc_info is not None
+        cluster.replies[command] = good_reply
+        await eventually(lambda: observer.overview.nodes and observer.overview.contended)
+        task.cancel()
+
+
 async def test_it_ends_when_the_login_is_refused(cluster: FakeCluster) -> None:
     observer = Observer(cluster.client(Credentials("ann", "old")), Nodes({HERE: {}}), database=0)
     await asyncio.wait_for(observer.run(), DEADLINE_S)

@@ -105,7 +105,7 @@ def test_the_page_says_what_is_lost_and_goes_on_by_itself(
     expect(banner).to_be_hidden()
 
     one.kill9()
-    expect(banner).to_contain_text("Connection lost")
+    expect(banner).to_contain_text("Cannot update the cluster status")
     expect(page.get_by_text("3 nodes, ")).to_be_hidden()
     cluster.start()
     expect(banner).to_be_hidden()
