@@ -222,7 +222,7 @@ class Console:
             params.get("metadata", ""),
             bool(params.get("contested")),
         )
-        count = int_param(request, "count", range(locks.PAGE_SIZE + 1)) or locks.PAGE_SIZE
+        count = int_param(request, "count", range(locks.PAGE_SIZE_MAX + 1)) or locks.PAGE_SIZE
         cursor = params.get("cursor", "")
         try:
             page = await locks.search(client, query, cursor, count, time.monotonic)

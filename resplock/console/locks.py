@@ -18,6 +18,8 @@ from resplock.console.key_ids import encode_key
 from resplock.resp.quoting import readable
 
 PAGE_SIZE = 50
+PAGE_SIZE_MAX = 1000
+"""The largest COUNT that LOCK.LIST accepts."""
 CONTENDED_SHOWN = 10
 SHOWN_MAX = 100
 """The maximum number of holders, and of waiters, that are shown for one lock."""
@@ -120,7 +122,8 @@ async def search(
     """Return up to `count` matching locks with LOCK.LIST. Raises ValueError for a malformed filter.
 
     An empty `cursor` starts the search. A page may be short or empty before the search is complete; the
-    caller then continues with the returned cursor.
+    caller then continues with the returned cursor. Locks are returned in hash slot order; the browser
+    collects the pages and sorts them.
     """
     args = query.args()
     position = cursor.encode() or _START_CURSOR

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import re
 import socket
 from collections.abc import Iterator
 from pathlib import Path
@@ -158,6 +159,138 @@ def test_one_of_100_000_locks_is_found_on_a_phone(
         found.get_by_role("link").click()
         expect(page.locator(".holders")).to_contain_text(owner)
         assert page.evaluate("document.documentElement.scrollWidth <= innerWidth")
+
+
+@pytest.mark.timeout(180)
+def test_all_pages_follow_one_order_in_every_column(
+    make_server: MakeServer, tmp_path: Path, page: Page
+) -> None:
+    server = make_server().start()
+    names = [f"job/{number}" for number in range(65)]
+    oldest, newest = names[40], names[7]
+    server.call("LOCK.ACQUIRE", oldest, "zed", "TTL", 86_000_000)
+    _wait_for_a_later_timestamp(server, oldest)
+    for name in names:
+        if name not in (oldest, newest):
+            server.call("LOCK.ACQUIRE", name, "worker", "TTL", 3_600_000)
+    _wait_for_a_later_timestamp(server, names[-1])
+    server.call("LOCK.ACQUIRE", newest, "abe", "TTL", 600_000)
+    server.call("LOCK.ENQUEUE", "job/33", "waiter", "WAIT", 600_000, "TTL", 600_000)
+
+    with console(f"redis://127.0.0.1:{server.port}", tmp_path) as address:
+        page.goto(address)
+        table = page.get_by_role("region", name="Matching locks")
+        links = table.get_by_role("link")
+        expect(links).to_have_text(names[:50])
+        expect(table.get_by_role("status")).to_contain_text("65 locks")
+        table.get_by_role("button", name="Next page").click()
+        expect(links).to_have_text(names[50:])
+        expect(table.get_by_role("button", name="Next page")).to_be_disabled()
+
+        for column, first, first_when_reversed in (
+            ("Holder", newest, oldest),
+            ("Held for", oldest, newest),
+            ("Expires in", newest, oldest),
+            ("Fencing token", newest, oldest),
+            ("Waiters", "job/33", "job/0"),
+            ("Lock", "job/0", "job/64"),
+        ):
+            for expected in (first, first_when_reversed):
+                table.get_by_role("button", name=column, exact=True).click()
+                expect(links.first).to_have_text(expected)
+        expect(table.locator("[aria-sort=descending]")).to_have_text("Lock")
+        expect(table.locator("[data-label='Held for']").first).to_have_text(re.compile(r"\d+ s$"))
+
+        # The order and the page survive a visit to a lock, and a reload.
+        table.get_by_role("button", name="Next page").click()
+        links.first.click()
+        page.get_by_role("link", name="All locks").click()
+        expect(links).to_have_text(names[14::-1])
+        page.reload()
+        expect(links).to_have_text(names[14::-1])
+
+        # When the last page disappears, the one before it is shown.
+        server.call("DEL", *names[:15])
+        page.reload()
+        expect(links).to_have_text(names[:14:-1])
+
+
+def _wait_for_a_later_timestamp(server: ServerProcess, key: str) -> None:
+    """Wait until a new grant has a later `acquired_at` than the lock `key`."""
+
+    def acquired_at(name: str) -> int:
+        return int(by_field(server.call("LOCK.GET", name))["acquired_at"])
+
+    def is_later() -> bool:
+        server.call("LOCK.ACQUIRE", "probe", "me")
+        now = acquired_at("probe")
+        server.call("LOCK.RELEASE", "probe", "me")
+        return now > acquired_at(key)
+
+    eventually(is_later, "the cluster's clock to advance")
+
+
+@pytest.mark.timeout(180)
+def test_a_list_that_is_cut_short_says_so_and_can_be_completed(
+    make_server: MakeServer, tmp_path: Path, page: Page
+) -> None:
+    server = make_server().start()
+    names = [f"job/{number}" for number in range(5_500)]
+    with server.wire() as wire:
+        for start in range(0, len(names), 500):
+            wire.pipeline(
+                *[
+                    ("LOCK.ACQUIRE", name, "me", "TTL", 600_000)
+                    for name in names[start : start + 500]
+                ]
+            )
+    with console(f"redis://127.0.0.1:{server.port}", tmp_path) as address:
+        page.goto(address)
+        table = page.get_by_role("region", name="Matching locks")
+        notice = table.get_by_text("The search stopped after 5,000 matches")
+        expect(notice).to_be_visible()
+        table.get_by_role("button", name="Load all").click()
+        expect(table.get_by_role("status")).to_have_text(re.compile("^5,500 locks($| as of)"))
+        expect(table.get_by_role("link")).to_have_text(names[:50])
+        expect(notice).to_be_hidden()
+
+
+@pytest.mark.timeout(180)
+def test_long_values_do_not_push_content_off_the_screen(
+    make_server: MakeServer, tmp_path: Path, page: Page
+) -> None:
+    server = make_server().start()
+    name, owner, waiter = "n" * 1024, "o" * 4096, "w" * 4096
+    metadata = [each for number in range(8) for each in (f"field-{number}", "v" * 256)]
+
+    def assert_fits(*selectors: str) -> None:
+        for width in (360, 800, 1100):
+            page.set_viewport_size({"width": width, "height": 720})
+            assert page.evaluate("document.documentElement.scrollWidth <= innerWidth"), width
+            for selector in selectors:
+                box = page.locator(selector).first.bounding_box()
+                assert box is not None
+                assert box["height"] < 360, (selector, width)
+                assert box["x"] + box["width"] <= width, (selector, width)
+
+    with console(f"redis://127.0.0.1:{server.port}", tmp_path) as address:
+        page.goto(f"{address}#/lock/{name}")
+        expect(page.get_by_text("Recording events since")).to_be_visible()
+        server.call("LOCK.ACQUIRE", name, owner, "TTL", 600_000, "META", 8, *metadata)
+        server.call("LOCK.ENQUEUE", name, waiter, "WAIT", 600_000, "TTL", 600_000)
+        expect(page.locator("h1")).to_have_text(name)
+        expect(page.locator(".waiters")).to_contain_text(waiter)
+        expect(page.locator(".events")).to_contain_text("acquired")
+        assert_fits("h1", ".holders li", ".holders button", ".waiters li", ".events li")
+
+        page.locator(".holders button").click()
+        assert_fits("dialog h2", "dialog p", "dialog .danger")
+        page.get_by_role("button", name="Cancel").click()
+
+        page.get_by_role("link", name="All locks").click()
+        expect(page.locator(".locks a")).to_have_attribute("title", name)
+        expect(page.locator(".queues a")).to_have_attribute("title", name)
+        assert_fits(".locks tbody tr", ".locks td:last-child", ".queues li")
 
 
 def test_users_log_in_to_a_server_with_tls(make_server: MakeServer, tmp_path: Path) -> None:

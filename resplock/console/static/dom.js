@@ -23,6 +23,17 @@ export function setText(element, text) {
   if (element.textContent !== String(text)) element.textContent = text;
 }
 
+/** Create an element that truncates its text to a few lines. Its tooltip shows the full text. */
+export function truncated(tag, text, className = "") {
+  return el(tag, { class: `truncate ${className}`, title: text }, text);
+}
+
+/** Set the text and the tooltip of an element that has the class `truncate`. */
+export function setTruncatedText(element, text) {
+  setText(element, text);
+  element.title = text;
+}
+
 /**
  * Render one child per item. Children are reused by keyOf(item), which preserves focus and selection.
  * make(item) returns [element, update] for a new key. update(item) is called on every render, including the first.
@@ -75,22 +86,24 @@ export function formatTime(ms) {
 
 const deadlines = new WeakMap();
 
-/** Count down the remaining TTL in an element. A TTL of 0 means no expiry. */
+/** Convert a remaining TTL to a deadline on the clock of performance.now(). A TTL of 0 means no expiry. */
+export function deadlineOf(ttl_ms) {
+  return ttl_ms ? performance.now() + ttl_ms : Infinity;
+}
+
+export function formatRemaining(deadline) {
+  return deadline === Infinity ? "no expiry" : formatDuration(deadline - performance.now());
+}
+
+/** Count down the remaining TTL in an element. */
 export function startCountdown(element, ttl_ms) {
-  deadlines.set(element, ttl_ms ? performance.now() + ttl_ms : Infinity);
+  deadlines.set(element, deadlineOf(ttl_ms));
   element.classList.add("countdown");
   renderCountdown(element);
 }
 
-/** Replace an element's countdown with fixed text. */
-export function stopCountdown(element, text) {
-  element.classList.remove("countdown");
-  setText(element, text);
-}
-
 function renderCountdown(element) {
-  const deadline = deadlines.get(element);
-  setText(element, deadline === Infinity ? "no expiry" : formatDuration(deadline - performance.now()));
+  setText(element, formatRemaining(deadlines.get(element)));
 }
 
 setInterval(() => document.querySelectorAll(".countdown").forEach(renderCountdown), 500);

@@ -1,12 +1,22 @@
 // The lock details view: holders, queue, history, and the dialog that breaks a lock.
 
 import { get, poll, post, RequestError } from "./api.js";
-import { el, formatCount, formatDuration, formatTime, pluralize, renderList, setText, startCountdown } from "./dom.js";
+import {
+  el,
+  formatCount,
+  formatDuration,
+  formatTime,
+  pluralize,
+  renderList,
+  setText,
+  startCountdown,
+  truncated,
+} from "./dom.js";
 import { lastSearch } from "./locks.js";
 
 export function showLock(main, { argument, signal }) {
   const id = argument;
-  const name = el("h1", { class: "name" });
+  const name = el("h1", { class: "name scroll" });
   const state = el("p", { class: "state" });
   const holders = el("ul", { class: "holders" });
   const moreHolders = el("p", { class: "hint" });
@@ -84,8 +94,8 @@ export function showLock(main, { argument, signal }) {
       el(
         "div",
         {},
-        el("span", { class: "name" }, holder.owner),
-        el("small", {}, details.filter(Boolean).join(" · ")),
+        el("span", { class: "name scroll" }, holder.owner),
+        el("small", { class: "scroll" }, details.filter(Boolean).join(" · ")),
       ),
       remaining,
       el(
@@ -121,8 +131,8 @@ function waiterItem(waiter) {
     el(
       "div",
       {},
-      el("span", { class: "name" }, waiter.owner),
-      el("small", {}, details.filter(Boolean).join(" · ")),
+      truncated("span", waiter.owner, "name"),
+      truncated("small", details.filter(Boolean).join(" · ")),
     ),
     waited,
   );
@@ -140,9 +150,9 @@ function eventItem(event) {
     el(
       "div",
       {},
-      el("span", { class: "name" }, event.owner),
+      truncated("span", event.owner, "name"),
       times,
-      event.reason ? el("small", {}, event.reason) : null,
+      event.reason ? truncated("small", event.reason) : null,
     ),
   );
   const update = ({ at_ms, count: number }) => {
@@ -182,11 +192,11 @@ function breakLock({ id, lockName, holder, done }) {
     el(
       "form",
       { onsubmit: submit },
-      el("h2", { id: "break-title" }, "Break ", el("span", { class: "name" }, lockName), "?"),
+      el("h2", { id: "break-title" }, "Break ", truncated("span", lockName, "name"), "?"),
       el(
         "p",
         {},
-        el("span", { class: "name" }, holder.owner),
+        truncated("span", holder.owner, "name"),
         " will lose the lock, and the next waiter will acquire it. ",
         "The application may keep working until it detects the loss.",
       ),

@@ -1,7 +1,10 @@
 // The lock list view: search results and the longest queues.
+//
+// The cluster lists locks in hash slot order, so the view loads all matches and sorts them in the browser.
 
 import { get, poll, RequestError } from "./api.js";
-import { el, formatCount, pluralize, renderList, setText, startCountdown, stopCountdown } from "./dom.js";
+import { deadlineOf, el, formatCount, formatTime, pluralize, renderList, setText } from "./dom.js";
+import { lockTable } from "./lock_table.js";
 import { subscribe } from "./overview.js";
 
 const FIELDS = [
@@ -9,17 +12,16 @@ const FIELDS = [
   { name: "owner", label: "Owner", hint: "worker or worker-*" },
   { name: "metadata", label: "Metadata", hint: "host=web-1" },
 ];
-const TYPING_MS = 250;
-const PAGE_LOCKS = 50;
+const DEBOUNCE_MS = 250;
+const BATCH_SIZE = 1000; // locks per request
+const LOAD_MAX = 5000; // matches that are loaded unless the user asks for all
 const REFRESH_MS = 1000;
+const STALE_MS = 5000; // a list that is refreshed less often shows when it was loaded
 
 /** The query string of the most recent list view, for the link back from a lock's details. */
 export let lastSearch = "";
 
 export function showLocks(main, { query, signal }) {
-  let cursors = [""]; // where the pages up to the present one begin
-  let next = "";
-
   const inputs = FIELDS.map(({ name, hint }) =>
     el("input", {
       id: `search-${name}`,
@@ -37,53 +39,56 @@ export function showLocks(main, { query, signal }) {
     type: "checkbox",
     checked: query.has("contested"),
   });
-  const rows = el("tbody");
-  const summary = el("p", { class: "summary", role: "status" }, "Searching…");
-  const back = el("button", { type: "button", onclick: () => turn(() => cursors.pop()) }, "Previous page");
-  const forward = el("button", { type: "button", onclick: () => turn(() => cursors.push(next)) }, "Next page");
-  const queues = el("ol", { class: "queues" });
-  const noQueues = el("p", { class: "hint" }, "No waiters.");
-  const tiles = el("dl", { class: "tiles" });
-
-  const search = () => {
+  const readFilter = () => {
     const params = new URLSearchParams();
     for (const input of inputs) if (input.value) params.set(input.name, input.value);
     if (contested.checked) params.set("contested", "1");
     return params;
   };
-  const remember = () => {
-    const params = String(search());
+  // The current search. It is replaced, never modified, so that a load in progress can tell that it is obsolete.
+  let search = { filter: readFilter(), limit: query.has("all") ? Infinity : LOAD_MAX };
+  let loadedSearch = null; // the search whose complete results are in the table
+
+  const saveToUrl = () => {
+    const all = search.limit === Infinity ? [["all", "1"]] : [];
+    const params = String(new URLSearchParams([...search.filter, ...all, ...table.params()]));
     lastSearch = params && `?${params}`;
+    history.replaceState(null, "", `#/locks${lastSearch}`);
   };
-  remember();
-  const turn = (change) => {
-    change();
+  const startSearch = (limit) => {
+    search = { filter: readFilter(), limit };
+    table.rewind();
+    saveToUrl();
+    setText(summary, "Searching…");
+    incomplete.hidden = true;
     refresh();
-    scrollTo(0, 0);
   };
-  let typing;
-  const searchAgain = () => {
-    clearTimeout(typing);
-    typing = setTimeout(() => {
-      remember();
-      history.replaceState(null, "", `#/locks${lastSearch}`);
-      cursors = [""];
-      setText(summary, "Searching…");
-      refresh();
-    }, TYPING_MS);
+  let debounce;
+  const onInput = () => {
+    clearTimeout(debounce);
+    debounce = setTimeout(() => startSearch(LOAD_MAX), DEBOUNCE_MS);
   };
+  signal.addEventListener("abort", () => clearTimeout(debounce));
+
+  const table = lockTable(query, saveToUrl, signal);
+  const summary = el("p", { class: "summary", role: "status" }, "Searching…");
+  const incomplete = el(
+    "p",
+    { class: "incomplete", hidden: true },
+    `The search stopped after ${formatCount(LOAD_MAX)} matches, and only those are sorted. Narrow the search, or `,
+    el("button", { type: "button", onclick: () => startSearch(Infinity) }, "Load all"),
+  );
+  const queues = el("ol", { class: "queues" });
+  const noQueues = el("p", { class: "hint" }, "No waiters.");
+  const tiles = el("dl", { class: "tiles" });
+  saveToUrl();
 
   main.replaceChildren(
     el("h1", { class: "visually-hidden" }, "Locks"),
     tiles,
     el(
       "form",
-      {
-        class: "search card",
-        role: "search",
-        oninput: searchAgain,
-        onsubmit: (event) => event.preventDefault(),
-      },
+      { class: "search card", role: "search", oninput: onInput, onsubmit: (event) => event.preventDefault() },
       ...FIELDS.map(({ name, label }, index) =>
         el("div", {}, el("label", { for: `search-${name}` }, label), inputs[index]),
       ),
@@ -95,69 +100,55 @@ export function showLocks(main, { query, signal }) {
       el(
         "section",
         { class: "card", "aria-label": "Matching locks" },
-        el(
-          "table",
-          { class: "locks" },
-          el(
-            "thead",
-            {},
-            el(
-              "tr",
-              {},
-              ...["Lock", "Holder", "Expires in", "Fencing token", "Waiters"].map((name) =>
-                el("th", { scope: "col" }, name),
-              ),
-            ),
-          ),
-          rows,
-        ),
-        el("div", { class: "pages" }, summary, back, forward),
+        incomplete,
+        table.element,
+        el("div", { class: "pages" }, summary, ...table.pager),
       ),
       el("section", { class: "card" }, el("h2", {}, "Longest queues"), queues, noQueues),
     ),
   );
 
-  const currentQuery = () => ({ ...Object.fromEntries(search()), cursor: cursors.at(-1) });
-  let shown = ""; // the search whose locks are in the table
-
-  const refresh = poll(async () => {
-    const query = currentQuery();
-    const asked = JSON.stringify(query);
-    const found = [];
-    let pause = 0;
+  /** Load and show the matches of the current search. Return the delay before the next refresh. */
+  const load = async () => {
+    const current = search;
+    const locks = [];
+    let cursor = "";
+    let delay = 0;
     do {
-      let page;
-      try {
-        page = await get("api/locks", { ...query, count: PAGE_LOCKS - found.length }, signal);
-      } catch (error) {
-        if (!(error instanceof RequestError)) throw error;
-        renderList(rows, [], String, lockRow);
-        setText(summary, error.message);
-        return REFRESH_MS;
+      const count = Math.min(BATCH_SIZE, current.limit - locks.length);
+      const page = await get("api/locks", { ...Object.fromEntries(current.filter), cursor, count }, signal);
+      if (current !== search) return 0;
+      for (const lock of page.locks) {
+        locks.push({ ...lock, deadline: lock.holders[0] && deadlineOf(lock.holders[0].ttl_ms) });
       }
-      if (asked !== JSON.stringify(currentQuery())) return 0; // another search has begun
-      found.push(...page.locks);
-      pause += page.pause_ms;
-      query.cursor = page.cursor;
-      if (asked !== shown || !query.cursor || found.length === PAGE_LOCKS) show(found, query.cursor);
-    } while (query.cursor && found.length < PAGE_LOCKS);
-    shown = asked;
-    return Math.max(pause, REFRESH_MS);
+      cursor = page.cursor;
+      delay += page.pause_ms;
+      // A new search shows partial results. A refresh keeps the previous results until it is complete.
+      if (cursor && current !== loadedSearch) {
+        table.show(locks.slice(0, LOAD_MAX));
+        setText(summary, `${pluralize(locks.length, "lock")} so far. Searching…`);
+      }
+    } while (cursor && locks.length < current.limit);
+    loadedSearch = current;
+    table.show(locks);
+    incomplete.hidden = !cursor;
+    const total = locks.length ? pluralize(locks.length, "lock") : "No matching locks";
+    setText(summary, delay > STALE_MS ? `${total} as of ${formatTime(Date.now())}` : total);
+    return Math.max(delay, REFRESH_MS);
+  };
+  const refresh = poll(async () => {
+    try {
+      return await load();
+    } catch (error) {
+      if (!(error instanceof RequestError)) throw error;
+      table.show([]);
+      incomplete.hidden = true;
+      setText(summary, error.message);
+      return REFRESH_MS;
+    }
   }, signal);
 
-  const show = (found, cursor) => {
-    const isSearching = cursor && found.length < PAGE_LOCKS;
-    next = isSearching ? "" : cursor;
-    found.sort((one, other) => (one.name < other.name ? -1 : 1));
-    renderList(rows, found, (lock) => lock.id, lockRow);
-    back.disabled = cursors.length === 1;
-    forward.disabled = !next;
-    const page = cursors.length > 1 || next ? ` on page ${cursors.length}` : "";
-    if (isSearching) setText(summary, `${pluralize(found.length, "lock")} so far. Searching…`);
-    else setText(summary, found.length ? pluralize(found.length, "lock") + page : "No matching locks.");
-  };
-
-  const showCluster = ({ contended, stats }) => {
+  const showOverview = ({ contended, stats }) => {
     renderList(queues, contended, (lock) => lock.id, queueRow);
     noQueues.hidden = contended.length > 0;
     const numbers = [
@@ -168,7 +159,7 @@ export function showLocks(main, { query, signal }) {
     ];
     renderList(tiles, numbers, ([name]) => name, tile);
   };
-  subscribe(showCluster, signal);
+  subscribe(showOverview, signal);
 }
 
 /** Create a tile that shows a labeled number. For use with renderList. */
@@ -180,47 +171,10 @@ export function tile([name]) {
   ];
 }
 
-function lockRow(lock) {
-  const kind = el("span", { class: "tag" });
-  const holder = el("td", { "data-label": "Holder" });
-  const remaining = el("span");
-  const token = el("td", { "data-label": "Fencing token", class: "number" });
-  const waiting = el("td", { "data-label": "Waiters", class: "number" });
-  const row = el(
-    "tr",
-    {},
-    el("th", { scope: "row" }, el("a", { href: `#/lock/${lock.id}` }, lock.name), kind),
-    holder,
-    el("td", { "data-label": "Expires in", class: "number" }, remaining),
-    token,
-    waiting,
-  );
-  const owner = el("span", { class: "name" });
-  const others = el("span");
-  const metadata = el("small");
-  holder.append(owner, others, metadata);
-  const update = ({ mode, holder_count, holders: [first], version, waiter_count }) => {
-    setText(kind, mode === "exclusive" ? "" : mode);
-    setText(owner, first?.owner ?? "–");
-    setText(others, holder_count > 1 ? ` and ${formatCount(holder_count - 1)} more` : "");
-    setText(
-      metadata,
-      Object.entries(first?.metadata ?? {})
-        .map((pair) => pair.join("="))
-        .join("  "),
-    );
-    if (first) startCountdown(remaining, first.ttl_ms);
-    else stopCountdown(remaining, "–");
-    setText(token, version || "–");
-    setText(waiting, waiter_count || "–");
-  };
-  return [row, update];
-}
-
 function queueRow(lock) {
   const number = el("span", { class: "number" });
   return [
-    el("li", {}, el("a", { href: `#/lock/${lock.id}` }, lock.name), number),
+    el("li", {}, el("a", { href: `#/lock/${lock.id}`, class: "truncate", title: lock.name }, lock.name), number),
     ({ waiter_count }) => setText(number, `${formatCount(waiter_count)} waiting`),
   ];
 }

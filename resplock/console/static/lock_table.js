@@ -1,0 +1,143 @@
+// A sortable, paginated table of locks. It sorts the whole list, so that all pages follow one order.
+
+import { el, formatCount, formatDuration, formatRemaining, renderList, setText, setTruncatedText } from "./dom.js";
+
+const PAGE_SIZE = 50;
+const TICK_MS = 500;
+
+// sortKey(lock) returns a string, a number, or undefined if the lock has no value in that column.
+// The first click on a column's header sorts in ascending order, unless the column has `descending`.
+const COLUMNS = {
+  name: { label: "Lock", sortKey: (lock) => lock.name },
+  holder: { label: "Holder", sortKey: (lock) => lock.holders[0]?.owner },
+  held: { label: "Held for", sortKey: (lock) => -lock.holders[0]?.acquired_at || undefined, descending: true },
+  expires: { label: "Expires in", sortKey: (lock) => lock.deadline },
+  token: { label: "Fencing token", sortKey: (lock) => lock.version || undefined, descending: true },
+  waiters: { label: "Waiters", sortKey: (lock) => lock.waiter_count, descending: true },
+};
+
+const collator = new Intl.Collator("en", { numeric: true }); // job/2 sorts before job/10
+
+/**
+ * Create the table. query has the initial `sort` (a column, with a "-" prefix for descending order) and `page`.
+ * onChange() is called when the user changes either. The returned object has:
+ *   element, pager   the table and its page controls
+ *   show(locks)      displays the locks, each of which has a `deadline` (see deadlineOf) if it is held
+ *   rewind()         returns to the first page
+ *   params()         returns `sort` and `page` as [name, value] pairs, omitting default values
+ */
+export function lockTable(query, onChange, signal) {
+  const sort = query.get("sort") ?? "";
+  let descending = sort.startsWith("-");
+  let column = sort.replace(/^-/, "");
+  if (!Object.hasOwn(COLUMNS, column)) column = "name";
+  let page = Math.max(Number.parseInt(query.get("page")) || 1, 1);
+  let locks = [];
+
+  const pageCount = () => Math.max(Math.ceil(locks.length / PAGE_SIZE), 1);
+  // `page` itself is not clamped, because the list may still be loading.
+  const visiblePage = () => Math.min(page, pageCount());
+
+  const sortBy = (name) => {
+    descending = name === column ? !descending : Boolean(COLUMNS[name].descending);
+    column = name;
+    page = 1;
+    show(locks);
+    onChange();
+  };
+  const turnPage = (step) => {
+    page = visiblePage() + step;
+    render();
+    scrollTo(0, 0);
+    onChange();
+  };
+
+  const sortButton = (name, label) => el("button", { type: "button", onclick: () => sortBy(name) }, label);
+  const headers = Object.entries(COLUMNS).map(([name, { label }]) =>
+    el("th", { scope: "col", "data-column": name }, sortButton(name, label)),
+  );
+  const rows = el("tbody");
+  const position = el("span", { class: "hint" });
+  const previous = el("button", { type: "button", onclick: () => turnPage(-1) }, "Previous page");
+  const next = el("button", { type: "button", onclick: () => turnPage(1) }, "Next page");
+
+  const render = () => {
+    const current = visiblePage();
+    renderList(rows, locks.slice((current - 1) * PAGE_SIZE, current * PAGE_SIZE), (lock) => lock.id, lockRow);
+    setText(position, pageCount() > 1 ? `Page ${formatCount(current)} of ${formatCount(pageCount())}` : "");
+    previous.disabled = current === 1;
+    next.disabled = current === pageCount();
+  };
+  const show = (unsorted) => {
+    locks = unsorted.sort(comparator(COLUMNS[column].sortKey, descending));
+    for (const header of headers) {
+      const direction = descending ? "descending" : "ascending";
+      if (header.dataset.column === column) header.setAttribute("aria-sort", direction);
+      else header.removeAttribute("aria-sort");
+    }
+    render();
+  };
+  show([]);
+  const timer = setInterval(render, TICK_MS); // keeps the durations current between polls
+  signal.addEventListener("abort", () => clearInterval(timer));
+
+  return {
+    element: el("table", { class: "locks" }, el("thead", {}, el("tr", {}, ...headers)), rows),
+    pager: [position, previous, next],
+    show,
+    rewind: () => (page = 1),
+    params: () => [
+      ...(column !== "name" || descending ? [["sort", (descending ? "-" : "") + column]] : []),
+      ...(page > 1 ? [["page", page]] : []),
+    ],
+  };
+}
+
+/** Return a total order on locks. Missing values come last in both directions, and ties are ordered by name. */
+function comparator(sortKey, descending) {
+  return (a, b) => {
+    const [first, second] = [sortKey(a), sortKey(b)];
+    const order =
+      first === undefined || second === undefined
+        ? (first === undefined) - (second === undefined)
+        : compare(first, second) * (descending ? -1 : 1);
+    return order || compare(a.name, b.name) || (a.id < b.id ? -1 : 1);
+  };
+}
+
+function compare(a, b) {
+  return typeof a === "string" ? collator.compare(a, b) : (a > b) - (a < b);
+}
+
+function lockRow(lock) {
+  const link = el("a", { href: `#/lock/${lock.id}`, class: "truncate", title: lock.name }, lock.name);
+  const modeTag = el("span", { class: "tag" });
+  const owner = el("span", { class: "name truncate" });
+  const others = el("small");
+  const metadata = el("small", { class: "truncate" });
+  const [held, expires, token, waiters] = ["held", "expires", "token", "waiters"].map((name) =>
+    el("td", { "data-label": COLUMNS[name].label, class: "number" }),
+  );
+  const row = el(
+    "tr",
+    {},
+    el("th", { scope: "row" }, link, modeTag),
+    el("td", { "data-label": COLUMNS.holder.label }, el("div", {}, owner, others, metadata)),
+    held,
+    expires,
+    token,
+    waiters,
+  );
+  const update = ({ mode, holder_count, holders: [oldest], deadline, version, waiter_count }) => {
+    const pairs = Object.entries(oldest?.metadata ?? {}).map((pair) => pair.join("="));
+    setText(modeTag, mode === "exclusive" ? "" : mode);
+    setTruncatedText(owner, oldest?.owner ?? "–");
+    setText(others, holder_count > 1 ? `and ${formatCount(holder_count - 1)} more` : "");
+    setTruncatedText(metadata, pairs.join("  "));
+    setText(held, oldest?.acquired_at ? formatDuration(Date.now() - oldest.acquired_at) : "–");
+    setText(expires, oldest ? formatRemaining(deadline) : "–");
+    setText(token, version || "–");
+    setText(waiters, waiter_count || "–");
+  };
+  return [row, update];
+}
