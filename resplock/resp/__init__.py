@@ -6,6 +6,7 @@ Pure. The modules, in the order in which a command passes through them:
       oversized.py        the placeholder for a command that exceeds those limits
     repeated_command.py   a fast path that skips the parser for a command repeated with different keys
     commands/             the command table: one declaration per command, looked up with `find`
+      suggestions.py      suggests a LOCK.* or RAFT.* command for a mistyped name
     command.py            the `Command` declaration type and its derived properties
       notation.py         parses a declaration's page (its documentation, in the style of the Redis manual)
       syntax_reader.py    parses the page's syntax line into arguments

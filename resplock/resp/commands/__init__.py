@@ -36,6 +36,7 @@ from resplock.resp.commands import (
 )
 from resplock.resp.flags import Flag
 from resplock.resp.quoting import QUOTED_BYTES_MAX, verbatim
+from resplock.resp.suggestions import Suggestions
 
 __all__ = [
     "COMMANDS",
@@ -124,6 +125,9 @@ def _find_subcommand(container: Command, argv: list[bytes]) -> Command:
     return command
 
 
+_SUGGESTIONS = Suggestions(COMMANDS)
+
+
 def _unknown_command(argv: list[bytes]) -> CommandError:
     arguments = b""
     for word in argv[1:]:
@@ -132,9 +136,8 @@ def _unknown_command(argv: list[bytes]) -> CommandError:
             break
         arguments += b"'%b' " % word[:left].partition(b"\0")[0]
     name, shown = verbatim(argv[0]), verbatim(arguments, len(arguments))
-    return CommandError(
-        f"unknown command '{name}', with args beginning with: {shown}{explanation(argv[0])}"
-    )
+    hint = explanation(argv[0]) or _SUGGESTIONS.hint(argv[0])
+    return CommandError(f"unknown command '{name}', with args beginning with: {shown}{hint}")
 
 
 def look_up(full_name: bytes) -> Command | None:
