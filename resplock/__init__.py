@@ -58,9 +58,12 @@ if TYPE_CHECKING:
         Lock,
         LockError,
         LockNotOwnedError,
+        LockTimeoutError,
         MultiLock,
         RWLock,
         Semaphore,
+        current_lock,
+        locked,
     )
 
 __version__ = "0.5.0"
@@ -75,9 +78,12 @@ __all__ = [
     "Lock",
     "LockError",
     "LockNotOwnedError",
+    "LockTimeoutError",
     "MultiLock",
     "RWLock",
     "Semaphore",
+    "current_lock",
+    "locked",
     "__version__",
 ]
 

@@ -2,12 +2,16 @@
 
     locks.py          Lock, Semaphore, RWLock and MultiLock: thin wrappers that run rules
     elections.py      Election
+    decorators.py     the `locked` decorator
     lock_base.py      the base class of all locks
     options.py        the keyword arguments of a lock
     acquisition.py    acquiring a lock despite lost replies, failovers and long waits     (pure)
     renewal.py        renewing, extending and releasing a hold; the renewal timer         (pure)
     loss_listener.py  server notifications of lost holds                                  (pure)
-    hold.py           a hold's local deadline, and the thread or task that owns it
+    contention.py     polling for waiters, for `on_contended`                             (pure)
+    hold.py           a hold's local deadline and its loss
+    ownership.py      which thread, task or `with` block may use and release a hold
+    call_sites.py     identifying a `with` block by its stack frame
     commands.py       building commands and parsing replies                               (pure)
     retries.py        error classification and backoff                                    (pure)
     effects.py        the I/O that a rule can request
@@ -26,8 +30,9 @@ which import this package and redis-py on first use.
 
 from redis.exceptions import LockError, LockNotOwnedError
 
-from resplock.client.acquisition import DeadlockError
+from resplock.client.acquisition import DeadlockError, LockTimeoutError
 from resplock.client.async_runtime import AsyncLost
+from resplock.client.decorators import current_lock, locked
 from resplock.client.elections import AsyncElection, Election, Leader
 from resplock.client.locks import (
     AsyncLock,
@@ -56,8 +61,11 @@ __all__ = [
     "LockError",
     "LockNotOwnedError",
     "LockOptions",
+    "LockTimeoutError",
     "Lost",
     "MultiLock",
     "RWLock",
     "Semaphore",
+    "current_lock",
+    "locked",
 ]

@@ -20,7 +20,7 @@ from typing import NamedTuple
 from redis.exceptions import LockError, TimeoutError
 
 from resplock import limits
-from resplock.client.commands import AnyTarget, Fields, Name, fields, renew
+from resplock.client.commands import AnyTarget, Fields, Name, fields, renew, text
 from resplock.client.effects import (
     REPLY_TIMEOUT_S,
     Args,
@@ -63,18 +63,39 @@ class DeadlockError(LockError):
     """Waiting for the lock would deadlock. The message describes the cycle of owners."""
 
 
+class LockTimeoutError(LockError):
+    """A `with` statement or a decorated function did not get its lock within the blocking timeout."""
+
+
+def timeout_error(target: AnyTarget, rejection: Fields | None) -> LockTimeoutError:
+    """Return the exception for a lock that was not granted. `rejection` is the server's last reply."""
+    subject = f"one of {target.title!r}" if len(target.names) > 1 else repr(target.title)
+    if rejection is None or "owner" not in rejection:
+        state = "is not available"
+    elif rejection["owner"] is None:
+        state = "is in its lock-delay or minimum hold time"
+    elif rejection["version"]:
+        state = f"is held by {text(rejection['owner'])!r}"
+    else:
+        state = f"is reserved for the waiter {text(rejection['owner'])!r}"
+    message = f"Unable to acquire lock within the time specified: {subject} {state}"
+    return LockTimeoutError(message, target.title)
+
+
 class Grant(NamedTuple):
     """A granted lock.
 
     version: the fencing token.
     sent_at: a local time no later than the start of the TTL.
     slot: the semaphore slot, if one was requested.
+    waiters: the length of the lock's queue at the grant.
     """
 
     version: int
     sent_at: float
     ttl_ms: int
     slot: int | None = None
+    waiters: int = 0
 
 
 class Acquisition:
@@ -89,7 +110,7 @@ class Acquisition:
         *,
         deadline: float,
     ) -> None:
-        """Prepare to wait until the local time `deadline`, which a nonblocking attempt ignores."""
+        """Prepare to wait until the local time `deadline`. If it has passed, the attempt is nonblocking."""
         self._target = target
         self._token = token
         self._settings = settings
@@ -97,10 +118,11 @@ class Acquisition:
         self._dependencies = dependencies
         self._clock = dependencies.clock
         self._deadline = deadline
-        self._blocks = settings.blocking and (deadline == math.inf or deadline > self._clock())
+        self._blocks = deadline > self._clock()
         self._waits = self._blocks and settings.queues
         self._poll_backoff: AdvisedBackoff | None = None
         self._slice_s = FIRST_SLICE_S
+        self.last_reply: Fields | None = None
         self._new_request()
 
     def steps(self, on_grant: Callable[[Grant], None]) -> Steps[bool]:
@@ -126,11 +148,13 @@ class Acquisition:
 
     def _run(self) -> Steps[Grant | None]:
         while True:
-            reply = yield from self._send()
+            reply = self.last_reply = yield from self._send()
             status = reply["status"]
             if status == "granted":
                 version, slot = int(reply["version"]), reply.get("slot")
-                grant = Grant(version, self._first_sent_at, self._ttl_ms, slot)
+                grant = Grant(
+                    version, self._first_sent_at, self._ttl_ms, slot, int(reply["waiters"])
+                )
                 if self._is_recent(grant):
                     return grant
                 if confirmed := (yield from self._confirm(grant)):
@@ -236,8 +260,8 @@ class Acquisition:
             if kind is ErrorKind.DEADLOCK:
                 raise DeadlockError(str(cause), self._target.title) from cause
             if kind is ErrorKind.UNBLOCKED:
-                text = "The wait was ended by CLIENT UNBLOCK"
-                raise LockError(text, self._target.title) from cause
+                message = f"The wait for {self._target.title!r} was canceled by CLIENT UNBLOCK"
+                raise LockError(message, self._target.title) from cause
             raise cause
         now = self._clock()
         delay_s = backoff.next_s(now)
@@ -273,7 +297,7 @@ class Acquisition:
                     return None
                 yield from self._backoff_or_raise(error, backoff)
             else:
-                return Grant(version, sent_at, ttl_ms, grant.slot)
+                return grant._replace(sent_at=sent_at)
 
     def _backoff_before_poll(self, rejection: Fields) -> Steps[bool]:
         """Back off as the server advises. Return False immediately if there is no time for another

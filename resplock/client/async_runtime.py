@@ -10,7 +10,7 @@ import asyncio
 import inspect
 import sys
 import weakref
-from collections.abc import Callable, Coroutine
+from collections.abc import Callable, Coroutine, Sequence
 from contextlib import suppress
 from typing import Any, TypeVar
 
@@ -41,9 +41,10 @@ from resplock.client.effects import (
     Steps,
     clock,
 )
-from resplock.client.hold import Hold, HoldRegistry, LostBase
+from resplock.client.hold import Hold, LostBase
 from resplock.client.loss_listener import LossListener
 from resplock.client.options import Duration, to_seconds_or_none
+from resplock.client.ownership import HoldRegistry
 from resplock.client.retries import Unsent, reply_timeout_error
 
 if sys.version_info >= (3, 11):
@@ -195,8 +196,12 @@ class AsyncRuntime:
     def notify(self, lost: AsyncLost, callbacks: list[Callable[[AsyncLost], object]]) -> None:
         """Wake all waiters on `lost`, and run each callback in its own task."""
         lost.set()
+        self.run_callbacks(callbacks, lost)
+
+    def run_callbacks(self, callbacks: Sequence[Callable[[Any], object]], argument: Any) -> None:
+        """Run each callback in its own task."""
         for callback in callbacks:
-            _start_task(_run_callback(callback, lost))
+            _start_task(_run_callback(callback, argument))
 
 
 # --- commands ------------------------------------------------------------------------------------
@@ -379,8 +384,8 @@ def _current_task() -> asyncio.Task[Any] | None:
     return None if _running_loop() is None else asyncio.current_task()
 
 
-async def _run_callback(callback: Callable[[AsyncLost], object], lost: AsyncLost) -> None:
-    result = callback(lost)
+async def _run_callback(callback: Callable[[Any], object], argument: Any) -> None:
+    result = callback(argument)
     if inspect.isawaitable(result):
         await result
 

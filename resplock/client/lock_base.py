@@ -18,12 +18,21 @@ from typing import Any, Generic, Literal, Protocol, TypeVar
 
 from redis.exceptions import LockError, LockNotOwnedError
 
-from resplock.client.acquisition import Acquisition, DeadlockError, Grant
+from resplock.client.acquisition import (
+    Acquisition,
+    DeadlockError,
+    Grant,
+    LockTimeoutError,
+    timeout_error,
+)
+from resplock.client.call_sites import CallSite
 from resplock.client.commands import AnyTarget, Fields, fields, parse_lock_info, with_options
+from resplock.client.contention import ContendedCallback, ContentionMonitor
 from resplock.client.effects import Dependencies, Mutex, PushConnection, Steps, clock
-from resplock.client.hold import Caller, Hold, HoldRegistry
+from resplock.client.hold import Hold
 from resplock.client.loss_listener import LossListener
 from resplock.client.options import TTL_MAX_S, Duration, ParsedOptions, to_seconds
+from resplock.client.ownership import Attempt, Caller, HoldRecord, HoldRegistry
 from resplock.client.renewal import HoldRules, HoldTimer, Scheduler
 from resplock.client.retries import send_with_retries
 
@@ -77,7 +86,9 @@ class LockBase(Generic[LostT]):
         self._raise_on_release_error = options.raise_on_release_error
         self._dependencies = dependencies or DEFAULT_DEPENDENCIES
         self._rules = HoldRules(self._target, options.settings, self._dependencies)
-        self._callbacks: list[Callable[[Any], object]] = []
+        self._lost_callbacks: list[Callable[[Any], object]] = []
+        self._contended_callbacks: list[ContendedCallback] = []
+        self._monitors: dict[Hold, ContentionMonitor] = {}
         self._registry = runtime.hold_registry(thread_local=options.thread_local)
         if options.discover_nodes:
             runtime.enable_discovery()
@@ -138,7 +149,7 @@ class LockBase(Generic[LostT]):
         The flag describes the most recent acquisition, even after its release. Each successful `acquire`
         creates a new flag.
         """
-        record = self._registry.of(self._caller)
+        record = self._registry.visible(self._caller)
         return self._runtime.new_lost(None) if record is None else record.lost
 
     @property
@@ -157,7 +168,19 @@ class LockBase(Generic[LostT]):
         renewal. The callback runs in its own thread. With the asyncio classes, it runs in the event loop and
         may be a coroutine function.
         """
-        self._callbacks.append(callback)
+        self._lost_callbacks.append(callback)
+
+    def on_contended(self, callback: ContendedCallback) -> None:
+        """Register `callback(waiters)`, to be called when other clients wait for this lock while it is held.
+
+        The number of waiters is checked at the grant, and then every third of the TTL (at least every 10
+        seconds). The callback is called once per acquisition, and again only after the queue was seen empty.
+        It runs like an `on_lost` callback. Clients that poll instead of joining the queue are not detected.
+        """
+        self._contended_callbacks.append(callback)
+        for record in self._registry.open_records():
+            if (hold := record.hold) is not None:
+                self._monitor_contention(hold)
 
     # --- rules: generators, see `effects` --------------------------------------------------------
 
@@ -173,17 +196,36 @@ class LockBase(Generic[LostT]):
         blocking_timeout: Duration | None,
         token: str | bytes | None,
     ) -> Steps[bool]:
+        """Return the rule that acquires the lock. The attempt is recorded even if the rule never starts."""
+        site = CallSite()
+        attempt = self._registry.start_attempt(caller, site)
         settings = self._settings
         blocking = settings.blocking if blocking is None else blocking
         seconds = (
             settings.blocking_timeout if blocking_timeout is None else to_seconds(blocking_timeout)
         )
-        deadline = self._dependencies.deadline(seconds) if blocking else 0.0
-        if (own := self._registry.own(caller)) is not None:
-            self._reject_second_hold(own.hold, deadline)
         owner = new_token() if token is None else _encode(token)
-        attempt = Acquisition(self._target, owner, settings, self._dependencies, deadline=deadline)
-        return (yield from attempt.steps(partial(self._register_hold, caller, owner)))
+        on_grant = partial(self._register_hold, caller, site, owner)
+        return self._run_attempt(caller, attempt, owner, seconds if blocking else 0.0, on_grant)
+
+    def _run_attempt(
+        self,
+        caller: Caller | None,
+        attempt: Attempt,
+        owner: bytes,
+        timeout_s: float | None,
+        on_grant: Callable[[Grant], None],
+    ) -> Steps[bool]:
+        deadline = self._dependencies.deadline(timeout_s)
+        if (previous := self._registry.previous(caller)) is not None:
+            self._reject_second_hold(previous.hold, deadline)
+        acquisition = Acquisition(
+            self._target, owner, self._settings, self._dependencies, deadline=deadline
+        )
+        try:
+            return (yield from acquisition.steps(on_grant))
+        finally:
+            attempt.finish(acquisition.last_reply)
 
     def _reject_second_hold(self, own: Hold | None, deadline: float) -> None:
         """Raise LockError if the caller already has the hold `own` and a second one cannot work: the lock is
@@ -202,25 +244,52 @@ class LockBase(Generic[LostT]):
                 self.title,
             )
 
+    def _enter_block(self, is_acquired: bool) -> None:
+        """Give the new hold to the calling `with` block, or raise LockTimeoutError if there is none."""
+        if not is_acquired:
+            raise self._timeout_error()
+        self._registry.enter_block(self._caller, CallSite())
+
+    def _timeout_error(self) -> LockTimeoutError:
+        attempt = self._registry.failed_attempt(self._caller)
+        return timeout_error(self._target, None if attempt is None else attempt.last_reply)
+
     def _release(self, caller: Caller | None) -> Steps[None]:
-        record = self._registry.of(caller)
-        if record is None or record.hold is None:
-            text = "Cannot release a lock that's not owned or is already unlocked."
-            raise LockError(text, self.title)
+        yield from self._release_record(caller, self._registry.to_release(caller))
+
+    def _release_record(
+        self, caller: Caller | None, record: HoldRecord[LostT] | None
+    ) -> Steps[None]:
+        hold = None if record is None else record.hold
+        if record is None or hold is None:
+            message = "Cannot release a lock that's not owned or is already unlocked."
+            raise LockError(message + self._ownership_hint(caller), self.title)
         try:
-            yield from self._rules.release(record.hold)
+            yield from self._rules.release(hold)
         except LockNotOwnedError:
-            record.hold = None
+            self._registry.close(record)
             raise
-        self._runtime.loss_listener().record_release(record.hold)
-        record.hold = None
+        self._runtime.loss_listener().record_release(hold)
+        self._registry.close(record)
+
+    def _ownership_hint(self, caller: Caller | None) -> str:
+        """Return a sentence that explains why the caller has no hold, or "" if there is nothing to add."""
+        if self._registry.failed_attempt(caller) is not None:
+            return f" The caller's last attempt to acquire {self.title!r} did not succeed."
+        if not self._registry.is_shared and self._registry.open_records():
+            return (
+                f" Another thread acquired {self.title!r}; to use it from any thread, create the lock "
+                "with thread_local=False."
+            )
+        return ""
 
     def _exit_block(self, caller: Caller | None) -> Steps[None]:
-        """Release the lock at the end of a `with` block."""
-        if self._registry.is_forked_copy(caller):
+        """Release the hold of the `with` block that is being left."""
+        record = self._registry.exit_block(caller, CallSite())
+        if record is not None and not record.is_from_this_process:
             return  # this process was forked inside the block
         try:
-            yield from self._release(caller)
+            yield from self._release_record(caller, record)
         except LockError as error:
             if self._raise_on_release_error:
                 raise
@@ -276,7 +345,9 @@ class LockBase(Generic[LostT]):
 
     # --- hold lifecycle --------------------------------------------------------------------------
 
-    def _register_hold(self, caller: Caller | None, owner: bytes, grant: Grant) -> None:
+    def _register_hold(
+        self, caller: Caller | None, site: CallSite, owner: bytes, grant: Grant
+    ) -> None:
         """Register the new hold for the caller. If interrupted, abandon the hold."""
         hold = Hold(
             title=self._target.title,
@@ -287,27 +358,63 @@ class LockBase(Generic[LostT]):
             clock=self._runtime.clock,
             mutex=self._runtime.mutex(),
             slot=grant.slot,
+            waiters=grant.waiters,
         )
         try:
-            lost = self._runtime.new_lost(hold)
-            self._start_timer(hold, lost)
-            self._registry.add(caller, hold, lost)
+            record = HoldRecord(caller, hold, self._runtime.new_lost(hold))
+            self._start_timer(hold, record)
+            self._registry.add(caller, record, site)
+            if self._contended_callbacks:
+                self._monitor_contention(hold)
         except BaseException:
             hold.end()
             raise
 
-    def _start_timer(self, hold: Hold, lost: LostT) -> None:
+    def _start_timer(self, hold: Hold, record: HoldRecord[LostT]) -> None:
         """Schedule the hold's renewals and loss notification."""
         renew = self._rules.renew if self._settings.renews else None
-        timer = HoldTimer(hold, self._runtime, renew, self._listen)
+        timer = HoldTimer(hold, self._runtime, renew, partial(self._watch, record))
 
         def on_end() -> None:
             timer.stop()
+            if (monitor := self._monitors.pop(hold, None)) is not None:
+                monitor.stop()
             if not hold.is_ended:
-                self._runtime.notify(lost, list(self._callbacks))
+                self._runtime.notify(record.lost, list(self._lost_callbacks))
 
         hold.on_end = self._runtime.from_any_thread(on_end)
         hold.on_shortened = timer.reset
+
+    def _monitor_contention(self, hold: Hold) -> None:
+        monitor = ContentionMonitor(
+            hold, self._target.names, self._runtime, self._contended_callbacks
+        )
+        self._monitors.setdefault(hold, monitor).start()
+        if not hold.is_held:  # `on_end` may have run before the monitor was added
+            self._monitors.pop(hold, None)
+
+    def _watch(self, record: HoldRecord[LostT], hold: Hold) -> None:
+        """Start the checks that are not worth their cost for a short hold."""
+        self._listen(hold)
+        if not self._registry.is_shared and record.may_be_orphaned:
+            self._warn_when_orphaned(record, hold)
+
+    def _warn_when_orphaned(self, record: HoldRecord[LostT], hold: Hold) -> None:
+        """Log a warning once the thread that holds the lock has exited.
+
+        Renewal continues. The work may have moved to another thread, and stopping would allow two holders.
+        """
+        if not hold.is_held:
+            return
+        if record.has_caller_exited:
+            logger.warning(
+                "the thread that acquired lock %r exited without releasing it; if another thread should "
+                "release it, create the lock with thread_local=False",
+                hold.title,
+            )
+        else:
+            when = self._runtime.clock() + hold.check_interval_s
+            self._runtime.call_at(when, partial(self._warn_when_orphaned, record, hold))
 
     def _listen(self, hold: Hold) -> None:
         """Add the hold to the client's loss listener, and start the listener if necessary."""
@@ -318,14 +425,15 @@ class LockBase(Generic[LostT]):
             )
 
     def _hold(self, caller: Caller | None) -> Hold | None:
-        record = self._registry.of(caller)
+        record = self._registry.visible(caller)
         hold = None if record is None else record.hold
         return None if hold is None or hold.is_ended else hold
 
     def _require_hold(self, caller: Caller | None, text: str) -> Hold:
         hold = self._hold(caller)
         if hold is None:
-            raise LockError(text, self.title)
+            hint = self._ownership_hint(caller)
+            raise LockError(f"{text}.{hint}" if hint else text, self.title)
         return hold
 
 

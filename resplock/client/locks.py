@@ -8,8 +8,6 @@ from functools import partial
 from types import TracebackType
 from typing import Any, Generic, Literal, TypeVar
 
-from redis.exceptions import LockError
-
 from resplock.client.async_runtime import AsyncLost, AsyncRuntime
 from resplock.client.commands import AnyTarget, MultiTarget, Name, Target
 from resplock.client.lock_base import LockBase
@@ -18,8 +16,6 @@ from resplock.client.sync_runtime import Lost, SyncRuntime
 
 if sys.version_info >= (3, 11):  # used only in annotations, which are not evaluated
     from typing import Self, Unpack
-
-_TIMED_OUT = "Unable to acquire lock within the time specified"
 
 
 class SyncLock(LockBase[Lost]):
@@ -58,7 +54,7 @@ class SyncLock(LockBase[Lost]):
 
         Raises:
             LockNotOwnedError: The lock was lost before the release.
-            LockError: The lock was not acquired, or was already released.
+            LockError: The lock was not acquired, was already released, or belongs to another thread.
         """
         self._sync.run(self._release(self._caller))
 
@@ -95,9 +91,8 @@ class SyncLock(LockBase[Lost]):
         return self._sync.run(self._info())
 
     def __enter__(self) -> Self:
-        if self.acquire():
-            return self
-        raise LockError(_TIMED_OUT, self.title)
+        self._enter_block(self.acquire())
+        return self
 
     def __exit__(
         self,
@@ -161,9 +156,8 @@ class AsyncLockBase(LockBase[AsyncLost]):
         return await self._async.run(self._info())
 
     async def __aenter__(self) -> Self:
-        if await self.acquire():
-            return self
-        raise LockError(_TIMED_OUT, self.title)
+        self._enter_block(await self.acquire())
+        return self
 
     async def __aexit__(
         self,

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import math
 import threading
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from typing import Any, Protocol
 
 from redis.exceptions import LockNotOwnedError
@@ -197,6 +197,9 @@ class Scheduler(Protocol):
 
     def start(self, steps: Steps[Any], then: Callable[[], None]) -> Cancellable:
         """Run a rule in the background, and then call `then` unless the rule was canceled."""
+
+    def run_callbacks(self, callbacks: Sequence[Callable[[Any], object]], argument: Any) -> None:
+        """Call the application's callbacks with `argument`, without blocking the caller."""
 
 
 class HoldTimer:

@@ -18,7 +18,7 @@ import os
 import threading
 import time
 import weakref
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from concurrent.futures import Future, InvalidStateError, wait
 from contextlib import suppress
 from functools import partial
@@ -56,9 +56,10 @@ from resplock.client.effects import (
     Steps,
     clock,
 )
-from resplock.client.hold import HoldRegistry, LostBase
+from resplock.client.hold import LostBase
 from resplock.client.loss_listener import LossListener
 from resplock.client.options import Duration, to_seconds_or_none
+from resplock.client.ownership import HoldRegistry
 from resplock.client.retries import Unsent, reply_timeout_error
 
 Result = TypeVar("Result")
@@ -179,6 +180,11 @@ class SyncRuntime:
         lost.set()
         for callback in callbacks:
             _start_daemon("resplock-lost", partial(callback, lost))
+
+    def run_callbacks(self, callbacks: Sequence[Callable[[Any], object]], argument: Any) -> None:
+        """Run each callback in its own thread."""
+        for callback in callbacks:
+            _start_daemon("resplock-callback", partial(callback, argument))
 
 
 # --- commands ------------------------------------------------------------------------------------

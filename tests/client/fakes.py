@@ -21,10 +21,11 @@ from redis import exceptions
 
 from resplock.client.commands import AnyTarget, Target
 from resplock.client.effects import Args, Dependencies, Disconnect, LockMutex, Receive, Send, Sleep
-from resplock.client.hold import HoldRegistry, LostBase
+from resplock.client.hold import LostBase
 from resplock.client.lock_base import LockBase
 from resplock.client.loss_listener import LossListener
 from resplock.client.options import LockSettings, parse_options
+from resplock.client.ownership import HoldRegistry
 
 VERSION = 7
 
@@ -251,8 +252,11 @@ class FakeRuntime:
 
     def notify(self, lost: Any, callbacks: list[Callable[[Any], object]]) -> None:
         self.told.append(lost)
+        self.run_callbacks(callbacks, lost)
+
+    def run_callbacks(self, callbacks: Any, argument: Any) -> None:
         for callback in callbacks:
-            callback(lost)
+            callback(argument)
 
 
 class FakeBackground:

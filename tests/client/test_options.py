@@ -123,3 +123,9 @@ def test_patience_is_an_alias_of_retry_timeout() -> None:
         assert lock.retry_timeout == lock.patience == 3
     with pytest.raises(TypeError, match="only one"):
         FakeLock(FakeRuntime(), patience=1, retry_timeout=2)
+
+
+def test_the_blocking_argument_overrides_the_option() -> None:
+    runtime = FakeRuntime(granted())
+    FakeLock(runtime, blocking=False).acquire(blocking=True)
+    assert " WAIT " in runtime.sent[0]

@@ -187,13 +187,14 @@ async def test_one_lock_at_most_waits_for_a_node_that_hangs(
     with socket.create_server(("127.0.0.1", 0)) as hung, contextlib.ExitStack() as connections:
         hung.setblocking(False)
         nodes = [program.client(hung.getsockname()[1]), program.client(server.port)]
-        async with program.lock(nodes, name):
-            connections.enter_context(hung.accept()[0])
-        for _ in range(3):
+        for _ in range(4):
             async with program.lock(nodes, name):
                 pass
-        with pytest.raises(BlockingIOError):
-            hung.accept()
+        accepted = []
+        with contextlib.suppress(BlockingIOError):
+            while True:
+                accepted.append(connections.enter_context(hung.accept()[0]))
+        assert 1 <= len(accepted) <= 2, "the first lock's probe, and its check for a connect error"
 
 
 def test_many_threads_take_turns(server: ServerProcess, name: str) -> None:

@@ -38,6 +38,7 @@ ELSEWHERE = {
     r"^resplock run --lock NAME": "lists the options, which tests/client/test_run.py uses",
     r"^resplock status --port 7502|RAFT.UPGRADE": "test_upgrade.py does this during an update",
     r"^(resplock|redis-cli) .*-h(ost)? n1( |$)|right = ": "`make test-update` does this with nodes of 0.3.0",
+    r"from (fastapi|flask|django\.http|celery) import": "tests/client/test_frameworks.py covers this",
     r"^RFencedLock ": "Java, which tests/compat runs",
     r"^export RESPLOCK_TLS=|new-ca.crt|RAFT.REMOVE n3|RAFT.ADD n4|^node-id = ": "tests/drills does this",
     r"^scrape_configs:": "test_deploy.py runs Prometheus with it",

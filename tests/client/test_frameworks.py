@@ -1,0 +1,243 @@
+"""The client inside FastAPI, Flask, Django and Celery, as docs/client.md describes.
+
+Each application increments a counter non-atomically, so only mutual exclusion makes the total correct.
+"""
+
+import asyncio
+import os
+import shutil
+import signal
+import subprocess
+import sys
+import time
+from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+from types import ModuleType
+from typing import Annotated, Any
+
+import httpx
+import pytest
+import redis
+import redis.asyncio
+
+import resplock
+from tests.e2e.process import ServerProcess
+from tests.e2e.waiting import eventually
+
+pytestmark = pytest.mark.e2e
+
+REQUESTS = 12
+
+
+def framework(name: str) -> Any:
+    return pytest.importorskip(name, reason="requires the frameworks extra")
+
+
+class Counter:
+    """Loses updates under concurrency, and records the fencing token of each update."""
+
+    def __init__(self) -> None:
+        self.tokens: list[int] = []
+
+    def increment(self, token: Any) -> str:
+        tokens = self.tokens
+        time.sleep(0.005)
+        self.tokens = [*tokens, token]
+        return "ok"
+
+    async def increment_async(self, token: Any) -> str:
+        tokens = self.tokens
+        await asyncio.sleep(0.005)
+        self.tokens = [*tokens, token]
+        return "ok"
+
+    def check(self, server: ServerProcess, key: str) -> None:
+        assert len(self.tokens) == REQUESTS
+        assert self.tokens == sorted(set(self.tokens))
+        assert self.tokens[0] > 0
+        assert server.call("LOCK.GET", key) is None
+
+
+@pytest.fixture
+def client(server: ServerProcess) -> Iterator[Any]:
+    with redis.Redis(port=server.port) as made:
+        yield made
+
+
+def concurrently(request: Callable[[], int]) -> None:
+    with ThreadPoolExecutor(4) as pool:
+        assert list(pool.map(lambda _: request(), range(REQUESTS))) == [200] * REQUESTS
+
+
+def fastapi_app(client: Any, async_client: Any, counter: Counter) -> Any:
+    fastapi = framework("fastapi")
+    app, shared = fastapi.FastAPI(), resplock.Lock(client, "fastapi/shared")
+
+    def per_request(key: str) -> Iterator[resplock.Lock]:
+        with resplock.Lock(client, f"fastapi/{key}") as lock:
+            yield lock
+
+    def one_object() -> Iterator[resplock.Lock]:
+        with shared:
+            yield shared
+
+    async def in_the_loop(key: str) -> Any:
+        async with resplock.AsyncLock(async_client, f"fastapi/{key}") as lock:
+            yield lock
+
+    def add_routes(kind: str, dependency: Any) -> None:
+        depends = Annotated[Any, fastapi.Depends(dependency)]
+
+        @app.get(f"/{kind}/def")
+        def handler(lock: depends, status: int = 200) -> str:
+            if status != 200:
+                raise fastapi.HTTPException(status)
+            return counter.increment(lock.version)
+
+        @app.get(f"/{kind}/async")
+        async def async_handler(lock: depends) -> str:
+            return await counter.increment_async(lock.version)
+
+    add_routes("sync", per_request)
+    add_routes("shared", one_object)
+    add_routes("asyncio", in_the_loop)
+
+    @app.get("/decorated/def")
+    @resplock.locked(client, "fastapi/{key}")
+    def decorated(key: str) -> str:
+        return counter.increment(resplock.current_lock().version)
+
+    @app.get("/decorated/async")
+    @resplock.locked(async_client, "fastapi/{key}")
+    async def async_decorated(key: str) -> str:
+        return await counter.increment_async(resplock.current_lock().version)
+
+    return app
+
+
+@pytest.mark.parametrize("handler", ["def", "async"])
+@pytest.mark.parametrize("kind", ["sync", "shared", "asyncio", "decorated"])
+async def test_fastapi(server: ServerProcess, client: Any, kind: str, handler: str) -> None:
+    counter = Counter()
+    async with redis.asyncio.Redis(port=server.port) as async_client:
+        transport = httpx.ASGITransport(fastapi_app(client, async_client, counter))
+        async with httpx.AsyncClient(transport=transport, base_url="http://app") as http:
+            url = f"/{kind}/{handler}?key={kind}"
+            responses = await asyncio.gather(*(http.get(url) for _ in range(REQUESTS)))
+            assert [each.status_code for each in responses] == [200] * REQUESTS
+            if handler == "def" and kind != "decorated":
+                assert (await http.get(f"{url}&status=404")).status_code == 404
+    counter.check(server, f"fastapi/{kind}")
+
+
+@pytest.mark.parametrize("route", ["decorated", "hooks", "stream"])
+def test_flask(server: ServerProcess, client: Any, route: str) -> None:
+    flask = framework("flask")
+    app, counter = flask.Flask(__name__), Counter()
+
+    @app.get("/decorated/<key>")
+    @resplock.locked(client, "flask/{key}")
+    def decorated(key: str) -> str:
+        return counter.increment(resplock.current_lock().version)
+
+    @app.get("/hooks/<key>")
+    def hooks(key: str) -> str:
+        flask.g.lock = resplock.Lock(client, f"flask/{key}")
+        flask.g.lock.acquire()
+        return counter.increment(flask.g.lock.version)
+
+    @app.teardown_request
+    def release(_: object) -> None:
+        if lock := flask.g.pop("lock", None):
+            lock.release()
+
+    @app.get("/stream/<key>")
+    def stream(key: str) -> Iterator[str]:
+        with resplock.Lock(client, f"flask/{key}") as lock:
+            yield "start"
+            yield counter.increment(lock.version)
+
+    concurrently(lambda: app.test_client().get(f"/{route}/{route}", buffered=True).status_code)
+    counter.check(server, f"flask/{route}")
+
+
+@pytest.mark.parametrize("interface", ["wsgi", "asgi"])
+@pytest.mark.parametrize("view", ["sync", "async"])
+async def test_django(server: ServerProcess, client: Any, interface: str, view: str) -> None:
+    django = framework("django")
+    from django.conf import settings
+    from django.http import HttpResponse
+    from django.test import AsyncClient, Client, override_settings
+    from django.urls import path
+
+    if not settings.configured:
+        settings.configure(ALLOWED_HOSTS=["testserver"], LOGGING_CONFIG=None, TIME_ZONE=None)
+        django.setup()
+    counter = Counter()
+
+    @resplock.locked(client, "django/{key}")
+    def sync_view(request: Any, key: str) -> Any:
+        return HttpResponse(counter.increment(resplock.current_lock().version))
+
+    async def async_view(request: Any, key: str) -> Any:
+        # Under WSGI, each request has its own event loop, and so needs its own client.
+        async with (
+            redis.asyncio.Redis(port=server.port) as own_client,
+            resplock.AsyncLock(own_client, f"django/{key}") as lock,
+        ):
+            return HttpResponse(await counter.increment_async(lock.version))
+
+    urls: Any = ModuleType("urls")
+    urls.urlpatterns = [path("sync/<key>", sync_view), path("async/<key>", async_view)]
+    url = f"/{view}/{interface}"
+    with override_settings(ROOT_URLCONF=urls):
+        if interface == "wsgi":
+            await asyncio.to_thread(concurrently, lambda: Client().get(url).status_code)
+        else:
+            responses = await asyncio.gather(*(AsyncClient().get(url) for _ in range(REQUESTS)))
+            assert [each.status_code for each in responses] == [200] * REQUESTS
+    counter.check(server, f"django/{interface}")
+
+
+@pytest.mark.timeout(180)
+def test_celery_prefork_workers(server: ServerProcess, client: Any, tmp_path: Path) -> None:
+    framework("celery")
+    (tmp_path / "broker").mkdir()
+    script = f"""
+from celery_app import app, increment, overrun
+overrun.delay()
+for _ in range({REQUESTS}):
+    increment.delay("celery-counter")
+app.worker_main(["worker", "-c3", "--without-mingle", "--without-gossip"])
+"""
+    shutil.copy(Path(__file__).with_name("celery_app.py"), tmp_path)
+    environment = {
+        "TEST_PORT": str(server.port),
+        "PYTHONPATH": str(Path(resplock.__file__).parents[1]),
+    }
+    worker = subprocess.Popen(
+        [sys.executable, "-c", script],
+        cwd=tmp_path,
+        env={**os.environ, **environment},
+        start_new_session=True,
+    )
+    try:
+        eventually(lambda: client.llen("celery/tokens") == REQUESTS, deadline_s=90)
+        eventually(lambda: client.exists("celery/overrun-started"), deadline_s=30)
+        for key in ("celery/celery-counter", "celery/overrun"):  # the soft time limit releases it
+            eventually(lambda key=key: server.call("LOCK.GET", key) is None, deadline_s=20)
+        assert worker.poll() is None
+    finally:
+        os.killpg(worker.pid, signal.SIGKILL)
+        worker.wait()
+    tokens = [int(each) for each in client.lrange("celery/tokens", 0, -1)]
+    assert tokens == sorted(set(tokens))
+    assert int(client.get("celery-counter")) == REQUESTS
+
+
+def test_a_valkey_client_is_rejected_with_advice() -> None:
+    valkey, valkey_asyncio = framework("valkey"), framework("valkey.asyncio")
+    for lock_class, module in ((resplock.Lock, valkey), (resplock.AsyncLock, valkey_asyncio)):
+        with pytest.raises(TypeError, match=r"requires a redis-py client, .* from valkey"):
+            lock_class(module.Valkey(), "a")
