@@ -316,7 +316,7 @@ class TestLoss:
         name: str,
         monkeypatch: pytest.MonkeyPatch,
     ) -> None:
-        monkeypatch.setattr(loss_listener, "CHECK_EVERY_S", 0.1)
+        monkeypatch.setattr(loss_listener, "HEALTH_CHECK_INTERVAL_S", 0.1)
         async with program.lock(client, name, 300.0):
             await until(connections)
         await until(lambda: not connections())
