@@ -103,7 +103,7 @@ test-checkers: $(DEV_READY) $(COMPILED)
 
 test-update: $(DEV_READY) $(COMPILED)
 	@scripts/fetch-redis
-	$(BIN)/python -m tests.releases.machine_code 0.3.0
+	$(BIN)/python -m tests.releases.compiled_release 0.3.0
 	$(BIN)/python -m pytest -n 0 tests/e2e/update_from_030.py $(ARGS)
 
 drills: $(DEV_READY) $(COMPILED)

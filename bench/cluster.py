@@ -13,7 +13,7 @@ from bench.client import Client
 from bench.servers import BenchError, Resplock, Server, free_port
 
 STATUS_TIMEOUT_S = 2.0
-WHOLE_DEADLINE_S = 60.0
+CONVERGENCE_DEADLINE_S = 60.0
 """How long to wait for all nodes to agree on a leader and apply the same log."""
 POLL_S = 0.01
 
@@ -78,10 +78,10 @@ class Cluster:
         try:
             for node in self.nodes:
                 node.make_directory()
-                node.begin()
+                node.spawn()
             for node in self.nodes:
-                node.wait_until_it_answers()
-            self.wait_until_whole()
+                node.wait_until_ready()
+            self.wait_until_healthy()
         except BaseException:
             self.__exit__(None, None, None)
             raise
@@ -94,7 +94,7 @@ class Cluster:
         trace: TracebackType | None,
     ) -> None:
         for node in self.nodes:
-            node.end(signal.SIGTERM)
+            node.stop(signal.SIGTERM)
         for node in self.nodes:
             node.remove_directory()
 
@@ -111,12 +111,12 @@ class Cluster:
         """Wait until all nodes agree on a leader, and return it."""
         return self._wait(agreed_leader, "the nodes do not agree on a leader")
 
-    def wait_until_whole(self) -> Node:
+    def wait_until_healthy(self) -> Node:
         """Wait until every node has applied the leader's whole log, and return the leader.
 
         No client may write in the meantime.
         """
-        return self._wait(leader_of_whole, "the nodes' logs have not converged")
+        return self._wait(converged_leader, "the nodes' logs have not converged")
 
     def terms(self) -> dict[str, int]:
         """Return the term of each node that replies, by node ID."""
@@ -126,14 +126,14 @@ class Cluster:
         return [node.status() for node in self.nodes]
 
     def _wait(self, leader_in: Callable[[list[Status | None]], str | None], why: str) -> Node:
-        deadline = time.monotonic() + WHOLE_DEADLINE_S
+        deadline = time.monotonic() + CONVERGENCE_DEADLINE_S
         while True:
             statuses = self._statuses()
             leader_id = leader_in(statuses)
             if leader_id is not None:
                 return next(node for node in self.nodes if node.id == leader_id)
             if time.monotonic() > deadline:
-                raise BenchError(f"{why} after {WHOLE_DEADLINE_S:.0f} s: {statuses}")
+                raise BenchError(f"{why} after {CONVERGENCE_DEADLINE_S:.0f} s: {statuses}")
             time.sleep(POLL_S)
 
 
@@ -160,7 +160,7 @@ def agreed_leader(statuses: list[Status | None]) -> str | None:
     return next((status.id for status in found if status.role == "leader"), None)
 
 
-def leader_of_whole(statuses: list[Status | None]) -> str | None:
+def converged_leader(statuses: list[Status | None]) -> str | None:
     """Return the agreed leader's ID if all nodes have applied equally long logs in full, else None."""
     ends = {index for status in statuses if status for index in status[-2:]}
     return agreed_leader(statuses) if len(ends) == 1 else None

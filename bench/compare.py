@@ -21,7 +21,7 @@ from typing import TypeAlias
 
 from bench.cluster import Cluster
 from bench.lockbench import REDIS_PY, REDISSON, Lockbench, parse_points, parse_result
-from bench.peer import Peer, parse_peer
+from bench.peer import ExternalServer, parse_peer
 from bench.report import BOUNDS, Point, Report, Run
 from bench.servers import (
     BenchError,
@@ -29,19 +29,19 @@ from bench.servers import (
     Resplock,
     Server,
     data_parent,
-    setting,
+    report_header,
     stop_on_sigterm,
 )
-from bench.terminal import failed, progress
+from bench.terminal import progress, report_failures
 
-Measured: TypeAlias = Server | Cluster | Peer
+Measured: TypeAlias = Server | Cluster | ExternalServer
 
 
 def measure(
     lockbench: Lockbench, server: Measured, point: Point, options: argparse.Namespace
 ) -> Run:
     """Run lockbench once against a single server or a cluster's leader."""
-    processes: Sequence[Server | Peer] = server.processes()
+    processes: Sequence[Server | ExternalServer] = server.processes()
     cpu_s = [-process.cpu_s() for process in processes]
     done = subprocess.run(
         lockbench.command(processes[0], point, options.seconds, options.warmup, options.scripts),
@@ -96,7 +96,7 @@ def parse_options() -> argparse.Namespace:
     parser.add_argument(
         "--points",
         type=parse_points,
-        default=list(BOUNDS[1].least),
+        default=list(BOUNDS[1].minimum),
         metavar="LIST",
         help="a list of CONNECTIONS or CONNECTIONSxPIPELINE (default: 1,16,64,256,16x16)",
     )
@@ -149,7 +149,7 @@ def main() -> int:
             for server in servers:
                 stack.enter_context(server)
             print(
-                f"{setting(parent, *(server.version() for server in servers))}; "
+                f"{report_header(parent, *(server.version() for server in servers))}; "
                 f"{options.pairs} pairs of {options.seconds:g} s in alternating order"
             )
             report = Report(None if options.scripts else BOUNDS.get(options.nodes))
@@ -165,7 +165,7 @@ def main() -> int:
     report.finish()
     if options.json:
         options.json.write_text(json.dumps([run._asdict() for run in runs], indent=1) + "\n")
-    return failed(report.missed) if options.check else 0
+    return report_failures(report.missed) if options.check else 0
 
 
 if __name__ == "__main__":

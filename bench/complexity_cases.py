@@ -16,7 +16,7 @@ from typing import NamedTuple
 
 from bench.complexity_server import Server
 from resplock import limits
-from resplock.operations import ClientId, TakeItem, Watch
+from resplock.operations import BlockingPop, ClientId, Watch
 from resplock.types import NodeId, lock_name
 
 
@@ -84,7 +84,7 @@ def _waiters(server: Server) -> None:
     for kind in ("list", "zset"):
         names = (lock_name(0, kind.encode()),)
         clients = [ClientId(NodeId(kind), 1, serial) for serial in range(server.size - 50)]
-        server.apply(TakeItem(names, wait_ms=9_000, client=each, kind=kind) for each in clients)
+        server.apply(BlockingPop(names, wait_ms=9_000, client=each, kind=kind) for each in clients)
 
 
 def _watched(server: Server) -> None:
@@ -154,7 +154,7 @@ def _diagnostics(server: Server) -> None:
     server.run("CONFIG SET slowlog-log-slower-than 0 slowlog-max-len $(n)")
     for number in range(server.size):
         server.run("CLIENT ID")
-        if number < server.size * limits.DENIALS_MAX // limits.SLOWLOG_ENTRIES_MAX:
+        if number < server.size * limits.ACL_LOG_ENTRIES_MAX // limits.SLOWLOG_ENTRIES_MAX:
             server.timed([[b"AUTH", b"u%d" % number, b"wrong"]])
 
 
@@ -462,17 +462,17 @@ WORKLOADS = (
         """,
         on_keys=True,
     ),
-    Workload("bytes compared", limits.COMPARED_MAX // 64, _compared, "N LCS a b"),
-    Workload("keys", limits.KEYS_LOOKED_AT_MAX, _keys("k"), _KEYS, on_keys=True),
+    Workload("bytes compared", limits.LCS_CELLS_MAX // 64, _compared, "N LCS a b"),
+    Workload("keys", limits.KEYS_EXAMINED_MAX, _keys("k"), _KEYS, on_keys=True),
     Workload(
         "keys in one hash slot",
-        limits.KEYS_LOOKED_AT_MAX,
+        limits.KEYS_EXAMINED_MAX,
         _keys("{t}"),
         _KEYS + _KEYSPACE,
         on_keys=True,
     ),
     Workload(
-        "keys listed", limits.KEYS_LOOKED_AT_MAX, _keys("k"), _KEYSPACE + "- LOCK.LIST COUNT 10"
+        "keys listed", limits.KEYS_EXAMINED_MAX, _keys("k"), _KEYSPACE + "- LOCK.LIST COUNT 10"
     ),
     Workload(
         "keys flushed",

@@ -43,7 +43,7 @@ class Server:
         """Reconnect the main client if its last command closed or blocked the connection."""
         if not self._client.open or self._client.connection.blocked:
             self.fake.engine.blocked.clear()
-            self._client.transport.lose()
+            self._client.transport.lose_connection()
             self._client = self.connect()
 
     def expand(self, line: str) -> Words:
@@ -92,7 +92,7 @@ class Server:
         client = client or self._client
         request = b"".join(array(*words) for words in commands)
         client.transport.sent.clear()
-        self.table.keeps_events = self.fake.engine.node.keeps_events
+        self.table.collects_events = self.fake.engine.node.keeps_events
         began_ns = time.process_time_ns()
         client.send(request)
         self.fake.settle()

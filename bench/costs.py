@@ -12,14 +12,14 @@ from pathlib import Path
 from typing import NamedTuple
 
 from bench.client import Client, encode
-from bench.lines import Line
+from bench.results import Measurement
 from bench.servers import Server
 
 IDLE_S = 20.0
 HOLDS = 10_000
 CYCLES = 2_000
 TTL_MS = 3_600_000
-TOGETHER = 64
+IN_FLIGHT = 64
 """The number of commands in flight, simulating that many clients. The node syncs them as one batch."""
 
 
@@ -34,7 +34,7 @@ class Cost(NamedTuple):
     each folio counts in full."""
 
 
-def used(server: Server) -> Cost:
+def resources_used(server: Server) -> Cost:
     """Return the resources that the node has used since it started."""
     threads = Path(f"/proc/{server.pid}/task").glob("*/schedstat")
     ran_ns = sum(int(each.read_text().split()[0]) for each in threads)
@@ -46,48 +46,50 @@ def used(server: Server) -> Cost:
 
 def cost_of(server: Server, work: Callable[[], object]) -> Cost:
     """Run `work`, and return the resources that the node used in the meantime."""
-    before = used(server)
+    before = resources_used(server)
     work()
-    after = used(server)
+    after = resources_used(server)
     return Cost(after.cpu_ms - before.cpu_ms, after.written_kb - before.written_kb)
 
 
-def send(client: Client, commands: list[bytes], together: int) -> None:
-    """Send the commands in batches of `together`, waiting for the replies to each batch."""
-    batches = (commands[at : at + together] for at in range(0, len(commands), together))
+def send(client: Client, commands: list[bytes], in_flight: int) -> None:
+    """Send the commands in batches of `in_flight`, waiting for the replies to each batch."""
+    batches = (commands[at : at + in_flight] for at in range(0, len(commands), in_flight))
     for batch in batches:
         for _ in client.pipeline([batch]):
             pass
 
 
-def cycles(together: int) -> list[bytes]:
-    """Return the commands that acquire and release `CYCLES` locks in groups of `together`."""
+def cycles(in_flight: int) -> list[bytes]:
+    """Return the commands that acquire and release `CYCLES` locks in groups of `in_flight`."""
     commands: list[bytes] = []
-    for first in range(0, CYCLES, together):
-        names = [f"cost:{number}" for number in range(first, min(first + together, CYCLES))]
+    for first in range(0, CYCLES, in_flight):
+        names = [f"cost:{number}" for number in range(first, min(first + in_flight, CYCLES))]
         commands += [encode("LOCK.ACQUIRE", name, "me", "TTL", str(TTL_MS)) for name in names]
         commands += [encode("LOCK.RELEASE", name, "me") for name in names]
     return commands
 
 
-def measure_costs(server: Server) -> Iterator[Line]:
+def measure_costs(server: Server) -> Iterator[Measurement]:
     """Measure the costs of an empty node. The CPU time per lock cycle is measured by bench.compare."""
     idle = cost_of(server, lambda: time.sleep(IDLE_S))
-    yield Line("CPU usage of an idle node, relative to one core", idle.cpu_ms / IDLE_S / 10, "%")
+    yield Measurement(
+        "CPU usage of an idle node, relative to one core", idle.cpu_ms / IDLE_S / 10, "%"
+    )
     with Client(server.connect()) as client:
-        for together in (1, TOGETHER):
+        for in_flight in (1, IN_FLIGHT):
             received = client.received
-            cost = cost_of(server, partial(send, client, cycles(together), together))
+            cost = cost_of(server, partial(send, client, cycles(in_flight), in_flight))
             to_files_kb = cost.written_kb - (client.received - received) / 1e3
-            what = f"file writes per 1,000 cycles, {together} in flight"
-            yield Line(what, to_files_kb * 1000 / CYCLES, "kB")
+            what = f"file writes per 1,000 cycles, {in_flight} in flight"
+            yield Measurement(what, to_files_kb * 1000 / CYCLES, "kB")
         for _ in client.hold(((f"held:{number}", "me") for number in range(HOLDS)), TTL_MS):
             pass
         renewals = [
             encode("LOCK.RENEW", f"held:{number}", "me", "TTL", str(TTL_MS))
             for number in range(HOLDS)
         ]
-        for together in (1, TOGETHER):
-            cost = cost_of(server, partial(send, client, renewals, together))
-            what = f"CPU time for {HOLDS:,} renewals, {together} in flight"
-            yield Line(what, cost.cpu_ms, "ms")
+        for in_flight in (1, IN_FLIGHT):
+            cost = cost_of(server, partial(send, client, renewals, in_flight))
+            what = f"CPU time for {HOLDS:,} renewals, {in_flight} in flight"
+            yield Measurement(what, cost.cpu_ms, "ms")

@@ -12,13 +12,13 @@ from typing import TypeAlias
 
 from bench.client import Client, encode
 from bench.cluster import Cluster
-from bench.large import beside
-from bench.lines import Line
+from bench.large import measure_stalls
+from bench.results import Measurement
 
 Commands: TypeAlias = list[tuple[str, ...]]
 
 _ELEMENTS = 10_000
-_AT_ONCE = 500
+_BATCH_SIZE = 500
 _SETS = [f"large:set:{number}" for number in range(60)]
 _SORTED_SETS = [f"large:zset:{number}" for number in range(30)]
 _ADD = "for i = 1, 10000 do redis.call('ZADD', KEYS[1], i, i) end"
@@ -29,7 +29,7 @@ end
 """
 _OTHERS = [f"large:other:{number}" for number in range(1_000)]
 _POPS: Commands = [("SPOP", name, str(_ELEMENTS - 1)) for name in _SETS]
-_WORK: dict[str, Commands] = {
+_WORKLOADS: dict[str, Commands] = {
     "a script that adds members until it hits a limit": [("EVAL", _ADD, "1", _SORTED_SETS[0])],
     "the same with 1,001 keys": [("EVAL", _ADD, "1001", _SORTED_SETS[0], *_OTHERS)],
     "8 such scripts in one pipeline": [("EVAL", _ADD, "1", _SORTED_SETS[0])] * 8,
@@ -42,20 +42,20 @@ _WORK: dict[str, Commands] = {
 }
 
 
-def measure_elements(cluster: Cluster) -> Iterator[Line]:
+def measure_elements(cluster: Cluster) -> Iterator[Measurement]:
     """Run each workload once while probing the leader."""
     with Client(cluster.leader().connect()) as client:
-        for what, commands in _WORK.items():
+        for what, commands in _WORKLOADS.items():
             _fill(client)
-            cluster.wait_until_whole()
-            yield from beside(cluster, what, partial(_send, client, commands))
+            cluster.wait_until_healthy()
+            yield from measure_stalls(cluster, what, partial(_send, client, commands))
 
 
 def _fill(client: Client) -> None:
     """Fill every key to 10,000 elements, restoring those that earlier workloads removed."""
     members = [str(number) for number in range(_ELEMENTS)]
-    for begin in range(0, _ELEMENTS, _AT_ONCE):
-        some = members[begin : begin + _AT_ONCE]
+    for begin in range(0, _ELEMENTS, _BATCH_SIZE):
+        some = members[begin : begin + _BATCH_SIZE]
         scored = [word for member in some for word in (member, member)]
         _send(client, [("SADD", name, *some) for name in _SETS])
         _send(client, [("ZADD", name, *scored) for name in _SORTED_SETS])

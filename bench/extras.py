@@ -36,15 +36,15 @@ from bench.servers import (
     data_parent,
     find_program,
     free_port,
-    setting,
+    report_header,
     stop_on_sigterm,
 )
 from bench.terminal import progress
 from resplock.cli.certs import DevCertificates
 from resplock.cli.dev_certificates import make_certificates
 
-SCRAPE_EVERY_S = 1.0
-PAGE_ASKS_EVERY_S = 1.5
+SCRAPE_INTERVAL_S = 1.0
+PAGE_POLL_INTERVAL_S = 1.5
 """The polling interval of the console's web page."""
 
 
@@ -76,7 +76,7 @@ Extra = Callable[[Server], AbstractContextManager[list[str]]]
 
 
 @contextmanager
-def nothing(server: Server) -> Iterator[list[str]]:
+def baseline(server: Server) -> Iterator[list[str]]:
     """Enable no feature: the baseline."""
     yield ["-p", str(server.port)]
 
@@ -130,8 +130,8 @@ def monitoring(server: Server) -> Iterator[list[str]]:
     page = f"http://127.0.0.1:{port}/api"
     read(f"{page}/session")
     readers = [
-        (SCRAPE_EVERY_S, f"http://127.0.0.1:{server.metrics_port}/metrics"),
-        (PAGE_ASKS_EVERY_S, f"{page}/overview", f"{page}/locks"),
+        (SCRAPE_INTERVAL_S, f"http://127.0.0.1:{server.metrics_port}/metrics"),
+        (PAGE_POLL_INTERVAL_S, f"{page}/overview", f"{page}/locks"),
     ]
     threads = [threading.Thread(target=repeat, args=arguments) for arguments in readers]
     try:
@@ -171,7 +171,7 @@ def measure(server: Server, options: argparse.Namespace, extra: Extra) -> Run:
     return Run(float(lines[-1].split('","')[1]), cpu_s * 1e6 / options.locks)
 
 
-def interval(ratios: list[float]) -> tuple[float, float]:
+def confidence_interval(ratios: list[float]) -> tuple[float, float]:
     """Return the narrowest sign-test interval that contains the true median with at least 95% confidence.
 
     Fewer than six ratios cannot reach that confidence, so their full range is returned.
@@ -189,7 +189,7 @@ def compare(server: Server, options: argparse.Namespace, name: str) -> str:
     without: list[Run] = []
     with_it: list[Run] = []
     for pair in range(options.pairs):
-        kinds = [(without, nothing), (with_it, EXTRAS[name])]
+        kinds = [(without, baseline), (with_it, EXTRAS[name])]
         for runs, extra in kinds if pair % 2 == 0 else reversed(kinds):
             progress(f"{name}, pair {pair + 1} of {options.pairs}")
             runs.append(measure(server, options, extra))
@@ -197,7 +197,7 @@ def compare(server: Server, options: argparse.Namespace, name: str) -> str:
     ratios = [two.locks_per_s / one.locks_per_s for one, two in zip(without, with_it, strict=True)]
     speeds = [statistics.median(run.locks_per_s for run in runs) for runs in (without, with_it)]
     cpu_ms = [statistics.median(run.cpu_ms_per_1000 for run in runs) for runs in (without, with_it)]
-    low, high = interval(ratios)
+    low, high = confidence_interval(ratios)
     return (
         f"{name:10}  {speeds[0]:9,.0f}  {speeds[1]:9,.0f}  {statistics.median(ratios):5.2f}"
         f"  {low:.2f} to {high:.2f}  {cpu_ms[0]:6.1f}  {cpu_ms[1]:6.1f}"
@@ -226,7 +226,7 @@ def main() -> int:
         make_certificates(parent / "certs")
         with Server(parent) as server:
             print(
-                f"{setting(parent, server.version())}; {options.pairs} pairs in alternating order"
+                f"{report_header(parent, server.version())}; {options.pairs} pairs in alternating order"
             )
             print("            without/s     with/s  ratio  interval       CPU    CPU")
             for name in [options.only] if options.only else EXTRAS:

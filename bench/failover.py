@@ -31,13 +31,13 @@ from typing import NamedTuple
 from bench.client import Client, checked, encode
 from bench.cluster import Cluster, Node
 from bench.load import GRANTED, Load, longest_gap
-from bench.servers import BenchError, data_parent, setting, stop_on_sigterm
-from bench.terminal import bar, failed, percentile, progress
+from bench.servers import BenchError, data_parent, report_header, stop_on_sigterm
+from bench.terminal import bar, percentile, progress, report_failures
 
-LOADED_S = (0.2, 0.7)
+LOAD_BEFORE_S = (0.2, 0.7)
 """The range of the load duration before the fault. It is random so that the fault can occur at any point
 between two heartbeats."""
-AFTER_S = 0.2
+LOAD_AFTER_S = 0.2
 """How long the load continues after the first grant."""
 ROUND_DEADLINE_S = 30.0
 DRAIN_S = 10.0
@@ -87,9 +87,9 @@ class Rounds:
         """Kill the leader with SIGKILL, and restart it after the failover."""
         leader = self._leader_under_load()
         took_s = self._until_grant(leader, signal.SIGKILL)
-        self.load.run(AFTER_S)
+        self.load.run(LOAD_AFTER_S)
         self.load.drain(DRAIN_S)
-        leader.end(signal.SIGKILL)
+        leader.stop(signal.SIGKILL)
         leader.start()
         return took_s
 
@@ -98,7 +98,7 @@ class Rounds:
         leader = self._leader_under_load()
         try:
             took_s = self._until_grant(leader, signal.SIGSTOP)
-            self.load.run(AFTER_S)
+            self.load.run(LOAD_AFTER_S)
         finally:
             os.kill(leader.pid, signal.SIGCONT)
         self.load.drain(DRAIN_S)
@@ -112,7 +112,7 @@ class Rounds:
             admin.connection.sendall(encode("RAFT.TRANSFER"))
             self.load.run_until(lambda: _readable(admin), ROUND_DEADLINE_S)
             checked(admin.read(), "RAFT.TRANSFER")
-        self.load.run(AFTER_S)
+        self.load.run(LOAD_AFTER_S)
         gap_s = longest_gap(self.load.grants, began_s, time.perf_counter())
         self.load.drain(DRAIN_S)
         if self.cluster.leader() is leader:
@@ -121,24 +121,24 @@ class Rounds:
 
     def _leader_under_load(self) -> Node:
         """Wait until all nodes have caught up, run the load for a random time, and return the leader."""
-        leader = self.cluster.wait_until_whole()
+        leader = self.cluster.wait_until_healthy()
         self.load.connect()
-        self.load.forget()
-        self.load.run(self.rng.uniform(*LOADED_S))
+        self.load.clear_grants()
+        self.load.run(self.rng.uniform(*LOAD_BEFORE_S))
         if not self.load.grants:
             raise BenchError(f"no lock was granted before the fault: {self.load.outcomes}")
         return leader
 
     def _until_grant(self, leader: Node, number: signal.Signals) -> float:
         """Signal the leader, and return the seconds until a client of another node is granted a lock."""
-        self.load.forget()
+        self.load.clear_grants()
         began_s = time.perf_counter()
         os.kill(leader.pid, number)
         sent_s = time.perf_counter()
 
         def granted() -> bool:
             return any(
-                grant.node is not leader and grant.asked_s > sent_s for grant in self.load.grants
+                grant.node is not leader and grant.sent_s > sent_s for grant in self.load.grants
             )
 
         if not self.load.run_until(granted, ROUND_DEADLINE_S):
@@ -149,7 +149,7 @@ class Rounds:
         return time.perf_counter() - began_s
 
 
-class Kind(NamedTuple):
+class Scenario(NamedTuple):
     """A failover scenario and its limits."""
 
     what: str
@@ -157,20 +157,20 @@ class Kind(NamedTuple):
     limits: list[Limit]
 
 
-def kinds(election_timeout_ms: int) -> dict[str, Kind]:
+def scenarios(election_timeout_ms: int) -> dict[str, Scenario]:
     """Return the scenarios, keyed by their name for --only."""
     return {
-        "kill": Kind(
+        "kill": Scenario(
             "kill -9 of the leader, until the first grant",
             Rounds.kill,
             [Limit(50, 100), Limit(99, 1000)],
         ),
-        "pause": Kind(
+        "pause": Scenario(
             "SIGSTOP of the leader, until the first grant",
             Rounds.pause,
             [Limit(100, TIMEOUTS_MAX * election_timeout_ms)],
         ),
-        "transfer": Kind(
+        "transfer": Scenario(
             "leadership transfer, longest gap between grants",
             Rounds.transfer,
             [Limit(99, 50)],
@@ -178,7 +178,7 @@ def kinds(election_timeout_ms: int) -> dict[str, Kind]:
     }
 
 
-def measure(kind: Kind, rounds: Rounds, number: int) -> Result:
+def measure(kind: Scenario, rounds: Rounds, number: int) -> Result:
     """Run `number` rounds of one scenario."""
     load = rounds.load
     load.outcomes.clear()
@@ -240,7 +240,7 @@ def parse_options() -> argparse.Namespace:
     parser.add_argument(
         "--seed", type=int, default=1, help="random seed for the fault timing (default: 1)"
     )
-    parser.add_argument("--only", choices=list(kinds(500)))
+    parser.add_argument("--only", choices=list(scenarios(500)))
     parser.add_argument("--json", type=Path, metavar="FILE", help="also write the results to FILE")
     parser.add_argument(
         "--check", action="store_true", help="exit with status 1 if a failover is too slow"
@@ -259,12 +259,12 @@ def measure_all(options: argparse.Namespace) -> list[Result]:
     results = []
     with cluster, Load(cluster.nodes, options.clients) as load:
         print(
-            f"{setting(parent, cluster.version())}; election timeout {timeout_ms} ms; "
+            f"{report_header(parent, cluster.version())}; election timeout {timeout_ms} ms; "
             f"{options.clients} clients on each node"
         )
         print(times_header())
         rounds = Rounds(cluster, load, random.Random(options.seed))
-        for name, kind in kinds(timeout_ms).items():
+        for name, kind in scenarios(timeout_ms).items():
             if options.only in (None, name):
                 results.append(measure(kind, rounds, options.rounds))
                 print(times(results[-1]), flush=True)
@@ -285,7 +285,11 @@ def main() -> int:
     print("", *replies(results), sep="\n")
     if options.json:
         options.json.write_text(json.dumps([each._asdict() for each in results], indent=1) + "\n")
-    return failed([each for result in results for each in result.missed]) if options.check else 0
+    return (
+        report_failures([each for result in results for each in result.missed])
+        if options.check
+        else 0
+    )
 
 
 if __name__ == "__main__":

@@ -16,16 +16,16 @@ import sys
 from pathlib import Path
 
 from bench.cluster import Cluster, Node
-from bench.links import SlowLinks
 from bench.lockbench import Lockbench, parse_points, parse_result
 from bench.report import Point
-from bench.servers import BenchError, data_parent, setting, stop_on_sigterm
+from bench.servers import BenchError, data_parent, report_header, stop_on_sigterm
+from bench.slow_links import SlowLinks
 from bench.terminal import progress
 
 NODES = 3
 
 
-class FarNode(Node):
+class NamespacedNode(Node):
     """A node that runs in its own network namespace."""
 
     def __init__(self, parent: Path, node_id: str, links: SlowLinks) -> None:
@@ -79,7 +79,7 @@ def measure(cluster: Cluster, options: argparse.Namespace) -> None:
     for point in options.points:
         progress(f"{point} connections")
         leader = cluster.leader()
-        assert isinstance(leader, FarNode)
+        assert isinstance(leader, NamespacedNode)
         command = lockbench.command(leader, point, options.seconds, options.warmup)
         done = subprocess.run(
             [*leader.inside, *command], capture_output=True, text=True, check=False
@@ -99,10 +99,12 @@ def main() -> int:
     try:
         with (
             SlowLinks(NODES, options.delay_ms / 1000) as links,
-            Cluster(parent, NODES, kind=lambda path, id: FarNode(path, id, links)) as cluster,
+            Cluster(
+                parent, NODES, kind=lambda path, id: NamespacedNode(path, id, links)
+            ) as cluster,
         ):
             what = f"{options.delay_ms:g} ms one-way delay between nodes"
-            print(f"{setting(parent, cluster.version())}; {what}")
+            print(f"{report_header(parent, cluster.version())}; {what}")
             measure(cluster, options)
     except BenchError as error:
         print(f"bench.far: {error}", file=sys.stderr)

@@ -12,58 +12,66 @@ from collections.abc import Callable, Iterator
 
 from bench.client import Client, encode
 from bench.cluster import Cluster
-from bench.lines import Line
-from bench.probing import Probe
+from bench.probe_runner import Probe
+from bench.results import Measurement
 from bench.subscribers import listening
 from bench.terminal import progress
 
 PING_MS_MAX = 50.0
 _TTL_MS = 3_600_000
 _QUEUES = 20
-_TOLD = 1_000
+_NOTIFIED_LOCKS = 1_000
 
 
-def measure_large(cluster: Cluster, holds: int, places: int, subscribers: int) -> Iterator[Line]:
+def measure_large(
+    cluster: Cluster, holds: int, waiters: int, subscribers: int
+) -> Iterator[Measurement]:
     """Run each workload once while probing the leader."""
     leader = cluster.leader()
     with Client(leader.connect()) as client:
         for held in client.hold(((f"large:{number}", "me") for number in range(holds)), _TTL_MS):
             if held % 10_000 == 0:
                 progress(f"{held:,} of {holds:,} locks")
-        cluster.wait_until_whole()
+        cluster.wait_until_healthy()
 
         def ask_for_places() -> None:
             asked = [
                 encode("LOCK.ENQUEUE", f"large:{number % _QUEUES}", f"waiter-{number}")
-                for number in range(places)
+                for number in range(waiters)
             ]
             for _ in client.pipeline([asked]):
                 pass
 
         def take_locks() -> None:
-            for _ in client.hold(((f"told:{number}", "me") for number in range(_TOLD)), _TTL_MS):
+            for _ in client.hold(
+                ((f"told:{number}", "me") for number in range(_NOTIFIED_LOCKS)), _TTL_MS
+            ):
                 pass
 
-        yield from beside(
+        yield from measure_stalls(
             cluster, f"KEEPALIVE of {holds:,} locks", lambda: client.call("LOCK.KEEPALIVE", "me")
         )
-        yield from beside(cluster, f"{places:,} LOCK.ENQUEUE in one pipeline", ask_for_places)
+        yield from measure_stalls(
+            cluster, f"{waiters:,} LOCK.ENQUEUE in one pipeline", ask_for_places
+        )
         with listening(leader, [("PSUBSCRIBE", "__lock__:*")] * subscribers):
-            what = f"{_TOLD:,} acquires, each notifying {subscribers:,} subscribers"
-            yield from beside(cluster, what, take_locks)
+            what = f"{_NOTIFIED_LOCKS:,} acquires, each notifying {subscribers:,} subscribers"
+            yield from measure_stalls(cluster, what, take_locks)
 
 
-def beside(cluster: Cluster, what: str, work: Callable[[], object]) -> Iterator[Line]:
+def measure_stalls(
+    cluster: Cluster, what: str, work: Callable[[], object]
+) -> Iterator[Measurement]:
     """Run `work`, and report its duration, the longest PING on the leader, and the number of elections."""
     progress(what)
     terms = cluster.terms()
     with Probe(cluster.leader()) as probe:
-        probe.begin()
+        probe.start()
         began_s = time.perf_counter()
         work()
         took_s = time.perf_counter() - began_s
     progress("")
-    yield Line(what, took_s, "s")
-    yield Line("  max PING latency on the leader", probe.found.max_ms, "ms", PING_MS_MAX)
+    yield Measurement(what, took_s, "s")
+    yield Measurement("  max PING latency on the leader", probe.result.max_ms, "ms", PING_MS_MAX)
     elections = max(cluster.terms().values()) - max(terms.values())
-    yield Line("  elections", elections, "", 0, 0)
+    yield Measurement("  elections", elections, "", 0, 0)

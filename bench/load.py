@@ -32,11 +32,11 @@ class Grant(NamedTuple):
 
     node: Node
     """The node that received the request."""
-    asked_s: float
+    sent_s: float
     granted_s: float
 
 
-class _Asker:
+class _LoadClient:
     """One client connection and the state of its current request."""
 
     def __init__(self, node: Node, number: int) -> None:
@@ -52,9 +52,9 @@ class _Asker:
         """Whether the last request was an acquire."""
         self.waiting = False
         """Whether the last request still awaits its reply."""
-        self.asked_s = 0.0
+        self.sent_s = 0.0
 
-    def ask(self) -> None:
+    def send_next(self) -> None:
         """Send the next request: a release if the client holds a lock, otherwise an acquire."""
         self.acquiring = not self.holding
         if self.acquiring:
@@ -64,10 +64,10 @@ class _Asker:
             request = encode("LOCK.RELEASE", self.name, self.owner)
         self.holding = False
         self.waiting = True
-        self.asked_s = time.perf_counter()
+        self.sent_s = time.perf_counter()
         self.connection.sendall(request)  # a single small request always fits the send buffer
 
-    def take_reply(self) -> Any:
+    def read_reply(self) -> Any:
         """Return the reply, or False if it is incomplete. Raises OSError if the connection is lost."""
         data = self.connection.recv(1 << 16)
         if not data:
@@ -83,13 +83,13 @@ class Load:
         self.outcomes: Counter[str] = Counter()
         """The number of acquires by outcome: a reply status, an error code, LOST or UNANSWERED."""
         self.grants: list[Grant] = []
-        """The grants since the last call to `forget`, in reply order."""
+        """The grants since the last call to `clear_grants`, in reply order."""
         self._nodes = nodes
         self._clients_per_node = clients_per_node
         self._numbers = itertools.count()
-        self._askers: list[_Asker] = []
+        self._clients: list[_LoadClient] = []
         self._selector = selectors.DefaultSelector()
-        self._retries: list[tuple[float, _Asker]] = []
+        self._retries: list[tuple[float, _LoadClient]] = []
         self._stopping = False
 
     def __enter__(self) -> Load:
@@ -97,20 +97,20 @@ class Load:
         return self
 
     def __exit__(self, *_: object) -> None:
-        for asker in list(self._askers):
-            self._drop(asker)
+        for client in list(self._clients):
+            self._drop(client)
         self._selector.close()
 
     def connect(self) -> None:
         """Open connections until each node has `clients_per_node` of them, replacing lost ones."""
         for node in self._nodes:
-            there = sum(asker.node is node for asker in self._askers)
+            there = sum(client.node is node for client in self._clients)
             for _ in range(self._clients_per_node - there):
-                asker = _Asker(node, next(self._numbers))
-                self._askers.append(asker)
-                self._selector.register(asker.connection, selectors.EVENT_READ, asker)
+                client = _LoadClient(node, next(self._numbers))
+                self._clients.append(client)
+                self._selector.register(client.connection, selectors.EVENT_READ, client)
 
-    def forget(self) -> None:
+    def clear_grants(self) -> None:
         """Clear the recorded grants."""
         self.grants.clear()
 
@@ -122,9 +122,9 @@ class Load:
         """Generate load until `done()` is true. Return False if `seconds_max` elapses first."""
         self._stopping = False
         self._retries.clear()
-        for asker in list(self._askers):
-            if not asker.waiting:
-                self._ask(asker)
+        for client in list(self._clients):
+            if not client.waiting:
+                self._send(client)
         deadline = time.perf_counter() + seconds_max
         while not done():
             left = deadline - time.perf_counter()
@@ -137,14 +137,14 @@ class Load:
         """Stop sending and wait for pending replies. Drop the connections that get none in time."""
         self._stopping = True
         deadline = time.perf_counter() + seconds_max
-        while any(asker.waiting for asker in self._askers):
+        while any(client.waiting for client in self._clients):
             left = deadline - time.perf_counter()
             if left <= 0:
                 break
             self._turn(left)
         self._retries.clear()
-        for asker in [asker for asker in self._askers if asker.waiting]:
-            self._lose(asker, UNANSWERED)
+        for client in [client for client in self._clients if client.waiting]:
+            self._lose(client, UNANSWERED)
 
     def _turn(self, seconds_max: float) -> None:
         if self._retries:
@@ -152,47 +152,47 @@ class Load:
         for key, _ in self._selector.select(seconds_max):
             self._receive(key.data)
         while self._retries and self._retries[0][0] <= time.perf_counter():
-            _, asker = self._retries.pop(0)
-            self._ask(asker)
+            _, client = self._retries.pop(0)
+            self._send(client)
 
-    def _ask(self, asker: _Asker) -> None:
+    def _send(self, client: _LoadClient) -> None:
         try:
-            asker.ask()
+            client.send_next()
         except OSError:
-            self._lose(asker, LOST)
+            self._lose(client, LOST)
 
-    def _receive(self, asker: _Asker) -> None:
+    def _receive(self, client: _LoadClient) -> None:
         try:
-            reply = asker.take_reply()
+            reply = client.read_reply()
         except OSError:
-            self._lose(asker, LOST)
+            self._lose(client, LOST)
             return
         if reply is False:
             return
-        asker.waiting = False
-        if asker.acquiring:
+        client.waiting = False
+        if client.acquiring:
             outcome = outcome_of(reply)
             self.outcomes[outcome] += 1
-            asker.holding = outcome == GRANTED
-            if asker.holding:
-                self.grants.append(Grant(asker.node, asker.asked_s, time.perf_counter()))
+            client.holding = outcome == GRANTED
+            if client.holding:
+                self.grants.append(Grant(client.node, client.sent_s, time.perf_counter()))
         if self._stopping:
             return
         if isinstance(reply, hiredis.HiredisError):
-            self._retries.append((time.perf_counter() + RETRY_S, asker))
+            self._retries.append((time.perf_counter() + RETRY_S, client))
         else:
-            self._ask(asker)
+            self._send(client)
 
-    def _lose(self, asker: _Asker, outcome: str) -> None:
-        if asker.waiting and asker.acquiring:
+    def _lose(self, client: _LoadClient, outcome: str) -> None:
+        if client.waiting and client.acquiring:
             self.outcomes[outcome] += 1
-        self._drop(asker)
+        self._drop(client)
 
-    def _drop(self, asker: _Asker) -> None:
-        self._selector.unregister(asker.connection)
-        asker.connection.close()
-        self._askers.remove(asker)
-        self._retries = [(at, other) for at, other in self._retries if other is not asker]
+    def _drop(self, client: _LoadClient) -> None:
+        self._selector.unregister(client.connection)
+        client.connection.close()
+        self._clients.remove(client)
+        self._retries = [(at, other) for at, other in self._retries if other is not client]
 
 
 def outcome_of(reply: Any) -> str:
@@ -203,8 +203,8 @@ def outcome_of(reply: Any) -> str:
     return status.decode()
 
 
-def longest_gap(grants: list[Grant], began_s: float, ended_s: float) -> float:
-    """Return the longest interval without a grant between `began_s` and `ended_s`."""
-    inside = [grant.granted_s for grant in grants if began_s < grant.granted_s < ended_s]
-    moments = [began_s, *inside, ended_s]
+def longest_gap(grants: list[Grant], started_s: float, ended_s: float) -> float:
+    """Return the longest interval without a grant between `started_s` and `ended_s`."""
+    inside = [grant.granted_s for grant in grants if started_s < grant.granted_s < ended_s]
+    moments = [started_s, *inside, ended_s]
     return max(later - earlier for earlier, later in itertools.pairwise(moments))

@@ -10,7 +10,7 @@ from typing import Any
 
 from redis.lock import Lock
 
-from bench.peer import Peer
+from bench.peer import ExternalServer
 from bench.report import Point
 from bench.servers import ROOT, BenchError, Server, find_program
 from resplock.state.redis import native_hashes
@@ -21,7 +21,7 @@ SHARED_NAMES = 8
 
 REDIS_PY = ("script", "-S", Lock.LUA_RELEASE_SCRIPT)
 """The lockbench options that imitate redis-py's locks: SET NX PX to acquire, and a script to release."""
-REDISSON = ("hash", "-T", native_hashes.TAKE, "-S", native_hashes.RELEASE)
+REDISSON = ("hash", "-T", native_hashes.ACQUIRE_SCRIPT, "-S", native_hashes.RELEASE_SCRIPT)
 """The lockbench options that imitate Redisson's locks: a script that increments the holder's count in a
 hash, a script that decrements it and publishes a message, and DEL."""
 
@@ -49,7 +49,7 @@ class Lockbench:
 
     def command(
         self,
-        server: Server | Peer,
+        server: Server | ExternalServer,
         point: Point,
         seconds: float,
         warmup_s: float,

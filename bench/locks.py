@@ -23,16 +23,16 @@ import redis.asyncio.lock
 import redis.lock
 
 import resplock
-from bench.lines import Line, run
-from bench.servers import Resplock, data_parent, setting
+from bench.results import Measurement, run
+from bench.servers import Resplock, data_parent, report_header
 from bench.terminal import progress
 
 TTL_S = 30.0
-LOCKS_BEFORE = 100
+WARMUP_LOCKS = 100
 """The number of warm-up locks, which open the connections and let Python specialize its bytecode."""
 
 
-class Kind(NamedTuple):
+class LockPair(NamedTuple):
     """A resplock lock class, its redis-py counterpart, and the client and loop that exercise both."""
 
     ours: type
@@ -41,33 +41,33 @@ class Kind(NamedTuple):
     take: Callable[[Any, type, int], Awaitable[None]]
 
 
-async def take_blocking(client: Any, lock: type, count: int) -> None:
+async def cycle_sync(client: Any, lock: type, count: int) -> None:
     """Acquire and release `count` locks, creating a new lock object for each."""
     for number in range(count):
         with lock(client, f"lock:{number}", TTL_S):
             pass
 
 
-async def take_awaited(client: Any, lock: type, count: int) -> None:
+async def cycle_async(client: Any, lock: type, count: int) -> None:
     """Acquire and release `count` asyncio locks, creating a new lock object for each."""
     for number in range(count):
         async with lock(client, f"lock:{number}", TTL_S):
             pass
 
 
-KINDS = (
-    Kind(resplock.Lock, redis.lock.Lock, redis.Redis, take_blocking),
-    Kind(resplock.AsyncLock, redis.asyncio.lock.Lock, redis.asyncio.Redis, take_awaited),
+LOCK_PAIRS = (
+    LockPair(resplock.Lock, redis.lock.Lock, redis.Redis, cycle_sync),
+    LockPair(resplock.AsyncLock, redis.asyncio.lock.Lock, redis.asyncio.Redis, cycle_async),
 )
 
 
-async def measure_kind(kind: Kind, port: int, options: argparse.Namespace) -> list[Line]:
+async def measure_pair(kind: LockPair, port: int, options: argparse.Namespace) -> list[Measurement]:
     """Measure the CPU time per lock of both classes in alternating runs."""
     client = kind.client(port=port)
     name = f"resplock.{kind.ours.__name__}"
     costs_ms: dict[type, list[float]] = {kind.ours: [], kind.theirs: []}
     for lock in costs_ms:
-        await kind.take(client, lock, LOCKS_BEFORE)
+        await kind.take(client, lock, WARMUP_LOCKS)
     for pair in range(options.pairs):
         progress(f"{name}, pair {pair + 1} of {options.pairs}")
         for lock in costs_ms if pair % 2 == 0 else reversed(costs_ms):
@@ -82,21 +82,21 @@ async def measure_kind(kind: Kind, port: int, options: argparse.Namespace) -> li
     ours, theirs = costs_ms.values()
     ratios = [one / other for one, other in zip(ours, theirs, strict=True)]
     return [
-        Line(f"{name}: CPU time per lock", statistics.median(ours), "ms"),
-        Line("redis-py's Lock: CPU time per lock", statistics.median(theirs), "ms"),
-        Line("ratio", statistics.median(ratios), ""),
+        Measurement(f"{name}: CPU time per lock", statistics.median(ours), "ms"),
+        Measurement("redis-py's Lock: CPU time per lock", statistics.median(theirs), "ms"),
+        Measurement("ratio", statistics.median(ratios), ""),
     ]
 
 
-def measure(options: argparse.Namespace) -> Iterator[Line]:
+def measure(options: argparse.Namespace) -> Iterator[Measurement]:
     parent = data_parent()
     with Resplock(parent) as server:
         print(
-            f"{setting(parent, server.version(), f'redis-py {redis.__version__}')}; "
+            f"{report_header(parent, server.version(), f'redis-py {redis.__version__}')}; "
             f"{options.pairs} pairs of {options.locks} locks in alternating order"
         )
-        for kind in KINDS:
-            yield from asyncio.run(measure_kind(kind, server.port, options))
+        for kind in LOCK_PAIRS:
+            yield from asyncio.run(measure_pair(kind, server.port, options))
 
 
 def parse_options() -> argparse.Namespace:

@@ -16,7 +16,7 @@ from bench.servers import BenchError, cpu_s_of
 CONNECT_TIMEOUT_S = 5.0
 
 
-class Peer:
+class ExternalServer:
     """The node of an external server that receives the load."""
 
     mode = "redis"
@@ -29,7 +29,7 @@ class Peer:
     def __enter__(self) -> Self:
         """Check that the server is reachable. Raises BenchError if it is not."""
         try:
-            self._info = self._ask()
+            self._info = self._fetch_info()
         except OSError as error:
             raise BenchError(f"{self.name} at {self.host}:{self.port}: {error}") from error
         if self.host.startswith("127."):
@@ -39,7 +39,7 @@ class Peer:
     def __exit__(self, *_: object) -> None:
         """Leave the server running: the benchmark did not start it."""
 
-    def _ask(self) -> dict[str, str]:
+    def _fetch_info(self) -> dict[str, str]:
         """Return the fields of INFO server."""
         connection = socket.create_connection((self.host, self.port), timeout=CONNECT_TIMEOUT_S)
         with Client(connection) as client:
@@ -59,7 +59,7 @@ class Peer:
         return cpu_s_of(self._pid) if self._pid else 0.0
 
 
-def parse_peer(text: str) -> Peer:
+def parse_peer(text: str) -> ExternalServer:
     """Parse NAME=HOST:PORT. Raises argparse.ArgumentTypeError."""
     name, _, address = text.partition("=")
     host, _, port = address.rpartition(":")
@@ -72,4 +72,4 @@ def parse_peer(text: str) -> Peer:
         raise argparse.ArgumentTypeError(
             f"{text!r} is not NAME=HOST:PORT, such as RedisRaft=127.0.0.1:6379; HOST is an IPv4 address"
         )
-    return Peer(name, host, number)
+    return ExternalServer(name, host, number)

@@ -31,7 +31,7 @@ def probe(port: int) -> list[float]:
         print("ready", flush=True)
         sys.stdin.readline()
         due = time.perf_counter()
-        while not (latencies and _ended_by(due)):
+        while not (latencies and _stdin_closed_by(due)):
             sent = time.perf_counter()
             connection.sendall(PING)
             if connection.recv(64) != b"+PONG\r\n":
@@ -45,7 +45,7 @@ def probe(port: int) -> list[float]:
     return sorted(latencies)
 
 
-def _ended_by(due: float) -> bool:
+def _stdin_closed_by(due: float) -> bool:
     """Wait until the next PING is due, and return whether stdin was closed in the meantime."""
     return bool(select.select([sys.stdin], [], [], max(0.0, due - time.perf_counter()))[0])
 

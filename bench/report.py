@@ -37,7 +37,7 @@ class Run(NamedTuple):
 class Bounds(NamedTuple):
     """The minimum throughput ratios to Redis for `--check`, and reference ratios of other servers."""
 
-    least: dict[Point, float]
+    minimum: dict[Point, float]
     others: dict[str, dict[Point, float]]
     """Ratios of other servers, measured earlier with the same load on a similar machine."""
 
@@ -82,15 +82,15 @@ class Report:
             by_server.setdefault(run.server, []).append(run)
         ours, theirs = by_server.pop("resplock", []), by_server.pop("redis", [])
         if theirs:
-            print(figures(point, theirs), flush=True)
+            print(format_medians(point, theirs), flush=True)
         for peer in by_server.values():
-            print(figures(point, peer) + spread(peer, theirs), flush=True)
+            print(format_medians(point, peer) + spread(peer, theirs), flush=True)
         if not ours:
             return
-        line = figures(point, ours) + spread(ours, theirs)
+        line = format_medians(point, ours) + spread(ours, theirs)
         if theirs:
             self.medians[point] = statistics.median(ratios_of(ours, theirs))
-            if point in self.bounds.least:
+            if point in self.bounds.minimum:
                 line += self._others([point])
                 self._check(f"at point {point}", [point], NOISE)
         print(line.rstrip(), flush=True)
@@ -99,7 +99,7 @@ class Report:
 
     def finish(self) -> None:
         """Print the geometric mean, if every load point with a bound was measured, and the footnotes."""
-        points = list(self.bounds.least)
+        points = list(self.bounds.minimum)
         if points and set(points) <= set(self.medians):
             mean = geometric_mean(self.medians, points)
             what = "geometric mean of the ratios"
@@ -124,7 +124,7 @@ class Report:
 
     def _check(self, where: str, points: list[Point], noise: float) -> None:
         ratio, least = (
-            geometric_mean(table, points) for table in (self.medians, self.bounds.least)
+            geometric_mean(table, points) for table in (self.medians, self.bounds.minimum)
         )
         if ratio < least * noise:
             self.missed.append(f"ratio {where}: {ratio:.2f}, at least {least * noise:.2f}")
@@ -148,7 +148,7 @@ def geometric_mean(table: dict[Point, float], points: list[Point]) -> float:
     return statistics.geometric_mean(table[point] for point in points)
 
 
-def figures(point: Point, runs: list[Run]) -> str:
+def format_medians(point: Point, runs: list[Run]) -> str:
     """Format one server's median results at one load point."""
     cpu = [
         statistics.median(process)

@@ -24,8 +24,8 @@ from typing import Any
 
 from bench.client import Client, ErrorReply, encode
 from bench.costs import measure_costs
-from bench.lines import Line, run
-from bench.probing import Probe
+from bench.probe_runner import Probe
+from bench.results import Measurement, run
 from bench.servers import (
     SPARE_FILES,
     BenchError,
@@ -33,7 +33,7 @@ from bench.servers import (
     Server,
     data_parent,
     raise_file_limit,
-    setting,
+    report_header,
 )
 from bench.terminal import progress
 
@@ -44,20 +44,20 @@ RESTART_S_MAX = 5.0
 STALL_MS_MAX = 50.0
 CONNECTIONS_MB_MAX = 150.0
 TTL_MS = 3_600_000
-FURTHER_BATCH = 50
+EXTRA_BATCH = 50
 """Lock cycles per batch. Batches are small so that PING latency reflects stalls, not the batch size."""
 COLLECTIONS = 5
 SAMPLES = 1000
 SNAPSHOT_DEADLINE_S = 120.0
 
 
-class Collecting(Resplock):
+class ForcedGcServer(Resplock):
     """A resplock server that runs a full garbage collection on SIGUSR1."""
 
     module = "bench.collecting"
 
 
-def growth(options: argparse.Namespace) -> float:
+def scale_factor(options: argparse.Namespace) -> float:
     """Return the factor for the memory and restart bounds: --locks divided by `LOCKS`, and at least 1."""
     return max(1.0, float(options.locks) / LOCKS)
 
@@ -77,18 +77,18 @@ def load(client: Client, locks: int) -> float:
     return locks / (time.monotonic() - began)
 
 
-def run_further(client: Client, commands: int) -> None:
+def run_extra_commands(client: Client, commands: int) -> None:
     """Acquire and release additional locks, using `commands` commands in total."""
     batches = (
         [
             encode(*argv)
-            for number in range(first, min(first + FURTHER_BATCH, commands // 2))
+            for number in range(first, min(first + EXTRA_BATCH, commands // 2))
             for argv in (
                 ("LOCK.ACQUIRE", f"further:{number}", "me", "TTL", str(TTL_MS)),
                 ("LOCK.RELEASE", f"further:{number}", "me"),
             )
         ]
-        for first in range(0, commands // 2, FURTHER_BATCH)
+        for first in range(0, commands // 2, EXTRA_BATCH)
     )
     for _ in client.pipeline(batches):
         pass
@@ -123,18 +123,20 @@ def light_traffic(server: Server) -> Iterator[None]:
 
 
 @contextmanager
-def probed(server: Server, lines: list[Line], when: str, limit: float | None) -> Iterator[None]:
+def probed(
+    server: Server, lines: list[Measurement], when: str, limit: float | None
+) -> Iterator[None]:
     """Probe the server while the block runs, and append the PING latencies to `lines`."""
     probe = Probe(server)
     with probe:
-        probe.begin()
+        probe.start()
         time.sleep(0.5)
         yield
         time.sleep(0.5)
-    found = probe.found
-    lines.append(Line(f"PING {when}: median of {found.pings:,}", found.p50_ms, "ms"))
-    lines.append(Line(f"PING {when}: p99", found.p99_ms, "ms"))
-    lines.append(Line(f"PING {when}: max", found.max_ms, "ms", limit))
+    found = probe.result
+    lines.append(Measurement(f"PING {when}: median of {found.pings:,}", found.p50_ms, "ms"))
+    lines.append(Measurement(f"PING {when}: p99", found.p99_ms, "ms"))
+    lines.append(Measurement(f"PING {when}: max", found.max_ms, "ms", limit))
 
 
 def take_snapshot(client: Client) -> dict[str, Any]:
@@ -149,19 +151,19 @@ def take_snapshot(client: Client) -> dict[str, Any]:
         time.sleep(0.2)
 
 
-def measure_memory(server: Server, options: argparse.Namespace) -> Iterator[Line]:
+def measure_memory(server: Server, options: argparse.Namespace) -> Iterator[Measurement]:
     """Load the locks, then measure memory use and event loop stalls."""
-    stalls: list[Line] = []
-    yield Line("resident memory, empty", server.memory_mb(), "MB")
+    stalls: list[Measurement] = []
+    yield Measurement("resident memory, empty", server.memory_mb(), "MB")
     with Client(server.connect()) as client:
-        yield Line(
+        yield Measurement(
             "acquires per second while loading, one connection", load(client, options.locks), ""
         )
-        yield Line(
+        yield Measurement(
             f"resident memory, {options.locks:,} locks",
             server.memory_mb(),
             "MB",
-            MEMORY_MB_MAX * growth(options),
+            MEMORY_MB_MAX * scale_factor(options),
         )
         with probed(server, stalls, "when idle", None):
             time.sleep(1)
@@ -171,10 +173,10 @@ def measure_memory(server: Server, options: argparse.Namespace) -> Iterator[Line
             began = time.monotonic()
             snapshot = take_snapshot(client)
             took = time.monotonic() - began
-        yield Line("snapshot", took, "s")
-        yield Line("snapshot file", snapshot["bytes"] / 1e6, "MB")
+        yield Measurement("snapshot", took, "s")
+        yield Measurement("snapshot file", snapshot["bytes"] / 1e6, "MB")
         with probed(server, stalls, f"during {options.further:,} commands", STALL_MS_MAX):
-            run_further(client, options.further)
+            run_extra_commands(client, options.further)
         with (
             light_traffic(server),
             probed(server, stalls, "during full garbage collections", STALL_MS_MAX),
@@ -183,19 +185,22 @@ def measure_memory(server: Server, options: argparse.Namespace) -> Iterator[Line
                 os.kill(server.pid, signal.SIGUSR1)
                 time.sleep(0.5)
     yield from stalls
-    yield Line(
-        "resident memory at the end", server.memory_mb(), "MB", MEMORY_MB_MAX * growth(options)
+    yield Measurement(
+        "resident memory at the end",
+        server.memory_mb(),
+        "MB",
+        MEMORY_MB_MAX * scale_factor(options),
     )
-    yield Line("peak resident memory", server.memory_mb("VmHWM"), "MB")
+    yield Measurement("peak resident memory", server.memory_mb("VmHWM"), "MB")
 
 
-def measure_restart(server: Server, options: argparse.Namespace) -> Iterator[Line]:
+def measure_restart(server: Server, options: argparse.Namespace) -> Iterator[Measurement]:
     """Kill and restart the server, measure the startup time, and verify a sample of the locks."""
     step = max(1, options.locks // SAMPLES)
     names = [f"lk:{number}" for number in range(0, options.locks, step)]
     with Client(server.connect()) as client:
         before = [client.call_map("LOCK.GET", name) for name in names]
-    server.end(signal.SIGKILL)
+    server.stop(signal.SIGKILL)
     began = time.monotonic()
     answered_s = server.start()
     with Client(server.connect()) as client:
@@ -207,22 +212,25 @@ def measure_restart(server: Server, options: argparse.Namespace) -> Iterator[Lin
         if (old["owner"], old["version"]) != (new["owner"], new["version"]):
             raise BenchError(f"{name} changed across the restart, from {old} to {new}")
     after_what = f"{options.locks:,} locks and {options.further:,} log entries"
-    yield Line(
-        f"restart until PING, {after_what}", answered_s, "s", RESTART_S_MAX * growth(options)
+    yield Measurement(
+        f"restart until PING, {after_what}", answered_s, "s", RESTART_S_MAX * scale_factor(options)
     )
-    yield Line(
-        "restart until the first correct LOCK.GET", right_s, "s", RESTART_S_MAX * growth(options)
+    yield Measurement(
+        "restart until the first correct LOCK.GET",
+        right_s,
+        "s",
+        RESTART_S_MAX * scale_factor(options),
     )
-    yield Line("locks verified after the restart", len(names), "")
-    yield Line(
+    yield Measurement("locks verified after the restart", len(names), "")
+    yield Measurement(
         "resident memory after the restart",
         server.memory_mb(),
         "MB",
-        MEMORY_MB_MAX * growth(options),
+        MEMORY_MB_MAX * scale_factor(options),
     )
 
 
-def measure_connections(server: Server, options: argparse.Namespace) -> Iterator[Line]:
+def measure_connections(server: Server, options: argparse.Namespace) -> Iterator[Measurement]:
     """Measure the memory use of connections that stay idle after one PING."""
     before = server.memory_mb()
     with ExitStack() as stack:
@@ -231,14 +239,14 @@ def measure_connections(server: Server, options: argparse.Namespace) -> Iterator
             if client.call("PING") != b"PONG":
                 raise BenchError(f"connection {number} was refused")
         after = server.memory_mb()
-    yield Line("resident memory, no connections", before, "MB")
-    yield Line(
+    yield Measurement("resident memory, no connections", before, "MB")
+    yield Measurement(
         f"resident memory, {options.connections:,} idle connections",
         after,
         "MB",
         CONNECTIONS_MB_MAX,
     )
-    yield Line("memory per connection", (after - before) * 1e3 / options.connections, "kB")
+    yield Measurement("memory per connection", (after - before) * 1e3 / options.connections, "kB")
 
 
 def parse_options() -> argparse.Namespace:
@@ -263,12 +271,12 @@ def parse_options() -> argparse.Namespace:
     return options
 
 
-def measure(options: argparse.Namespace) -> Iterator[Line]:
+def measure(options: argparse.Namespace) -> Iterator[Measurement]:
     parent = data_parent()
     if options.only not in ("connections", "costs"):
-        with Collecting(parent) as server:
-            print(setting(parent, server.version()))
-            server.start_deadline_s *= growth(options)
+        with ForcedGcServer(parent) as server:
+            print(report_header(parent, server.version()))
+            server.start_deadline_s *= scale_factor(options)
             # The restart measurement needs the locks that `measure_memory` loads.
             yield from measure_memory(server, options)
             if options.only != "memory":

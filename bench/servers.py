@@ -38,12 +38,12 @@ class BenchError(Exception):
     """A measurement failed or cannot run. The message says why and what to do."""
 
 
-def find_program(name: str, advice: str) -> str:
+def find_program(name: str, hint: str) -> str:
     """Return a program's path, searching PATH and then .tools/bin, which scripts/fetch-redis fills."""
     path = os.pathsep.join([os.environ.get("PATH", os.defpath), str(ROOT / ".tools" / "bin")])
     found = shutil.which(name, path=path)
     if found is None:
-        raise BenchError(f"{name} is missing: {advice}")
+        raise BenchError(f"{name} is missing: {hint}")
     return found
 
 
@@ -57,18 +57,18 @@ def data_parent() -> Path:
 def free_port() -> int:
     """Return a free port on 127.0.0.1 that this function has not returned recently."""
     for port in random.Random().sample(PORTS, len(PORTS)):
-        if port in _given_lately:
+        if port in _recent_ports:
             continue
         try:
             socket.create_server(("127.0.0.1", port)).close()
         except OSError:
             continue
-        _given_lately.append(port)
+        _recent_ports.append(port)
         return port
     raise BenchError(f"no free port from {PORTS.start} to {PORTS.stop - 1}")
 
 
-_given_lately: deque[int] = deque(maxlen=100)
+_recent_ports: deque[int] = deque(maxlen=100)
 """Recently assigned ports, which may still look free: a cluster picks all ports before any node listens."""
 
 
@@ -111,7 +111,7 @@ class Server:
         error: BaseException | None,
         trace: TracebackType | None,
     ) -> None:
-        self.end(signal.SIGTERM)
+        self.stop(signal.SIGTERM)
         self.remove_directory()
 
     def make_directory(self) -> None:
@@ -136,11 +136,11 @@ class Server:
     def start(self) -> float:
         """Start the process, and return the seconds until it replied to PING."""
         began = time.monotonic()
-        self.begin()
-        self.wait_until_it_answers()
+        self.spawn()
+        self.wait_until_ready()
         return time.monotonic() - began
 
-    def begin(self) -> None:
+    def spawn(self) -> None:
         """Start the process without waiting for it to be ready."""
         environment = {k: v for k, v in os.environ.items() if not k.startswith("RESPLOCK_")}
         with self._output().open("ab") as log:
@@ -153,7 +153,7 @@ class Server:
                 cwd=ROOT,
             )
 
-    def wait_until_it_answers(self) -> None:
+    def wait_until_ready(self) -> None:
         """Wait until the server replies to PING. Raises BenchError if it exits or times out."""
         assert self.process is not None, "the server has not been started"
         output = self._output()
@@ -162,14 +162,14 @@ class Server:
             status = self.process.poll()
             if status is not None:
                 raise BenchError(f"{self.name} exited with status {status}:\n{tail(output)}")
-            if self._answers_ping():
+            if self._replies_to_ping():
                 return
             time.sleep(0.005)
         raise BenchError(
             f"{self.name} did not reply within {self.start_deadline_s:.0f} s:\n{tail(output)}"
         )
 
-    def end(self, signum: signal.Signals) -> None:
+    def stop(self, signum: signal.Signals) -> None:
         """Send `signum` and wait for the process to exit. Kill it after STOP_DEADLINE_S."""
         if self.process is None:
             return
@@ -206,7 +206,7 @@ class Server:
     def _output(self) -> Path:
         return self.directory.with_suffix(".log")
 
-    def _answers_ping(self) -> bool:
+    def _replies_to_ping(self) -> bool:
         try:
             with self.connect(timeout_s=1) as connection:
                 connection.sendall(b"PING\r\n")
@@ -288,7 +288,7 @@ def file_system(path: Path) -> str:
     return kind
 
 
-def setting(parent: Path, *programs: str) -> str:
+def report_header(parent: Path, *programs: str) -> str:
     """Return the report header: the programs, Python version, core count and file system."""
     return (
         f"{', '.join(programs)}; Python {platform.python_version()}; {os.cpu_count()} cores; "

@@ -21,7 +21,7 @@ from typing import Any, NamedTuple
 from bench.cluster import Cluster
 from bench.lockbench import Lockbench, parse_point, parse_result
 from bench.report import Point
-from bench.servers import BenchError, data_parent, setting, stop_on_sigterm
+from bench.servers import BenchError, data_parent, report_header, stop_on_sigterm
 from bench.terminal import bar, progress
 
 WATCH_S = 1.0
@@ -54,7 +54,7 @@ class Result(NamedTuple):
 
 def measure(cluster: Cluster, lockbench: Lockbench, point: Point, minutes: float) -> Result:
     """Put the leader under load for `minutes`, and record every term increase."""
-    leader = cluster.wait_until_whole()
+    leader = cluster.wait_until_healthy()
     term = first_term = max(cluster.terms().values())
     changes: list[str] = []
     process = subprocess.Popen(
@@ -78,7 +78,7 @@ def measure(cluster: Cluster, lockbench: Lockbench, point: Point, minutes: float
         process.kill()
         process.wait()
         progress("")
-    leader_after = cluster.wait_until_whole()
+    leader_after = cluster.wait_until_healthy()
     last_term = max(cluster.terms().values())
     return Result(
         minutes,
@@ -142,7 +142,7 @@ def main() -> int:
         lockbench = Lockbench()
         parent = data_parent()
         with Cluster(parent, options.nodes) as cluster:
-            print(setting(parent, cluster.version()))
+            print(report_header(parent, cluster.version()))
             result = measure(cluster, lockbench, options.point, options.minutes)
     except (BenchError, OSError) as error:
         print(f"bench.stability: {error}", file=sys.stderr)

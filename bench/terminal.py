@@ -22,7 +22,7 @@ def bar(done: float, total: float) -> str:
     return f"[{'#' * filled}{'.' * (BAR_WIDTH - filled)}] {share:4.0%}"
 
 
-def failed(missed: Sequence[str]) -> int:
+def report_failures(missed: Sequence[str]) -> int:
     """Print each out-of-bounds result to stderr, and return the exit status for `--check`."""
     for each in missed:
         print(f"out of bounds: {each}", file=sys.stderr)

@@ -22,19 +22,19 @@ TTL_MS = 3_600_000
 WAIT_MS = 600_000
 DEADLINE_S = 60.0
 """The timeout for every wait in this module."""
-QUEUED_AT_ONCE = 500
+ENQUEUE_BATCH = 500
 """The number of waiters that join the queue per batch, which limits the requests in flight."""
 POLL_S = 0.002
 
 
-class HandOver(NamedTuple):
+class Handover(NamedTuple):
     """The timestamps of one handover, from time.perf_counter."""
 
     sent_s: float
     """When the holder sent its release."""
     acknowledged_s: float
     """When the holder read the reply to its release."""
-    told_s: float
+    granted_s: float
     """When the next owner read its grant."""
 
 
@@ -53,7 +53,7 @@ class Waiter:
         """When this client sent its release; 0 until then."""
         self.acknowledged_s = 0.0
 
-    def ask(self, name: str) -> None:
+    def send_acquire(self, name: str) -> None:
         """Send a blocking LOCK.ACQUIRE without reading the reply."""
         self.sent_s = self.acknowledged_s = 0.0
         times = ("TTL", str(TTL_MS), "WAIT", str(WAIT_MS))
@@ -85,11 +85,11 @@ class Waiters:
         """The client that sent the most recent release."""
         self._handed_over: list[tuple[Waiter, float]] = []
         """For each handover, the releasing client and the time at which the next owner read its grant."""
-        self._promised: set[bytes] = set()
+        self._promoted: set[bytes] = set()
         """The owners that release replies have reported as `promoted`."""
-        self._is_over = False
+        self._is_drained = False
         """Whether a release has promoted no waiter, which means that the queue is empty."""
-        self._told: set[bytes] = set()
+        self._granted: set[bytes] = set()
 
     def __enter__(self) -> Waiters:
         for number in range(self.count + 1):
@@ -107,21 +107,21 @@ class Waiters:
             waiter.connection.close()
         self._selector.close()
 
-    def line_up(self) -> None:
+    def enqueue_all(self) -> None:
         """Let the first client acquire the lock, queue the others, and wait until every node sees them."""
         first, *others = self._all
-        first.ask(self._name)
+        first.send_acquire(self._name)
         (granted,) = first.replies()
         if granted["status"] != b"granted":
             raise BenchError(f"the lock is not free: {granted}")
         self._holder = first
-        self._releasing, self._is_over = None, False
-        self._handed_over, self._promised, self._told = [], set(), set()
-        for begin in range(0, len(others), QUEUED_AT_ONCE):
-            part = others[begin : begin + QUEUED_AT_ONCE]
+        self._releasing, self._is_drained = None, False
+        self._handed_over, self._promoted, self._granted = [], set(), set()
+        for begin in range(0, len(others), ENQUEUE_BATCH):
+            part = others[begin : begin + ENQUEUE_BATCH]
             for waiter in part:
-                waiter.ask(self._name)
-            self._wait_until_they_are(begin + len(part))
+                waiter.send_acquire(self._name)
+            self._wait_for_queue_length(begin + len(part))
 
     def hand_over_once(self, listen_s: float) -> int:
         """Release the lock once, and count the grants that arrive up to `listen_s` after the first one."""
@@ -137,25 +137,25 @@ class Waiters:
             raise BenchError(f"no waiter was granted the lock within {DEADLINE_S:.0f} s")
         return told
 
-    def hand_over_all(self) -> list[HandOver]:
+    def hand_over_all(self) -> list[Handover]:
         """Pass the lock through the rest of the queue, and return those handovers."""
         done = len(self._handed_over)
         self._release()
         deadline_s = time.perf_counter() + DEADLINE_S
-        while not self._is_over:
+        while not self._is_drained:
             for key, _ in self._selector.select(1.0):
                 if self._receive(key.data) and self._holder is not None:
                     self._release()
             if time.perf_counter() > deadline_s:
                 raise BenchError(
-                    f"only {len(self._told)} of {self.count} waiters got a grant within {DEADLINE_S:.0f} s"
+                    f"only {len(self._granted)} of {self.count} waiters got a grant within {DEADLINE_S:.0f} s"
                 )
-        if self._promised != self._told or len(self._told) != self.count:
+        if self._promoted != self._granted or len(self._granted) != self.count:
             raise BenchError(
-                f"{len(self._promised)} waiters were promoted, but {len(self._told)} got a grant"
+                f"{len(self._promoted)} waiters were promoted, but {len(self._granted)} got a grant"
             )
         return [
-            HandOver(waiter.sent_s, waiter.acknowledged_s, told_s)
+            Handover(waiter.sent_s, waiter.acknowledged_s, told_s)
             for waiter, told_s in self._handed_over[done:]
         ]
 
@@ -171,32 +171,32 @@ class Waiters:
         told = 0
         for reply in waiter.replies():
             if waiter.sent_s:
-                self._take_acknowledgement(waiter, reply)
+                self._on_release_reply(waiter, reply)
             else:
-                self._take_grant(waiter, reply)
+                self._on_grant(waiter, reply)
                 told += 1
         return told
 
-    def _take_acknowledgement(self, waiter: Waiter, reply: dict[str, Any]) -> None:
+    def _on_release_reply(self, waiter: Waiter, reply: dict[str, Any]) -> None:
         waiter.acknowledged_s = time.perf_counter()
         if reply.get("released") != 1:
             raise BenchError(f"unexpected reply to the release by {waiter.owner}: {reply}")
         if reply["promoted"] is None:
-            self._is_over = True
+            self._is_drained = True
         else:
-            self._promised.add(reply["promoted"])
+            self._promoted.add(reply["promoted"])
 
-    def _take_grant(self, waiter: Waiter, reply: dict[str, Any]) -> None:
+    def _on_grant(self, waiter: Waiter, reply: dict[str, Any]) -> None:
         now_s = time.perf_counter()
         owner = waiter.owner.encode()
-        if reply["status"] != b"granted" or owner in self._told or self._holder is not None:
+        if reply["status"] != b"granted" or owner in self._granted or self._holder is not None:
             raise BenchError(f"{waiter.owner} was granted the lock out of order: {reply}")
         assert self._releasing is not None
         self._handed_over.append((self._releasing, now_s))
-        self._told.add(owner)
+        self._granted.add(owner)
         self._holder = waiter
 
-    def _wait_until_they_are(self, count: int) -> None:
+    def _wait_for_queue_length(self, count: int) -> None:
         deadline_s = time.monotonic() + DEADLINE_S
         for node in self._nodes:
             with Client(node.connect()) as client:

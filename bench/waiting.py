@@ -39,31 +39,25 @@ from bench.client import Client
 from bench.cluster import Cluster, Node
 from bench.elements import measure_elements
 from bench.large import measure_large
-from bench.lines import Line, run
 from bench.lockbench import REDIS_PY, SHARED_NAMES, Lockbench, parse_result
-from bench.probing import Probe
+from bench.probe_runner import Probe
 from bench.report import Point
-from bench.servers import (
-    SPARE_FILES,
-    BenchError,
-    data_parent,
-    raise_file_limit,
-    setting,
-)
+from bench.results import Measurement, run
+from bench.servers import SPARE_FILES, BenchError, data_parent, raise_file_limit, report_header
 from bench.subscribers import listening
 from bench.terminal import bar, percentile, progress
-from bench.waiters import HandOver, Waiters
+from bench.waiters import Handover, Waiters
 
 WAITERS_MAX = 10_000
 """The maximum length of a lock's queue."""
-ALONE_S = 1.5
+BASELINE_S = 1.5
 """The duration of the single-connection baseline, which runs before and after a measurement."""
 SINGLE_HANDOVERS = 20
 LISTEN_S = 0.05
 """How long to listen for additional wakeups after each of the SINGLE_HANDOVERS."""
-UNITS_MAX = 2
+LATENCY_RATIO_MAX = 2
 """The maximum handover latency, as a multiple of the latency of an uncontended acquire."""
-REFUSED_TO_GRANTED_MIN = 3.0
+REJECTED_TO_GRANTED_MIN = 3.0
 OWNERS = 10
 TTL_MS = 3_600_000
 EXPIRY_AHEAD_MS = 5_000
@@ -79,11 +73,11 @@ WARMUP_S = 0.5
 _names = itertools.count(1)
 
 
-Start: TypeAlias = Callable[[], Cluster]
+ClusterFactory: TypeAlias = Callable[[], Cluster]
 """A factory for a cluster that is not yet started; `with` starts it."""
 
 
-class Alone(NamedTuple):
+class Baseline(NamedTuple):
     """The baseline: the performance of one uncontended connection to the leader."""
 
     cycles_per_s: float
@@ -91,7 +85,7 @@ class Alone(NamedTuple):
     """The median acquire latency: one round trip and one entry synced on a quorum."""
 
 
-def measure_alone(leader: Node, seconds: float) -> Alone:
+def measure_baseline(leader: Node, seconds: float) -> Baseline:
     """Measure the baseline by acquiring and releasing uniquely named locks sequentially."""
     prefix = f"alone-{next(_names)}"
     acquires_ms: list[float] = []
@@ -103,22 +97,22 @@ def measure_alone(leader: Node, seconds: float) -> Alone:
             acquires_ms.append((time.perf_counter() - asked_s) * 1000)
             client.call("LOCK.RELEASE", name, "me")
         took_s = time.perf_counter() - began_s
-    return Alone(len(acquires_ms) / took_s, percentile(acquires_ms, 50))
+    return Baseline(len(acquires_ms) / took_s, percentile(acquires_ms, 50))
 
 
-def mean_of(before: Alone, after: Alone) -> Alone:
+def mean_of(before: Baseline, after: Baseline) -> Baseline:
     """Return the mean of the baselines taken before and after a measurement."""
-    return Alone(*(statistics.mean(pair) for pair in zip(before, after, strict=True)))
+    return Baseline(*(statistics.mean(pair) for pair in zip(before, after, strict=True)))
 
 
-WHERE: dict[str, Callable[[Cluster], list[Node]]] = {
+PLACEMENTS: dict[str, Callable[[Cluster], list[Node]]] = {
     "on the leader": lambda cluster: [cluster.leader()],
     "on all nodes": lambda cluster: cluster.nodes,
 }
 """The nodes that the waiters connect to, by the label in the report."""
 
 
-def found_by(command: list[str], refused: bool = False) -> dict[str, Any]:
+def run_lockbench(command: list[str], refused: bool = False) -> dict[str, Any]:
     """Run lockbench and return its parsed output.
 
     Raises BenchError unless all acquires were granted or, if `refused` is set, all were rejected.
@@ -134,51 +128,51 @@ def found_by(command: list[str], refused: bool = False) -> dict[str, Any]:
 # --- chain ---------------------------------------------------------------------------------------
 
 
-def measure_chain(start: Start, options: argparse.Namespace) -> Iterator[Line]:
+def measure_chain(start: ClusterFactory, options: argparse.Namespace) -> Iterator[Measurement]:
     """Measure handover throughput, wakeups per release and memory for a long queue, on fresh clusters."""
-    for where, nodes_of in WHERE.items():
+    for where, nodes_of in PLACEMENTS.items():
         with start() as cluster:
             yield from measure_chain_on(cluster, nodes_of(cluster), where, options)
 
 
 def measure_chain_on(
     cluster: Cluster, nodes: list[Node], where: str, options: argparse.Namespace
-) -> Iterator[Line]:
-    count, who = options.waiters, f"{options.waiters:,} waiters {where}"
+) -> Iterator[Measurement]:
+    count, label = options.waiters, f"{options.waiters:,} waiters {where}"
     leader = cluster.leader()
-    before = measure_alone(leader, ALONE_S)
+    before = measure_baseline(leader, BASELINE_S)
     empty_mb = memory_mb(cluster)
-    progress(f"{who}: connecting")
+    progress(f"{label}: connecting")
     with Waiters(nodes, count, f"chain-{next(_names)}") as waiters:
         connected_mb = memory_mb(cluster)
-        progress(f"{who}: queueing")
-        waiters.line_up()
+        progress(f"{label}: queueing")
+        waiters.enqueue_all()
         waiting_mb = memory_mb(cluster)
         woken = [waiters.hand_over_once(LISTEN_S) for _ in range(min(SINGLE_HANDOVERS, count // 2))]
-        progress(f"{who}: handing over")
+        progress(f"{label}: handing over")
         began_s = time.perf_counter()
         handovers = waiters.hand_over_all()
         took_s = time.perf_counter() - began_s
     progress("")
-    alone = mean_of(before, measure_alone(leader, ALONE_S))
-    yield Line("cycles per second, one connection to the leader", alone.cycles_per_s, "")
-    yield Line(
-        f"handoffs per second, {who}", len(handovers) / took_s, "", at_least=alone.cycles_per_s
+    baseline = mean_of(before, measure_baseline(leader, BASELINE_S))
+    yield Measurement("cycles per second, one connection to the leader", baseline.cycles_per_s, "")
+    yield Measurement(
+        f"handoffs per second, {label}", len(handovers) / took_s, "", at_least=baseline.cycles_per_s
     )
     for word, most in (("fewest", min(woken)), ("most", max(woken))):
-        yield Line(f"clients woken per release, {word} of {len(woken)}", most, "", 1, 1)
+        yield Measurement(f"clients woken per release, {word} of {len(woken)}", most, "", 1, 1)
     for node in cluster.nodes:
         role = role_of(node, leader)
         place_kb = (waiting_mb[node.id] - connected_mb[node.id]) * 1000 / count
-        yield Line(f"memory per waiter, {who}: {role}", place_kb, "kB")
+        yield Measurement(f"memory per waiter, {label}: {role}", place_kb, "kB")
         if node in nodes:
             connection_kb = (connected_mb[node.id] - empty_mb[node.id]) * 1000 / count * len(nodes)
-            yield Line(f"  plus its idle connection: {role}", connection_kb, "kB")
+            yield Measurement(f"  plus its idle connection: {role}", connection_kb, "kB")
 
 
 def memory_mb(cluster: Cluster) -> dict[str, float]:
     """Wait until all nodes have caught up, and return their resident memory by node ID."""
-    cluster.wait_until_whole()
+    cluster.wait_until_healthy()
     return {node.id: node.memory_mb() for node in cluster.nodes}
 
 
@@ -189,41 +183,41 @@ def role_of(node: Node, leader: Node) -> str:
 # --- latency -------------------------------------------------------------------------------------
 
 
-def measure_latency(start: Start, options: argparse.Namespace) -> Iterator[Line]:
+def measure_latency(start: ClusterFactory, options: argparse.Namespace) -> Iterator[Measurement]:
     """Measure handover latency over repeated rounds with a short queue."""
     count = options.line
-    for where, nodes_of in WHERE.items():
-        who = f"{count} waiters {where}"
-        handovers: list[HandOver] = []
+    for where, nodes_of in PLACEMENTS.items():
+        label = f"{count} waiters {where}"
+        handovers: list[Handover] = []
         with start() as cluster:
             leader = cluster.leader()
-            before = measure_alone(leader, ALONE_S)
+            before = measure_baseline(leader, BASELINE_S)
             with Waiters(nodes_of(cluster), count, f"latency-{next(_names)}") as waiters:
                 for number in range(options.rounds):
-                    progress(f"{who}: {bar(number, options.rounds)}")
-                    waiters.line_up()
+                    progress(f"{label}: {bar(number, options.rounds)}")
+                    waiters.enqueue_all()
                     handovers += waiters.hand_over_all()
             progress("")
-            alone = mean_of(before, measure_alone(leader, ALONE_S))
-        yield from latency_lines(who, alone.acquire_ms, handovers)
+            baseline = mean_of(before, measure_baseline(leader, BASELINE_S))
+        yield from latency_lines(label, baseline.acquire_ms, handovers)
 
 
-def latency_lines(who: str, unit_ms: float, handovers: list[HandOver]) -> Iterator[Line]:
+def latency_lines(label: str, unit_ms: float, handovers: list[Handover]) -> Iterator[Measurement]:
     """Yield the latency results for one waiter placement. `unit_ms` is the uncontended acquire latency."""
-    acknowledged_ms = [(each.told_s - each.acknowledged_s) * 1000 for each in handovers]
-    sent_ms = [(each.told_s - each.sent_s) * 1000 for each in handovers]
-    most_ms = UNITS_MAX * unit_ms
-    yield Line("uncontended acquire, one connection to the leader: p50", unit_ms, "ms")
+    acknowledged_ms = [(each.granted_s - each.acknowledged_s) * 1000 for each in handovers]
+    sent_ms = [(each.granted_s - each.sent_s) * 1000 for each in handovers]
+    most_ms = LATENCY_RATIO_MAX * unit_ms
+    yield Measurement("uncontended acquire, one connection to the leader: p50", unit_ms, "ms")
     for what, times_ms in (("acknowledged", acknowledged_ms), ("sent", sent_ms)):
-        what = f"{who}: release {what} to next grant"
-        yield Line(f"{what}, p50", percentile(times_ms, 50), "ms", most_ms)
-        yield Line(f"{what}, p99", percentile(times_ms, 99), "ms")
+        what = f"{label}: release {what} to next grant"
+        yield Measurement(f"{what}, p50", percentile(times_ms, 50), "ms", most_ms)
+        yield Measurement(f"{what}, p99", percentile(times_ms, 99), "ms")
 
 
 # --- refusals ------------------------------------------------------------------------------------
 
 
-def measure_refusals(start: Start, options: argparse.Namespace) -> Iterator[Line]:
+def measure_rejections(start: ClusterFactory, options: argparse.Namespace) -> Iterator[Measurement]:
     """Compare the throughput of acquires on held locks and on free locks, at the same connection count."""
     lockbench = Lockbench()
     point = Point(options.connections)
@@ -237,38 +231,38 @@ def measure_refusals(start: Start, options: argparse.Namespace) -> Iterator[Line
         for number in range(options.pairs):
             progress(f"rejected acquires: {bar(number, options.pairs)}")
             free = lockbench.command(leader, point, options.seconds, WARMUP_S, scripts=REDIS_PY)
-            granted.append(found_by(free)["cycles_per_s"])
+            granted.append(run_lockbench(free)["cycles_per_s"])
             held = lockbench.command(
                 leader, point, options.seconds, WARMUP_S, scripts=REDIS_PY, held="held"
             )
-            refused.append(found_by(held, refused=True)["refusals"] / options.seconds)
+            refused.append(run_lockbench(held, refused=True)["refusals"] / options.seconds)
     progress("")
     ratio = statistics.median(b / a for a, b in zip(granted, refused, strict=True))
-    who = f"per second, {point} connections: median"
-    yield Line(f"locks granted and released {who}", statistics.median(granted), "")
-    yield Line(f"acquires rejected {who}", statistics.median(refused), "")
-    yield Line("  ratio of rejected to granted", ratio, "", at_least=REFUSED_TO_GRANTED_MIN)
+    label = f"per second, {point} connections: median"
+    yield Measurement(f"locks granted and released {label}", statistics.median(granted), "")
+    yield Measurement(f"acquires rejected {label}", statistics.median(refused), "")
+    yield Measurement("  ratio of rejected to granted", ratio, "", at_least=REJECTED_TO_GRANTED_MIN)
 
 
 # --- expiry --------------------------------------------------------------------------------------
 
 
-def measure_expiry(start: Start, options: argparse.Namespace) -> Iterator[Line]:
+def measure_expiry(start: ClusterFactory, options: argparse.Namespace) -> Iterator[Measurement]:
     """Measure PING latency and elections while many locks expire simultaneously."""
     with start() as cluster:
         yield from measure_expiry_on(cluster, options)
 
 
-def measure_expiry_on(cluster: Cluster, options: argparse.Namespace) -> Iterator[Line]:
+def measure_expiry_on(cluster: Cluster, options: argparse.Namespace) -> Iterator[Measurement]:
     leader = cluster.leader()
     wanted = ((f"end:{number}", owner_of(number)) for number in range(options.locks))
     with Client(leader.connect()) as client:
         for held in client.hold(wanted, TTL_MS):
             if held % 10_000 == 0:
                 progress(f"{held:,} of {options.locks:,} locks")
-        cluster.wait_until_whole()
+        cluster.wait_until_healthy()
         progress("aligning the deadlines")
-        end_s = end_together(client, min(OWNERS, options.locks))
+        end_s = align_deadlines(client, min(OWNERS, options.locks))
     terms = cluster.terms()
     probes = [Probe(node) for node in cluster.nodes]
     with ExitStack() as stack:
@@ -276,25 +270,25 @@ def measure_expiry_on(cluster: Cluster, options: argparse.Namespace) -> Iterator
             stack.enter_context(probe)
         time.sleep(max(0.0, end_s - PROBED_BEFORE_S - time.perf_counter()))
         for probe in probes:
-            probe.begin()
+            probe.start()
         took_s = wait_until_empty(cluster, end_s)
     progress("")
     elections = max(cluster.terms().values()) - max(terms.values())
-    yield Line("locks that expire in the same millisecond", options.locks, "")
-    yield Line("  time until every node has removed them", took_s, "s", EXPIRED_S_MAX)
-    yield Line("  elections", elections, "", 0, 0)
+    yield Measurement("locks that expire in the same millisecond", options.locks, "")
+    yield Measurement("  time until every node has removed them", took_s, "s", EXPIRED_S_MAX)
+    yield Measurement("  elections", elections, "", 0, 0)
     for node, probe in zip(cluster.nodes, probes, strict=True):
-        found = probe.found
+        found = probe.result
         what = f"  PING during expiry, {role_of(node, leader)}"
-        yield Line(f"{what}: p99 of {found.pings:,}", found.p99_ms, "ms", PING_MS_MAX)
-        yield Line(f"{what}: max", found.max_ms, "ms")
+        yield Measurement(f"{what}: p99 of {found.pings:,}", found.p99_ms, "ms", PING_MS_MAX)
+        yield Measurement(f"{what}: max", found.max_ms, "ms")
 
 
 def owner_of(number: int) -> str:
     return f"owner-{number % OWNERS}"
 
 
-def end_together(client: Client, owners: int) -> float:
+def align_deadlines(client: Client, owners: int) -> float:
     """Make all locks of the first `owners` owners expire in the same millisecond.
 
     LOCK.KEEPALIVE gives all locks of one owner the same deadline. For each additional owner, it is repeated
@@ -334,7 +328,9 @@ def wait_until_empty(cluster: Cluster, end_s: float) -> float:
 # --- subscribers ---------------------------------------------------------------------------------
 
 
-def measure_subscribers(start: Start, options: argparse.Namespace) -> Iterator[Line]:
+def measure_subscribers(
+    start: ClusterFactory, options: argparse.Namespace
+) -> Iterator[Measurement]:
     """Measure how much subscribers reduce throughput. Runs alternate to cancel out changes in load."""
     lockbench = Lockbench()
     with start() as cluster:
@@ -343,7 +339,7 @@ def measure_subscribers(start: Start, options: argparse.Namespace) -> Iterator[L
 
 def measure_subscribers_on(
     cluster: Cluster, lockbench: Lockbench, options: argparse.Namespace
-) -> Iterator[Line]:
+) -> Iterator[Measurement]:
     count = options.subscribers
     point = Point(options.connections)
     kinds = {
@@ -358,17 +354,17 @@ def measure_subscribers_on(
             leader = cluster.leader()
             with listening(leader, kinds[kind]):
                 command = lockbench.command(leader, point, options.seconds, WARMUP_S)
-                rates[kind].append(found_by(command)["cycles_per_s"])
+                rates[kind].append(run_lockbench(command)["cycles_per_s"])
     progress("")
-    yield Line(
+    yield Measurement(
         f"cycles per second, {point} connections, no subscribers: median",
         statistics.median(rates["none"]),
         "",
     )
     what = f"cost of {count} subscribers,"
     outside = cost_percent(rates["none"], rates["outside"])
-    yield Line(f"{what} each on an unrelated key", outside, "%", COST_PERCENT_MAX)
-    yield Line(f"{what} each on all keys", cost_percent(rates["none"], rates["every"]), "%")
+    yield Measurement(f"{what} each on an unrelated key", outside, "%", COST_PERCENT_MAX)
+    yield Measurement(f"{what} each on all keys", cost_percent(rates["none"], rates["every"]), "%")
 
 
 def cost_percent(without: list[float], with_them: list[float]) -> float:
@@ -380,7 +376,7 @@ def cost_percent(without: list[float], with_them: list[float]) -> float:
 # --- large work ----------------------------------------------------------------------------------
 
 
-def measure_large_work(start: Start, options: argparse.Namespace) -> Iterator[Line]:
+def measure_large_work(start: ClusterFactory, options: argparse.Namespace) -> Iterator[Measurement]:
     """Measure PING latency during a very large KEEPALIVE, a long pipeline, and a wide fan-out."""
     with start() as cluster:
         yield from measure_large(
@@ -388,7 +384,9 @@ def measure_large_work(start: Start, options: argparse.Namespace) -> Iterator[Li
         )
 
 
-def measure_keys_with_elements(start: Start, _: argparse.Namespace) -> Iterator[Line]:
+def measure_keys_with_elements(
+    start: ClusterFactory, _: argparse.Namespace
+) -> Iterator[Measurement]:
     """Measure PING latency during commands, scripts and transactions on keys with 10,000 elements."""
     with start() as cluster:
         yield from measure_elements(cluster)
@@ -396,10 +394,10 @@ def measure_keys_with_elements(start: Start, _: argparse.Namespace) -> Iterator[
 
 # --- command line --------------------------------------------------------------------------------
 
-MEASURES: dict[str, Callable[[Start, argparse.Namespace], Iterator[Line]]] = {
+MEASUREMENTS: dict[str, Callable[[ClusterFactory, argparse.Namespace], Iterator[Measurement]]] = {
     "chain": measure_chain,
     "latency": measure_latency,
-    "refusals": measure_refusals,
+    "refusals": measure_rejections,
     "expiry": measure_expiry,
     "subscribers": measure_subscribers,
     "large": measure_large_work,
@@ -438,7 +436,7 @@ def parse_options() -> argparse.Namespace:
     parser.add_argument(
         "--seconds", type=float, default=2, help="duration of each of those runs (default: 2)"
     )
-    parser.add_argument("--only", choices=list(MEASURES))
+    parser.add_argument("--only", choices=list(MEASUREMENTS))
     parser.add_argument("--json", type=Path, metavar="FILE", help="also write the results to FILE")
     parser.add_argument(
         "--check", action="store_true", help="exit with status 1 if a result is out of bounds"
@@ -453,7 +451,7 @@ def parse_options() -> argparse.Namespace:
     return options
 
 
-def measure(options: argparse.Namespace) -> Iterator[Line]:
+def measure(options: argparse.Namespace) -> Iterator[Measurement]:
     """Run the selected measurements."""
     parent = data_parent()
     # This process, and possibly a single node, needs a file descriptor for every waiter.
@@ -462,8 +460,8 @@ def measure(options: argparse.Namespace) -> Iterator[Line]:
     def start() -> Cluster:
         return Cluster(parent, options.nodes, "--maxclients", str(WAITERS_MAX + SPARE_FILES))
 
-    print(setting(parent, start().version()))
-    for name, each in MEASURES.items():
+    print(report_header(parent, start().version()))
+    for name, each in MEASUREMENTS.items():
         if options.only in (None, name):
             yield from each(start, options)
 

@@ -17,7 +17,7 @@ from resplock.errors import ConfigError
 PEER_PORT_OFFSET = 10_000
 """The default peer port is the client port plus this offset, as in Redis Cluster."""
 
-EVERY_ADDRESS = ("0.0.0.0", "::", "*")
+WILDCARD_HOSTS = ("0.0.0.0", "::", "*")
 """Wildcard hosts, valid for listening but not for connecting: all IPv4, all IPv6, and both."""
 
 _PORT_MAX = 65_535
@@ -37,17 +37,17 @@ class Address(msgspec.Struct, frozen=True):
     peer_port: int
 
     @property
-    def for_clients(self) -> str:
+    def client_address(self) -> str:
         """The address for clients, `host:port`, as in Member.client_address."""
         return join_host(self.host, self.port)
 
     @property
-    def for_peers(self) -> str:
+    def peer_address(self) -> str:
         """The address for other nodes, `host:port`, as in Member.peer_address."""
         return join_host(self.host, self.peer_port)
 
     def __str__(self) -> str:
-        return f"{self.for_clients}@{self.peer_port}"
+        return f"{self.client_address}@{self.peer_port}"
 
 
 class ClusterNode(msgspec.Struct, frozen=True):
@@ -97,13 +97,13 @@ def parse_address(text: str) -> Address:
     if match is None:
         raise ConfigError(f"{text!r} is not an address: expected host:port[@peerport]")
     host = match["six"] or match["host"]
-    if host in EVERY_ADDRESS:
+    if host in WILDCARD_HOSTS:
         raise ConfigError(
             f"{text!r}: {host} is a wildcard address; specify an address that other nodes can reach"
         )
-    port = _port(text, match["port"])
+    port = _parse_port(text, match["port"])
     if match["peer_port"]:
-        peer_port = _port(text, match["peer_port"])
+        peer_port = _parse_port(text, match["peer_port"])
     else:
         peer_port = port + PEER_PORT_OFFSET
         if peer_port > _PORT_MAX:
@@ -126,23 +126,23 @@ def parse_cluster(text: str) -> tuple[ClusterNode, ...]:
         if not equals:
             raise ConfigError(f"{part.strip()!r} does not have the form id=host:port[@peerport]")
         nodes.append(ClusterNode(check_node_id(name), parse_address(address)))
-    if twice := _first_twice([node.id for node in nodes]):
-        raise ConfigError(f"duplicate node ID {twice}")
+    if duplicate := _first_duplicate([node.id for node in nodes]):
+        raise ConfigError(f"duplicate node ID {duplicate}")
     addresses = [each.address for each in nodes]
-    taken = [address.for_clients for address in addresses] + [
-        address.for_peers for address in addresses
+    endpoints = [address.client_address for address in addresses] + [
+        address.peer_address for address in addresses
     ]
-    if twice := _first_twice(taken):
-        raise ConfigError(f"duplicate address {twice}")
+    if duplicate := _first_duplicate(endpoints):
+        raise ConfigError(f"duplicate address {duplicate}")
     return tuple(sorted(nodes, key=lambda node: node.id))
 
 
-def _port(text: str, digits: str) -> int:
+def _parse_port(text: str, digits: str) -> int:
     port = int(digits)
     if not 1 <= port <= _PORT_MAX:
         raise ConfigError(f"{text!r}: {port} is not a valid port: expected 1 to {_PORT_MAX}")
     return port
 
 
-def _first_twice(words: list[str]) -> str | None:
-    return next((word for word, count in Counter(words).items() if count > 1), None)
+def _first_duplicate(values: list[str]) -> str | None:
+    return next((word for word, count in Counter(values).items() if count > 1), None)

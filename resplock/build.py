@@ -22,5 +22,5 @@ def commit() -> str:
 
 def description() -> str:
     """Return a short description of the build, for `--version`, INFO and the log."""
-    form = "compiled" if compiled.is_in_use() else "pure Python"
-    return f"commit {commit()}, {form}" if commit() else f"Git checkout, {form}"
+    variant = "compiled" if compiled.is_in_use() else "pure Python"
+    return f"commit {commit()}, {variant}" if commit() else f"Git checkout, {variant}"

@@ -34,39 +34,39 @@ source file edited since is newer.
 """
 
 
-PACKED = _PACKAGE / "machine_code"
+PACKAGED_BUILD = _PACKAGE / "machine_code"
 """The directory of the compiled build in an installed package."""
 
 
 def is_current() -> bool:
     """Return whether the checkout has a compiled build that is newer than all source files."""
     try:
-        made = CURRENT.stat().st_mtime
+        compiled_at = CURRENT.stat().st_mtime
     except OSError:
         return False
-    return made > max(source.stat().st_mtime for source in _PACKAGE.rglob("*.py"))
+    return compiled_at > max(source.stat().st_mtime for source in _PACKAGE.rglob("*.py"))
 
 
 def choose() -> None:
     """Use the compiled build for later imports if it is up to date, and otherwise pure Python."""
-    use_sources()
+    use_pure_python()
     if is_current():
-        sys.meta_path.insert(0, MachineCode(MADE / CURRENT.read_text()))
-    elif PACKED.is_dir():
-        sys.meta_path.insert(0, MachineCode(PACKED))
+        sys.meta_path.insert(0, CompiledFinder(MADE / CURRENT.read_text()))
+    elif PACKAGED_BUILD.is_dir():
+        sys.meta_path.insert(0, CompiledFinder(PACKAGED_BUILD))
 
 
 def is_in_use() -> bool:
     """Return whether this process uses the compiled build."""
-    return any(isinstance(each, MachineCode) and each.has_any for each in sys.meta_path)
+    return any(isinstance(each, CompiledFinder) and each.has_modules for each in sys.meta_path)
 
 
-def use_sources() -> None:
+def use_pure_python() -> None:
     """Use the pure-Python build for later imports.
 
     Tests need this because compiled methods cannot be monkeypatched.
     """
-    sys.meta_path[:] = [each for each in sys.meta_path if not isinstance(each, MachineCode)]
+    sys.meta_path[:] = [each for each in sys.meta_path if not isinstance(each, CompiledFinder)]
     for source in _PACKAGE.rglob("*.py"):
         # Ignore extension modules that release 0.1 left next to the sources; Python would prefer them.
         directory = str(source.parent)
@@ -75,7 +75,7 @@ def use_sources() -> None:
         )
 
 
-class MachineCode(MetaPathFinder):
+class CompiledFinder(MetaPathFinder):
     """An import finder for the extension modules of one compilation."""
 
     def __init__(self, directory: Path) -> None:
@@ -86,7 +86,7 @@ class MachineCode(MetaPathFinder):
         }
 
     @property
-    def has_any(self) -> bool:
+    def has_modules(self) -> bool:
         """Whether the compilation has modules for this Python version."""
         return bool(self._files)
 

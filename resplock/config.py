@@ -14,12 +14,7 @@ from typing import Any, Literal, TypeAlias
 import msgspec
 
 from resplock import limits
-from resplock.addresses import (
-    EVERY_ADDRESS,
-    PEER_PORT_OFFSET,
-    Address,
-    ClusterNode,
-)
+from resplock.addresses import PEER_PORT_OFFSET, WILDCARD_HOSTS, Address, ClusterNode
 from resplock.errors import ConfigError
 
 OnFollower: TypeAlias = Literal["forward", "redirect"]
@@ -117,16 +112,16 @@ class Settings(msgspec.Struct, frozen=True, kw_only=True):
         """Whether clients or other nodes may connect with TLS."""
         return bool(self.tls_port) or self.tls_cluster != "no"
 
-    def peer_port_beside(self, port: int) -> int:
+    def peer_port_for(self, port: int) -> int:
         """Return the peer port for the client port `port`: `peer_port` if set, or else the default.
 
         Return 0 (any free port) if `port` is 0 or too high for the default offset.
         """
-        beside = port + PEER_PORT_OFFSET
-        return self.peer_port or (beside if port and beside < 2**16 else 0)
+        default_port = port + PEER_PORT_OFFSET
+        return self.peer_port or (default_port if port and default_port < 2**16 else 0)
 
 
-def complete(settings: Settings, given: Collection[str]) -> Settings:
+def resolve_settings(settings: Settings, explicit: Collection[str]) -> Settings:
     """Validate the settings, and fill in this node's host and ports from `cluster`.
 
     given: the names of the settings that were set explicitly.
@@ -139,20 +134,20 @@ def complete(settings: Settings, given: Collection[str]) -> Settings:
             "specify only one of them"
         )
     if settings.cluster:
-        return _complete_from_list(settings, given)
-    if settings.join and settings.host in EVERY_ADDRESS and not settings.announce_host:
+        return _resolve_from_cluster(settings, explicit)
+    if settings.join and settings.host in WILDCARD_HOSTS and not settings.announce_host:
         raise ConfigError(
             f"--join with --host {settings.host} needs --announce-host: other nodes need an "
             "address at which to reach this node"
         )
-    if settings.join and settings.port and not settings.peer_port_beside(settings.port):
+    if settings.join and settings.port and not settings.peer_port_for(settings.port):
         raise ConfigError(
             f"{settings.port} + {PEER_PORT_OFFSET} is not a valid port: specify --peer-port"
         )
-    return _with_different_ports(settings)
+    return _check_distinct_ports(settings)
 
 
-def _complete_from_list(settings: Settings, given: Collection[str]) -> Settings:
+def _resolve_from_cluster(settings: Settings, explicit: Collection[str]) -> Settings:
     own = settings.own_address
     if own is None:
         ids = ", ".join(node.id for node in settings.cluster)
@@ -163,22 +158,22 @@ def _complete_from_list(settings: Settings, given: Collection[str]) -> Settings:
         )
     listed: dict[str, Any] = {"host": own.host, "port": own.port, "peer_port": own.peer_port}
     if settings.announce_port:  # port mapping: the listening and advertised ports may differ
-        listed["announce_port"] = listed.pop("port") if "port" in given else own.port
-    if settings.is_plain_port_closed and "port" in given:
+        listed["announce_port"] = listed.pop("port") if "port" in explicit else own.port
+    if settings.is_plain_port_closed and "port" in explicit:
         del listed["port"]  # it identifies the node to its peers, but stays closed
     for name, value in listed.items():
-        said = getattr(settings, name)
-        if name in given and said != value and said not in EVERY_ADDRESS:
+        configured = getattr(settings, name)
+        if name in explicit and configured != value and configured not in WILDCARD_HOSTS:
             flag = "--" + name.replace("_", "-")
             raise ConfigError(
-                f"{flag} {said} conflicts with --cluster, where {settings.node_id} is {own}"
+                f"{flag} {configured} conflicts with --cluster, where {settings.node_id} is {own}"
             )
-    if settings.host in EVERY_ADDRESS and "host" in given:
+    if settings.host in WILDCARD_HOSTS and "host" in explicit:
         del listed["host"]
-    return _with_different_ports(msgspec.structs.replace(settings, **listed))
+    return _check_distinct_ports(msgspec.structs.replace(settings, **listed))
 
 
-def _with_different_ports(settings: Settings) -> Settings:
+def _check_distinct_ports(settings: Settings) -> Settings:
     """Return `settings` unchanged. Raises ConfigError if two ports are the same."""
     ports = {
         "--port": settings.port,
@@ -189,7 +184,7 @@ def _with_different_ports(settings: Settings) -> Settings:
     flags: dict[int, str] = {}
     for flag, port in ports.items():
         if port and port in flags:
-            advice = "; --port 0 disables the plaintext port" if flag == "--tls-port" else ""
-            raise ConfigError(f"{flags[port]} and {flag} must be two different ports{advice}")
+            hint = "; --port 0 disables the plaintext port" if flag == "--tls-port" else ""
+            raise ConfigError(f"{flags[port]} and {flag} must be two different ports{hint}")
         flags[port] = flag
     return settings

@@ -32,7 +32,7 @@ class CommandError(ResplockError):
         self.text = text
 
 
-class LimitReached(CommandError):
+class LimitExceeded(CommandError):
     """A command exceeds a resplock limit that Redis does not have."""
 
 
@@ -52,15 +52,15 @@ class DirectoryInUse(StorageError):
     """Another process holds the data directory's lock."""
 
 
-class NewerFormat(StorageError):
+class UnsupportedFormat(StorageError):
     """The data has a format or a feature level that this release does not support."""
 
 
-class DamagedLog(StorageError):
+class CorruptLog(StorageError):
     """Log records are corrupt."""
 
 
-class DamagedSnapshot(StorageError):
+class CorruptSnapshot(StorageError):
     """A snapshot that the log depends on cannot be read."""
 
 

@@ -19,8 +19,8 @@ from resplock.limits import PATTERN_BYTES_MAX
 
 _STAR, _ANY, _OPEN, _CLOSE, _RANGE, _ESCAPE = b"*?[]-\\"
 
-_SIGNS = b"*?[\\"
-_EVERY_BYTE = frozenset(range(256))
+_METACHARACTERS = b"*?[\\"
+_ALL_BYTES = frozenset(range(256))
 
 Matcher = Callable[[bytes], bool]
 
@@ -32,7 +32,7 @@ def steps_per_byte(pattern: bytes) -> int:
     because the shift-and state is wider, or `find` makes more failed comparisons.
     """
     body = pattern.removesuffix(b"*")
-    if not any(sign in body for sign in _SIGNS):
+    if not any(char in body for char in _METACHARACTERS):
         return 0
     return 1 + len(pattern) // 128
 
@@ -50,57 +50,57 @@ def compile(pattern: bytes) -> Matcher:  # named as in `re`
         return lambda _text: True
     segments = _literal_segments(elements)
     if segments is None:
-        return _shift_and(elements)
+        return _shift_and_matcher(elements)
     if len(segments) == 1:
         return segments[0].__eq__
     if len(segments) == 2 and not segments[1]:
         prefix = segments[0]
         return lambda text: text.startswith(prefix)
-    return _chain(segments)
+    return _segment_matcher(segments)
 
 
 def _parse(pattern: bytes) -> list[frozenset[int] | None]:
     """Parse a pattern into elements: the set of bytes allowed at each position, or None for a star."""
     elements: list[frozenset[int] | None] = []
-    at, end = 0, len(pattern)
-    while at < end:
-        byte = pattern[at]
-        at += 1
+    pos, end = 0, len(pattern)
+    while pos < end:
+        byte = pattern[pos]
+        pos += 1
         if byte == _STAR:
             if not elements or elements[-1] is not None:
                 elements.append(None)
         elif byte == _ANY:
-            elements.append(_EVERY_BYTE)
+            elements.append(_ALL_BYTES)
         elif byte == _OPEN:
-            wanted, at = _parse_class(pattern, at)
-            elements.append(wanted)
+            allowed, pos = _parse_class(pattern, pos)
+            elements.append(allowed)
         else:
-            if byte == _ESCAPE and at < end:
-                byte = pattern[at]
-                at += 1
+            if byte == _ESCAPE and pos < end:
+                byte = pattern[pos]
+                pos += 1
             elements.append(frozenset((byte,)))
     return elements
 
 
-def _parse_class(pattern: bytes, at: int) -> tuple[frozenset[int], int]:
-    """Parse the class that starts at `at`, just after `[`. Return its bytes and the position after it."""
+def _parse_class(pattern: bytes, pos: int) -> tuple[frozenset[int], int]:
+    """Parse the class that starts at `pos`, just after `[`. Return its bytes and the position after it."""
     end = len(pattern)
-    negated = pattern[at : at + 1] == b"^"
-    at += negated
-    wanted: set[int] = set()
-    while at < end and pattern[at] != _CLOSE:
-        byte = pattern[at]
-        if byte == _ESCAPE and at + 1 < end:
-            wanted.add(pattern[at + 1])
-            at += 2
-        elif at + 2 < end and pattern[at + 1] == _RANGE:
-            first, last = sorted((byte, pattern[at + 2]))
-            wanted.update(range(first, last + 1))
-            at += 3
+    negated = pattern[pos : pos + 1] == b"^"
+    pos += negated
+    allowed: set[int] = set()
+    while pos < end and pattern[pos] != _CLOSE:
+        byte = pattern[pos]
+        if byte == _ESCAPE and pos + 1 < end:
+            allowed.add(pattern[pos + 1])
+            pos += 2
+        elif pos + 2 < end and pattern[pos + 1] == _RANGE:
+            first, last = sorted((byte, pattern[pos + 2]))
+            allowed.update(range(first, last + 1))
+            pos += 3
         else:
-            wanted.add(byte)
-            at += 1
-    return (_EVERY_BYTE - wanted if negated else frozenset(wanted)), at + 1
+            allowed.add(byte)
+            pos += 1
+    return (_ALL_BYTES - allowed if negated else frozenset(allowed)), pos + 1
 
 
 def _literal_segments(elements: list[frozenset[int] | None]) -> list[bytes] | None:
@@ -116,33 +116,33 @@ def _literal_segments(elements: list[frozenset[int] | None]) -> list[bytes] | No
     return [bytes(segment) for segment in segments]
 
 
-def _chain(segments: list[bytes]) -> Matcher:
+def _segment_matcher(segments: list[bytes]) -> Matcher:
     """Return a matcher for star-separated segments, which matches each at its leftmost occurrence."""
     prefix, *middle, suffix = segments
-    shortest = sum(map(len, segments))
+    min_length = sum(map(len, segments))
 
     def matches(text: bytes) -> bool:
-        if len(text) < shortest or not text.startswith(prefix) or not text.endswith(suffix):
+        if len(text) < min_length or not text.startswith(prefix) or not text.endswith(suffix):
             return False
-        at, end = len(prefix), len(text) - len(suffix)
+        pos, end = len(prefix), len(text) - len(suffix)
         for segment in middle:
-            at = text.find(segment, at, end)
-            if at < 0:
+            pos = text.find(segment, pos, end)
+            if pos < 0:
                 return False
-            at += len(segment)
+            pos += len(segment)
         return True
 
     return matches
 
 
-def _shift_and(elements: list[frozenset[int] | None]) -> Matcher:
+def _shift_and_matcher(elements: list[frozenset[int] | None]) -> Matcher:
     """Return a shift-and matcher, which updates one integer of state per byte of text.
 
     Bit n of the state is set if the text read so far matches the pattern's first n non-star elements.
     """
     stars = 0
-    mostly = 0  # elements that match most bytes; saves 256 iterations for each `?`
-    takes, refuses = [0] * 256, [0] * 256  # exceptions to `mostly`, indexed by byte
+    default_mask = 0  # elements that match most bytes; saves 256 iterations for each `?`
+    includes, excludes = [0] * 256, [0] * 256  # exceptions to `default_mask`, indexed by byte
     positions = 0
     for element in elements:
         bit = 1 << positions
@@ -151,22 +151,24 @@ def _shift_and(elements: list[frozenset[int] | None]) -> Matcher:
             continue
         positions += 1
         if len(element) > 128:
-            mostly |= bit
-            for byte in _EVERY_BYTE - element:
-                refuses[byte] |= bit
+            default_mask |= bit
+            for byte in _ALL_BYTES - element:
+                excludes[byte] |= bit
         else:
             for byte in element:
-                takes[byte] |= bit
-    moves = tuple(mostly & ~refuse | take for take, refuse in zip(takes, refuses, strict=True))
+                includes[byte] |= bit
+    transitions = tuple(
+        default_mask & ~refuse | take for take, refuse in zip(includes, excludes, strict=True)
+    )
     accepted = 1 << positions
-    shortest = positions
+    min_length = positions
 
     def matches(text: bytes) -> bool:
-        if len(text) < shortest:
+        if len(text) < min_length:
             return False
         state = 1
         for byte in text:
-            state = (state & moves[byte]) << 1 | state & stars
+            state = (state & transitions[byte]) << 1 | state & stars
             if not state:
                 return False
         return state & accepted != 0

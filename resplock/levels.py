@@ -33,7 +33,7 @@ KNOWN: Final = (FIRST, RELEASE_0_3, RELEASE_0_4, RELEASE_0_5)
 """The levels of all releases, in ascending order."""
 
 
-def newest_up_to(level: int) -> int:
+def highest_known_up_to(level: int) -> int:
     """Return the highest known level that is at most `level`; 0 if there is none."""
     newest = 0
     for known in KNOWN:
@@ -42,7 +42,7 @@ def newest_up_to(level: int) -> int:
     return newest
 
 
-def why_unknown(level: int) -> str:
+def unsupported_reason(level: int) -> str:
     """Return why this release does not support `level`, and how to recover; empty if it is supported."""
     if level in KNOWN:
         return ""

@@ -22,23 +22,23 @@ INTEGER_MAX: Final = 2**63 - 1
 """The largest integer in any message or record."""
 VERSION_MAX: Final = 2**53 - 1
 """The largest fencing token. Clients that only have doubles can still represent it exactly."""
-VERSIONS_SKIPPED: Final = 1_000_000_000
+RESTORE_VERSION_GAP: Final = 1_000_000_000
 """A restored cluster skips at least this many fencing tokens, because the lost cluster may have issued them.
 This is about ten hours of grants.
 """
-RESTORE_CLOCK_BEHIND_MS_MAX: Final = 60_000
+RESTORE_CLOCK_SKEW_MS_MAX: Final = 60_000
 """The clock skew that a restore tolerates: how far the local clock may lag the data's latest timestamp."""
 
 # --- replicated limits: read by apply ------------------------------------------------------------
 
 DATABASES: Final = 16
-ENDS_PER_ENTRY = 1_000
+EXPIRATIONS_PER_ENTRY = 1_000
 """Holds and waits that one entry ends because of expiry or disconnects: 3 to 10 ms of work. A command always
 expires its own keys first.
 """
-PLACE_END_COST: Final = 8
-"""What ending a waiter, or a hold tied to a connection, counts toward `ENDS_PER_ENTRY`."""
-HOLDS_TIED_PER_CLIENT = 10_000
+WAITER_REMOVAL_COST: Final = 8
+"""What ending a waiter, or a hold tied to a connection, counts toward `EXPIRATIONS_PER_ENTRY`."""
+ONCLOSE_HOLDS_PER_CLIENT = 10_000
 """ONCLOSE RELEASE holds per connection. Further requests get -BUSY."""
 KEEPALIVE_HOLDS_MAX = 20_000
 """Holds that one LOCK.KEEPALIVE may renew inside a transaction, or anywhere below feature level RELEASE_0_3:
@@ -50,15 +50,15 @@ COLLECTION_BYTES_MAX = 1 << 20
 """Total bytes of one key's elements."""
 COMBINED_ELEMENTS_MAX = 30_000
 """Total elements in the input keys of a command such as ZUNION."""
-SORT_LOOKED_AT_MAX: Final = 20_000
+SORT_LOOKUPS_MAX: Final = 20_000
 """Keys that the BY and GET patterns of one SORT may look up: 30 ms."""
-KEEPALIVE_PIECE = 1_000
+KEEPALIVE_HOLDS_PER_YIELD = 1_000
 """LOCK.KEEPALIVE yields to the event loop after this many holds: 2 to 5 ms."""
-OPERATIONS_PIECE = 256
+OPERATIONS_PER_YIELD = 256
 """Applying an entry yields after this many commands. A command that queues takes up to 0.1 ms."""
-SCRIPT_STEPS_PIECE: Final = 10_000
+SCRIPT_STEPS_PER_YIELD: Final = 10_000
 """Applying an entry also yields after this many script steps: 2 ms."""
-REQUEST_REMEMBERED_MS = 600_000
+REPLY_CACHE_TTL_MS = 600_000
 """How long the reply to a REQUEST ID is kept for idempotent retries, on the replicated clock."""
 REQUESTS_PER_OWNER = 128
 """REQUEST IDs kept per owner. The oldest is evicted first."""
@@ -66,7 +66,7 @@ REQUESTS_MAX = 400_000
 """REQUEST IDs kept in total, about 0.7 kB each. Clients retry within 15 s, so this covers 26,000 grants per
 second, more than three nodes have reached without pipelining.
 """
-HOLD_MEANS_MAX = 65_536
+MEAN_HOLD_TIMES_MAX = 65_536
 """Locks whose mean hold time is tracked individually. The oldest is evicted first."""
 WAITERS_PER_LOCK = 10_000
 """Waiters in one lock's queue. Further requests get -QUEUEFULL."""
@@ -109,7 +109,7 @@ SCRIPT_ELEMENT_STEPS: Final = 200
 """Extra budget per element of the declared keys."""
 SCRIPT_OTHER_KEYS_MAX: Final = 10_000
 """Undeclared keys that a script may access."""
-SCRIPT_STEPS_IN_ALL_MAX: Final = 200_000
+SCRIPT_TOTAL_STEPS_MAX: Final = 200_000
 """Cap on a run's total budget, regardless of its keys: 40 ms, plus up to 10 ms to roll back. Applies from
 feature level RELEASE_0_3 on.
 """
@@ -117,7 +117,7 @@ SCRIPT_CHANGE_STEPS: Final = 4
 """Steps charged per element that a command adds or changes, from RELEASE_0_3 on."""
 SCRIPT_REMOVAL_STEPS: Final = 10
 """Steps charged per removed element, from RELEASE_0_3 on. Undoing a removal takes about this long."""
-SCRIPT_RANKED_PER_STEP: Final = 250
+SCRIPT_MEMBERS_SHIFTED_PER_STEP: Final = 250
 """Setting a score costs one extra step per this many members of the sorted set, which must be shifted."""
 SCRIPT_COMBINED_STEPS: Final = 30
 """Steps charged per key, or per 4 elements, that a command combines, copies or sorts, from RELEASE_0_3 on."""
@@ -125,7 +125,7 @@ SCRIPT_SEARCHED_PER_STEP: Final = 4
 """Elements that a command such as LREM may scan per step, from RELEASE_0_3 on."""
 SCRIPT_MESSAGES_MAX: Final = 1_000
 """Messages that a script may publish."""
-SCRIPT_STEPS_TRIED: Final = 40_000
+SCRIPT_DRY_RUN_STEPS_PER_TURN: Final = 40_000
 """Script steps per turn for dry runs, which detect scripts that change nothing: about 10 ms. Further scripts
 go straight to the log.
 """
@@ -137,7 +137,7 @@ SCRIPTS_BYTES_MAX: Final = 512 * 1024
 """Total source bytes in the script cache. Compiled scripts take up to 300 times as much memory."""
 LIBRARIES_MAX: Final = 100
 """Function libraries. Each has the same size limit as a script."""
-LIBRARY_TOLD_BYTES_MAX: Final = 8 * 1024
+LIBRARY_METADATA_BYTES_MAX: Final = 8 * 1024
 """Size of a library's FUNCTION LIST output without its code: the names and descriptions of its functions,
 plus 64 bytes per function.
 """
@@ -145,11 +145,11 @@ SCRIPT_NATIVE_STEPS: Final = 20
 """Steps charged for a native script, which bypasses the interpreter."""
 SCRIPT_CALL_STEPS: Final = 20
 """Steps charged per redis.call."""
-SCRIPT_WORD_STEPS: Final = 7
+SCRIPT_ARGUMENT_STEPS: Final = 7
 """Steps charged per redis.call argument, because a command may do work for each."""
 SCRIPT_CATCH_STEPS: Final = 10
 """Steps charged for catching an error."""
-SCRIPT_UNWOUND_STEPS: Final = 2
+SCRIPT_UNWIND_STEPS: Final = 2
 """Extra steps charged per frame (see `SCRIPT_FRAMES_MAX`) that a caught error unwinds."""
 SCRIPT_BYTES_PER_STEP: Final = 256
 """Bytes that a library call may read, or elements that it may move, per step."""
@@ -186,7 +186,7 @@ are rejected.
 """
 TRANSACTION_STEPS_MAX = 6_000
 """Steps per transaction, from feature level RELEASE_0_3 on: 35 ms, plus up to 15 ms to roll back."""
-TRANSACTION_STEP_IN_SCRIPT_STEPS: Final = 40
+SCRIPT_STEPS_PER_TRANSACTION_STEP: Final = 40
 """Script steps, including those charged for element changes, that equal one transaction step."""
 TRANSACTION_PAGE_STEPS: Final = 1_024
 """Steps charged for a LOCK.LIST or SCAN page inside a transaction."""
@@ -203,7 +203,7 @@ KEY_BYTES_MAX: Final = 1024
 OWNER_BYTES_MAX: Final = 4096
 OWNER_QUOTED_BYTES_MAX: Final = 1024
 """Owners are truncated to this length in error messages."""
-SENDER_WORD_BYTES_MAX: Final = 64
+SENDER_FIELD_BYTES_MAX: Final = 64
 """User and client names are truncated to this length when they are recorded in a hold."""
 REQUEST_BYTES_MAX: Final = 128
 REASON_BYTES_MAX: Final = 256
@@ -227,22 +227,22 @@ LIST_COUNT_DEFAULT: Final = 100
 LIST_COUNT_MAX: Final = 1000
 LIST_BYTES_MAX = 1 << 20
 """Reply size of one LOCK.LIST page."""
-LIST_LOOKED_AT_MAX = 10_000
+LIST_EXAMINED_MAX = 10_000
 """Locks that one LOCK.LIST page scans, even if none match."""
 LIST_STEPS_MAX = 256 * 1024
 """Glob steps (see `resplock.glob`) for the filters of one LOCK.LIST page: about 10 ms. A typical glob costs
 one step per byte, so a page can scan 10,000 keys of 26 bytes.
 """
-COMPARED_MAX: Final = 64 * 1024
+LCS_CELLS_MAX: Final = 64 * 1024
 """The largest product of the two value lengths that LCS accepts: 5 ms."""
 VALUES_BYTES_MAX = 1 << 20
 """Reply size of MGET and KEYS."""
 SCAN_COUNT_DEFAULT: Final = 10
 SCAN_COUNT_MAX: Final = 1000
 """Keys per SCAN page, regardless of COUNT. `LIST_STEPS_MAX` also applies."""
-SCAN_LOOKED_AT_MAX = 2_000
+SCAN_EXAMINED_MAX = 2_000
 """Keys that one SCAN page examines: 2 ms."""
-KEYS_LOOKED_AT_MAX = 50_000
+KEYS_EXAMINED_MAX = 50_000
 """KEYS is rejected above this many keys, because it scans all of them without yielding: 50 to 150 ms."""
 KEYS_STEPS_MAX = 2 << 20
 """Glob steps (see `resplock.glob`) for one KEYS: about 80 ms."""
@@ -252,17 +252,17 @@ CONFIG_PATTERNS_BYTES_MAX: Final = 4096
 """Total bytes of the patterns in one CONFIG GET. Compiling takes up to 4 microseconds per byte."""
 SLOWLOG_ENTRIES_DEFAULT: Final = 128
 SLOWLOG_ENTRIES_MAX: Final = 2_000
-"""SLOWLOG entries. Each has at most `SLOWLOG_WORDS_MAX` arguments of about `SLOWLOG_WORD_BYTES_MAX` bytes.
-Returning all of them takes up to 100 ms.
+"""SLOWLOG entries. Each has at most `SLOWLOG_ARGUMENTS_MAX` arguments of about `SLOWLOG_ARGUMENT_BYTES_MAX`
+bytes. Returning all of them takes up to 100 ms.
 """
 SLOWLOG_SLOWER_THAN_US_DEFAULT: Final = 10_000
-SLOWLOG_WORDS_MAX: Final = 32
-SLOWLOG_WORD_BYTES_MAX: Final = 128
+SLOWLOG_ARGUMENTS_MAX: Final = 32
+SLOWLOG_ARGUMENT_BYTES_MAX: Final = 128
 LATENCY_SAMPLES_MAX: Final = 160
 """LATENCY samples kept per event type, as in Redis."""
 FAILED_LOGINS_LOGGED_PER_S: Final = 10
 """Failed logins per second that get their own audit log line. The rest are only counted."""
-DENIALS_MAX: Final = 128
+ACL_LOG_ENTRIES_MAX: Final = 128
 """ACL LOG entries, as in Redis."""
 DEBUG_SLEEP_S_MAX: Final = 10
 """The longest DEBUG SLEEP. Short enough that the watchdog does not kill the process."""
@@ -289,7 +289,7 @@ with even more closes the connection, as in Redis.
 """
 ARGUMENT_BYTES_SKIPPED_MAX = 512 << 20
 """An oversized argument up to this length is skipped and rejected. A longer one closes the connection."""
-SLOW_STEPS_TOGETHER: Final = 1024
+SLOW_STEPS_INFLIGHT_MAX: Final = 1024
 """Total cost of the slow commands in flight on a node; further ones are queued. A page of keys uses the whole
 budget, as does a LOCK.KEEPALIVE of this many holds.
 """
@@ -310,7 +310,7 @@ WATCHED_PER_CONNECTION: Final = 1024
 """Keys that one connection may WATCH."""
 OUTPUT_BUFFER_BYTES_MAX = 1 << 20
 """Unread reply bytes per client. A client above this limit is disconnected; see `UNREAD_MS_MAX`."""
-PUSHED_BYTES_MAX = 32 << 20
+PUBSUB_BUFFER_BYTES_MAX = 32 << 20
 """Unread message bytes after which a subscriber is disconnected, as in Redis. The limit is high because a
 burst of events is written in full before the client can read any of it.
 """
@@ -333,7 +333,7 @@ TLS_MS_PER_TURN: Final = 5
 """Time per turn for the TLS handshakes on one port."""
 TLS_HANDSHAKE_S_MAX: Final = 30
 """Timeout for a client's TLS handshake."""
-TLS_WAITING_BYTES_MAX = 64 << 20
+TLS_PENDING_BYTES_MAX = 64 << 20
 """Buffered bytes per port for TLS handshakes that are waiting to be processed."""
 CHANNEL_BYTES_MAX: Final = KEY_BYTES_MAX + 64
 """Length of a channel name: a lock's key plus a prefix."""
@@ -347,11 +347,11 @@ OWNERS_WATCHED_MAX = 256
 """Owners that one connection may watch for lost locks."""
 OWNERS_WATCHED_ON_NODE_MAX = 32_768
 """Distinct watched owners per node."""
-EVENTS_TOLD_MAX = 512
+EVENTS_PER_TURN = 512
 """Events published per turn. The rest wait for the next turn."""
-EVENTS_TOLD_BYTES_MAX = 4 << 20
+EVENT_BYTES_PER_TURN = 4 << 20
 """Event bytes sent to all subscribers per turn. The remaining events wait for the next turn."""
-EVENTS_TOLD_STEPS_MAX = 128 * 1024
+EVENT_STEPS_PER_TURN = 128 * 1024
 """Glob steps (see `resplock.glob`) per turn for matching events to patterns: about 5 ms."""
 EVENTS_QUEUED_MAX = 250_000
 """Events waiting to be published. Above this, event subscribers are disconnected."""
@@ -365,11 +365,11 @@ UNREAD_MS_MAX = 10_000
 """How long a client may read nothing while it has more than `OUTPUT_BUFFER_BYTES_MAX` of unread replies, or
 has any unread reply and no more commands.
 """
-CLOCKS_APART_MS: Final = 1_000
+CLOCK_SKEW_WARNING_MS: Final = 1_000
 """The wall clock skew between two nodes that triggers a warning. Locks do not depend on wall clocks, but
 expiry times in Unix time, as with EXPIREAT, shift by the skew when the leader changes.
 """
-COMPLAINT_EVERY_MS: Final = 60_000
+WARNING_INTERVAL_MS: Final = 60_000
 """Minimum interval between log messages about the same kind of client problem."""
 LINGER_MS_MAX: Final = 2_000
 """How long a client's input is still read and discarded after a protocol error reply."""
@@ -389,12 +389,12 @@ APPEND_BYTES_MAX: Final = 4 << 20
 INFLIGHT_BYTES_MAX: Final = 16 << 20
 """Unacknowledged entry bytes in flight to one follower."""
 INFLIGHT_MESSAGES_MAX: Final = 256
-FEW_CLIENTS: Final = 256
+QUORUM_ONLY_CLIENTS_MAX: Final = 256
 """With at most this many clients in a turn, the leader sends entries immediately only to a quorum. Measured
 with three nodes on two cores: 35% more throughput with 1 connection, 17% with 16, and 2% to 12% with 64 to
 256. The deferred follower also does less work.
 """
-GATHERED_ENOUGH: Final = 96
+BATCH_COMMANDS_TARGET: Final = 96
 """The leader proposes a batch of this size without waiting for earlier entries to commit. With more
 connections than this, it processes one batch while its followers sync another (2% to 7% more throughput with
 256 connections).
@@ -406,15 +406,15 @@ batches for at most 1 ms. Waiting for earlier entries to commit could double the
 """
 APPLIED_PER_TURN = 500
 """Commands applied per turn: 5 ms of work. A single entry may exceed this, up to `BATCH_COMMANDS_MAX`."""
-APPLYING_MS_MAX = 20
+APPLY_MS_PER_TURN = 20
 """Time per turn for applying entries, checked after each entry. A LOCK.KEEPALIVE or one entry's scripts can
 take up to 100 ms.
 """
-APPLYING_PIECES_MS_MAX: Final = 5
-"""Replaces `APPLYING_MS_MAX` while an entry is applied in pieces. Other clients wait this long per turn."""
-REST_MS_MAX: Final = 250
+INCREMENTAL_APPLY_MS_PER_TURN: Final = 5
+"""Replaces `APPLY_MS_PER_TURN` while an entry is applied in pieces. Other clients wait this long per turn."""
+IDLE_SLEEP_MS_MAX: Final = 250
 """The longest that an idle node sleeps before it checks its timers."""
-BEHIND_MAX = 10_000
+APPLY_LAG_MAX = 10_000
 """The apply lag, in commands, up to which a node still serves from its state: about 100 ms of work."""
 SNAPSHOT_COMMANDS_MIN = 100_000
 """By default, a snapshot is taken after this many commands, or as many as the state has records if that is
@@ -422,25 +422,25 @@ more. Replaying them at startup takes 1 to 2 s. Snapshotting a record costs 20% 
 """
 SNAPSHOT_LOG_BYTES_MIN = 256 << 20
 """A snapshot is taken after this many log bytes, or the size of the last snapshot if that is more."""
-LOG_KEPT_SNAPSHOTS: Final = 4
+LOG_RETENTION_FACTOR: Final = 4
 """How much log a leader retains for lagging members, as a multiple of the snapshot byte threshold."""
 REPLAY_MS_MAX: Final = 5_000
 """A snapshot is taken after this much apply time, or five times the duration of the last snapshot if that is
 more. This bounds the replay at startup, where even a few scripts on large keys can be slow.
 """
-STAMP_LOGGED_EVERY_MS: Final = 5_000
+TIMESTAMP_LOG_INTERVAL_MS: Final = 5_000
 """Maximum interval between logged timestamps while any deadline is pending."""
-REFUSALS_TOLD_EVERY_MS: Final = 1_000
+REJECTIONS_LOG_INTERVAL_MS: Final = 1_000
 """Minimum interval for logging the count of attempts that were rejected without a log entry."""
-SEARCHED_ALWAYS: Final = 16
+DRY_RUN_ALWAYS_BATCH_MAX: Final = 16
 """Batches up to this size are always searched for attempts to reject without a log entry; larger batches only
 under contention. With many clients, the search costs about 3% of a lock cycle.
 """
-CONTENDED_MS: Final = 3 * REFUSALS_TOLD_EVERY_MS
+CONTENDED_MS: Final = 3 * REJECTIONS_LOG_INTERVAL_MS
 """How long after the last rejected attempt the workload counts as contended."""
 UNIX_OFFSET_DRIFT_MS: Final = 1_000
 """A new Unix time offset is logged when the logged one is off by this much."""
-CATCH_UP_MS: Final = 2_000
+CLOCK_SLEW_INTERVAL_MS: Final = 2_000
 """When the clock of TIME lags Unix time, it catches up by 1 ms per this interval: 0.05%, NTP's usual slew
 rate. Locks that compare deadlines with TIME expire early by at most that fraction.
 """
@@ -452,50 +452,50 @@ NODE_GONE_MS = 3_000
 the state machine. A node that has no leader or is stalled for this long closes its connections that have
 ONCLOSE holds. This exceeds the time to detect a broken connection (`PEER_UNACKED_MS_MAX`) and reconnect.
 """
-COMPARED_EVERY_MS: Final = 600_000
+CONSISTENCY_CHECK_INTERVAL_MS: Final = 600_000
 """Interval between replica consistency checks. A check costs each node 2 s of CPU time per million keys."""
-COMPARED_SOON_MS: Final = 30_000
+CONSISTENCY_CHECK_DELAY_MS: Final = 30_000
 """Delay of the consistency check after an election or a node's start."""
-COMPARED_AHEAD_MS = 1_000
+CONSISTENCY_CHECK_LEAD_MS = 1_000
 """How far in the future the leader schedules a consistency check, so that all nodes learn of it in time."""
-COMPARING_MS_MAX: Final = 300_000
+CONSISTENCY_CHECK_TIMEOUT_MS: Final = 300_000
 """Timeout for the nodes' replies to a consistency check."""
 DIGEST_SLICE_MS: Final = 1
 """Time per turn for hashing the state during a consistency check."""
 DIGEST_PAUSE_MS: Final = 5
 """Pause between two hashing slices. A million keys take 12 s."""
-COMPARED_BUCKETS_MAX: Final = 64
+DIVERGED_BUCKETS_MAX: Final = 64
 """Mismatching hash buckets whose keys are listed, to find the keys that have diverged."""
-DIFFERING_KEYS_MAX: Final = 100
+DIVERGED_KEYS_MAX: Final = 100
 """Diverged keys that a consistency check reports by name."""
-COMPARED_KEYS_BYTES_MAX = 1 << 20
+DIGEST_KEYS_BYTES_MAX = 1 << 20
 """Bytes of key names that a node lists, to find the keys that have diverged."""
-REPLACED_AGAIN_MS_MIN = 24 * 3600 * 1000
+RESYNC_COOLDOWN_MS = 24 * 3600 * 1000
 """A node that diverges again within this time after a resync is only reported, not resynced, because the node
 itself is faulty.
 """
-DIFFERENCES_MAX = 10_000
-DIFFERENCES_BYTES_MAX = 64 << 20
+DIFF_KEYS_MAX = 10_000
+DIFF_BYTES_MAX = 64 << 20
 """Limits on the diverged keys (count and bytes) for which a node saves both versions when it resyncs."""
-DIFFERENCES_FILES: Final = 5
+DIFF_FILES_MAX: Final = 5
 """Files of diverged keys that a node keeps."""
-FAILURE_CHARACTERS_MAX: Final = 500
+APPLY_ERROR_CHARACTERS_MAX: Final = 500
 """An apply error's text is truncated to this length when it is sent to peers."""
-REBUILDING_SLICE_MS: Final = 5
+REBUILD_SLICE_MS: Final = 5
 """Time per turn for rebuilding the state machine after an apply error."""
-TABLE_WANTED_EVERY_MS: Final = 1_000
+RESYNC_REQUEST_INTERVAL_MS: Final = 1_000
 """Interval at which a node repeats its resync request."""
-TABLE_AWAITED_MS_MAX: Final = 300_000
+RESYNC_TIMEOUT_MS: Final = 300_000
 """How long a diverged node suspends applying entries while it waits for a resync."""
 DISCONNECTS_PER_COMMAND: Final = 1024
 """Clients per `Disconnect` operation."""
-UNDELIVERED_AT_ONCE: Final = 256
-"""`Undelivered` operations per entry."""
-UNDELIVERED_BYTES_AT_ONCE: Final = 1 << 20
-"""Bytes of lock names and owners in the `Undelivered` operations of one entry."""
+UNDELIVERED_PER_ENTRY: Final = 256
+"""`RevokeUndelivered` operations per entry."""
+UNDELIVERED_BYTES_PER_ENTRY: Final = 1 << 20
+"""Bytes of lock names and owners in the `RevokeUndelivered` operations of one entry."""
 ITEMS_PER_REPORT: Final = 1024
-"""Tickets in each field of one `ReportItems` operation."""
-ITEMS_REPORTED_EVERY_MS: Final = 1_000
+"""Tickets in each field of one `ReportDeliveries` operation."""
+ITEM_REPORT_INTERVAL_MS: Final = 1_000
 """Interval at which a node reports delivered blocking-pop items, so the state machine can forget them."""
 DISCONNECTS_QUEUED_MAX: Final = 100_000
 """Client disconnects waiting to be logged while there is no leader. Above this, commands that would tie more
@@ -505,11 +505,11 @@ FORWARDED_COMMANDS_MAX: Final = 2048
 """The usual limit on commands per forwarded message. It keeps their answers within `PEER_COMMANDS_BYTES_MAX`:
 an answer has at most a name and an owner, or counts toward `ANSWER_BYTES_PER_ENTRY`.
 """
-ANSWER_MS_MAX: Final = 10_000
+FORWARD_TIMEOUT_MS: Final = 10_000
 """Timeout for the leader's reply to a follower, while both nodes appear healthy."""
-SETTLED_AT_ONCE: Final = 4096
+OVERDUE_LOCKS_PER_ENTRY: Final = 4096
 """Overdue locks, found by queries, that the leader expires in one entry: up to 40 ms of work, and 4 MB of
-names, which fit in a message. The rest expire normally, `ENDS_PER_ENTRY` at a time.
+names, which fit in a message. The rest expire normally, `EXPIRATIONS_PER_ENTRY` at a time.
 """
 READS_FORWARDED_MAX: Final = 12
 """Queries per forwarded message. Each query can be as large as `COMMAND_BYTES_MAX`, and its answer as
@@ -520,7 +520,7 @@ EARLY_VOTE_JITTER_MS: Final = 30
 """The longest random delay before an early election, after the connection to the leader breaks."""
 EARLY_VOTES_MAX: Final = 4
 """Early elections that a follower starts until it finds a leader. After that, it uses election timeouts."""
-UNFIT_TIMEOUTS: Final = 5
+DEGRADED_CAMPAIGN_TIMEOUTS: Final = 5
 """Election timeouts without a leader after which a node with an unusable state machine campaigns."""
 TOMBSTONES_MAX: Final = 256
 """Removed servers that a configuration records. The oldest is dropped first."""
@@ -531,26 +531,26 @@ NTP-disciplined clocks differ by 0.1%.
 
 # --- peer connections ----------------------------------------------------------------------------
 
-PEER_GREETING_BYTES_MAX: Final = 32 * 1024
+PEER_HANDSHAKE_BYTES_MAX: Final = 32 * 1024
 """Size of the handshake frame on a peer connection, in each direction."""
-PEER_GREETING_MS_MAX = 2_000
+PEER_HANDSHAKE_TIMEOUT_MS = 2_000
 """Timeout for a connection's handshake, and for a peer session to establish all its connections."""
 PEER_CONNECT_MS_MAX: Final = 1_000
 PEER_BACKOFF_MS_MIN, PEER_BACKOFF_MS_MAX = 20, 1_000
 """Range of the reconnect delay, which uses exponential backoff with jitter."""
-PEER_SETTLED_MS: Final = 1_000
+PEER_STABLE_SESSION_MS: Final = 1_000
 """A peer session that ends sooner than this counts as a failed attempt."""
 PEER_PARTIAL_MS_MAX: Final = 10_000
 """Timeout for a peer to finish sending a partial frame."""
 PEER_UNACKED_MS_MAX: Final = 2_000
 """A connection counts as broken if the peer's kernel acknowledges no sent data for this long."""
-PEER_STRANGERS_MAX: Final = 32
+PEER_PENDING_HANDSHAKES_MAX: Final = 32
 """Accepted peer connections that await their handshake. The oldest is closed to admit a new one."""
-PEER_GUESTS_MAX = 16
+PEER_NON_MEMBERS_MAX = 16
 """Connected servers that are not cluster members, such as nodes that are about to be added."""
-PEERS_ASKED_MAX: Final = 64
+PEERS_QUERIED_MAX: Final = 64
 """Nodes that are queried to identify an unknown server; enough for the largest expected cluster."""
-PEERS_ASKED_EVERY_MS: Final = 1_000
+PEER_QUERY_INTERVAL_MS: Final = 1_000
 """Delay before querying the nodes again about a server that none of them knew."""
 PEER_UNSENT_BYTES_MAX = 2 * INFLIGHT_BYTES_MAX
 """Unsent bytes per peer connection. Exceeds the in-flight window of a correct peer."""
@@ -558,7 +558,7 @@ PEER_COMMANDS_BYTES_MAX = 24 << 20
 """Size of a frame with forwarded commands or their answers."""
 SNAPSHOT_PART_BYTES: Final = 256 * 1024
 """Snapshot bytes per RAFT.READ reply. Reading them takes less than 1 ms."""
-SURVEY_MS_MAX: Final = 500
+FANOUT_TIMEOUT_MS: Final = 500
 """How long a command about the clients of all nodes waits for the other nodes' replies."""
 HTTP_REQUEST_BYTES_MAX: Final = 16 << 10
 """Size of a request to the monitoring port."""
@@ -566,16 +566,16 @@ HTTP_CONNECTIONS_MAX = 64
 """Concurrent connections to the monitoring port. Further connections are closed."""
 HTTP_MS_MAX = 10_000
 """Lifetime of a connection to the monitoring port, which serves a single request."""
-PEER_FAREWELL_MS: Final = 2_000
+PEER_REMOVAL_GRACE_MS: Final = 2_000
 """How long connections to a removed server stay open, so that it can learn of its removal."""
-PEER_COMPLAINTS_MAX: Final = 256
+PEER_WARNINGS_MAX: Final = 256
 """Distinct pairs of problem kind and peer that are counted separately in the log."""
 
 SNAPSHOT_CHUNK_BYTES_MAX = 256 * 1024
 """Snapshot bytes per message between nodes."""
 SNAPSHOT_WINDOW_BYTES: Final = 8 * SNAPSHOT_CHUNK_BYTES_MAX
 """Unacknowledged snapshot bytes in flight."""
-SNAPSHOT_SILENT_MS_MAX: Final = 10_000
+SNAPSHOT_ACK_TIMEOUT_MS: Final = 10_000
 """A snapshot transfer is retried after this long without an acknowledgment."""
 SNAPSHOT_FINISH_MS_MAX: Final = 300_000
 """Timeout for the receiver to verify and load a complete snapshot."""
@@ -592,16 +592,16 @@ HOLDS_PER_BLOCK = 64
 """Holds per block of a `HoldIndex`. An update copies one block and the list of blocks, so the square root of
 `HOLDERS_PER_LOCK` is fastest.
 """
-ENDS_PREPARED = 4_000
+DEADLINES_PRESORTED_PER_TICK = 4_000
 """Upcoming deadlines that one tick sorts in advance, when more than this are due together: 5 ms of work."""
 STALL_FATAL_MS = 20_000
 """The watchdog kills the process if the event loop stalls for this long."""
 LOG_LINES_QUEUED_MAX: Final = 1_000
 """Log lines waiting to be written, about 200 bytes each. Further lines are dropped and counted."""
-LAST_WORDS_MS_MAX = 500
+EXIT_FLUSH_TIMEOUT_MS = 500
 """How long an exiting process waits for its log output to be written."""
-MARK_SYNC_EVERY_MS = 1_000
-MARKS_ASKED_EVERY_MS: Final = 60_000
+WATERMARK_SYNC_INTERVAL_MS = 1_000
+WATERMARK_FETCH_INTERVAL_MS: Final = 60_000
 """Interval at which a node fetches the acknowledgment marks from the leader and persists them."""
 SNAPSHOT_SLICE_MS: Final = 2
 """Time per turn for encoding a snapshot."""

@@ -18,7 +18,7 @@ from collections.abc import Callable
 
 from resplock import limits
 
-_STANDARD_ERROR = 2
+_STDERR_FD = 2
 
 
 class StandardStream:
@@ -31,12 +31,12 @@ class StandardStream:
         """
         self.lost = 0
         """The number of dropped lines."""
-        self._told = 0
+        self._reported = 0
         """The number of dropped lines that have been reported."""
-        self._counting = threading.Lock()
+        self._counter_lock = threading.Lock()
         self._fd = fd
         self._describe_loss = describe_loss
-        self._rest = b""
+        self._remainder = b""
         """The unwritten remainder of a partially written line."""
         self._queue: queue.Queue[bytes | threading.Event] = queue.Queue(limits.LOG_LINES_QUEUED_MAX)
         threading.Thread(target=self._run, name=f"output {fd}", daemon=True).start()
@@ -46,7 +46,7 @@ class StandardStream:
         try:
             self._queue.put_nowait(line.encode(errors="backslashreplace"))
         except queue.Full:
-            self._lose()
+            self._count_dropped()
 
     def flush(self) -> None:
         """Do nothing, because the thread writes each line immediately. See `drain`."""
@@ -54,51 +54,51 @@ class StandardStream:
     def drain(self) -> None:
         """Wait for the queued lines to be written.
 
-        Waits up to `LAST_WORDS_MS_MAX` for room in the queue, and as long again for the writes.
+        Waits up to `EXIT_FLUSH_TIMEOUT_MS` for room in the queue, and as long again for the writes.
         """
         written = threading.Event()
-        patience_s = limits.LAST_WORDS_MS_MAX / 1000
+        timeout_s = limits.EXIT_FLUSH_TIMEOUT_MS / 1000
         with contextlib.suppress(queue.Full):
-            self._queue.put(written, timeout=patience_s)
-            written.wait(patience_s)
+            self._queue.put(written, timeout=timeout_s)
+            written.wait(timeout_s)
 
     def _run(self) -> None:
         while True:
             item = self._queue.get()
             if isinstance(item, threading.Event):
-                self._tell_of_loss()
+                self._report_dropped()
                 item.set()
             elif not self._write(item):
-                self._lose()
+                self._count_dropped()
             elif self._queue.empty():
-                self._tell_of_loss()
+                self._report_dropped()
 
-    def _lose(self) -> None:
-        with self._counting:
+    def _count_dropped(self) -> None:
+        with self._counter_lock:
             self.lost += 1
 
-    def _tell_of_loss(self) -> None:
+    def _report_dropped(self) -> None:
         lost = self.lost
-        if lost == self._told or self._describe_loss is None:
+        if lost == self._reported or self._describe_loss is None:
             return
-        line = self._describe_loss(lost - self._told)
+        line = self._describe_loss(lost - self._reported)
         if line is None or self._write(f"{line}\n".encode()):
-            self._told = lost
+            self._reported = lost
 
     def _write(self, line: bytes) -> bool:
         """Write the remainder of the previous line, then `line`. Return whether any of `line` was written.
 
         If `line` was written only in part, the next call writes its remainder.
         """
-        data = self._rest + line
+        data = self._remainder + line
         try:
             while data:
                 data = data[self._write_some(data) :]
         except OSError:
             unwritten = len(data) - len(line)  # bytes left of the previous line
-            self._rest = data if unwritten < 0 else data[:unwritten]
+            self._remainder = data if unwritten < 0 else data[:unwritten]
             return unwritten < 0
-        self._rest = b""
+        self._remainder = b""
         return True
 
     def _write_some(self, data: bytes) -> int:
@@ -109,12 +109,12 @@ class StandardStream:
             return 0
 
 
-def occupy_closed_streams() -> None:
+def reserve_standard_fds() -> None:
     """Open /dev/null on stdin, stdout or stderr if that descriptor is closed.
 
     Otherwise the next file opened would take the descriptor, and receive the stream's output.
     """
     fd = os.open(os.devnull, os.O_RDWR)
-    while fd <= _STANDARD_ERROR:
+    while fd <= _STDERR_FD:
         fd = os.open(os.devnull, os.O_RDWR)
     os.close(fd)

@@ -21,7 +21,7 @@ NodeId = NewType("NodeId", str)
 directory UUIDs tell them apart.
 """
 
-StampMs = NewType("StampMs", int)
+TimestampMs = NewType("TimestampMs", int)
 """A timestamp on the replicated clock, in milliseconds. Unrelated to wall-clock time."""
 
 UnixMs = NewType("UnixMs", int)
@@ -51,11 +51,11 @@ def hash_slot(name: LockName) -> int:
     only one in Redis Cluster, the result is therefore the slot that clients compute. See "Hash tags" in the
     Redis cluster specification.
     """
-    opened = name.find(b"{")
-    if opened > 0:
-        closed = name.find(b"}", opened + 1)
-        if closed > opened + 1:
-            return crc_hqx(name[opened + 1 : closed], crc_hqx(name[:1], 0)) % SLOTS
+    tag_start = name.find(b"{")
+    if tag_start > 0:
+        tag_end = name.find(b"}", tag_start + 1)
+        if tag_end > tag_start + 1:
+            return crc_hqx(name[tag_start + 1 : tag_end], crc_hqx(name[:1], 0)) % SLOTS
     return crc_hqx(name, 0) % SLOTS
 
 

@@ -34,8 +34,8 @@ BUILD = "build/compiled"
 NO_WARNINGS = Path(BUILD, "no-warnings")
 """A marker that the cached mypyc output had no warnings. mypyc warns only about what it recompiles."""
 HEADER = Path("scripts/machine_code.h")
-LOOK_EVERY_S = 10.0
-REFUSED = 3
+PROGRESS_INTERVAL_S = 10.0
+EXIT_WARNINGS = 3
 FLAGS = (
     "-fvisibility=hidden",
     "-finline-small-functions",
@@ -56,7 +56,7 @@ GROUPS = {
     "elements": ("state/redis/*.py", "redis/strings.py"),
     "scripts": (
         "script/compiler.py",
-        "script/library.py",
+        "script/stdlib.py",
         "script/program.py",
         "script/run.py",
         "script/values.py",
@@ -71,17 +71,17 @@ GROUPS = {
         "server/clients/connection.py",
         "server/clients/dispatch.py",
         "server/clients/output.py",
-        "server/clients/shortcuts.py",
+        "server/clients/fast_path.py",
         "server/clients/turn_budget.py",
         "server/clocks.py",
         "server/disk/log.py",
-        "server/disk/marks.py",
+        "server/disk/vote_and_mark.py",
         "server/disk/records.py",
         "server/disk/rocks.py",
         "server/engine.py",
-        "server/reporting/durations.py",
+        "server/reporting/histogram.py",
         "server/reporting/error_counts.py",
-        "server/reporting/latencies.py",
+        "server/reporting/commit_latency.py",
         "server/peers/framing.py",
         "server/peers/links.py",
         "server/peers/peers.py",
@@ -108,22 +108,22 @@ class Progress:
     """Prints the current build step to stderr every ten seconds."""
 
     def __init__(self) -> None:
-        self._began = time.monotonic()
-        self._is_over = threading.Event()
+        self._started = time.monotonic()
+        self._stopped = threading.Event()
         self.step = "reading the source files"
-        threading.Thread(target=self._tell, daemon=True).start()
+        threading.Thread(target=self._report_periodically, daemon=True).start()
 
-    def say(self, text: str) -> None:
+    def report(self, text: str) -> None:
         """Print a message immediately, with the elapsed time."""
-        sys.stderr.write(f"compile: {time.monotonic() - self._began:3.0f} s: {text}\n")
+        sys.stderr.write(f"compile: {time.monotonic() - self._started:3.0f} s: {text}\n")
 
-    def end(self) -> None:
+    def stop(self) -> None:
         """Stop the periodic messages."""
-        self._is_over.set()
+        self._stopped.set()
 
-    def _tell(self) -> None:
-        while not self._is_over.wait(LOOK_EVERY_S):
-            self.say(self.step)
+    def _report_periodically(self) -> None:
+        while not self._stopped.wait(PROGRESS_INTERVAL_S):
+            self.report(self.step)
 
 
 class Build(build_ext):
@@ -148,15 +148,15 @@ def main() -> None:
         directory = Path(tempfile.mkdtemp(dir=MADE, prefix="made-"))
         directory.chmod(0o755)  # servers may run as another user
         try:
-            began = time.time()
+            started = time.time()
             compile_into(directory, progress)
-            put_into_use(directory, began)
+            activate_build(directory, started)
         except BaseException:
             shutil.rmtree(directory)
             raise
         finally:
-            progress.end()
-        progress.say("done; restart running servers to use the new build")
+            progress.stop()
+        progress.report("done; restart running servers to use the new build")
 
 
 def compile_into(directory: Path, progress: Progress) -> None:
@@ -178,7 +178,7 @@ def compile_into(directory: Path, progress: Progress) -> None:
             )
     except SystemExit:
         sys.exit(remarks.getvalue())
-    refuse_warnings(remarks.getvalue())
+    fail_on_warnings(remarks.getvalue())
     NO_WARNINGS.touch()
     for extension in extensions:
         extension.extra_compile_args = [*extension.extra_compile_args, *FLAGS, f"-include{HEADER}"]
@@ -193,22 +193,22 @@ def compile_into(directory: Path, progress: Progress) -> None:
     command.run()
 
 
-def refuse_warnings(remarks: str) -> None:
+def fail_on_warnings(remarks: str) -> None:
     """Exit with status REFUSED if mypyc printed any warnings."""
     if remarks:
         sys.stderr.write(
             f"{remarks}compile: aborted, because the compiled code would behave differently from the lines "
             "above. Use a list or a function with `yield`, which behave the same in both builds.\n"
         )
-        sys.exit(REFUSED)
+        sys.exit(EXIT_WARNINGS)
 
 
-def put_into_use(directory: Path, began: float) -> None:
+def activate_build(directory: Path, started: float) -> None:
     """Make `directory` the current build, and delete all older builds except the previous one."""
     last = CURRENT.read_text() if CURRENT.exists() else ""
     new = MADE / "new"
     new.write_text(directory.name)
-    os.utime(new, (began, began))  # a source edited during the build must count as newer
+    os.utime(new, (started, started))  # a source edited during the build must count as newer
     new.replace(CURRENT)
     for former in MADE.glob("made-*"):
         if former.name not in (directory.name, last):

@@ -17,7 +17,7 @@ from pathlib import Path
 import redis
 from playwright.sync_api import Browser
 
-from tests.browser import HOW_TO_GET_ONE, chromium
+from tests.browser import INSTALL_HINT, chromium
 from tests.e2e.cluster import Cluster
 from tests.e2e.console import console
 
@@ -31,12 +31,12 @@ QUEUES = {
     "reports/daily": ("report", 2),
 }
 """The contended locks, each with the owner prefix and the number of its clients."""
-HOLD_MOST_S = 1.5
+HOLD_S_MAX = 1.5
 BUSY_S = 40
 """How long the clients run before the screenshots, so that the charts have data."""
 
 
-def take_orders(port: int, rng: random.Random) -> None:
+def acquire_order_locks(port: int, rng: random.Random) -> None:
     """Acquire locks that stay held during the screenshots."""
     client = redis.Redis(port=port)
     for number in range(18):
@@ -50,11 +50,11 @@ def work(port: int, name: str, owner: str, ended: threading.Event, rng: random.R
     client = redis.Redis(port=port, socket_timeout=None)
     while not ended.is_set():
         client.execute_command("LOCK.ACQUIRE", name, owner, "WAIT", 60_000)
-        ended.wait(HOLD_MOST_S * rng.random())
+        ended.wait(HOLD_S_MAX * rng.random())
         client.execute_command("LOCK.RELEASE", name, owner)
 
 
-def take_pictures(browser: Browser, address: str) -> None:
+def take_screenshots(browser: Browser, address: str) -> None:
     """Save the light, dark and phone screenshots."""
     for name, view, color_scheme, size in (
         ("console-light", "#/locks", "light", DESKTOP),
@@ -75,11 +75,11 @@ def main() -> None:
     IMAGES.mkdir(exist_ok=True)
     with tempfile.TemporaryDirectory() as directory, chromium() as browser:
         if browser is None:
-            sys.exit(HOW_TO_GET_ONE)
+            sys.exit(INSTALL_HINT)
         cluster = Cluster(Path(directory))
         try:
             port = cluster.start().leader().port
-            take_orders(port, rng)
+            acquire_order_locks(port, rng)
             clients = [
                 threading.Thread(target=work, args=(port, name, f"{owner}-{each}", ended, rng))
                 for name, (owner, number) in QUEUES.items()
@@ -89,7 +89,7 @@ def main() -> None:
                 for client in clients:
                     client.start()
                 ended.wait(BUSY_S)
-                take_pictures(browser, address)
+                take_screenshots(browser, address)
                 ended.set()
                 for client in clients:
                     client.join()

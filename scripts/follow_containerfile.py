@@ -18,7 +18,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from string import Template
 
-DESCRIPTIONS = {"CMD", "EXPOSE", "HEALTHCHECK", "STOPSIGNAL", "VOLUME"}
+IGNORED_INSTRUCTIONS = {"CMD", "EXPOSE", "HEALTHCHECK", "STOPSIGNAL", "VOLUME"}
 """Instructions that only provide metadata for the container runtime, and are ignored."""
 
 
@@ -61,7 +61,7 @@ class Stage:
         start.chmod(0o755)
 
 
-def follow(text: str, context: Path, base: Path, place: Path) -> None:
+def execute(text: str, context: Path, base: Path, output_dir: Path) -> None:
     """Execute the instructions of a Containerfile."""
     stages: dict[str, Stage] = {}
     for line in re.sub(r"\\\n|^#.*\n", "", text, flags=re.MULTILINE).splitlines():
@@ -69,7 +69,7 @@ def follow(text: str, context: Path, base: Path, place: Path) -> None:
         words = rest.split()
         match name:
             case "FROM":
-                tree = place / str(len(stages))
+                tree = output_dir / str(len(stages))
                 stage = stages[words[-1]] = Stage(tree)
                 subprocess.run(["cp", "-a", base, tree], check=True)
             case "RUN":
@@ -90,9 +90,9 @@ def follow(text: str, context: Path, base: Path, place: Path) -> None:
             case "ENTRYPOINT":
                 stage.write_start(json.loads(rest))
             case _:
-                assert not name or name in DESCRIPTIONS, f"unsupported instruction: {line}"
+                assert not name or name in IGNORED_INSTRUCTIONS, f"unsupported instruction: {line}"
 
 
 if __name__ == "__main__":
     containerfile, *directories = map(Path, sys.argv[1:])
-    follow(containerfile.read_text(), *directories)
+    execute(containerfile.read_text(), *directories)

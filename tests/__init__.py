@@ -6,4 +6,4 @@ Servers that the tests start are separate processes, and use the same build as t
 
 from resplock import compiled
 
-compiled.use_sources()
+compiled.use_pure_python()

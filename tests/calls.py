@@ -27,7 +27,7 @@ _VALUES = {
 """Values by argument name. Any other argument is a key if its name says so, and otherwise a number."""
 
 
-def shared_commands() -> list[Command]:
+def replicated_commands() -> list[Command]:
     """Return all commands that are not node-local."""
     every = [each for command in COMMANDS.values() for each in command.walk()]
     return [each for each in every if each.route is not Route.LOCAL]

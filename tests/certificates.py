@@ -84,7 +84,7 @@ def shared() -> Certificates:
 SERVER, CLIENT = ExtendedKeyUsageOID.SERVER_AUTH, ExtendedKeyUsageOID.CLIENT_AUTH
 
 
-class Authority:
+class CertificateAuthority:
     """A CA that writes certificates with arbitrary names, purposes and lifetimes to a directory."""
 
     def __init__(
@@ -92,7 +92,7 @@ class Authority:
         directory: Path,
         name: str = "authority",
         days: int = 365,
-        issuer: Authority | None = None,
+        issuer: CertificateAuthority | None = None,
     ) -> None:
         """issuer: the parent CA, or None for a root CA."""
         directory.mkdir(parents=True, exist_ok=True)

@@ -41,7 +41,7 @@ class RedisProcess:
         link.connect(self._path)
         return link
 
-    def answer(self, data: bytes) -> bytes:
+    def exchange(self, data: bytes) -> bytes:
         """Send `data` on a new connection, half-close it, and return all bytes that the server sends."""
         received = bytearray()
         # After a protocol error, Redis may close the connection without reading the rest.

@@ -31,9 +31,9 @@ SUITES = {
     "requests": tuple(
         f"tests/resp/test_{name}.py" for name in ("parser_redis", "binding", "replies")
     ),
-    "parts of requests": ("tests/resp/test_alike.py", "-k", "part"),
+    "parts of requests": ("tests/resp/test_repeated_command.py", "-k", "part"),
 }
-"""Tests that replace nothing: they can be run on the machine code, too. tests/forms has the models."""
+"""Tests that replace nothing: they can be run on the machine code, too. tests/differential has the models."""
 
 
 @pytest.mark.rare
@@ -98,5 +98,5 @@ def test_a_process_stays_with_what_it_has_begun_with(clone: Path) -> None:
     found = find_spec("resplock.hot")
     assert found is not None
     assert found.origin == str(first)
-    compiled.use_sources()
+    compiled.use_pure_python()
     assert find_spec("resplock.hot") is None

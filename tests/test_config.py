@@ -15,7 +15,7 @@ from resplock.addresses import (
     split_host,
 )
 from resplock.cli.serve import serve
-from resplock.config import Settings, complete
+from resplock.config import Settings, resolve_settings
 from resplock.errors import ConfigError
 
 THREE = "n1=10.0.0.1:7379,n2=10.0.0.2:7379@9000,n3=[::1]:7379"
@@ -70,7 +70,7 @@ class TestAddresses:
 
     def test_as_members_have_them(self) -> None:
         address = parse_address("[::1]:7379@8000")
-        assert (address.for_clients, address.for_peers) == ("[::1]:7379", "[::1]:8000")
+        assert (address.client_address, address.peer_address) == ("[::1]:7379", "[::1]:8000")
 
 
 class TestClusterLists:
@@ -110,7 +110,7 @@ def completed(**values: Any) -> Settings:
     """Settings of which all that are named here were given."""
     if isinstance(values.get("cluster"), str):
         values["cluster"] = parse_cluster(values["cluster"])
-    return complete(Settings(**values), values)
+    return resolve_settings(Settings(**values), values)
 
 
 def test_each_setting_has_one_option() -> None:
@@ -165,10 +165,10 @@ class TestTogether:
         assert words in str(caught.value)
 
     def test_the_port_for_nodes(self) -> None:
-        assert Settings().peer_port_beside(7379) == 17379
-        assert Settings(peer_port=5).peer_port_beside(7379) == 5
-        assert Settings().peer_port_beside(60_000) == 0
-        assert Settings().peer_port_beside(0) == 0
+        assert Settings().peer_port_for(7379) == 17379
+        assert Settings(peer_port=5).peer_port_for(7379) == 5
+        assert Settings().peer_port_for(60_000) == 0
+        assert Settings().peer_port_for(0) == 0
         join = Address("a", 1, 2)
         assert completed(join=join, port=60_000, peer_port=9000).peer_port == 9000
         assert completed(join=join, port=0).join == join

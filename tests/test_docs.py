@@ -14,8 +14,8 @@ import click
 import pytest
 
 from resplock.cli import main
-from resplock.resp.commands import look_up
-from resplock.resp.commands.server_commands import SETTABLE
+from resplock.resp.commands import find_by_full_name
+from resplock.resp.commands.server_commands import MUTABLE_PARAMETERS
 
 ROOT = Path(__file__).parents[1]
 PAGES = sorted([*ROOT.glob("*.md"), *ROOT.glob("docs/*.md"), *ROOT.glob("tests/**/*.md")])
@@ -75,7 +75,7 @@ def exists(code: str) -> bool:
         case [flag, *_] if flag.startswith("--"):
             return flag in FLAGS
         case [name, *_] if re.fullmatch(r"(LOCK|RAFT)\.[A-Z]+", name):
-            return look_up(name.encode()) is not None
+            return find_by_full_name(name.encode()) is not None
     return True
 
 
@@ -93,7 +93,7 @@ def test_the_commands_and_flags_in_the_text_exist() -> None:
 def test_the_page_of_tools_names_what_config_set_changes() -> None:
     text = (ROOT / "docs" / "tools.md").read_text()
     row = next(line for line in text.splitlines() if line.startswith("| `CONFIG SET` |"))
-    assert sorted(re.findall(r"`([a-z-]+)`", row)) == sorted(SETTABLE)
+    assert sorted(re.findall(r"`([a-z-]+)`", row)) == sorted(MUTABLE_PARAMETERS)
 
 
 def test_every_rule_that_tests_cite_is_listed() -> None:

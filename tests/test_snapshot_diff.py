@@ -11,14 +11,14 @@ from resplock.cli import snapshot_diff
 from resplock.cli.snapshot_diff import SnapshotDiff
 from resplock.operations import (
     Acquire,
-    AddMembers,
-    AddScores,
+    AcquireOptions,
     Expire,
+    HSet,
+    ListPush,
     Operation,
-    Options,
-    PushItems,
-    SetFields,
+    SAdd,
     SetString,
+    ZAdd,
 )
 from resplock.state.snapshots import TableSnapshot
 from resplock.state.table import LockTable
@@ -29,8 +29,8 @@ def name(key: bytes, db: int = 0) -> LockName:
     return lock_name(db, key)
 
 
-def push(key: bytes, *items: bytes, db: int = 0) -> PushItems:
-    return PushItems(name(key, db), items)
+def push(key: bytes, *items: bytes, db: int = 0) -> ListPush:
+    return ListPush(name(key, db), items)
 
 
 def chunks(*operations: Operation) -> Iterator[bytes]:
@@ -83,19 +83,19 @@ def test_one_wrong_key_among_many_is_found(place: int) -> None:
     [
         (push(b"k", b"a", b"b"), push(b"k", b"a", b"c"), 'index 1 is "c", not "b"'),
         (
-            SetFields(name(b"k"), (b"f", b"1")),
-            SetFields(name(b"k"), (b"f", b"2")),
+            HSet(name(b"k"), (b"f", b"1")),
+            HSet(name(b"k"), (b"f", b"2")),
             '"f" is "2", not "1"',
         ),
         (
-            SetFields(name(b"k"), (b"f", b"1")),
-            SetFields(name(b"k"), (b"g", b"1")),
+            HSet(name(b"k"), (b"f", b"1")),
+            HSet(name(b"k"), (b"g", b"1")),
             '"g" is present',
         ),
-        (AddMembers(name(b"k"), (b"m",)), AddMembers(name(b"k"), (b"o",)), '"o" is present'),
+        (SAdd(name(b"k"), (b"m",)), SAdd(name(b"k"), (b"o",)), '"o" is present'),
         (
-            AddScores(name(b"k"), ((1.0, b"m"),)),
-            AddScores(name(b"k"), ((0.5, b"m"),)),
+            ZAdd(name(b"k"), ((1.0, b"m"),)),
+            ZAdd(name(b"k"), ((0.5, b"m"),)),
             '"m" is 0.5, not 1',
         ),
         (SetString(name(b"k"), b"v"), SetString(name(b"k"), b"w"), '"w" with version 1'),
@@ -128,7 +128,7 @@ def test_keys_and_values_are_text_that_a_terminal_can_show() -> None:
 
 
 def test_a_key_of_another_type_and_time_to_live() -> None:
-    assert shown([push(b"k", b"a")], [AddMembers(name(b"k"), (b"a",))]) == [
+    assert shown([push(b"k", b"a")], [SAdd(name(b"k"), (b"a",))]) == [
         "k (list or set) | n1: 1 item | n2: 1 member"
     ]
     lives = Expire(name(b"k"), 5000)
@@ -136,7 +136,7 @@ def test_a_key_of_another_type_and_time_to_live() -> None:
 
 
 def test_what_is_not_a_key_is_compared_too() -> None:
-    waits = Acquire(name(b"k"), b"you", 1000, options=Options(wait_ms=1000))
+    waits = Acquire(name(b"k"), b"you", 1000, options=AcquireOptions(wait_ms=1000))
     titles = [
         each.title
         for each in compare(

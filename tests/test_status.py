@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 from resplock.cli.status import table
-from resplock.cluster_status import Answers, ClusterStatus, NoAnswer
+from resplock.cluster_status import ClusterStatus, NodeStatuses, StatusUnavailable
 
 MEMBERS = [
     {"id": f"n{number}", "address": f"10.0.0.{number}:7379", "is_voter": 1} for number in (1, 2, 3)
@@ -23,7 +23,7 @@ def peer(id: str, lag: int = 0, **changes: Any) -> dict[str, Any]:
     return {"id": id, "replication_lag": lag, **link, **changes}
 
 
-def cluster_of(answers: Answers, members: list[dict[str, Any]] = MEMBERS) -> ClusterStatus:
+def cluster_of(answers: NodeStatuses, members: list[dict[str, Any]] = MEMBERS) -> ClusterStatus:
     return ClusterStatus({"members": members}, answers)
 
 
@@ -82,7 +82,7 @@ class TestHealthy:
         assert [color for _, color in table(self.cluster.rows())] == [None, None, "green", None]
 
     def test_it_can_decide(self) -> None:
-        assert self.cluster.can_decide
+        assert self.cluster.has_quorum
 
 
 FOUND = {
@@ -101,7 +101,7 @@ class TestDifferences:
 
     def differences(self, **changes: Any) -> str:
         leader = answer("n1", "leader", tables=FOUND | changes)
-        return cluster_of({"n1": leader, "n2": answer("n2")}).differences.partition("\n")[0]
+        return cluster_of({"n1": leader, "n2": answer("n2")}).divergence.partition("\n")[0]
 
     def test_nodes_and_keys_are_named(self) -> None:
         what = "n3 has diverged from n1 and n2"
@@ -116,8 +116,8 @@ class TestDifferences:
 
     def test_nothing_is_said_of_equal_nodes_nor_by_a_leader_that_has_not_looked(self) -> None:
         assert self.differences(groups=[["n1", "n2", "n3"]], differing=[]) == ""
-        assert cluster_of({"n1": answer("n1", "leader", tables=None)}).differences == ""
-        assert cluster_of({"n1": answer("n1", "leader")}).differences == ""
+        assert cluster_of({"n1": answer("n1", "leader", tables=None)}).divergence == ""
+        assert cluster_of({"n1": answer("n1", "leader")}).divergence == ""
 
 
 class TestTrouble:
@@ -127,11 +127,11 @@ class TestTrouble:
             {
                 "n1": answer("n1", "leader", peers=[peer("n2"), down]),
                 "n2": answer("n2"),
-                "n3": NoAnswer("connection refused"),
+                "n3": StatusUnavailable("connection refused"),
             }
         )
         assert cluster.headline == "3 nodes, 2 up; n1 leads term 4"
-        assert cluster.can_decide
+        assert cluster.has_quorum
         assert lines(cluster)[3].split() == [
             *(
                 "n3",
@@ -153,31 +153,31 @@ class TestTrouble:
         cluster = cluster_of(
             {
                 "n1": answer("n1", "leader", peers=[peer("n2"), peer("n3")]),
-                "n2": NoAnswer("timed out"),
+                "n2": StatusUnavailable("timed out"),
                 "n3": answer("n3"),
             }
         )
         assert lines(cluster)[2].endswith("  timed out")
 
     def test_nodes_that_let_nobody_in_are_up(self) -> None:
-        locked = NoAnswer("authentication required; specify --password", is_refusal=True)
+        locked = StatusUnavailable("authentication required; specify --password", is_denied=True)
         cluster = cluster_of(
             {"n1": answer("n1", leader_id="n2"), "n2": locked, "n3": locked},
         )
         assert cluster.headline == "3 nodes, 1 up, 2 denied access; n2 leads term 4"
-        assert cluster.can_decide
+        assert cluster.has_quorum
         assert lines(cluster)[2].split()[1] == "?"
 
     def test_without_a_leader(self) -> None:
         cluster = cluster_of(
             {
                 "n1": answer("n1", "candidate"),
-                "n2": NoAnswer("connection refused"),
-                "n3": NoAnswer("connection refused"),
+                "n2": StatusUnavailable("connection refused"),
+                "n3": StatusUnavailable("connection refused"),
             }
         )
         assert cluster.headline.startswith("3 nodes, 1 up; no leader is known; ")
-        assert not cluster.can_decide
+        assert not cluster.has_quorum
         assert lines(cluster)[1].split()[:2] == ["n1", "candidate"]
         assert lines(cluster)[2].endswith("connection refused")
 
@@ -202,23 +202,23 @@ class TestTrouble:
         cluster = cluster_of(
             {
                 "n1": answer("n1", leader_id="n2"),
-                "n2": NoAnswer("max number of clients reached"),
+                "n2": StatusUnavailable("max number of clients reached"),
                 "n3": answer("n3", leader_id="n2"),
             }
         )
         assert cluster.headline == "3 nodes, 2 up; n2 leads term 4"
-        assert cluster.can_decide
+        assert cluster.has_quorum
 
     def test_a_leader_without_a_majority(self) -> None:
         cluster = cluster_of(
             {
                 "n1": answer("n1", "leader", peers=[peer("n2"), peer("n3")]),
-                "n2": NoAnswer("no"),
-                "n3": NoAnswer("no"),
+                "n2": StatusUnavailable("no"),
+                "n3": StatusUnavailable("no"),
             }
         )
         assert cluster.headline == "3 nodes, 1 up; n1 leads term 4, without a quorum"
-        assert not cluster.can_decide
+        assert not cluster.has_quorum
 
     def test_the_leader_of_the_highest_term_counts(self) -> None:
         cluster = cluster_of(
@@ -236,19 +236,19 @@ class TestTrouble:
         cluster = cluster_of(
             {
                 "n1": answer("n1", "leader", peers=[peer("n4", snapshot_in_progress=1)]),
-                "n2": NoAnswer("no"),
-                "n3": NoAnswer("no"),
+                "n2": StatusUnavailable("no"),
+                "n3": StatusUnavailable("no"),
                 "n4": answer("n4", "learner"),
             },
             [*MEMBERS, learner],
         )
-        assert not cluster.can_decide
+        assert not cluster.has_quorum
         assert lines(cluster)[4].endswith("up, receiving a snapshot")
 
     def test_a_node_alone(self) -> None:
         cluster = cluster_of({"n1": answer("n1", "leader")}, MEMBERS[:1])
         assert cluster.headline == "1 node, 1 up; n1 leads term 4"
-        assert cluster.can_decide
+        assert cluster.has_quorum
 
     def test_a_removed_node(self) -> None:
         cluster = cluster_of({"n1": answer("n1", removed=1)}, MEMBERS[:1])

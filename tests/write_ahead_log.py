@@ -9,7 +9,7 @@ from pathlib import Path
 import google_crc32c
 
 
-def newest(rocksdb: Path) -> Path:
+def newest_file(rocksdb: Path) -> Path:
     """Return the active write-ahead log file."""
     return max(file for file in rocksdb.glob("*.log") if file.stat().st_size)
 
@@ -33,13 +33,13 @@ def record(number: int, batch: bytes) -> bytes:
     return struct.pack("<IH", masked, len(batch)) + body
 
 
-def damage(file: Path) -> None:
+def flip_bit(file: Path) -> None:
     """Flip one bit in the middle of the file's records."""
     data = bytearray(file.read_bytes())
     data[end(file) // 2] ^= 16
     file.write_bytes(data)
 
 
-def cut(file: Path) -> None:
+def truncate_half(file: Path) -> None:
     """Drop the second half of the file's records."""
     file.write_bytes(file.read_bytes()[: end(file) // 2])

@@ -11,15 +11,15 @@ from functools import cached_property
 from typing import Final, NamedTuple, TypeAlias
 
 from resplock import glob
-from resplock.acl.catalogue import Subject
+from resplock.acl.catalog import AclCommand
 from resplock.acl.rules import ALL_CHANNELS, ALL_COMMANDS, ALL_KEYS
 from resplock.errors import CommandError
 from resplock.operations import Selector, User
 
-_ONLY_EMPTY: Final = b"".__eq__
+_MATCHES_EMPTY: Final = b"".__eq__
 
 
-class Reason(StrEnum):
+class DenialReason(StrEnum):
     """The kind of permission that is missing, as ACL LOG names it."""
 
     COMMAND = "command"
@@ -27,7 +27,7 @@ class Reason(StrEnum):
     CHANNEL = "channel"
 
 
-class KeyUse(NamedTuple):
+class KeyAccess(NamedTuple):
     """A command's read or write access to a key."""
 
     key: bytes
@@ -35,7 +35,7 @@ class KeyUse(NamedTuple):
     writes: bool
 
 
-class ChannelUse(NamedTuple):
+class ChannelAccess(NamedTuple):
     """A command's access to a channel, or to a channel pattern that it subscribes to."""
 
     name: bytes
@@ -45,25 +45,25 @@ class ChannelUse(NamedTuple):
 class Denial(NamedTuple):
     """Why an ACL check failed."""
 
-    reason: Reason
+    reason: DenialReason
     subject: bytes
     """The name of the denied command, key or channel."""
 
     def error(self, user: User) -> CommandError:
         """Return the NOPERM error for the client."""
-        if self.reason is Reason.COMMAND:
-            return CommandError(self.explained(user), "NOPERM")
+        if self.reason is DenialReason.COMMAND:
+            return CommandError(self.detailed_message(user), "NOPERM")
         return CommandError(f"No permissions to access a {self.reason}", "NOPERM")
 
-    def explained(self, user: User) -> str:
+    def detailed_message(self, user: User) -> str:
         """Return a message that names the denied command, key or channel, as ACL DRYRUN shows it."""
-        who, subject = _text(user.name), _text(self.subject)
-        if self.reason is Reason.COMMAND:
+        who, subject = _decode(user.name), _decode(self.subject)
+        if self.reason is DenialReason.COMMAND:
             return f"User {who} has no permissions to run the '{subject}' command"
         return f"User {who} has no permissions to access the '{subject}' {self.reason}"
 
 
-class _Rights:
+class _SelectorChecker:
     """The permission checks for one selector, with its patterns compiled."""
 
     def __init__(self, selector: Selector) -> None:
@@ -73,35 +73,37 @@ class _Rights:
         self._keys = [(_matcher(rule.pattern), rule) for rule in selector.keys]
         self._channels = [_matcher(pattern) for pattern in selector.channels]
 
-    def allows_command(self, subject: Subject, argv: Sequence[bytes]) -> bool:
-        if subject.needs_no_login or self.selector.commands == ALL_COMMANDS:
+    def allows_command(self, subject: AclCommand, argv: Sequence[bytes]) -> bool:
+        if subject.is_no_auth or self.selector.commands == ALL_COMMANDS:
             return True
-        allowed, firsts = False, set[str]()
+        allowed, first_args = False, set[str]()
         for rule in self.selector.commands:
             name = rule[1:]
             if name in ("@all", subject.name, subject.parent) or (
                 name.removeprefix("@") in subject.categories and name.startswith("@")
             ):
-                allowed, firsts = rule[0] == "+", set[str]()
+                allowed, first_args = rule[0] == "+", set[str]()
             elif name.startswith(subject.name + "|"):
-                firsts.add(name.removeprefix(subject.name + "|"))
-        return allowed or (len(argv) > 1 and _text(argv[1]).lower() in firsts)
+                first_args.add(name.removeprefix(subject.name + "|"))
+        return allowed or (len(argv) > 1 and _decode(argv[1]).lower() in first_args)
 
-    def allows_key(self, use: KeyUse) -> bool:
+    def allows_key(self, access: KeyAccess) -> bool:
         return self.has_all_keys or any(
-            (rule.reads or not use.reads) and (rule.writes or not use.writes) and matches(use.key)
+            (rule.reads or not access.reads)
+            and (rule.writes or not access.writes)
+            and matches(access.key)
             for matches, rule in self._keys
         )
 
-    def allows_channel(self, use: ChannelUse) -> bool:
+    def allows_channel(self, access: ChannelAccess) -> bool:
         if self.has_all_channels:
             return True
-        if use.is_pattern:
-            return use.name in self.selector.channels
-        return any(matches(use.name) for matches in self._channels)
+        if access.is_pattern:
+            return access.name in self.selector.channels
+        return any(matches(access.name) for matches in self._channels)
 
     def allows_in_script(self, command: bytes) -> bool:
-        commands = self.selector.in_scripts
+        commands = self.selector.script_commands
         return commands is None or command in commands
 
 
@@ -110,122 +112,122 @@ class Permissions:
 
     def __init__(self, user: User) -> None:
         self.user = user
-        self._rights = [_Rights(selector) for selector in user.selectors]
+        self._checkers = [_SelectorChecker(selector) for selector in user.selectors]
 
     @cached_property
     def has_full_access(self) -> bool:
         """Whether the user may access all commands, keys and channels, so checks can be skipped."""
         return any(
             each.selector.commands == ALL_COMMANDS and each.has_all_keys and each.has_all_channels
-            for each in self._rights
+            for each in self._checkers
         )
 
     @cached_property
-    def simple_keys(self) -> Callable[[bytes], bool] | None:
+    def key_predicate(self) -> Callable[[bytes], bool] | None:
         """A fast predicate for key access; None if access depends on the command or the access mode."""
-        [first, *others] = self._rights
+        [first, *others] = self._checkers
         if others or not all(rule.reads and rule.writes for rule in first.selector.keys):
             return None
         patterns = [rule.pattern for rule in first.selector.keys]
         if first.has_all_keys:
-            return _always
+            return _allow_all
         if len(patterns) == 1:
             return _matcher(patterns[0])
-        return lambda key: first.allows_key(KeyUse(key, True, True))
+        return lambda key: first.allows_key(KeyAccess(key, True, True))
 
     def denial(
         self,
-        subject: Subject,
+        subject: AclCommand,
         argv: Sequence[bytes],
-        keys: Sequence[KeyUse],
-        channels: Sequence[ChannelUse],
+        keys: Sequence[KeyAccess],
+        channels: Sequence[ChannelAccess],
     ) -> Denial | None:
         """Return why the user may not run the command, or None if it is allowed.
 
         If several selectors deny it, report the one that came closest to allowing it, as Redis does.
         """
-        nearest = (0, 0, Denial(Reason.COMMAND, subject.name.encode()))
-        for rights in self._rights:
-            if not rights.allows_command(subject, argv):
+        closest = (0, 0, Denial(DenialReason.COMMAND, subject.name.encode()))
+        for checker in self._checkers:
+            if not checker.allows_command(subject, argv):
                 continue
-            found = _first(keys, rights.allows_key)
+            found = _first_denied(keys, checker.allows_key)
             if found is not None:
-                denied = 1, found, Denial(Reason.KEY, keys[found].key)
+                denied = 1, found, Denial(DenialReason.KEY, keys[found].key)
             else:
-                found = _first(channels, rights.allows_channel)
+                found = _first_denied(channels, checker.allows_channel)
                 if found is None:
                     return None
-                denied = 2, found, Denial(Reason.CHANNEL, channels[found].name)
-            if denied[:2] >= nearest[:2]:
-                nearest = denied
-        return nearest[2]
+                denied = 2, found, Denial(DenialReason.CHANNEL, channels[found].name)
+            if denied[:2] >= closest[:2]:
+                closest = denied
+        return closest[2]
 
     def denial_in_script(
-        self, command: bytes, keys: Sequence[KeyUse], channels: Sequence[ChannelUse]
+        self, command: bytes, keys: Sequence[KeyAccess], channels: Sequence[ChannelAccess]
     ) -> Denial | None:
         """Return why a script running as this user may not call the command, or None if it is allowed."""
-        reason = Reason.COMMAND
-        for rights in self._rights:
-            if not rights.allows_in_script(command):
+        reason = DenialReason.COMMAND
+        for checker in self._checkers:
+            if not checker.allows_in_script(command):
                 continue
-            if not all(map(rights.allows_key, keys)):
-                reason = Reason.KEY
-            elif not all(map(rights.allows_channel, channels)):
-                reason = Reason.CHANNEL
+            if not all(map(checker.allows_key, keys)):
+                reason = DenialReason.KEY
+            elif not all(map(checker.allows_channel, channels)):
+                reason = DenialReason.CHANNEL
             else:
                 return None
         return Denial(reason, command.lower())
 
-    def may_subscribe(self, use: ChannelUse) -> bool:
+    def may_subscribe(self, access: ChannelAccess) -> bool:
         """Return whether any selector allows the channel, regardless of the command."""
-        return any(rights.allows_channel(use) for rights in self._rights)
+        return any(checker.allows_channel(access) for checker in self._checkers)
 
     def may_read(self, key: bytes) -> bool:
         """Return whether any selector allows reading the key, regardless of the command."""
-        return any(rights.allows_key(KeyUse(key, True, False)) for rights in self._rights)
+        return any(checker.allows_key(KeyAccess(key, True, False)) for checker in self._checkers)
 
-    def may_read_all(self, command: Subject | bytes) -> bool:
+    def may_read_all(self, command: AclCommand | bytes) -> bool:
         """Return whether the user may read all keys with `command`. Scripts pass the command's name."""
         return any(
             each.allows_in_script(command)
             if isinstance(command, bytes)
             else each.allows_command(command, ())
-            for each in self._rights
+            for each in self._checkers
             if any(rule.pattern == b"*" and rule.reads for rule in each.selector.keys)
         )
 
     def may_write(self, key: bytes) -> bool:
         """Return whether any selector allows writing the key, regardless of the command."""
-        return any(rights.allows_key(KeyUse(key, False, True)) for rights in self._rights)
+        return any(checker.allows_key(KeyAccess(key, False, True)) for checker in self._checkers)
 
 
-_Use: TypeAlias = KeyUse | ChannelUse
+_Access: TypeAlias = KeyAccess | ChannelAccess
 
 
-def _first(uses: Sequence[_Use], allows: Callable[..., bool]) -> int | None:
+def _first_denied(accesses: Sequence[_Access], allows: Callable[..., bool]) -> int | None:
     """Return the position of the first denied key or channel; None if all are allowed."""
-    return next((at for at, use in enumerate(uses) if not allows(use)), None)
+    return next((at for at, access in enumerate(accesses) if not allows(access)), None)
 
 
-def _always(_: bytes) -> bool:
+def _allow_all(_: bytes) -> bool:
     return True
 
 
 def _matcher(pattern: bytes) -> Callable[[bytes], bool]:
-    return glob.compile(pattern) if pattern else _ONLY_EMPTY
+    return glob.compile(pattern) if pattern else _MATCHES_EMPTY
 
 
-def _text(name: bytes) -> str:
+def _decode(name: bytes) -> str:
     return name.decode(errors="surrogateescape")
 
 
 def callable_in_scripts(
-    selector: Selector, subjects: Iterable[Subject]
+    selector: Selector, subjects: Iterable[AclCommand]
 ) -> tuple[bytes, ...] | None:
     """Return the upper-case names of the `subjects` that the selector allows; None if it has +@all only."""
     if selector.commands == ALL_COMMANDS:
         return None
-    rights = _Rights(selector)
+    checker = _SelectorChecker(selector)
     return tuple(
-        [each.name.upper().encode() for each in subjects if rights.allows_command(each, ())]
+        [each.name.upper().encode() for each in subjects if checker.allows_command(each, ())]
     )

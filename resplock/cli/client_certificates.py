@@ -27,7 +27,7 @@ def check_files(
         return
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     if ca_file is not None:
-        pem_files.load_authority(context, ca_file, "--cacert")
+        pem_files.load_ca_file(context, ca_file, "--cacert")
     if certificate is not None:
         flags = ("--cert", "--key" if key else "--cert", "--key-pass-file")
         pem_files.KeyPair(certificate, key or certificate, passphrase, flags).load_into(context)

@@ -130,9 +130,9 @@ def _check_cluster_size(data_dir: Path, members: list[ClusterNode]) -> None:
 
 def _how_to_add(new: ClusterNode, seed: Address, data_dir: Path) -> str:
     node_flags = ["--node-id", new.id, "--host", new.address.host, "--port", str(new.address.port)]
-    join_flags = ["--data-dir", str(data_dir / new.id), "--join", seed.for_clients]
+    join_flags = ["--data-dir", str(data_dir / new.id), "--join", seed.client_address]
     command = shlex.join(["resplock", "serve", *node_flags, *join_flags])
     return (
-        f"Then add {new.id}: run `{command}`, and send `RAFT.ADD {new.id} {new.address.for_clients}` to "
+        f"Then add {new.id}: run `{command}`, and send `RAFT.ADD {new.id} {new.address.client_address}` to "
         f"any node. After that, --nodes={new.id[1:]} starts it too."
     )

@@ -7,14 +7,14 @@ from __future__ import annotations
 
 from functools import cache
 
-from resplock.streams import StandardStream, occupy_closed_streams
+from resplock.streams import StandardStream, reserve_standard_fds
 
 _STDOUT, _STDERR = 1, 2
 
 
 def open_streams() -> None:
     """Set up standard output and standard error. Call this before anything depends on them."""
-    occupy_closed_streams()
+    reserve_standard_fds()
     for descriptor in (_STDOUT, _STDERR):
         _stream(descriptor)
 

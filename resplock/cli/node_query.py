@@ -5,21 +5,21 @@ from __future__ import annotations
 from typing import cast
 
 from resplock.cli.target import Target, is_denied
-from resplock.cluster_status import NoAnswer, NodeStatus
+from resplock.cluster_status import NodeStatus, StatusUnavailable
 
 _TIMEOUT_S = 2.0
 
 
 def query_status(target: Target) -> NodeStatus:
-    """Return a node's reply to RAFT.STATUS, with a short timeout and no retries. Raises NoAnswer."""
+    """Return a node's reply to RAFT.STATUS, with a short timeout and no retries. Raises StatusUnavailable."""
     import redis  # expensive import that `serve` does not need
 
     try:
         with target.client(_TIMEOUT_S, retry=False) as client:
             return cast(NodeStatus, client.execute_command("RAFT.STATUS"))
     except redis.AuthenticationError as error:
-        raise NoAnswer(target.explain(error), is_refusal=True) from error
+        raise StatusUnavailable(target.explain(error), is_denied=True) from error
     except redis.TimeoutError as error:
-        raise NoAnswer("timed out") from error
+        raise StatusUnavailable("timed out") from error
     except redis.RedisError as error:
-        raise NoAnswer(target.explain(error), is_refusal=is_denied(error)) from error
+        raise StatusUnavailable(target.explain(error), is_denied=is_denied(error)) from error

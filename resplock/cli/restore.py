@@ -75,7 +75,7 @@ def restore(
             reset_users=reset_users,
         )
     except ResplockError as error:
-        logs.last_words(str(error))
+        logs.log_fatal(str(error))
         sys.exit(1)
     locks = f"{result.locks:,} lock{'s' if result.locks != 1 else ''}"
     click.echo(

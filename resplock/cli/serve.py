@@ -9,7 +9,7 @@ import click
 
 from resplock.cli import options, sources
 from resplock.cli.parameters import with_options
-from resplock.config import Settings, complete
+from resplock.config import Settings, resolve_settings
 from resplock.errors import ConfigError, ResplockError
 
 _ARGUMENTS_KEY = f"{__name__}.arguments"
@@ -65,7 +65,7 @@ def _log_in_json(context: click.Context, error: click.UsageError) -> None:
 
     sources.add_source(error)
     logs.configure("info", "json")
-    logs.last_words(error.format_message())
+    logs.log_fatal(error.format_message())
     sys.exit(error.exit_code)
 
 
@@ -75,7 +75,7 @@ def _settings(context: click.Context) -> Settings:
         name: value for name, value in context.params.items() if name not in options.NOT_SETTINGS
     }
     try:
-        return complete(Settings(**values), options.explicit_settings(context))
+        return resolve_settings(Settings(**values), options.explicit_settings(context))
     except ConfigError as error:
         raise click.UsageError(sources.explain(context, str(error)), context) from error
 
@@ -87,7 +87,7 @@ def _check(settings: Settings) -> int:
 
     import structlog
 
-    from resplock.server.self_check import check
+    from resplock.server.preflight import check
 
     structlog.configure(wrapper_class=structlog.make_filtering_bound_logger(logging.CRITICAL))
     results = asyncio.run(check(settings))
@@ -140,5 +140,5 @@ def serve(context: click.Context, /, is_check: bool, **_: Any) -> None:
     try:
         run(settings, lambda: serve.reload_settings(context))
     except ResplockError as error:
-        logs.last_words(sources.explain(context, str(error)))
+        logs.log_fatal(sources.explain(context, str(error)))
         sys.exit(1)

@@ -213,7 +213,7 @@ def _describe(record: _Record | bytes | None) -> str:
             holds = [f"{_quote(each.owner)} with version {each.version}" for each in record.holds]
             holds += [
                 f"version {each.version} in its lock-delay or minimum hold time"
-                for each in record.spent
+                for each in record.cooldowns
             ]
             return ", ".join(holds) or "free"
         case _:

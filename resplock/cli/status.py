@@ -16,7 +16,13 @@ from resplock.cli.connection import connection_options
 from resplock.cli.node_query import query_status
 from resplock.cli.target import Target
 from resplock.cli.usage import SectionedCommand
-from resplock.cluster_status import Answers, ClusterStatus, NoAnswer, NodeStatus, Row
+from resplock.cluster_status import (
+    ClusterStatus,
+    NodeRow,
+    NodeStatus,
+    NodeStatuses,
+    StatusUnavailable,
+)
 
 _NUMERIC_COLUMNS = ("TERM", "COMMIT", "APPLIED", "LAG")
 _HEADER = ("NODE", "ROLE", "ADDRESS", *_NUMERIC_COLUMNS, "VERSION", "LINK")
@@ -42,7 +48,7 @@ def status(target: Target, as_json: bool) -> None:
     """
     try:
         entry = query_status(target)
-    except NoAnswer as error:
+    except StatusUnavailable as error:
         reason = f"cannot query {target}: {error}"
         if as_json:
             _print_json(report(ClusterStatus({"members": []}, {}), {}) | {"summary": reason})
@@ -54,27 +60,27 @@ def status(target: Target, as_json: bool) -> None:
         _print_json(report(cluster, answers))
     else:
         _print_table(cluster)
-    sys.exit(0 if cluster.can_decide else 1)
+    sys.exit(0 if cluster.has_quorum else 1)
 
 
 def _print_json(value: object) -> None:
     click.echo(json.dumps(value, indent=2))
 
 
-def report(cluster: ClusterStatus, answers: Answers) -> dict[str, Any]:
+def report(cluster: ClusterStatus, answers: NodeStatuses) -> dict[str, Any]:
     """Return the output of --json. Every field is always present, and null if it is unknown."""
     return {
-        "available": cluster.can_decide,
+        "available": cluster.has_quorum,
         "leader_id": cluster.leader_id,
         "summary": cluster.headline,
-        "divergence": cluster.differences or None,
+        "divergence": cluster.divergence or None,
         "upgrade": cluster.upgrade or None,
         "nodes": [_node_report(row, answers[row.id]) for row in cluster.rows()],
     }
 
 
-def _node_report(row: Row, answer: NodeStatus | NoAnswer) -> dict[str, Any]:
-    reply, error = ({}, str(answer)) if isinstance(answer, NoAnswer) else (answer, None)
+def _node_report(row: NodeRow, answer: NodeStatus | StatusUnavailable) -> dict[str, Any]:
+    reply, error = ({}, str(answer)) if isinstance(answer, StatusUnavailable) else (answer, None)
     return {
         "id": row.id,
         "address": row.address.partition("@")[0],
@@ -99,22 +105,22 @@ def _print_table(cluster: ClusterStatus) -> None:
         click.echo(line if number else f"\n{line}")
     for line in cluster.advice():
         click.echo(f"\n{line}")
-    if cluster.differences:
-        click.echo(f"\n{cluster.differences}")
+    if cluster.divergence:
+        click.echo(f"\n{cluster.divergence}")
     if cluster.upgrade:
         click.echo(f"\n{cluster.upgrade}")
 
 
-def _query_members(entry: NodeStatus, target: Target) -> Answers:
+def _query_members(entry: NodeStatus, target: Target) -> NodeStatuses:
     """Query all members for their status concurrently."""
 
-    def query(member: NodeStatus) -> NodeStatus | NoAnswer:
+    def query(member: NodeStatus) -> NodeStatus | StatusUnavailable:
         if member["id"] == entry["id"]:
             return entry
         try:
             host, port = split_host(member["address"])
             return query_status(target.at(host, port))
-        except NoAnswer as error:
+        except StatusUnavailable as error:
             return error
 
     members = entry["members"]
@@ -124,7 +130,7 @@ def _query_members(entry: NodeStatus, target: Target) -> Answers:
         )
 
 
-def table(rows: Sequence[Row]) -> Iterator[tuple[str, str | None]]:
+def table(rows: Sequence[NodeRow]) -> Iterator[tuple[str, str | None]]:
     """Yield each line of the table with its color."""
     cells = [_HEADER, *(_cells(row) for row in rows)]
     widths = [max(map(len, column)) for column in zip(*cells, strict=True)]
@@ -134,7 +140,7 @@ def table(rows: Sequence[Row]) -> Iterator[tuple[str, str | None]]:
         yield _format_row(shown, widths), colors.get(row.role)
 
 
-def _cells(row: Row) -> tuple[str, ...]:
+def _cells(row: NodeRow) -> tuple[str, ...]:
     numbers = (row.term, row.commit, row.applied, row.lag)
     shown = ("-" if number is None else str(number) for number in numbers)
     return (row.id, row.role, row.address, *shown, row.version, row.link)

@@ -22,7 +22,7 @@ from resplock.cli.node_query import query_status
 from resplock.cli.prctl import set_parent_death_signal
 from resplock.cli.sources import ENVIRONMENT_PREFIX
 from resplock.cli.target import Target
-from resplock.cluster_status import NoAnswer
+from resplock.cluster_status import StatusUnavailable
 
 _LEADER_POLL_INTERVAL_S = 0.05
 _STOP_TIMEOUT_S = 15.0
@@ -130,7 +130,7 @@ class Supervisor:
             target = self._certificates.apply_to(target)
         try:
             status = await asyncio.to_thread(query_status, target)
-        except NoAnswer:
+        except StatusUnavailable:
             return None
         leader: str | None = status["leader_id"]
         return leader

@@ -190,7 +190,7 @@ class LostBase:
         return self._hold is not None and self._hold.is_lost
 
     def is_set(self) -> bool:
-        """Return whether the lock was lost, like `threading.Event.is_set`."""
+        """Return whether the lock was lost, like `threading.LockEvent.is_set`."""
         return bool(self)
 
     @property

@@ -17,7 +17,13 @@ from typing import Any
 import msgspec
 
 from resplock.addresses import split_host
-from resplock.cluster_status import Answers, ClusterStatus, NoAnswer, NodeStatus, Row
+from resplock.cluster_status import (
+    ClusterStatus,
+    NodeRow,
+    NodeStatus,
+    NodeStatuses,
+    StatusUnavailable,
+)
 from resplock.console.client import AuthFailed, Client, Rejected, Unreachable
 from resplock.console.lock_events import LockEvents
 from resplock.console.locks import PAUSE_FACTOR, Lock, most_contended
@@ -42,7 +48,7 @@ _logger = logging.getLogger(__name__)
 class NodeView(msgspec.Struct):
     """One node of the cluster, as the page shows it. Unknown numbers are None."""
 
-    status: Row
+    status: NodeRow
     clients: int | None = None
     memory: str = ""
 
@@ -167,13 +173,13 @@ class Observer:
         members = {each["id"]: Node(*split_host(each["address"])) for each in entry["members"]}
         self._nodes.set_members(members.values())
         polled = await asyncio.gather(*(self._poll_node(node) for node in members.values()))
-        answers: Answers = dict(zip(members, (status for status, _ in polled), strict=True))
-        if isinstance(answers.get(entry["id"]), NoAnswer):
+        answers: NodeStatuses = dict(zip(members, (status for status, _ in polled), strict=True))
+        if isinstance(answers.get(entry["id"]), StatusUnavailable):
             answers[entry["id"]] = entry  # it replied, though not at its advertised address
         cluster = ClusterStatus(entry, answers)
-        view.headline, view.can_decide = cluster.headline, cluster.can_decide
+        view.headline, view.can_decide = cluster.headline, cluster.has_quorum
         view.advice = [
-            line for line in (*cluster.advice(), cluster.differences, cluster.upgrade) if line
+            line for line in (*cluster.advice(), cluster.divergence, cluster.upgrade) if line
         ]
         if isinstance(answers.get(cluster.leader_id or ""), dict) and cluster.leader_id in members:
             self._nodes.prefer(members[cluster.leader_id])
@@ -187,14 +193,14 @@ class Observer:
                 sample.lags[row.id] = row.lag
         return cluster.leader_id is not None
 
-    async def _poll_node(self, node: Node) -> tuple[NodeStatus | NoAnswer, dict[str, Any]]:
+    async def _poll_node(self, node: Node) -> tuple[NodeStatus | StatusUnavailable, dict[str, Any]]:
         """Return a node's replies to RAFT.STATUS and INFO."""
         try:
             status = await self._execute_if_permitted("RAFT.STATUS", node)
             info = await self._execute_if_permitted("INFO", node)
         except Unreachable as error:
-            return NoAnswer(str(error)), {}
-        return _decode(status) or NoAnswer("RAFT.STATUS was rejected"), info or {}
+            return StatusUnavailable(str(error)), {}
+        return _decode(status) or StatusUnavailable("RAFT.STATUS was rejected"), info or {}
 
     # --- contention ------------------------------------------------------------------------------
 

@@ -6,29 +6,29 @@ turn (one iteration of its event loop):
     node.submit(client, operations)           for write commands
     node.submit_waiting(client, operation)    for a command that may block
     node.disconnect(node.client_id(serial))   when a client whose ID was used in a command disconnects
-    node.ask(client, query)                   for each read-only command
-    node.administer(client, request)          for an operator's request
+    node.submit_query(client, query)          for each read-only command
+    node.submit_admin(client, request)        for an operator's request
     node.step(message)                        for each Raft message from a peer
     node.receive(peer, message)               for each `NodeMessage` from a peer
     node.link_up(peer, incarnation)           when a peer connects, and link_down when it disconnects
     node.tick(now_ms)                         when time has passed
 
-    node.gather(now_ms, unix_ms)              once: proposes or forwards the submitted commands
-    while node.has_ready() and not node.has_applied_enough:
+    node.start_turn(now_ms, unix_ms)          once: proposes or forwards the submitted commands
+    while node.has_ready() and not node.is_apply_budget_spent:
         ready = node.ready()                  the entries to persist and the messages to send
         ... send, write and sync, send ...
         node.advance(ready)                   applies the committed entries
-    for client, results in node.take_answers(): ...
+    for client, results in node.take_replies(): ...
     for peer, message in node.take_messages(): ...
     for event in node.take_events(): ...      if `node.keeps_events`
     node.core.take_early_campaign_ms()        the new delay, if any, until node.core.campaign_early()
-    node.busy                                 whether to run another turn immediately
-    node.take_recipients()                    members that need the newest snapshot for a resync
-    node.take_replaced()                      the snapshot from which this node has resynced
-    node.digester.work(is_late)               in short slices between turns, while `is_working`
-    node.rebuild(table, index)                when `needs_rebuilding`, with the newest snapshot's state
-    node.fitness.unapplied_from               persist before sending replies; pass to `recall` at startup
-    node.take_faults()                        internal errors raised by queries, to be logged
+    node.has_pending_work                     whether to run another turn immediately
+    node.take_resync_recipients()             members that need the newest snapshot for a resync
+    node.take_resynced_snapshot()             the snapshot from which this node has resynced
+    node.state_hasher.work(is_late)           in short slices between turns, while `is_working`
+    node.start_rebuild(table, index)          when `needs_rebuild`, with the newest snapshot's state
+    node.state_health.unapplied_from          persist before sending replies; pass to `recall` at startup
+    node.take_query_errors()                  internal errors raised by queries, to be logged
 
 Where possible, work is done once per turn rather than per command: one entry, one encoding, one sync, one
 pass over the results. A command goes through `Backlog` and `Leader.propose`, stays in the `Pipeline` until
@@ -37,40 +37,33 @@ its entry is committed, and gets its result from `Node.apply`.
 Raft messages may be lost, duplicated and reordered. Between `link_up` and `link_down`, each `NodeMessage`
 arrives in order and at most once.
 
-    node.py              Node: the turn, applying entries, snapshots
-    leader.py            the leader's role: proposing batches
-    forwarder.py         the follower's role: forwarding requests to the leader
-    admission.py         rejecting commands that an older member could not apply
-    backlog.py           commands that are not yet proposed or forwarded
-    batches.py           the commands of one log entry, with their clients
-    pipeline.py          in-flight batches
-    outcomes.py          recovering the outcomes of forwarded batches from the local log
-    senders.py           the client identities that are logged with a batch
-    refusals.py          rejecting contended acquires without a log entry
-    reads.py             linearizable reads (ReadIndex)
-    waiters.py           clients that are blocked on a lock, list or sorted set
-    disconnects.py       logging client disconnects
-    item_reports.py      logging the delivery of items from blocking pops
-    failure_detector.py  detecting nodes that have exited or hang
-    peers.py             links to peers, and their forwarded requests
-    messages.py          peer messages other than Raft's
-    known_users.py       ACL user changes that are logged but not yet applied
-    membership.py        adding, replacing and promoting members
-    upgrade.py           raising the feature level; upgrade_status.py reports its progress
-    comparison.py        the consistency check, which finds diverged replicas
-    digester.py          hashing the local state for the consistency check
-    repairs.py           resyncing members from the leader's snapshot
-    fitness.py           whether the local state is usable, and degraded operation
-    skipping.py          skipping a command that no node can apply
-    replaying.py         rebuilding the state after an apply error
-    taint.py             detecting a state or a snapshot that contains a skipped command
-    retention.py         delaying log compaction for lagging members
-    moments.py           actions that all members run after the same entry
-    administration.py    operators' requests
-    clock.py             the replicated clock
-    settings.py          node settings
-    counts.py            command counters by outcome
-    retries.py           making SET NX idempotent
+    node.py                  Node: the turn, applying entries, snapshots
+    leader.py                the leader's role: proposing batches
+    forwarder.py             the follower's role: forwarding requests to the leader
+    admission.py             rejecting commands that an older member could not apply
+    backlog.py               commands that are not yet proposed or forwarded
+    batches.py               the commands of one log entry, with their clients
+    pipeline.py              in-flight batches
+    forwarded_outcomes.py    recovering the outcomes of forwarded batches from the local log
+    senders.py               the client identities that are logged with a batch
+    contended_fast_path.py   rejecting contended acquires without a log entry
+    reads.py                 linearizable reads (ReadIndex)
+    waiters.py               clients that are blocked on a lock, list or sorted set
+    disconnects.py           logging client disconnects
+    item_reports.py          logging the delivery of items from blocking pops
+    failure_detector.py      detecting nodes that have exited or hang
+    peers.py                 links to peers, and their forwarded requests
+    messages.py              peer messages other than Raft's
+    pending_user_changes.py  ACL user changes that are logged but not yet applied
+    membership.py            adding, replacing and promoting members
+    upgrade.py               raising the feature level; upgrade_status.py reports its progress
+    recovery/                consistency checks, resyncs, and skipping commands that no node can apply
+    log_retention.py         delaying log compaction for lagging members
+    admin_requests.py        operators' requests
+    clock.py                 the replicated clock
+    settings.py              node settings
+    proposal_counters.py     command counters by outcome
+    idempotent_set.py        making SET NX idempotent
 
 Invariants:
 
@@ -83,7 +76,7 @@ Invariants:
 """
 
 from resplock.node.batches import Client
-from resplock.node.node import Hindrance, Node
+from resplock.node.node import Node, NotReadyReason
 from resplock.node.settings import NodeSettings
 
-__all__ = ["Client", "Hindrance", "Node", "NodeSettings"]
+__all__ = ["Client", "NotReadyReason", "Node", "NodeSettings"]

@@ -18,27 +18,27 @@ from typing import Any, Final, final
 
 from resplock import levels
 from resplock.errors import CommandError
-from resplock.node.peers import Peer
+from resplock.node.peers import PeerLink
 from resplock.node.upgrade import Upgrade
-from resplock.node.upgrade_status import listed
+from resplock.node.upgrade_status import join_ids
 from resplock.operations import (
-    AcquireHold,
-    CallFunction,
-    Evaluate,
-    Execute,
-    Increment,
+    AcquireExtended,
+    Eval,
+    Exec,
+    FCall,
+    IncrBy,
     NoLeader,
     Operation,
     Result,
     SetIf,
 )
 from resplock.raft.core import RaftCore
-from resplock.redis.data_types import level_of
+from resplock.redis.data_types import required_level
 from resplock.state.redis import fencing_tokens
 
-_NONE: Final[Mapping[int, CommandError]] = MappingProxyType({})
-_NAMES: Final[Mapping[type[Any], str]] = MappingProxyType(
-    {SetIf: "SET with IFEQ or IFNE", AcquireHold: "LOCK.ACQUIRE with SLOT or ATLEAST"}
+_NO_ERRORS: Final[Mapping[int, CommandError]] = MappingProxyType({})
+_FEATURE_NAMES: Final[Mapping[type[Any], str]] = MappingProxyType(
+    {SetIf: "SET with IFEQ or IFNE", AcquireExtended: "LOCK.ACQUIRE with SLOT or ATLEAST"}
 )
 """The names, for error messages, of operations that are only one variant of a command."""
 LEVEL_UNKNOWN: Final = NoLeader(
@@ -60,11 +60,13 @@ class Admission:
         cluster's feature level.
         """
 
-    def refused(self, operations: Sequence[Operation]) -> Mapping[int, CommandError]:
+    def check_proposal(self, operations: Sequence[Operation]) -> Mapping[int, CommandError]:
         """Return the errors for the operations that must not be logged, by position."""
         return self._errors(operations, self._core.configuration.level)
 
-    def not_forwarded(self, operations: Sequence[Operation], leader: Peer) -> Mapping[int, Result]:
+    def check_forward(
+        self, operations: Sequence[Operation], leader: PeerLink
+    ) -> Mapping[int, Result]:
         """Return the results for the operations that a follower must not forward to `leader`, by position.
 
         Until this node knows the feature level, the result is a retryable error.
@@ -77,46 +79,46 @@ class Admission:
         results: dict[int, Result] = dict.fromkeys(errors, LEVEL_UNKNOWN)
         if not checks_level:
             for position, operation in enumerate(operations):
-                if _ends_former_releases(operation):
+                if _crashes_legacy_nodes(operation):
                     results[position] = LEVEL_UNKNOWN
         return results
 
     def _errors(self, operations: Sequence[Operation], level: int) -> Mapping[int, CommandError]:
         if level >= levels.NEWEST:
-            return _NONE  # no older release supports this level
+            return _NO_ERRORS  # no older release supports this level
         errors = {}
         for position, operation in enumerate(operations):
-            if (error := self._refusal(operation, level)) is not None:
+            if (error := self._check_operation(operation, level)) is not None:
                 errors[position] = error
         return errors
 
-    def _refusal(self, operation: Operation, level: int) -> CommandError | None:
-        if (needed := level_of(operation)) > level:
-            what = _NAMES.get(type(operation), "this command")
-            return CommandError(self._upgrade.needed(what, needed))
-        if type(operation) is Execute:
+    def _check_operation(self, operation: Operation, level: int) -> CommandError | None:
+        if (needed := required_level(operation)) > level:
+            feature = _FEATURE_NAMES.get(type(operation), "this command")
+            return CommandError(self._upgrade.level_required_message(feature, needed))
+        if type(operation) is Exec:
             for step in operation.steps:
-                if (error := self._refusal(step, level)) is not None:
+                if (error := self._check_operation(step, level)) is not None:
                     return error
-        if level == levels.RELEASE_0_3 and _ends_former_releases(operation):
-            if former := self._upgrade.former_releases():
+        if level == levels.RELEASE_0_3 and _crashes_legacy_nodes(operation):
+            if legacy := self._upgrade.legacy_members():
                 return CommandError(
                     "INCR of a key with at most one byte after 'redisson_lock_token:' crashes 0.3.0 "
-                    f"nodes, and {listed(former)} may run that release: upgrade all nodes first"
+                    f"nodes, and {join_ids(legacy)} may run that release: upgrade all nodes first"
                 )
         return None
 
 
-def _ends_former_releases(operation: Any) -> bool:
+def _crashes_legacy_nodes(operation: Any) -> bool:
     """Return whether applying the operation may crash a 0.3.0 node.
 
     The compiled build of 0.3.0 fails on INCR of the fencing token key of a lock whose name has at most one
     byte. A script may call INCR too.
     """
-    if type(operation) is Increment:
-        return fencing_tokens.is_of_short_name(operation.name)
-    if type(operation) is Evaluate or type(operation) is CallFunction:
-        return any(map(fencing_tokens.is_of_short_name, operation.names))
-    if type(operation) is Execute:
-        return any(map(_ends_former_releases, operation.steps))
+    if type(operation) is IncrBy:
+        return fencing_tokens.is_short_token_key(operation.name)
+    if type(operation) is Eval or type(operation) is FCall:
+        return any(map(fencing_tokens.is_short_token_key, operation.names))
+    if type(operation) is Exec:
+        return any(map(_crashes_legacy_nodes, operation.steps))
     return False

@@ -7,12 +7,12 @@ Pure. Invariants:
   previous leader is unknown.
 - Once a client's disconnect is logged, the client gains no waiter and no ONCLOSE hold. This matters when its
   earlier commands were lost on a broken link and are returned after the disconnect.
-- All queued commands are permitted by the ACL rules as of `users_at`. Permissions are checked before
+- All queued commands are permitted by the ACL rules as of `acl_index`. Permissions are checked before
   submission, and again whenever the rules change or commands are returned; commands that are no longer
   permitted are rejected. Some commands, such as scripts, are instead tagged with their user and checked when
   they are applied.
 - A leader proposes nothing while another node may have applied a user change that the leader has not
-  (`users_barrier`). Any node that has applied a user change may acknowledge it, and a follower can be ahead
+  (`acl_barrier`). Any node that has applied a user change may acknowledge it, and a follower can be ahead
   of the leader in applying.
 """
 
@@ -24,11 +24,11 @@ from typing import Final, final
 from resplock import limits
 from resplock.node.batches import Batch, Client
 from resplock.node.disconnects import Disconnects
+from resplock.node.idempotent_set import mark_repeatable
 from resplock.node.membership import PendingRequest
-from resplock.node.peers import Remote, RemoteBatch
+from resplock.node.peers import RemoteBatch, RemoteClient
 from resplock.node.pipeline import Pipeline
-from resplock.node.replaying import NOTHING
-from resplock.node.retries import mark_repeatable
+from resplock.node.recovery.replay import NO_OP
 from resplock.operations import Busy, ClientId, Operation, Result
 from resplock.raft.core import RaftCore
 
@@ -39,7 +39,7 @@ def _never(_: Client) -> int:
     return 0
 
 
-def as_it_is(_: Client, operation: Operation) -> Operation:
+def unchanged(_: Client, operation: Operation) -> Operation:
     """Return the operation unchanged."""
     return operation
 
@@ -49,16 +49,16 @@ class Backlog:
     """One node's queue of submitted commands and operator requests."""
 
     __slots__ = (
-        "_by_present_rules",
+        "_apply_current_rules",
         "_disconnects",
         "_retry_safe_prefix",
         "_rules_changed_at",
+        "acl_barrier",
+        "acl_index",
         "batch",
         "core",
         "pipeline",
         "requests",
-        "users_at",
-        "users_barrier",
     )
 
     def __init__(
@@ -77,121 +77,121 @@ class Backlog:
         """The commands submitted since the last `take_batch`."""
         self.requests: list[PendingRequest] = []
         """The queued operator requests."""
-        self.users_at = 0
-        """The log index of the last user change for which `follow_rules` was called."""
+        self.acl_index = 0
+        """The log index of the last user change for which `on_acl_change` was called."""
         self._rules_changed_at: Callable[[Client], int] = _never
-        self._by_present_rules: Callable[[Client, Operation], Operation] = as_it_is
-        self.users_barrier = 0
+        self._apply_current_rules: Callable[[Client, Operation], Operation] = unchanged
+        self.acl_barrier = 0
         """The log index that a leader must apply before it proposes commands or starts reads, because the log
         up to there may contain a user change that another node has acknowledged."""
 
     @property
-    def lacks_users(self) -> bool:
+    def awaits_acl_barrier(self) -> bool:
         """Whether this leader has yet to apply a user change that may have been acknowledged."""
-        return self.users_barrier > self.core.applied_index
+        return self.acl_barrier > self.core.applied_index
 
-    def may_leave(self) -> bool:
+    def can_dispatch(self) -> bool:
         """Return whether commands may be proposed or forwarded now.
 
         Commands are held back while the outcome of commands sent to a previous leader is unknown, and while
         earlier commands are being returned. On a leader, they are also held back while the core accepts no
-        proposals, and until `users_barrier` is applied.
+        proposals, and until `acl_barrier` is applied.
         """
         core, pipeline = self.core, self.pipeline
-        if pipeline.returned:  # returned since the last `take_back`
+        if pipeline.returned:  # returned since the last `requeue_returned`
             return False
         if pipeline and (pipeline.is_returning or pipeline.view != (core.leader_id, core.term)):
             return False
         if not core.is_leader:
             return True
-        return not (core.is_busy or core.is_transferring or self.lacks_users)
+        return not (core.is_busy or core.is_transferring or self.awaits_acl_barrier)
 
     def take_batch(self) -> Batch:
         """Remove and return the commands to propose or forward now."""
         batch, self.batch = self.batch, Batch()
-        batch.users_at = self.users_at
+        batch.acl_index = self.acl_index
         if self._retry_safe_prefix:
             mark_repeatable(batch, self._retry_safe_prefix)
         return batch
 
-    def take_back(self) -> None:
+    def requeue_returned(self) -> None:
         """Requeue the commands that were certainly not proposed, ahead of all newer ones."""
         if not self.pipeline.returned:
             return
         returned, self.pipeline.returned = self.pipeline.returned, []
-        again = commands_of_own_clients([self.still_allowed(batch) for batch in returned])
-        again.operations = [
-            NOTHING if _client_of(operation) in self._disconnects else operation
-            for operation in again.operations
+        requeued = keep_local_commands([self.reject_unauthorized(batch) for batch in returned])
+        requeued.operations = [
+            NO_OP if _client_of(operation) in self._disconnects else operation
+            for operation in requeued.operations
         ]
-        for client, operations in self.batch.shares():
-            again.add(client, operations)
-        again.may_block = again.may_block or self.batch.may_block
-        self.batch = again
+        for client, operations in self.batch.by_client():
+            requeued.add(client, operations)
+        requeued.may_block = requeued.may_block or self.batch.may_block
+        self.batch = requeued
 
-    def limit(self) -> None:
+    def enforce_limit(self) -> None:
         """Reject all queued commands if there are more than `PROPOSALS_QUEUED_MAX`."""
         if len(self.batch.operations) > limits.PROPOSALS_QUEUED_MAX:
-            self.refuse(Busy("too many commands are waiting to be proposed"))
+            self.reject_all(Busy("too many commands are waiting to be proposed"))
 
-    def refuse(self, result: Result) -> None:
+    def reject_all(self, result: Result) -> None:
         """Reject all queued commands with `result`, including those returned by the pipeline."""
-        self.take_back()
+        self.requeue_returned()
         if self.batch.clients:
-            refused, self.batch = self.batch, Batch()
-            self.pipeline.refused(refused, result)
+            rejected, self.batch = self.batch, Batch()
+            self.pipeline.reject(rejected, result)
 
-    def follow_rules(
+    def on_acl_change(
         self,
         rules_changed_at: Callable[[Client], int],
-        by_present_rules: Callable[[Client, Operation], Operation],
-        users_at: int,
+        apply_current_rules: Callable[[Client, Operation], Operation],
+        acl_index: int,
     ) -> None:
-        """Reject the commands that were checked against outdated ACL rules; see `Node.follow_rules`.
+        """Reject the commands that were checked against outdated ACL rules; see `Node.on_acl_change`.
 
         Forwarded batches that were checked against outdated rules are sent back to their nodes.
         """
-        self._rules_changed_at, self._by_present_rules = rules_changed_at, by_present_rules
-        self.take_back()
-        self.batch.users_at, self.users_at = self.users_at, users_at
-        self.batch = self.still_allowed(self.batch)
-        self.send_back_outdated()
+        self._rules_changed_at, self._apply_current_rules = rules_changed_at, apply_current_rules
+        self.requeue_returned()
+        self.batch.acl_index, self.acl_index = self.acl_index, acl_index
+        self.batch = self.reject_unauthorized(self.batch)
+        self.reject_outdated_forwards()
 
-    def still_allowed(self, batch: Batch) -> Batch:
+    def reject_unauthorized(self, batch: Batch) -> Batch:
         """Reject the commands of clients whose ACL rules have changed since the batch was checked. Return the
         remaining commands.
         """
-        kept, refused = Batch(), Batch()
+        kept, rejected = Batch(), Batch()
         kept.may_block = batch.may_block
-        for client, operations in batch.shares():
+        for client, operations in batch.by_client():
             if client is not None:
-                if self._rules_changed_at(client) > batch.users_at:
-                    refused.add(client, operations)
+                if self._rules_changed_at(client) > batch.acl_index:
+                    rejected.add(client, operations)
                     continue
-                operations = [self._by_present_rules(client, each) for each in operations]
+                operations = [self._apply_current_rules(client, each) for each in operations]
             kept.add(client, operations)
-        if refused.clients:
-            self.pipeline.answer_in_turn(refused, refused.all(RULES_CHANGED))
+        if rejected.clients:
+            self.pipeline.reply_in_order(rejected, rejected.fill_results(RULES_CHANGED))
         return kept
 
-    def send_back_outdated(self) -> None:
-        """Send back the forwarded batches that were checked against ACL rules older than `users_at`."""
+    def reject_outdated_forwards(self) -> None:
+        """Send back the forwarded batches that were checked against ACL rules older than `acl_index`."""
         kept = Batch()
         kept.may_block = self.batch.may_block
-        for client, operations in self.batch.shares():
-            if not (isinstance(client, RemoteBatch) and client.is_sent_back(self.users_at)):
+        for client, operations in self.batch.by_client():
+            if not (isinstance(client, RemoteBatch) and client.reject_if_outdated(self.acl_index)):
                 kept.add(client, operations)
         self.batch = kept
 
 
 def _client_of(operation: Operation) -> ClientId | None:
     """Return the client whose disconnect ends the operation's wait or hold, or None."""
-    asked = getattr(operation, "options", None) or operation
-    client: ClientId | None = getattr(asked, "client", None)
+    source = getattr(operation, "options", None) or operation
+    client: ClientId | None = getattr(source, "client", None)
     return client
 
 
-def commands_of_own_clients(batches: Sequence[Batch]) -> Batch:
+def keep_local_commands(batches: Sequence[Batch]) -> Batch:
     """Return the commands of local clients, and tell peers to resend their batches to the next leader.
 
     The node's internal commands are dropped, because they belong to a term that has ended.
@@ -199,9 +199,9 @@ def commands_of_own_clients(batches: Sequence[Batch]) -> Batch:
     own = Batch()
     own.may_block = any(batch.may_block for batch in batches)
     for batch in batches:
-        for client, operations in batch.shares():
-            if isinstance(client, Remote):
-                client.give_back()
+        for client, operations in batch.by_client():
+            if isinstance(client, RemoteClient):
+                client.reject()
             elif client is not None:
                 own.add(client, operations)
     return own

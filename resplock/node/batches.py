@@ -17,7 +17,7 @@ from resplock.types import Index, NodeId, Term
 class Client(Protocol):
     """A recipient of results: a connection, a peer, or a component of this node.
 
-    The node never delivers results itself. The runtime gets them from `Node.take_answers`.
+    The node never delivers results itself. The runtime gets them from `Node.take_replies`.
     """
 
     @property
@@ -31,14 +31,14 @@ class Client(Protocol):
         """Close the client, because its results cannot be delivered."""
 
 
-LeadingTries: TypeAlias = tuple[tuple[int, int], ...]
+FastPathRanges: TypeAlias = tuple[tuple[int, int], ...]
 """Runs of one client's consecutive operations, as (position, count), that no unresolved command of the same
-client precedes. The leader may reject them without a log entry: see `resplock.node.refusals`.
+client precedes. The leader may reject them without a log entry: see `resplock.node.contended_fast_path`.
 """
 
-_NONE: Mapping[int, Result] = MappingProxyType({})
+_NO_REJECTIONS: Mapping[int, Result] = MappingProxyType({})
 
-Answers: TypeAlias = list[tuple[Client | None, Sequence[Result]]]
+Replies: TypeAlias = list[tuple[Client | None, Sequence[Result]]]
 """The results to deliver, in order. A client of None is the node itself, and gets no delivery."""
 
 
@@ -52,23 +52,23 @@ class Batch:
     """
 
     __slots__ = (
+        "acl_index",
         "clients",
         "first",
-        "is_answered",
+        "has_leader_reply",
         "is_applied",
-        "is_named",
+        "is_origin_logged",
         "is_returned",
         "leader_id",
         "may_block",
         "operations",
-        "outcomes",
+        "partial_outcomes",
         "read_id",
-        "refused",
+        "rejections",
         "results",
         "senders",
         "serial",
         "term",
-        "users_at",
     )
 
     def __init__(self) -> None:
@@ -76,9 +76,9 @@ class Batch:
         self.clients: list[tuple[Client | None, int]] = []
         self.may_block = False
         """Whether any result may be `Blocked`: see `resplock.node.waiters`."""
-        self.refused = _NONE
-        """The results of the operations that were rejected without a log entry, by position: see `refusals`
-        and `admission`.
+        self.rejections = _NO_REJECTIONS
+        """The results of the operations that were rejected without a log entry, by position: see
+        `contended_fast_path` and `admission`.
         """
         self.read_id = 0
         """The ID of the ReadIndex round that confirms the rejections, if the whole batch was rejected."""
@@ -88,22 +88,24 @@ class Batch:
         """The first index of the batch's entry, if this node proposed it; otherwise 0."""
         self.leader_id: NodeId | None = None
         self.serial = 0
-        """The serial number of the `Forward` message that carried the batch; 0 if it was not forwarded."""
+        """The serial number of the `ForwardCommands` message that carried the batch; 0 if it was not
+        forwarded.
+        """
         self.senders: Senders | None = None
         """The identities of the clients of the logged commands, if this node proposed the batch."""
-        self.users_at = 0
+        self.acl_index = 0
         """The log index of the last user change that was applied when permissions were checked."""
         self.results: Sequence[Result] | None = None
         """The results, once known. They wait here until all earlier batches are resolved."""
         self.is_returned = False
         """Whether the batch certainly had no effect, so that it can be resubmitted."""
-        self.is_named = False
+        self.is_origin_logged = False
         """Whether this node will recognize the forwarded batch in its own log: see `outcomes`."""
         self.is_applied = False
         """Whether this node has applied the entry that contains the forwarded batch."""
-        self.is_answered = False
+        self.has_leader_reply = False
         """Whether the leader has replied to the forwarded batch."""
-        self.outcomes: Sequence[Result] | None = None
+        self.partial_outcomes: Sequence[Result] | None = None
         """The partial outcomes from the log, if the leader left some commands out of the entry. Those
         commands have no result yet.
         """
@@ -113,53 +115,53 @@ class Batch:
         self.operations += operations
         self.clients.append((client, len(operations)))
 
-    def put_first(self, operation: Operation) -> None:
+    def prepend(self, operation: Operation) -> None:
         """Insert an internal operation of the node ahead of all others."""
         self.operations.insert(0, operation)
         self.clients.insert(0, (None, 1))
 
-    def shares(self) -> Iterator[tuple[Client | None, list[Operation]]]:
+    def by_client(self) -> Iterator[tuple[Client | None, list[Operation]]]:
         """Yield each client with its operations."""
-        begin = 0
+        start = 0
         for client, count in self.clients:
-            yield client, self.operations[begin : begin + count]
-            begin += count
+            yield client, self.operations[start : start + count]
+            start += count
 
     @property
     def logged(self) -> list[Operation]:
         """The operations that go into the log entry: all except the rejected ones."""
-        refused = self.refused
-        if not refused:
+        rejections = self.rejections
+        if not rejections:
             return self.operations
-        return [each for position, each in enumerate(self.operations) if position not in refused]
+        return [each for position, each in enumerate(self.operations) if position not in rejections]
 
-    def completed(self, outcomes: Sequence[Result]) -> Sequence[Result]:
+    def merge_rejections(self, outcomes: Sequence[Result]) -> Sequence[Result]:
         """Return the results of all operations, by merging the entry's `outcomes` with the rejections."""
-        refused = self.refused
-        if not refused:
+        rejections = self.rejections
+        if not rejections:
             return outcomes
         logged = iter(outcomes)
         return [
-            refused[position] if position in refused else next(logged)
+            rejections[position] if position in rejections else next(logged)
             for position in range(len(self.operations))
         ]
 
-    def answers(self, results: Sequence[Result]) -> Answers:
+    def replies(self, results: Sequence[Result]) -> Replies:
         """Return each client with its share of `results`, which has one result for each operation."""
         if len(self.clients) == 1:
             return [(self.clients[0][0], results)]
-        answers: Answers = []
-        begin = 0
+        replies: Replies = []
+        start = 0
         for client, count in self.clients:
-            answers.append((client, results[begin : begin + count]))
-            begin += count
-        return answers
+            replies.append((client, results[start : start + count]))
+            start += count
+        return replies
 
-    def all(self, result: Result) -> list[Result]:
+    def fill_results(self, result: Result) -> list[Result]:
         """Return the same result for every operation."""
         return [result] * len(self.operations)
 
-    def has(self, kind: type) -> bool:
+    def has_operation(self, kind: type) -> bool:
         """Return whether the batch has an operation of this type."""
         return any(type(operation) is kind for operation in self.operations)
 
@@ -172,16 +174,16 @@ class Batch:
             len(self.operations) > commands_max or payload_bytes > BATCH_BYTES_MAX
         )
 
-    def halves(self) -> tuple[Batch, Batch]:
+    def split(self) -> tuple[Batch, Batch]:
         """Split the batch in two, at a boundary between clients."""
-        first, second = self.like(), self.like()
+        first, second = self.empty_copy(), self.empty_copy()
         middle = len(self.clients) // 2
-        for position, (client, operations) in enumerate(self.shares()):
+        for position, (client, operations) in enumerate(self.by_client()):
             (first if position < middle else second).add(client, operations)
         return first, second
 
-    def like(self) -> Batch:
-        """Return an empty batch with the same `may_block` and `users_at`."""
+    def empty_copy(self) -> Batch:
+        """Return an empty batch with the same `may_block` and `acl_index`."""
         part = Batch()
-        part.may_block, part.users_at = self.may_block, self.users_at
+        part.may_block, part.acl_index = self.may_block, self.acl_index
         return part

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from typing import final
 
-from resplock.types import StampMs
+from resplock.types import TimestampMs
 
 
 @final
@@ -33,6 +33,6 @@ class ReplicatedClock:
         """Stop the clock, because this node is no longer the leader."""
         self.term = 0
 
-    def read(self, now_ms: int) -> StampMs:
+    def read(self, now_ms: int) -> TimestampMs:
         """Return the replicated time that corresponds to the local monotonic time `now_ms`."""
-        return StampMs(self._base_ms + now_ms - self._since_ms)
+        return TimestampMs(self._base_ms + now_ms - self._since_ms)

@@ -44,7 +44,7 @@ class Disconnects:
         client's earlier commands.
         """
         self._unlogged: deque[ops.ClientId] = deque()
-        self._undelivered: deque[ops.Undelivered] = deque()
+        self._undelivered: deque[ops.RevokeUndelivered] = deque()
         self.items = ItemReports()
         self.submitted: list[ops.Operation] = []
         self._now_ms = 0
@@ -69,19 +69,19 @@ class Disconnects:
         self._unlogged.append(id)
         self.is_due = not self.submitted
 
-    def add_undelivered(self, operation: ops.Undelivered) -> None:
+    def add_undelivered(self, operation: ops.RevokeUndelivered) -> None:
         """Queue the release of a grant whose client disconnected before it got the reply."""
         self._undelivered.append(operation)
         self.is_due = not self.submitted
 
     def claim_item(self, ticket: int) -> None:
-        """Claim an item that was offered to a blocked client; see `ReportItems`."""
+        """Claim an item that was offered to a blocked client; see `ReportDeliveries`."""
         self.items.claim(ticket)
         self.is_due = not self.submitted
 
     def return_item(self, ticket: int) -> None:
         """Put an item back into its key, because its client is gone."""
-        self.items.give_back(ticket)
+        self.items.return_item(ticket)
         self.is_due = not self.submitted
 
     def take(self) -> list[ops.Operation]:
@@ -94,10 +94,14 @@ class Disconnects:
             self.submitted.append(ops.Disconnect(clients))
         if self.items:
             self.submitted.append(self.items.take())
-        room = limits.UNDELIVERED_BYTES_AT_ONCE
-        while self._undelivered and len(self.submitted) < limits.UNDELIVERED_AT_ONCE and room > 0:
+        bytes_left = limits.UNDELIVERED_BYTES_PER_ENTRY
+        while (
+            self._undelivered
+            and len(self.submitted) < limits.UNDELIVERED_PER_ENTRY
+            and bytes_left > 0
+        ):
             operation = self._undelivered.popleft()
-            room -= len(operation.owner) + sum(map(len, operation.names))
+            bytes_left -= len(operation.owner) + sum(map(len, operation.names))
             self.submitted.append(operation)
         return self.submitted
 
@@ -122,16 +126,16 @@ class Disconnects:
                 result, ops.InDoubt | ops.NoLeader | ops.Busy | ops.Moved | ops.Loading
             )
             have_failed = have_failed or not is_applied
-            if isinstance(operation, ops.Undelivered):
+            if isinstance(operation, ops.RevokeUndelivered):
                 if not is_applied:
                     self._undelivered.append(operation)
             elif isinstance(operation, ops.Disconnect):
                 if is_applied:
-                    until_ms = self._now_ms + limits.ANSWER_MS_MAX
+                    until_ms = self._now_ms + limits.FORWARD_TIMEOUT_MS
                     self._logged.extend([(until_ms, id) for id in operation.clients])
                 else:
                     self._unlogged.extendleft(reversed(operation.clients))
-            elif isinstance(operation, ops.ReportItems):
+            elif isinstance(operation, ops.ReportDeliveries):
                 self.items.resolve(operation, is_applied=is_applied)
         self.is_due = not have_failed and self._has_more
 

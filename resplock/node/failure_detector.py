@@ -21,31 +21,31 @@ _SEARCH_EVERY_MS = 500
 class FailureDetector:
     """Tracks, on the leader, which node processes are gone."""
 
-    __slots__ = ("_ended", "_id", "_incarnation", "_missing_since_ms", "_next_search_ms")
+    __slots__ = ("_exited", "_id", "_incarnation", "_missing_since_ms", "_next_search_ms")
 
     def __init__(self, id: NodeId, incarnation: int) -> None:
         """id, incarnation: identify this node and its process."""
         self._id = id
         self._incarnation = incarnation
-        self._ended: dict[NodeId, int] = {}
+        self._exited: dict[NodeId, int] = {}
         """Each node's last incarnation that is known to have exited, because a newer one connected."""
         self._missing_since_ms: dict[tuple[NodeId, int], int] = {}
         self._next_search_ms = 0
 
-    def restarted(self, node: NodeId, former: int) -> None:
-        """Record that the incarnation `former` of a node has exited, because a newer one connected."""
-        self._ended[node] = former
-        self._missing_since_ms.pop((node, former), None)
+    def on_restart(self, node: NodeId, previous: int) -> None:
+        """Record that the incarnation `previous` of a node has exited, because a newer one connected."""
+        self._exited[node] = previous
+        self._missing_since_ms.pop((node, previous), None)
 
     def reset(self) -> None:
         """Forget how long nodes have been missing, because this node is no longer the leader."""
         self._missing_since_ms.clear()
 
     def is_due(self, now_ms: int) -> bool:
-        """Return whether it is time for `find_gone`."""
+        """Return whether it is time for `find_failed`."""
         return now_ms >= self._next_search_ms
 
-    def find_gone(
+    def find_failed(
         self, attached: Iterable[tuple[NodeId, int]], linked: dict[NodeId, int], now_ms: int
     ) -> list[NodeGone]:
         """Return a `NodeGone` for each process that is gone and still has clients in the state machine.
@@ -58,22 +58,22 @@ class FailureDetector:
         """
         self._next_search_ms = now_ms + _SEARCH_EVERY_MS
         missing: dict[tuple[NodeId, int], int] = {}
-        gone: list[NodeGone] = []
+        failed: list[NodeGone] = []
         for node, incarnation in attached:
             process = node, incarnation
-            present = self._incarnation if node == self._id else linked.get(node, 0)
-            if present == incarnation:
+            current = self._incarnation if node == self._id else linked.get(node, 0)
+            if current == incarnation:
                 continue
-            has_ended = present and (node == self._id or self._ended.get(node) == incarnation)
+            has_exited = current and (node == self._id or self._exited.get(node) == incarnation)
             since_ms = self._missing_since_ms.get(process)
             if since_ms is None:
                 missing[process] = now_ms
-                is_due = has_ended
+                is_due = has_exited
             else:
                 missing[process] = since_ms
                 is_due = now_ms - since_ms >= limits.NODE_GONE_MS
             if is_due:
-                gone.append(NodeGone(node, present))
+                failed.append(NodeGone(node, current))
                 missing[process] = now_ms
         self._missing_since_ms = missing
-        return gone
+        return failed

@@ -11,34 +11,34 @@ from typing import final
 
 from resplock import levels, limits
 from resplock.errors import CommandError
-from resplock.node.administration import (
-    CompareTables,
+from resplock.node.admin_requests import (
+    CheckConsistency,
     RaiseLevel,
     RemoveServer,
     SkipCommand,
-    Transfer,
+    TransferLeadership,
     with_leader,
 )
 from resplock.node.admission import LEVEL_UNKNOWN, Admission
 from resplock.node.backlog import Backlog
-from resplock.node.batches import Answers, Batch
+from resplock.node.batches import Batch, Replies
+from resplock.node.contended_fast_path import fast_path_ranges_of
 from resplock.node.disconnects import Disconnects
 from resplock.node.membership import PendingRequest
-from resplock.node.messages import Administer, Ask, Forward
-from resplock.node.peers import AnswerTimeout, Peer, Peers
-from resplock.node.reads import Asked, Reads
-from resplock.node.refusals import leading_tries_of
+from resplock.node.messages import ForwardAdminRequest, ForwardCommands, ForwardQueries
+from resplock.node.peers import PeerLink, PeerLinks, ReplyTimeout
+from resplock.node.reads import PendingQuery, Reads
 from resplock.node.senders import senders_of
 from resplock.node.settings import NodeSettings
 from resplock.operations import (
     Busy,
     Done,
     InDoubt,
-    Look,
+    LoggedQuery,
     Moved,
-    NameOrigins,
     Operation,
     Query,
+    RecordOrigins,
     Result,
     encode_batch,
 )
@@ -57,15 +57,14 @@ class Forwarder:
         "_admission",
         "_applied",
         "_oldest_command",
-        "_oldest_question",
+        "_oldest_query",
         "_peers",
+        "_required_acl_index",
         "_round",
         "_serial",
         "_settings",
         "_stale_since_ms",
-        "_users_needed",
         "_view",
-        "answers",
         "backlog",
         "core",
         "disconnects",
@@ -73,6 +72,7 @@ class Forwarder:
         "queries",
         "reads",
         "rejected_by",
+        "replies",
         "requests",
         "table",
     )
@@ -82,12 +82,12 @@ class Forwarder:
         core: RaftCore,
         table: LockTable,
         settings: NodeSettings,
-        peers: Peers,
+        peers: PeerLinks,
         backlog: Backlog,
         reads: Reads,
         admission: Admission,
         disconnects: Disconnects,
-        answers: Answers,
+        replies: Replies,
     ) -> None:
         self.core = core
         self._admission = admission
@@ -96,26 +96,26 @@ class Forwarder:
         self.pipeline = backlog.pipeline
         self.reads = reads
         self.disconnects = disconnects
-        self.queries: dict[int, list[Asked]] = {}
+        self.queries: dict[int, list[PendingQuery]] = {}
         """The forwarded queries that await a reply, by message serial number, in order."""
         self.requests: dict[int, PendingRequest] = {}
         """The forwarded operator requests that await a reply, by message serial number."""
         self._settings = settings
         self._peers = peers
-        self.answers = answers
+        self.replies = replies
         self._serial = 0
         self._view: tuple[NodeId | None, Term] = (None, core.term)
         """The leader and term that `queries` and `requests` were sent to."""
         self.rejected_by: tuple[NodeId | None, Term] | None = None
         """The node and term that rejected a request because that node was not the leader."""
-        self._oldest_command = AnswerTimeout()
-        self._oldest_question = AnswerTimeout()
+        self._oldest_command = ReplyTimeout()
+        self._oldest_query = ReplyTimeout()
         self._stale_since_ms: int | None = None
         self._applied = 0
         """The applied index at the last tick."""
         self._round = 0
         """How many times the leader has sent commands back because this node's ACL rules were outdated."""
-        self._users_needed = 0
+        self._required_acl_index = 0
         """The log index of the user change that this node must apply before it forwards again."""
 
     @property
@@ -124,22 +124,22 @@ class Forwarder:
         return self._serial
 
     @property
-    def can_ask(self) -> bool:
+    def can_forward(self) -> bool:
         """Whether this node has a link to the leader, and the leader accepts its commands."""
         rejected = (self.core.leader_id, self.core.term) == self.rejected_by
-        return not rejected and self._knows_users and self._peers.leader() is not None
+        return not rejected and self._has_current_acl and self._peers.leader() is not None
 
     @property
-    def _knows_users(self) -> bool:
-        return self.backlog.users_at >= self._users_needed
+    def _has_current_acl(self) -> bool:
+        return self.backlog.acl_index >= self._required_acl_index
 
     # --- requests --------------------------------------------------------------------------------
 
-    def ask_leader(self) -> None:
+    def flush(self) -> None:
         """Forward the requests submitted since the last turn, or redirect their clients to the leader."""
         view = self.core.leader_id, self.core.term
         if view != self._view:
-            self.ask_again()
+            self.requeue_idempotent()
             self._view = view
         leader = self._peers.leader()
         if leader is None or view == self.rejected_by:
@@ -151,75 +151,81 @@ class Forwarder:
                 self.redirect(leader)
             else:
                 self.forward(leader)
-        self.backlog.limit()
+        self.backlog.enforce_limit()
 
-    def forward(self, leader: Peer) -> None:
+    def forward(self, leader: PeerLink) -> None:
         """Forward all queries and commands, unless this node must first apply a user change."""
-        if not self._knows_users:
+        if not self._has_current_acl:
             return
         term = self.core.term
-        asked = self.reads.asked
-        while asked:
-            part, asked = asked[: limits.READS_FORWARDED_MAX], asked[limits.READS_FORWARDED_MAX :]
+        pending_queries = self.reads.queued
+        while pending_queries:
+            part, pending_queries = (
+                pending_queries[: limits.READS_FORWARDED_MAX],
+                pending_queries[limits.READS_FORWARDED_MAX :],
+            )
             serial = self._next_serial()
             self.queries[serial] = part
-            leader.send(Ask(term, serial, [query for _, query in part], self.backlog.users_at))
-        self.reads.asked = []
-        if self.backlog.batch.clients and self.backlog.may_leave():
+            leader.send(
+                ForwardQueries(term, serial, [query for _, query in part], self.backlog.acl_index)
+            )
+        self.reads.queued = []
+        if self.backlog.batch.clients and self.backlog.can_dispatch():
             self._forward_batch(self.backlog.take_batch(), leader)
 
-    def _forward_batch(self, batch: Batch, leader: Peer) -> None:
+    def _forward_batch(self, batch: Batch, leader: PeerLink) -> None:
         """Forward a batch, and mark the commands that the leader may reject without a log entry."""
         if self.pipeline.commands + len(batch.operations) > limits.PROPOSALS_QUEUED_MAX:
-            self.pipeline.refused(batch, Busy("too many commands are waiting for the leader"))
+            self.pipeline.reject(batch, Busy("too many commands are waiting for the leader"))
             return
-        batch.refused = self._admission.not_forwarded(batch.operations, leader)
+        batch.rejections = self._admission.check_forward(batch.operations, leader)
         logged = batch.logged
         if not logged:
-            self.pipeline.answer_in_turn(batch, batch.completed(()))
+            self.pipeline.reply_in_order(batch, batch.merge_rejections(()))
             return
         payload_bytes = len(encode_batch(logged))
         if batch.is_too_large(payload_bytes, limits.FORWARDED_COMMANDS_MAX):
-            for half in batch.halves():
+            for half in batch.split():
                 self._forward_batch(half, leader)
             return
         serial = self._next_serial()
-        tries = () if batch.refused else leading_tries_of(batch, self.pipeline, self.table)
-        self.pipeline.forwarded(
+        ranges = () if batch.rejections else fast_path_ranges_of(batch, self.pipeline, self.table)
+        self.pipeline.add_forwarded(
             batch,
             leader.peer,
             self.core.term,
             serial,
-            is_named=self.table.feature_level >= levels.RELEASE_0_3 and not self.core.is_unfit,
+            is_origin_logged=self.table.feature_level >= levels.RELEASE_0_3
+            and not self.core.is_degraded,
         )
         senders = None
         if leader.level >= levels.RELEASE_0_4:  # it logs senders if the feature level allows
             senders = senders_of(batch)
-        forward = Forward(
-            self.core.term, serial, logged, tries, batch.users_at, self._round, senders
+        forward = ForwardCommands(
+            self.core.term, serial, logged, ranges, batch.acl_index, self._round, senders
         )
         leader.send(forward)
 
-    def redirect(self, leader: Peer) -> None:
+    def redirect(self, leader: PeerLink) -> None:
         """Reply MOVED to all queries and commands, after the replies to earlier commands.
 
         Only the node's internal commands, such as disconnects, are still forwarded.
         """
         address = self._client_address(leader.peer)
-        if self.backlog.may_leave():
-            own = Batch()
-            for client, operations in self.backlog.batch.shares():
+        if self.backlog.can_dispatch():
+            internal = Batch()
+            for client, operations in self.backlog.batch.by_client():
                 if client is None or client is self.disconnects:
-                    own.add(client, operations)
+                    internal.add(client, operations)
                     continue
                 moved = [Moved(_slot_of(operation), address) for operation in operations]
-                self.answers.append((client, moved))
-            self.backlog.batch = own
-            if own.clients and self._knows_users:
+                self.replies.append((client, moved))
+            self.backlog.batch = internal
+            if internal.clients and self._has_current_acl:
                 self._forward_batch(self.backlog.take_batch(), leader)
-        for client, query in self.reads.asked:
-            self.answers.append((client, [Moved(_slot_of(query), address)]))
-        self.reads.asked = []
+        for client, query in self.reads.queued:
+            self.replies.append((client, [Moved(_slot_of(query), address)]))
+        self.reads.queued = []
 
     def _client_address(self, id: NodeId) -> str:
         configuration = self.core.configuration
@@ -228,7 +234,7 @@ class Forwarder:
                 return member.client_address
         return ""
 
-    def _forward_requests(self, leader: Peer) -> None:
+    def _forward_requests(self, leader: PeerLink) -> None:
         """Forward operator requests to the leader, even in redirect mode.
 
         This node decides whether a transfer is complete, because it sees the current leader. If every new
@@ -236,25 +242,25 @@ class Forwarder:
         """
         for pending in self.backlog.requests:
             request = pending.request = with_leader(pending.request, leader.peer)
-            if isinstance(request, Transfer) and request.is_done(leader.peer):
-                self.answers.append((pending.client, [Done()]))
+            if isinstance(request, TransferLeadership) and request.is_done(leader.peer):
+                self.replies.append((pending.client, [Done()]))
                 continue
-            refusal = self._cannot_raise_level(leader) if isinstance(request, RaiseLevel) else None
-            if refusal is not None:
-                self.answers.append((pending.client, [refusal]))
+            rejection = self._check_raise_level(leader) if isinstance(request, RaiseLevel) else None
+            if rejection is not None:
+                self.replies.append((pending.client, [rejection]))
                 continue
-            if isinstance(request, CompareTables | SkipCommand) and not leader.release:
-                what = "compared" if isinstance(request, CompareTables) else "skipped"
+            if isinstance(request, CheckConsistency | SkipCommand) and not leader.release:
+                what = "compared" if isinstance(request, CheckConsistency) else "skipped"
                 text = f"not {what}: the leader, {leader.peer}, runs release 0.3.0"
-                self.answers.append((pending.client, [CommandError(text)]))
+                self.replies.append((pending.client, [CommandError(text)]))
                 continue
             serial = self._next_serial()
-            pending.is_tried = True
+            pending.was_sent = True
             self.requests[serial] = pending
-            leader.send(Administer(self.core.term, serial, request))
+            leader.send(ForwardAdminRequest(self.core.term, serial, request))
         self.backlog.requests = []
 
-    def _cannot_raise_level(self, leader: Peer) -> Result | None:
+    def _check_raise_level(self, leader: PeerLink) -> Result | None:
         """Return the error for RAFT.UPGRADE if the leader may support no higher level, or None.
 
         Such a leader would wrongly reply OK.
@@ -273,7 +279,7 @@ class Forwarder:
             requests, self.backlog.requests = self.backlog.requests, []
             for pending in requests:
                 if pending.request == RemoveServer(self.core.id):
-                    self.answers.append((pending.client, [Done()]))
+                    self.replies.append((pending.client, [Done()]))
                 else:
                     self.backlog.requests.append(pending)
 
@@ -283,7 +289,7 @@ class Forwarder:
 
     # --- replies ---------------------------------------------------------------------------------
 
-    def take_results(self, serial: int, results: list[Result]) -> None:
+    def on_results(self, serial: int, results: list[Result]) -> None:
         """Deliver the leader's results for the message `serial`, or `InDoubt` if their number is wrong.
 
         The leader replies to queries in order. If an earlier query message is still outstanding, its reply
@@ -291,65 +297,67 @@ class Forwarder:
         """
         if serial in self.queries:
             if serial != next(iter(self.queries)):
-                self.ask_again()
+                self.requeue_idempotent()
                 return
-            asked = self.queries.pop(serial)
-            if len(results) != len(asked):
-                results = [InDoubt()] * len(asked)
-            self.answers.extend(
-                (client, [result]) for (client, _), result in zip(asked, results, strict=True)
+            pending_queries = self.queries.pop(serial)
+            if len(results) != len(pending_queries):
+                results = [InDoubt()] * len(pending_queries)
+            self.replies.extend(
+                (client, [result])
+                for (client, _), result in zip(pending_queries, results, strict=True)
             )
         elif serial in self.requests:
             client = self.requests.pop(serial).client
-            self.answers.append((client, results if len(results) == 1 else [InDoubt()]))
+            self.replies.append((client, results if len(results) == 1 else [InDoubt()]))
         else:
-            self.pipeline.answered(serial, results)
+            self.pipeline.on_leader_reply(serial, results)
 
-    def take_rejection(self, serial: int) -> None:
+    def on_not_proposed(self, serial: int) -> None:
         """Handle `NotProposed`: stop forwarding to a node that is not the leader of the message's term."""
         if serial in self.queries or serial in self.requests:
             self.rejected_by = self._view
-            self.ask_again()
-        elif batch := self.pipeline.rejected(serial):
+            self.requeue_idempotent()
+        elif batch := self.pipeline.on_not_proposed(serial):
             self.rejected_by = batch.leader_id, batch.term
 
-    def take_outdated(self, serial: int, users_at: int) -> None:
-        """Handle `Outdated`: requeue the queries, or the commands from the message `serial` on. None of them
-        had any effect.
+    def on_acl_outdated(self, serial: int, acl_index: int) -> None:
+        """Handle `AclOutdated`: requeue the queries, or the commands from the message `serial` on. None of
+        them had any effect.
         """
-        self._users_needed = max(self._users_needed, users_at)
+        self._required_acl_index = max(self._required_acl_index, acl_index)
         if serial in self.queries:
-            self.ask_queries_again()
-        elif self.pipeline.rejected(serial):
+            self.requeue_queries()
+        elif self.pipeline.on_not_proposed(serial):
             self._round += 1
 
     def link_up(self, peer: NodeId) -> None:
         """Resolve the commands that were forwarded to the leader over a previous link.
 
-        Their outcome is known once a later command completes (see `outcomes`), so this submits a no-op.
+        Their outcome is known once a later command completes (see `forwarded_outcomes`), so this submits a
+        no-op.
         """
         if self.pipeline and self.pipeline.view == (peer, self.core.term):
-            self.backlog.batch.add(None, [NameOrigins()])
+            self.backlog.batch.add(None, [RecordOrigins()])
 
     def link_down(self, peer: NodeId) -> None:
         """Stop waiting for replies over a broken link. Commands whose outcome the log will not show get
         `InDoubt`; queries and operator requests are retried.
         """
         if self.pipeline and self.pipeline.view[0] == peer:
-            self.pipeline.mark_in_doubt(but_for_named=True)
+            self.pipeline.mark_in_doubt(except_origin_logged=True)
         if self._view[0] == peer:
-            self.ask_again()
+            self.requeue_idempotent()
 
-    def ask_again(self) -> None:
+    def requeue_idempotent(self) -> None:
         """Requeue outstanding queries and operator requests ahead of newer ones. Both are idempotent."""
-        self.ask_queries_again()
+        self.requeue_queries()
         self.backlog.requests[:0] = self.requests.values()
         self.requests.clear()
 
-    def ask_queries_again(self) -> None:
+    def requeue_queries(self) -> None:
         """Requeue outstanding queries ahead of newer ones."""
-        again = [asked for part in self.queries.values() for asked in part]
-        self.reads.asked[:0] = again
+        requeued = [pending_queries for part in self.queries.values() for pending_queries in part]
+        self.reads.queued[:0] = requeued
         self.queries.clear()
 
     # --- timeouts --------------------------------------------------------------------------------
@@ -366,16 +374,16 @@ class Forwarder:
             self._stale_since_ms = None
             return
         settings = self._settings
-        is_in_log = pipeline.view[0] == core.id or pipeline.batches[0].is_named
+        is_in_log = pipeline.view[0] == core.id or pipeline.batches[0].is_origin_logged
         applied, self._applied = self._applied, core.applied_index
-        is_catching_up = is_in_log and core.behind > 0 and core.applied_index > applied
+        is_catching_up = is_in_log and core.apply_lag > 0 and core.applied_index > applied
         if self._stale_since_ms is None or is_catching_up:
             self._stale_since_ms = now_ms
-        patience_ms = 2 * settings.election_timeout_ms if is_in_log else settings.tick_ms
-        if now_ms - self._stale_since_ms >= patience_ms:
+        timeout_ms = 2 * settings.election_timeout_ms if is_in_log else settings.tick_ms
+        if now_ms - self._stale_since_ms >= timeout_ms:
             pipeline.mark_in_doubt()
 
-    def resolve_unanswered(self, now_ms: int) -> None:
+    def time_out_requests(self, now_ms: int) -> None:
         """Time out requests to the leader, because a reply can be lost even while the link is up.
 
         A link has two connections, and messages sent on a broken one are lost. This node may notice the break
@@ -384,11 +392,11 @@ class Forwarder:
         if self._oldest_command.is_overdue(self.pipeline.serial, now_ms):
             self.pipeline.mark_in_doubt()
         oldest = min([*islice(self.queries, 1), *islice(self.requests, 1)], default=0)
-        if self._oldest_question.is_overdue(oldest, now_ms):
-            self.ask_again()
+        if self._oldest_query.is_overdue(oldest, now_ms):
+            self.requeue_idempotent()
 
 
 def _slot_of(command: Operation | Query) -> int:
     """Return the hash slot for a MOVED reply; 0 for a command that does not have exactly one key."""
-    query = command.query if isinstance(command, Look) else command
+    query = command.query if isinstance(command, LoggedQuery) else command
     return hash_slot(getattr(query, "name", _NO_NAME))

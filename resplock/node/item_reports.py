@@ -11,8 +11,8 @@ from __future__ import annotations
 from itertools import islice
 from typing import final
 
-from resplock.limits import ITEMS_PER_REPORT, ITEMS_REPORTED_EVERY_MS
-from resplock.operations import ReportItems
+from resplock.limits import ITEM_REPORT_INTERVAL_MS, ITEMS_PER_REPORT
+from resplock.operations import ReportDeliveries
 
 
 @final
@@ -27,8 +27,8 @@ class ItemReports:
         "_claimed",
         "_delivered",
         "_next_ms",
-        "_old",
         "_open",
+        "_reportable",
         "_returned",
         "_returning",
         "_submitted",
@@ -47,7 +47,7 @@ class ItemReports:
         """Items that were delivered in the previous interval. They are not reported yet, because a turn may
         be interrupted before their connections report that they had closed.
         """
-        self._old: dict[int, None] = {}
+        self._reportable: dict[int, None] = {}
         """Delivered items that are ready to report. The report only frees memory in the state machine."""
         self._submitted: dict[int, None] = {}
         """Delivered items whose report is in flight."""
@@ -55,20 +55,20 @@ class ItemReports:
 
     def __bool__(self) -> bool:
         """Return whether there is something to report now."""
-        return bool(self._claimed or self._returned or self._old)
+        return bool(self._claimed or self._returned or self._reportable)
 
     def __len__(self) -> int:
         """Return the number of items that only this node can deliver or return."""
         return len(self._open) + len(self._returned) + self._returning
 
-    def is_settled(self, ticket: int) -> bool:
+    def is_resolved(self, ticket: int) -> bool:
         """Return whether an item was delivered or returned, but its report may not be applied yet."""
         return any(
             ticket in settled
             for settled in (
                 self._delivered,
                 self._aging,
-                self._old,
+                self._reportable,
                 self._submitted,
                 self._returned,
             )
@@ -82,7 +82,7 @@ class ItemReports:
         """Record that a wait has ended: its item is being delivered, or is back in its key."""
         self._open.pop(ticket, None)
 
-    def forget_claims(self) -> None:
+    def clear_claims(self) -> None:
         """Drop all claims after a snapshot has replaced the state. The new state lists the open offers."""
         self._claimed.clear()
         self._open.clear()
@@ -91,7 +91,7 @@ class ItemReports:
         """Record that an item is being sent to its client."""
         self._delivered[ticket] = None
 
-    def give_back(self, ticket: int) -> None:
+    def return_item(self, ticket: int) -> None:
         """Queue the return of an item that its client cannot receive."""
         self._delivered.pop(ticket, None)
         self._aging.pop(ticket, None)
@@ -100,26 +100,28 @@ class ItemReports:
     def tick(self, now_ms: int) -> None:
         """Age the delivered items, so that they are reported periodically."""
         if now_ms >= self._next_ms and (self._delivered or self._aging):
-            self._next_ms = now_ms + ITEMS_REPORTED_EVERY_MS
-            self._old.update(self._aging)
+            self._next_ms = now_ms + ITEM_REPORT_INTERVAL_MS
+            self._reportable.update(self._aging)
             self._aging, self._delivered = self._delivered, {}
 
-    def take(self) -> ReportItems:
+    def take(self) -> ReportDeliveries:
         """Remove and return the next report. The caller must submit it."""
-        self._submitted, returned = _first_of(self._old), _first_of(self._returned)
+        self._submitted, returned = _take_first(self._reportable), _take_first(self._returned)
         self._returning = len(returned)
-        return ReportItems(tuple(_first_of(self._claimed)), tuple(returned), tuple(self._submitted))
+        return ReportDeliveries(
+            tuple(_take_first(self._claimed)), tuple(returned), tuple(self._submitted)
+        )
 
-    def resolve(self, report: ReportItems, *, is_applied: bool) -> None:
+    def resolve(self, report: ReportDeliveries, *, is_applied: bool) -> None:
         """Handle the result of a report. Requeue the report if it may not have been applied."""
         self._submitted, self._returning = {}, 0
         if not is_applied:
             self._claimed.update(dict.fromkeys(report.claimed))
             self._returned.update(dict.fromkeys(report.returned))
-            self._old.update(dict.fromkeys(report.delivered))
+            self._reportable.update(dict.fromkeys(report.delivered))
 
 
-def _first_of(tickets: dict[int, None]) -> dict[int, None]:
+def _take_first(tickets: dict[int, None]) -> dict[int, None]:
     """Remove and return the first tickets, up to `ITEMS_PER_REPORT`."""
     first = dict.fromkeys(islice(tickets, ITEMS_PER_REPORT))
     for ticket in first:

@@ -18,64 +18,57 @@ from msgspec import Meta
 
 from resplock.errors import CommandError
 from resplock.limits import (
+    APPLY_ERROR_CHARACTERS_MAX,
     ARGUMENTS_MAX,
     BATCH_COMMANDS_MAX,
-    FAILURE_CHARACTERS_MAX,
     PEER_COMMANDS_BYTES_MAX,
     READS_FORWARDED_MAX,
 )
-from resplock.node.administration import Request
-from resplock.operations import (
-    Answer,
-    NotDone,
-    Operation,
-    Query,
-    Result,
-    Senders,
-)
+from resplock.node.admin_requests import AdminRequest
+from resplock.operations import Answer, NodeFailure, Operation, Query, Result, Senders
 from resplock.raft.messages import PeerError
 from resplock.state.digests import BUCKETS
 from resplock.types import LockName, Natural
 
 
-class _Ask(msgspec.Struct, frozen=True, gc=False, array_like=True):
+class _LeaderRequest(msgspec.Struct, frozen=True, gc=False, array_like=True):
     """A request to the leader of `term`. The reply refers to it by `serial`."""
 
     term: Natural
     serial: Natural
 
 
-class Forward(_Ask, frozen=True, gc=False, array_like=True, tag=1):
+class ForwardCommands(_LeaderRequest, frozen=True, gc=False, array_like=True, tag=1):
     """Asks the leader of `term` to propose these operations, in order.
 
-    The leader may reject operations in `leading_tries`, given as (position, count), without a log entry: see
-    `resplock.node.refusals`.
+    The leader may reject operations in `fast_path_ranges`, given as (position, count), without a log entry:
+    see `resplock.node.contended_fast_path`.
     """
 
     operations: Annotated[list[Operation], Meta(min_length=1, max_length=BATCH_COMMANDS_MAX)]
-    leading_tries: Annotated[
+    fast_path_ranges: Annotated[
         tuple[tuple[Natural, Natural], ...], Meta(max_length=BATCH_COMMANDS_MAX)
     ] = ()
-    users_at: Natural = 0
+    acl_index: Natural = 0
     """The log index of the last user change that the sender had applied when it checked permissions."""
     round: Natural = 0
-    """How many times the sender has resubmitted its commands after an `Outdated`."""
+    """How many times the sender has resubmitted its commands after an `AclOutdated`."""
     senders: Senders | None = None
     """The identities of the clients that sent the operations."""
 
 
-class Ask(_Ask, frozen=True, gc=False, array_like=True, tag=2):
+class ForwardQueries(_LeaderRequest, frozen=True, gc=False, array_like=True, tag=2):
     """Asks the leader of `term` to evaluate these queries, in order."""
 
     queries: Annotated[list[Query], Meta(min_length=1, max_length=READS_FORWARDED_MAX)]
-    users_at: Natural = 0
-    """See `Forward.users_at`."""
+    acl_index: Natural = 0
+    """See `ForwardCommands.acl_index`."""
 
 
-class Administer(_Ask, frozen=True, gc=False, array_like=True, tag=3):
+class ForwardAdminRequest(_LeaderRequest, frozen=True, gc=False, array_like=True, tag=3):
     """Asks the leader of `term` to execute an operator request."""
 
-    request: Request
+    request: AdminRequest
 
 
 class PackedError(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=30):
@@ -85,7 +78,7 @@ class PackedError(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=30
     text: str
 
 
-_Packed: TypeAlias = Answer | NotDone | PackedError
+_Packed: TypeAlias = Answer | NodeFailure | PackedError
 
 
 class Results(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=4):
@@ -104,44 +97,44 @@ class NotProposed(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=5)
     serial: Natural
 
 
-class Outdated(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=8):
+class AclOutdated(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=8):
     """Rejects the request `serial`, because its permissions were checked before the user change at
-    `users_at`. For a `Forward`, all later ones of the same round are rejected too.
+    `acl_index`. For a `ForwardCommands`, all later ones of the same round are rejected too.
     """
 
     serial: Natural
-    users_at: Natural
+    acl_index: Natural
 
 
-class AskClients(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=6):
+class FanoutRequest(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=6):
     """Asks a peer to run a command about its own clients, such as CLIENT LIST."""
 
     serial: Natural
     argv: Annotated[list[bytes], Meta(min_length=1, max_length=ARGUMENTS_MAX)]
 
 
-class ClientsAnswer(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=7):
-    """The reply to the `AskClients` with this `serial`. Its content depends on the command."""
+class FanoutReply(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=7):
+    """The reply to the `FanoutRequest` with this `serial`. Its content depends on the command."""
 
     serial: Natural
-    answer: msgspec.Raw
+    payload: msgspec.Raw
 
 
-class TakeDigest(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=9):
-    """Requests a digest of the receiver's state as of the first entry stamped `moment_ms` or later.
+class DigestRequest(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=9):
+    """Requests a digest of the receiver's state as of the first entry stamped `barrier_ms` or later.
 
-    Only nodes that announce their release (`Upgrade.releases`) support this message and `Digested`.
+    Only nodes that announce their release (`Upgrade.releases`) support this message and `DigestReply`.
     """
 
     term: Natural
     serial: Natural
-    moment_ms: Natural
+    barrier_ms: Natural
     buckets: Annotated[tuple[Natural, ...], Meta(max_length=BUCKETS)] = ()
     """The buckets whose keys the reply must list; see `resplock.state.digests`."""
 
 
-class Digested(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=10):
-    """The reply to the `TakeDigest` with the same term and serial number."""
+class DigestReply(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=10):
+    """The reply to the `DigestRequest` with the same term and serial number."""
 
     term: Natural
     serial: Natural
@@ -153,32 +146,32 @@ class Digested(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=10):
     """The last index of the entry at which the state was hashed."""
     buckets: bytes = b""
     """The concatenated digests of all key buckets."""
-    others: Annotated[tuple[tuple[str, bytes], ...], Meta(max_length=64)] = ()
+    other_parts: Annotated[tuple[tuple[str, bytes], ...], Meta(max_length=64)] = ()
     """(title, digest) for each part of the state other than keys. The titles are shown to operators."""
     keys: Annotated[
         tuple[tuple[Natural, tuple[tuple[LockName, Natural], ...]], ...], Meta(max_length=BUCKETS)
     ] = ()
     """The keys in the requested buckets, with their digests. Buckets with too many keys are omitted."""
-    was_replaced: bool = False
-    """Whether the sender resynced a diverged state within the last `limits.REPLACED_AGAIN_MS_MIN`."""
-    is_copy: bool = False
+    was_resynced: bool = False
+    """Whether the sender resynced a diverged state within the last `limits.RESYNC_COOLDOWN_MS`."""
+    is_unverified_copy: bool = False
     """Whether the sender's state was copied from a peer and has not been verified since."""
 
 
-class Judged(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=11):
+class CheckVerdict(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=11):
     """The leader's verdict on whether a member's state has diverged from the majority.
 
-    If `moment_ms` is not 0, the member stops applying after the first entry stamped `moment_ms` or later, and
-    waits for the leader's snapshot. Only nodes that announce their release support this message and
-    `TableWanted`.
+    If `barrier_ms` is not 0, the member stops applying after the first entry stamped `barrier_ms` or later,
+    and waits for the leader's snapshot. Only nodes that announce their release support this message and
+    `ResyncRequest`.
     """
 
     term: Natural
-    is_wrong: bool
-    moment_ms: Natural = 0
+    has_diverged: bool
+    barrier_ms: Natural = 0
 
 
-class Failure(msgspec.Struct, frozen=True, gc=False, array_like=True):
+class ApplyFailure(msgspec.Struct, frozen=True, gc=False, array_like=True):
     """Describes an entry that a node failed to apply because of an internal error."""
 
     first: Natural
@@ -188,10 +181,10 @@ class Failure(msgspec.Struct, frozen=True, gc=False, array_like=True):
     """The first and last index of the commands that caused the error; None if no command did, as when
     processing expiries fails.
     """
-    cause: Annotated[str, Meta(max_length=FAILURE_CHARACTERS_MAX)]
-    is_certain: bool
+    cause: Annotated[str, Meta(max_length=APPLY_ERROR_CHARACTERS_MAX)]
+    never_applied: bool
     """Whether the node has certainly never applied this entry, not even before its last restart."""
-    left_out: Natural = 0
+    skipped_count: Natural = 0
     """The number of the entry's commands that were already skipped."""
 
     def __str__(self) -> str:
@@ -199,7 +192,7 @@ class Failure(msgspec.Struct, frozen=True, gc=False, array_like=True):
         return f"it cannot apply {what}: {self.cause}"
 
 
-class TableWanted(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=12):
+class ResyncRequest(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=12):
     """A resync request in `term`: the sender's state is unusable, and it needs a snapshot at `index` or
     later.
     """
@@ -208,31 +201,31 @@ class TableWanted(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=12
     index: Natural
     is_waiting: bool
     """Whether the sender has stopped applying entries until the snapshot arrives."""
-    failure: Failure | None = None
+    failure: ApplyFailure | None = None
     """The apply error behind the request; None if the state has diverged instead."""
 
 
-class TableUsable(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=13):
+class ResyncCancel(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=13):
     """Tells the leader of `term` that the sender's state is usable again."""
 
     term: Natural
 
 
 NodeMessage: TypeAlias = (
-    Forward
-    | Ask
-    | Administer
+    ForwardCommands
+    | ForwardQueries
+    | ForwardAdminRequest
     | Results
     | NotProposed
-    | Outdated
-    | TakeDigest
-    | Digested
-    | Judged
-    | TableWanted
-    | TableUsable
+    | AclOutdated
+    | DigestRequest
+    | DigestReply
+    | CheckVerdict
+    | ResyncRequest
+    | ResyncCancel
 )
 """The messages that a `Node` sends and receives."""
-SurveyMessage: TypeAlias = AskClients | ClientsAnswer
+FanoutMessage: TypeAlias = FanoutRequest | FanoutReply
 """The messages that the server layer exchanges directly, because only it knows the connections."""
 
 
@@ -258,12 +251,12 @@ def _unpack(packed: _Packed) -> Result:
     return packed
 
 
-def encode(message: NodeMessage | SurveyMessage) -> bytes:
+def encode(message: NodeMessage | FanoutMessage) -> bytes:
     """Encode a message, without framing."""
     return _encoder.encode(message)
 
 
-def decode(data: bytes | bytearray | memoryview) -> NodeMessage | SurveyMessage:
+def decode(data: bytes | bytearray | memoryview) -> NodeMessage | FanoutMessage:
     """Decode a message from a peer. Raises PeerError."""
     if len(data) > PEER_COMMANDS_BYTES_MAX:
         raise PeerError(
@@ -279,5 +272,5 @@ def decode(data: bytes | bytearray | memoryview) -> NodeMessage | SurveyMessage:
 
 
 _encoder = msgspec.msgpack.Encoder()
-_decoder: msgspec.msgpack.Decoder[NodeMessage | SurveyMessage]
-_decoder = msgspec.msgpack.Decoder(NodeMessage | SurveyMessage)
+_decoder: msgspec.msgpack.Decoder[NodeMessage | FanoutMessage]
+_decoder = msgspec.msgpack.Decoder(NodeMessage | FanoutMessage)

@@ -2,7 +2,7 @@
 
 Pure. The leader treats `RemoteBatch` and `RemoteReads` like any other client, but their results are sent as
 messages. A reply for a broken link is dropped: the peer learns from the broken link, or from a timeout
-(`AnswerTimeout`), that the outcome of its request is unknown.
+(`ReplyTimeout`), that the outcome of its request is unknown.
 """
 
 from __future__ import annotations
@@ -12,17 +12,17 @@ from collections.abc import Sequence
 from typing import Final, final
 
 from resplock import levels
-from resplock.limits import ANSWER_MS_MAX
-from resplock.node.batches import LeadingTries
-from resplock.node.messages import NodeMessage, NotProposed, Outdated, Results, pack
-from resplock.operations import Origin, Result, Senders
+from resplock.limits import FORWARD_TIMEOUT_MS
+from resplock.node.batches import FastPathRanges
+from resplock.node.messages import AclOutdated, NodeMessage, NotProposed, Results, pack
+from resplock.operations import BatchOrigin, Result, Senders
 from resplock.raft.core import RaftCore
 from resplock.raft.entries import Member
 from resplock.raft.replication import is_active
 from resplock.types import NodeId
 
 
-class Peer:
+class PeerLink:
     """One link to a peer. A reconnect creates a new instance."""
 
     __slots__ = ("_outbox", "incarnation", "is_up", "level", "peer", "reads", "release", "round")
@@ -44,7 +44,7 @@ class Peer:
         self.release = release
         self.is_up = True
         self.round = 0
-        """The lowest `Forward.round` that this node accepts: see `messages.Outdated`."""
+        """The lowest `ForwardCommands.round` that this node accepts: see `messages.AclOutdated`."""
         self.reads = RemoteReads(self)
         self._outbox = outbox
 
@@ -53,47 +53,49 @@ class Peer:
         if self.is_up:
             self._outbox.append((self.peer, message))
 
-    def give_back_reads(self) -> None:
+    def reject_reads(self) -> None:
         """Reject the peer's outstanding queries, so that it resends them to the next leader.
 
         Results that are still to be delivered go to the old `RemoteReads`, so that they are not mistaken for
         the results of later queries.
         """
         reads, self.reads = self.reads, RemoteReads(self)
-        reads.give_back()
+        reads.reject()
 
-    def reject_outdated_reads(self, users_at: int) -> None:
-        """Like `give_back_reads`, but the peer repeats its queries here, once it has applied the user change
-        at `users_at`."""
+    def reject_outdated_reads(self, acl_index: int) -> None:
+        """Like `reject_reads`, but the peer repeats its queries here, once it has applied the user change
+        at `acl_index`."""
         reads, self.reads = self.reads, RemoteReads(self)
-        reads.reject_outdated(users_at)
+        reads.reject_outdated(acl_index)
 
 
 @final
-class Peers:
+class PeerLinks:
     """The links to all peers, and the messages to send over them."""
 
     __slots__ = ("_core", "_incarnations", "_outbox", "_rounds", "_uuids", "links")
 
     def __init__(self, core: RaftCore) -> None:
         self._core = core
-        self.links: dict[NodeId, Peer] = {}
+        self.links: dict[NodeId, PeerLink] = {}
         """The links that are up."""
         self._incarnations: dict[NodeId, int] = {}
         """Each peer's incarnation on its most recent link."""
         self._rounds: dict[NodeId, int] = {}
-        """The `Peer.round` of each peer's last link, because older messages may arrive on the next link."""
+        """The `PeerLink.round` of each peer's last link, because older messages may arrive on the
+        next link.
+        """
         self._uuids: dict[NodeId, str] = {}
         self._outbox: list[tuple[NodeId, NodeMessage]] = []
 
     def connect(self, id: NodeId, incarnation: int, level: int, release: str) -> int:
         """Add a new link. Return the peer's previous incarnation, or `incarnation` if there was none."""
-        link = self.links[id] = Peer(id, incarnation, self._outbox, level, release)
-        former = self._incarnations.get(id, incarnation)
+        link = self.links[id] = PeerLink(id, incarnation, self._outbox, level, release)
+        previous = self._incarnations.get(id, incarnation)
         self._incarnations[id] = incarnation
-        if former == incarnation:
+        if previous == incarnation:
             link.round = self._rounds.get(id, 0)
-        return former
+        return previous
 
     def disconnect(self, id: NodeId) -> bool:
         """Remove a broken link, and return whether it existed."""
@@ -108,20 +110,20 @@ class Peers:
         """Record the UUID of the server behind the next link with this ID."""
         self._uuids[member.id] = member.uuid
 
-    def is_stranger(self, id: NodeId) -> bool:
+    def has_uuid_mismatch(self, id: NodeId) -> bool:
         """Return whether the connected server has a different UUID than the member with its ID."""
         progress = self._core.progress.get(id)
         uuid = self._uuids.get(id)
         return bool(uuid and progress and progress.uuid and progress.uuid != uuid)
 
-    def is_silent(self, id: NodeId) -> bool:
+    def is_unresponsive(self, id: NodeId) -> bool:
         """Return whether a member has stopped responding to this leader, even if its link is up."""
         progress = self._core.progress.get(id)
         return progress is not None and not (
-            is_active(self._core, progress) or self.is_stranger(id)
+            is_active(self._core, progress) or self.has_uuid_mismatch(id)
         )
 
-    def leader(self) -> Peer | None:
+    def leader(self) -> PeerLink | None:
         """Return the link to the current leader, or None if there is no leader or no link to it."""
         leader_id = self._core.leader_id
         return None if leader_id is None else self.links.get(leader_id)
@@ -135,21 +137,21 @@ class Peers:
         return messages
 
 
-class Remote:
+class RemoteClient:
     """A `Client` that stands for a peer."""
 
     __slots__ = ("_link",)
 
     sender: Final = b""
 
-    def __init__(self, link: Peer) -> None:
+    def __init__(self, link: PeerLink) -> None:
         self._link = link
 
     def deliver(self, results: Sequence[Result]) -> None:
         """Send the peer the results of its oldest requests."""
         raise NotImplementedError
 
-    def give_back(self) -> None:
+    def reject(self) -> None:
         """Tell the peer that its requests were not executed, so that it resends them to the next leader."""
         raise NotImplementedError
 
@@ -157,60 +159,60 @@ class Remote:
         """Do nothing: no state is kept for the peer."""
 
 
-class RemoteBatch(Remote):
+class RemoteBatch(RemoteClient):
     """A batch or an operator request that a peer forwarded. Its results are sent in one message."""
 
-    __slots__ = ("_round", "_serial", "_users_at", "leading_tries", "senders")
+    __slots__ = ("_acl_index", "_round", "_serial", "fast_path_ranges", "senders")
 
     def __init__(
         self,
-        link: Peer,
+        link: PeerLink,
         serial: int,
-        leading_tries: LeadingTries = (),
-        users_at: int = 0,
+        fast_path_ranges: FastPathRanges = (),
+        acl_index: int = 0,
         round: int = 0,
         senders: Senders | None = None,
     ) -> None:
-        """users_at, round, senders: see `messages.Forward`."""
+        """users_at, round, senders: see `messages.ForwardCommands`."""
         super().__init__(link)
         self._serial = serial
-        self._users_at = users_at
+        self._acl_index = acl_index
         self._round = round
-        self.leading_tries = leading_tries
+        self.fast_path_ranges = fast_path_ranges
         """The commands that the peer marked as eligible for rejection without a log entry."""
         self.senders = senders
 
     def deliver(self, results: Sequence[Result]) -> None:
         self._link.send(Results(self._serial, pack(results)))
 
-    def give_back(self) -> None:
+    def reject(self) -> None:
         self._link.send(NotProposed(self._serial))
 
-    def origin(self, begin: int, left_out: tuple[int, ...]) -> Origin:
-        """Return the `Origin` of this batch in an entry where its commands start at position `begin`."""
+    def origin(self, start: int, omitted: tuple[int, ...]) -> BatchOrigin:
+        """Return the `BatchOrigin` of this batch in an entry where its commands start at position `start`."""
         link = self._link
-        return Origin(link.peer, link.incarnation, self._serial, begin, left_out)
+        return BatchOrigin(link.peer, link.incarnation, self._serial, start, omitted)
 
-    def is_sent_back(self, users_at: int) -> bool:
-        """Reject the batch if its permissions were checked before the user change at `users_at`.
+    def reject_if_outdated(self, acl_index: int) -> bool:
+        """Reject the batch if its permissions were checked before the user change at `acl_index`.
 
         Return whether it was rejected. After a rejection, all batches of the same round are rejected too. The
         peer starts a new round, and resubmits everything that it has sent meanwhile.
         """
         link = self._link
-        if self._round >= link.round and self._users_at >= users_at:
+        if self._round >= link.round and self._acl_index >= acl_index:
             return False
         link.round = max(link.round, self._round + 1)
-        link.send(Outdated(self._serial, users_at))
+        link.send(AclOutdated(self._serial, acl_index))
         return True
 
 
-class RemoteReads(Remote):
+class RemoteReads(RemoteClient):
     """All queries forwarded by one peer. They count as one client, so that their results stay in order."""
 
     __slots__ = ("_expected", "_results")
 
-    def __init__(self, link: Peer) -> None:
+    def __init__(self, link: PeerLink) -> None:
         super().__init__(link)
         self._expected: deque[tuple[int, int]] = deque()
         self._results: list[Result] = []
@@ -226,20 +228,20 @@ class RemoteReads(Remote):
             self._link.send(Results(serial, pack(self._results[:count])))
             del self._results[:count]
 
-    def give_back(self) -> None:
+    def reject(self) -> None:
         for serial, _ in self._expected:
             self._link.send(NotProposed(serial))
         self._expected.clear()
 
-    def reject_outdated(self, users_at: int) -> None:
-        """Reject all outstanding queries, because their permissions were checked before `users_at`."""
+    def reject_outdated(self, acl_index: int) -> None:
+        """Reject all outstanding queries, because their permissions were checked before `acl_index`."""
         for serial, _ in self._expected:
-            self._link.send(Outdated(serial, users_at))
+            self._link.send(AclOutdated(serial, acl_index))
         self._expected.clear()
 
 
 @final
-class AnswerTimeout:
+class ReplyTimeout:
     """Measures how long the oldest request to the leader has been waiting for its reply."""
 
     __slots__ = ("_serial", "_since_ms")
@@ -249,10 +251,10 @@ class AnswerTimeout:
         self._since_ms = 0
 
     def is_overdue(self, serial: int, now_ms: int) -> bool:
-        """Return whether the oldest request has had no reply for `ANSWER_MS_MAX`.
+        """Return whether the oldest request has had no reply for `FORWARD_TIMEOUT_MS`.
 
         serial: the serial number of that request; 0 if none is outstanding.
         """
         if serial != self._serial:
             self._serial, self._since_ms = serial, now_ms
-        return serial != 0 and now_ms - self._since_ms >= ANSWER_MS_MAX
+        return serial != 0 and now_ms - self._since_ms >= FORWARD_TIMEOUT_MS

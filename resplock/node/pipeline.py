@@ -10,7 +10,7 @@ Invariants:
 - All batches belong to one view, which is a leader and its term. Until they are resolved, nothing is proposed
   or forwarded in another view, so a client's commands cannot overtake each other.
 - A batch that was rejected entirely has no entry. Its rejections are confirmed by a ReadIndex round, or by
-  applying any entry that was proposed later (see `resplock.node.refusals`).
+  applying any entry that was proposed later (see `resplock.node.contended_fast_path`).
 - A batch is returned only if it certainly never takes effect: its entry was overwritten, or its leader
   reports that it was not proposed.
 - In that case, no later batch of the view takes effect either: the later entries cannot be in the log, and a
@@ -25,15 +25,15 @@ from collections.abc import Iterable, Sequence
 from itertools import islice, takewhile
 from typing import Final, final
 
-from resplock.node.batches import Answers, Batch, Client
-from resplock.node.counts import Counts
-from resplock.node.outcomes import outcomes_of, resolve
+from resplock.node.batches import Batch, Client, Replies
+from resplock.node.forwarded_outcomes import outcomes_of, resolve
+from resplock.node.proposal_counters import ProposalCounters
 from resplock.node.waiters import Waiters
-from resplock.operations import InDoubt, Origin, Result
+from resplock.operations import BatchOrigin, InDoubt, Result
 from resplock.raft.entries import Entry
 from resplock.types import Index, NodeId, Term
 
-_NOWHERE: Final = -1
+_NOT_FOUND: Final = -1
 
 
 @final
@@ -41,21 +41,21 @@ class Pipeline:
     """The unresolved batches of one node."""
 
     __slots__ = (
-        "_answers",
+        "_replies",
         "_waiters",
         "batches",
         "commands",
-        "counts",
+        "counters",
         "is_returning",
         "returned",
     )
 
-    def __init__(self, answers: Answers, waiters: Waiters) -> None:
+    def __init__(self, replies: Replies, waiters: Waiters) -> None:
         """answers: receives all results except those of commands that block, which go to `waiters`."""
         self.batches: list[Batch] = []
-        self._answers = answers
+        self._replies = replies
         self._waiters = waiters
-        self.counts = Counts()
+        self.counters = ProposalCounters()
         self.commands = 0
         """The number of commands in the pipeline."""
         self.returned: list[Batch] = []
@@ -79,7 +79,7 @@ class Pipeline:
         return self.batches[0].serial if self.batches else 0
 
     @property
-    def changing_clients(self) -> set[Client | None]:
+    def writing_clients(self) -> set[Client | None]:
         """The clients with unresolved commands that may modify the state. Their next commands must not be
         evaluated before those.
         """
@@ -87,56 +87,60 @@ class Pipeline:
             client for batch in self.batches if not batch.read_id for client, _ in batch.clients
         }
 
-    def has(self, kind: type) -> bool:
+    def has_operation(self, kind: type) -> bool:
         """Return whether an operation of this type is unresolved."""
-        return any(batch.has(kind) for batch in self.batches)
+        return any(batch.has_operation(kind) for batch in self.batches)
 
     # --- adding -----------------------------------------------------------------------------------
 
-    def proposed(self, batch: Batch, leader_id: NodeId, entry: Entry) -> None:
+    def add_proposed(self, batch: Batch, leader_id: NodeId, entry: Entry) -> None:
         """Add a batch that this node has appended to the log as `entry`."""
         batch.leader_id, batch.term, batch.first = leader_id, Term(entry.term), Index(entry.first)
         self._add(batch)
 
-    def forwarded(
-        self, batch: Batch, leader_id: NodeId, term: Term, serial: int, *, is_named: bool = False
+    def add_forwarded(
+        self,
+        batch: Batch,
+        leader_id: NodeId,
+        term: Term,
+        serial: int,
+        *,
+        is_origin_logged: bool = False,
     ) -> None:
         """Add a batch that was sent to the leader of `term` in the message `serial`.
 
         is_named: see `Batch`.
         """
         batch.leader_id, batch.term, batch.serial = leader_id, term, serial
-        batch.is_named = is_named
+        batch.is_origin_logged = is_origin_logged
         self._add(batch)
 
-    def refused_without_entry(
-        self, batch: Batch, leader_id: NodeId, term: Term, read_id: int
-    ) -> None:
+    def add_fast_rejected(self, batch: Batch, leader_id: NodeId, term: Term, read_id: int) -> None:
         """Add a batch that this leader rejected entirely, pending the ReadIndex round `read_id`."""
         batch.leader_id, batch.term, batch.read_id = leader_id, term, read_id
         self._add(batch)
 
-    def refused(self, batch: Batch, result: Result) -> None:
+    def reject(self, batch: Batch, result: Result) -> None:
         """Reject a batch with `result`, along with the earlier batches that were about to be returned."""
         for earlier in self.batches:
             if earlier.is_returned:
                 earlier.is_returned = False
-                earlier.results = earlier.all(result)
+                earlier.results = earlier.fill_results(result)
         self.is_returning = False
-        self.answer_in_turn(batch, batch.all(result))
+        self.reply_in_order(batch, batch.fill_results(result))
 
-    def answer_in_turn(self, batch: Batch, results: Sequence[Result]) -> None:
+    def reply_in_order(self, batch: Batch, results: Sequence[Result]) -> None:
         """Add a batch that is not proposed, so that its results follow those of all earlier batches."""
         batch.results = results
         if self.batches:
             batch.leader_id, batch.term = self.view
         self._add(batch)
-        self.settle()
+        self.flush_resolved()
 
     def _add(self, batch: Batch) -> None:
         self.batches.append(batch)
         self.commands += len(batch.operations)
-        self.counts.added += len(batch.operations)
+        self.counters.added += len(batch.operations)
 
     # --- resolving --------------------------------------------------------------------------------
 
@@ -148,7 +152,7 @@ class Pipeline:
         """
         batch = self.batches[0]
         if batch.serial:
-            if entry.term > batch.term and batch.is_named:
+            if entry.term > batch.term and batch.is_origin_logged:
                 self._resolve(len(self.batches))
             return None
         if batch.read_id:
@@ -157,12 +161,12 @@ class Pipeline:
             return None
         if batch.first == entry.first and batch.term == entry.term:
             if batch is not self.batches[0]:
-                self._prove(takewhile(lambda each: each is not batch, self.batches))
+                self._confirm_rejections(takewhile(lambda each: each is not batch, self.batches))
             return batch
         self.return_from(0)
         return None
 
-    def applied(self, batch: Batch, results: Sequence[Result]) -> None:
+    def on_applied(self, batch: Batch, results: Sequence[Result]) -> None:
         """Deliver the results of a batch whose entry has just been applied, unless it is already resolved.
 
         A long entry takes several turns, and its batch can time out with `InDoubt` in between.
@@ -170,16 +174,16 @@ class Pipeline:
         if self.batches[0] is not batch:
             return
         self.pop()
-        self._answer(batch, results, is_applied=True)
-        self.counts.successful += len(results)
+        self._deliver(batch, results, is_applied=True)
+        self.counters.successful += len(results)
         if self.batches:
-            self.settle()
+            self.flush_resolved()
 
-    def confirmed(self, read_id: int) -> None:
+    def on_read_confirmed(self, read_id: int) -> None:
         """Deliver the rejections for which the ReadIndex round `read_id` has confirmed the leadership."""
-        self._prove([batch for batch in self.batches if batch.read_id == read_id != 0])
+        self._confirm_rejections([batch for batch in self.batches if batch.read_id == read_id != 0])
 
-    def confirmations_lost(self) -> None:
+    def on_reads_lost(self) -> None:
         """Resubmit the rejected batches at the end of the pipeline, whose ReadIndex rounds were lost with the
         leadership.
 
@@ -193,46 +197,48 @@ class Pipeline:
         if count:
             self.return_from(len(self.batches) - count)
 
-    def answered(self, serial: int, results: Sequence[Result]) -> None:
+    def on_leader_reply(self, serial: int, results: Sequence[Result]) -> None:
         """Handle the leader's reply to a forwarded batch. Replies come in order, so any missing earlier reply
         was lost.
         """
         position = self.position_of(serial)
-        if position == _NOWHERE:
+        if position == _NOT_FOUND:
             return
         batch = self.batches[position]
-        batch.is_answered = True
+        batch.has_leader_reply = True
         if batch.results is None and not batch.is_returned:
             fits = len(results) == len(batch.logged)
-            batch.results = batch.completed(results) if fits else batch.all(InDoubt())
+            batch.results = (
+                batch.merge_rejections(results) if fits else batch.fill_results(InDoubt())
+            )
         if position:
-            self._answers_lost(position)
-        self.settle()
+            self._on_replies_lost(position)
+        self.flush_resolved()
 
-    def found(self, origin: Origin, outcomes: Sequence[Result]) -> None:
+    def on_origin_applied(self, origin: BatchOrigin, outcomes: Sequence[Result]) -> None:
         """Record the outcomes of a forwarded batch from its entry, which this node is applying.
 
         outcomes: the outcomes of the whole entry.
         """
         position = self.position_of(origin.serial)
-        if position == _NOWHERE:
+        if position == _NOT_FOUND:
             return
         batch = self.batches[position]
         batch.is_applied = True
         if batch.results is None and not batch.is_returned:
             results = outcomes_of(batch, origin, outcomes)
-            if origin.left_out:
-                batch.outcomes = results
+            if origin.rejected_positions:
+                batch.partial_outcomes = results
             elif position == 0:
-                self.applied(batch, results)
+                self.on_applied(batch, results)
                 return
             else:
                 batch.results = results
-        if batch.is_answered and position:
-            self._answers_lost(position)
-            self.settle()
+        if batch.has_leader_reply and position:
+            self._on_replies_lost(position)
+            self.flush_resolved()
 
-    def _answers_lost(self, position: int) -> None:
+    def _on_replies_lost(self, position: int) -> None:
         """Handle the lost replies to the batches before `position`.
 
         If the batch at `position` is applied, the log has settled their outcomes. Otherwise, the batches that
@@ -242,23 +248,23 @@ class Pipeline:
             self._resolve(position)
             return
         for earlier in islice(self.batches, position):
-            if earlier.results is None and not earlier.is_named and not earlier.is_returned:
-                earlier.results = earlier.all(InDoubt())
+            if earlier.results is None and not earlier.is_origin_logged and not earlier.is_returned:
+                earlier.results = earlier.fill_results(InDoubt())
 
     def _resolve(self, count: int) -> None:
         """Resolve the oldest `count` batches, whose outcomes are final; see `outcomes`."""
         batches = self.batches
         self.batches = [*resolve(batches[:count], batches[count:]), *batches[count:]]
-        self.settle()
+        self.flush_resolved()
 
     def position_of(self, serial: int) -> int:
-        """Return the position of the forwarded batch with this serial number, or `_NOWHERE`."""
+        """Return the position of the forwarded batch with this serial number, or `_NOT_FOUND`."""
         for position, batch in enumerate(self.batches):
             if batch.serial == serial != 0:
                 return position
-        return _NOWHERE
+        return _NOT_FOUND
 
-    def rejected(self, serial: int) -> Batch | None:
+    def on_not_proposed(self, serial: int) -> Batch | None:
         """Resubmit a forwarded batch that the leader did not propose, and all later ones.
 
         Return that batch, or None if it was already resolved.
@@ -268,18 +274,18 @@ class Pipeline:
             self.return_from(self.batches.index(batch))
         return batch
 
-    def mark_in_doubt(self, *, but_for_named: bool = False) -> None:
+    def mark_in_doubt(self, *, except_origin_logged: bool = False) -> None:
         """Resolve all pending batches as `InDoubt`, because their outcome will not be known in time.
 
         but_for_named: keep waiting for the batches whose outcome the local log will show.
         """
         for batch in self.batches:
             if batch.results is None and not batch.is_returned:
-                if not (but_for_named and batch.is_named):
-                    batch.results = batch.outcomes or batch.all(InDoubt())
-        self.settle()
+                if not (except_origin_logged and batch.is_origin_logged):
+                    batch.results = batch.partial_outcomes or batch.fill_results(InDoubt())
+        self.flush_resolved()
 
-    def distrust_table(self) -> None:
+    def on_state_diverged(self) -> None:
         """Stop using outcomes from the local state. Only the leader can resolve forwarded batches now.
 
         Unconfirmed rejections that this node made as the leader become `InDoubt`. They must not be
@@ -287,32 +293,32 @@ class Pipeline:
         it too.
         """
         for batch in self.batches:
-            batch.is_named = False
+            batch.is_origin_logged = False
             if batch.read_id and batch.results is None and not batch.is_returned:
-                batch.results = batch.all(InDoubt())
-        self.settle()
+                batch.results = batch.fill_results(InDoubt())
+        self.flush_resolved()
 
     def mark_in_doubt_through(self, index: Index) -> None:
         """Resolve the batches with entries up to `index` as `InDoubt`, because a snapshot covers them and
         does not show their outcomes. Only the leader can resolve forwarded batches now.
         """
         for batch in self.batches:
-            batch.is_named = False
+            batch.is_origin_logged = False
         for batch in self.batches:
             if 0 < batch.first <= index and batch.results is None:
-                batch.results = batch.all(InDoubt())
-        self.settle()
+                batch.results = batch.fill_results(InDoubt())
+        self.flush_resolved()
 
-    def _prove(self, batches: Iterable[Batch]) -> None:
+    def _confirm_rejections(self, batches: Iterable[Batch]) -> None:
         for batch in batches:
             if batch.results is None and not batch.is_returned:
-                batch.results = batch.completed(())
-        self.settle()
+                batch.results = batch.merge_rejections(())
+        self.flush_resolved()
 
     def find(self, serial: int) -> Batch | None:
         """Return the forwarded batch with this serial number, or None if it is already resolved."""
         position = self.position_of(serial)
-        if position != _NOWHERE:
+        if position != _NOT_FOUND:
             batch = self.batches[position]
             if batch.results is None and not batch.is_returned:
                 return batch
@@ -324,31 +330,31 @@ class Pipeline:
             batch.is_returned = True
             batch.results = None
         self.is_returning = True
-        self.settle()
+        self.flush_resolved()
 
-    def settle(self) -> None:
+    def flush_resolved(self) -> None:
         """Remove the resolved batches at the front, and deliver their results or resubmit them."""
         while self.batches:
             batch = self.batches[0]
             if batch.is_returned:
-                self._give_back(batch)
+                self._return_to_backlog(batch)
             elif batch.results is not None:
-                self._answer(batch, batch.results, is_applied=False)
-                self.counts.count(batch.results)
+                self._deliver(batch, batch.results, is_applied=False)
+                self.counters.record(batch.results)
             else:
                 return
             self.pop()
 
-    def _answer(self, batch: Batch, results: Sequence[Result], *, is_applied: bool) -> None:
+    def _deliver(self, batch: Batch, results: Sequence[Result], *, is_applied: bool) -> None:
         if batch.may_block:
-            self._answers.extend(self._waiters.answers(batch, results, is_applied=is_applied))
+            self._replies.extend(self._waiters.route_results(batch, results, is_applied=is_applied))
         else:
-            self._answers.extend(batch.answers(results))
+            self._replies.extend(batch.replies(results))
 
-    def _give_back(self, batch: Batch) -> None:
+    def _return_to_backlog(self, batch: Batch) -> None:
         self.returned.append(batch)
         self.is_returning = False
-        self.counts.returned += len(batch.operations)
+        self.counters.returned += len(batch.operations)
 
     def pop(self) -> None:
         self.commands -= len(self.batches.pop(0).operations)

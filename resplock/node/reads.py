@@ -16,52 +16,48 @@ from typing import TypeAlias, final
 
 from resplock import limits
 from resplock.errors import CommandError
-from resplock.node.batches import Answers, Client
-from resplock.operations import (
-    Query,
-    Result,
-    names_in,
-)
+from resplock.node.batches import Client, Replies
+from resplock.operations import Query, Result, keys_read_by
 from resplock.raft.core import RaftCore
 from resplock.raft.ready import ReadState
 from resplock.state import queries
 from resplock.state.table import LockTable
-from resplock.types import LockName, StampMs
+from resplock.types import LockName, TimestampMs
 
-Asked: TypeAlias = tuple[Client, Query]
+PendingQuery: TypeAlias = tuple[Client, Query]
 
 
 @final
 class Reads:
     """The outstanding queries of one node."""
 
-    __slots__ = ("_deferred", "_rounds", "_serial", "asked", "faults")
+    __slots__ = ("_deferred", "_rounds", "_serial", "errors", "queued")
 
     def __init__(self) -> None:
-        self.asked: list[Asked] = []
+        self.queued: list[PendingQuery] = []
         """The queries that wait for the next ReadIndex round, or to be forwarded to the leader."""
-        self._rounds: dict[int, list[Asked]] = {}
+        self._rounds: dict[int, list[PendingQuery]] = {}
         self._serial = 0
-        self._deferred: dict[Client, deque[tuple[Query, StampMs]]] = {}
-        self.faults: list[Exception] = []
+        self._deferred: dict[Client, deque[tuple[Query, TimestampMs]]] = {}
+        self.errors: list[Exception] = []
         """Internal errors that the runtime has not logged yet."""
 
     @property
-    def are_waiting(self) -> bool:
+    def has_pending(self) -> bool:
         """Whether any query is outstanding."""
-        return bool(self.asked or self._rounds or self._deferred)
+        return bool(self.queued or self._rounds or self._deferred)
 
     @property
-    def are_deferred(self) -> bool:
+    def has_deferred(self) -> bool:
         """Whether any query is waiting for an entry to end an overdue hold."""
         return bool(self._deferred)
 
     def withdraw(self, is_withdrawn: Callable[[Client], bool]) -> list[Client]:
         """Drop the queries of the clients that match `is_withdrawn`. Return one client per dropped query."""
         withdrawn: list[Client] = []
-        for asked in (self.asked, *self._rounds.values()):
-            withdrawn += [client for client, _ in asked if is_withdrawn(client)]
-            asked[:] = [each for each in asked if not is_withdrawn(each[0])]
+        for pending in (self.queued, *self._rounds.values()):
+            withdrawn += [client for client, _ in pending if is_withdrawn(client)]
+            pending[:] = [each for each in pending if not is_withdrawn(each[0])]
         for client in list(filter(is_withdrawn, self._deferred)):
             withdrawn += [client] * len(self._deferred.pop(client))
         return withdrawn
@@ -70,9 +66,9 @@ class Reads:
         """Start one ReadIndex round for all queued queries."""
         if core.read_index(self._serial + 1):
             self._serial += 1
-            self._rounds[self._serial], self.asked = self.asked, []
+            self._rounds[self._serial], self.queued = self.queued, []
 
-    def prove(self, core: RaftCore) -> int:
+    def confirm_leadership(self, core: RaftCore) -> int:
         """Start a ReadIndex round without queries, to confirm this node's leadership. Return the read ID, or
         0 if no round can start now.
         """
@@ -82,13 +78,13 @@ class Reads:
         return self._serial
 
     def finish(
-        self, read: ReadState, table: LockTable, stamp_ms: StampMs, answers: Answers
+        self, read: ReadState, table: LockTable, stamp_ms: TimestampMs, replies: Replies
     ) -> list[LockName] | None:
         """Evaluate the queries of a confirmed round, and defer those that would see an overdue hold.
 
-        Return the overdue locks to expire with `Settle`, or None if no query saw any. The list has no
-        duplicates and at most `limits.SETTLED_AT_ONCE` names. Every entry ends some overdue holds, so queries
-        about the remaining locks complete slightly later.
+        Return the overdue locks to expire with `ExpireOverdue`, or None if no query saw any. The list has no
+        duplicates and at most `limits.OVERDUE_LOCKS_PER_ENTRY` names. Every entry ends some overdue holds, so
+        queries about the remaining locks complete slightly later.
         """
         names: dict[LockName, None] = {}
         any_overdue = False
@@ -100,65 +96,65 @@ class Reads:
             if is_overdue or client in self._deferred:
                 self._deferred.setdefault(client, deque()).append((query, stamp_ms))
             else:
-                answers.append((client, [self.answer(table, query, stamp_ms)]))
+                replies.append((client, [self.evaluate(table, query, stamp_ms)]))
         return list(names) if any_overdue else None
 
-    def finish_deferred(self, table: LockTable, stamp_ms: StampMs, answers: Answers) -> None:
+    def finish_deferred(self, table: LockTable, stamp_ms: TimestampMs, replies: Replies) -> None:
         """Evaluate the deferred queries whose overdue holds have ended."""
         for client in list(self._deferred):
             waiting = self._deferred[client]
             while waiting and not _is_overdue(table, *waiting[0]):
                 query = waiting.popleft()[0]
-                answers.append((client, [self.answer(table, query, stamp_ms)]))
+                replies.append((client, [self.evaluate(table, query, stamp_ms)]))
             if not waiting:
                 del self._deferred[client]
 
-    def answer(self, table: LockTable, query: Query, stamp_ms: StampMs) -> Result:
+    def evaluate(self, table: LockTable, query: Query, stamp_ms: TimestampMs) -> Result:
         """Evaluate a query. An internal error fails only this query, because a query modifies nothing."""
         try:
-            return answer(table, query, stamp_ms)
+            return evaluate(table, query, stamp_ms)
         except Exception as error:  # noqa: BLE001 - the runtime logs it
-            self.faults.append(error)
+            self.errors.append(error)
             what = f"{type(error).__name__}: {error}"
             return CommandError(f"internal error (this is a bug, please report it): {what}")
 
-    def lose(self, read_ids: Iterable[int]) -> None:
+    def requeue(self, read_ids: Iterable[int]) -> None:
         """Requeue the queries of lost rounds, ahead of newer ones."""
-        again = [asked for read_id in read_ids for asked in self._rounds.pop(read_id, ())]
-        self.asked[:0] = again
+        requeued = [pending for read_id in read_ids for pending in self._rounds.pop(read_id, ())]
+        self.queued[:0] = requeued
 
-    def lose_all(self) -> None:
+    def requeue_all(self) -> None:
         """Requeue all started queries in their original order, because this node cannot complete them."""
         deferred = [
             (client, query) for client, waiting in self._deferred.items() for query, _ in waiting
         ]
         self._deferred.clear()
-        self.lose(list(self._rounds))
-        self.asked[:0] = deferred
+        self.requeue(list(self._rounds))
+        self.queued[:0] = deferred
 
 
-def answer(table: LockTable, query: Query, stamp_ms: StampMs) -> Result:
+def evaluate(table: LockTable, query: Query, stamp_ms: TimestampMs) -> Result:
     """Evaluate a query on the applied state. Return a `CommandError` instead of raising it."""
     try:
-        return queries.answer(table, query, stamp_ms)
-    except CommandError as refused:
-        return refused
+        return queries.evaluate(table, query, stamp_ms)
+    except CommandError as error:
+        return error
 
 
-def _is_overdue(table: LockTable, query: Query, stamp_ms: StampMs) -> bool:
+def _is_overdue(table: LockTable, query: Query, stamp_ms: TimestampMs) -> bool:
     """Return whether the query would see a hold that has expired by the clock but not yet in the log."""
-    names = names_in(query)
+    names = keys_read_by(query)
     if not names:
-        return table.end_due(stamp_ms)
-    return any(table.overdue(name, stamp_ms) for name in names)
+        return table.is_expiry_due(stamp_ms)
+    return any(table.is_overdue(name, stamp_ms) for name in names)
 
 
 def _add_overdue(
-    names: dict[LockName, None], table: LockTable, query: Query, stamp_ms: StampMs
+    names: dict[LockName, None], table: LockTable, query: Query, stamp_ms: TimestampMs
 ) -> None:
-    """Add the query's overdue locks to `names`, up to `limits.SETTLED_AT_ONCE` in total."""
-    for name in names_in(query):
-        if len(names) >= limits.SETTLED_AT_ONCE:
+    """Add the query's overdue locks to `names`, up to `limits.OVERDUE_LOCKS_PER_ENTRY` in total."""
+    for name in keys_read_by(query):
+        if len(names) >= limits.OVERDUE_LOCKS_PER_ENTRY:
             return
-        if name not in names and table.overdue(name, stamp_ms):
+        if name not in names and table.is_overdue(name, stamp_ms):
             names[name] = None

@@ -13,24 +13,24 @@ from resplock.operations import Operation, Release, Senders
 
 def senders_of(batch: Batch) -> Senders | None:
     """Return the senders of a batch's logged commands, or None if no sender needs to be recorded."""
-    if len(batch.clients) == 1 and not batch.refused:
+    if len(batch.clients) == 1 and not batch.rejections:
         [(client, count)] = batch.clients
         if type(client) is RemoteBatch:
             return client.senders
         if count == 1:
-            sender = _of_one(client, batch.operations[0])
+            sender = _sender_of(client, batch.operations[0])
             return Senders((sender,)) if sender else None
         return None if client is None or not client.sender else Senders((client.sender,), (count,))
     clients: list[bytes] = []
     counts: list[int] = []
     if len(batch.clients) == len(batch.operations):
         for position, operation in enumerate(batch.operations):
-            clients.append(_of_one(batch.clients[position][0], operation))
+            clients.append(_sender_of(batch.clients[position][0], operation))
     else:
         for client, count in batch.clients:
-            if type(client) is RemoteBatch and (told := client.senders) is not None:
-                clients += told.clients
-                counts += told.counts or [1] * len(told.clients)
+            if type(client) is RemoteBatch and (forwarded := client.senders) is not None:
+                clients += forwarded.clients
+                counts += forwarded.counts or [1] * len(forwarded.clients)
             else:
                 clients.append(b"" if client is None else client.sender)
                 counts.append(count)
@@ -39,10 +39,10 @@ def senders_of(batch: Batch) -> Senders | None:
     if not any(clients):
         return None
     senders = Senders(tuple(clients), tuple(counts))
-    return _of_logged(senders, batch) if batch.refused else senders
+    return _logged_senders(senders, batch) if batch.rejections else senders
 
 
-def _of_one(client: Client | None, operation: Operation) -> bytes:
+def _sender_of(client: Client | None, operation: Operation) -> bytes:
     """Return the sender of one command; empty for a release, which creates no hold."""
     if client is None or type(operation) is Release:
         return b""
@@ -51,6 +51,6 @@ def _of_one(client: Client | None, operation: Operation) -> bytes:
     return client.sender
 
 
-def _of_logged(senders: Senders, batch: Batch) -> Senders:
-    each = enumerate(senders.each())
-    return Senders(tuple([sender for at, sender in each if at not in batch.refused]))
+def _logged_senders(senders: Senders, batch: Batch) -> Senders:
+    each = enumerate(senders.per_operation())
+    return Senders(tuple([sender for at, sender in each if at not in batch.rejections]))

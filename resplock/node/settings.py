@@ -19,7 +19,7 @@ class NodeSettings(msgspec.Struct, frozen=True):
     redirects: bool = False
     """Whether to reply -MOVED with the leader's address instead of forwarding commands."""
     retry_safe_prefix: bytes = b""
-    """The key prefix under which `SET NX` is idempotent (see `retries`); empty to disable."""
+    """The key prefix under which `SET NX` is idempotent (see `idempotent_set`); empty to disable."""
     newest_level: int = levels.NEWEST
     """The newest feature level that this node supports."""
     upgrade_after_ms: int = 0
@@ -27,7 +27,7 @@ class NodeSettings(msgspec.Struct, frozen=True):
     level is raised only at an operator's request.
     """
 
-    compare_every_ms: int = limits.COMPARED_EVERY_MS
+    consistency_check_interval_ms: int = limits.CONSISTENCY_CHECK_INTERVAL_MS
     """The interval between consistency checks while this node is the leader; 0 for no periodic checks."""
 
     @property

@@ -15,36 +15,37 @@ class UpgradeStatus(msgspec.Struct, frozen=True):
 
     level: int
     """The newest level that this leader supports, which is not yet in effect."""
-    unlinked: tuple[NodeId, ...]
+    disconnected: tuple[NodeId, ...]
     """The members that block the level because they are disconnected."""
-    older: tuple[NodeId, ...]
+    outdated: tuple[NodeId, ...]
     """The members that block the level because their release does not support it."""
     wait_ms: int | None
     """The time until the level is raised automatically; None while it is blocked or needs an operator."""
 
     @property
-    def is_held_back(self) -> bool:
-        return bool(self.unlinked or self.older)
+    def is_blocked(self) -> bool:
+        return bool(self.disconnected or self.outdated)
 
     def __str__(self) -> str:
         reasons = []
-        if self.unlinked:
-            reasons.append(f"{listed(self.unlinked)} to be connected")
-        if self.older:
-            reasons.append(f"{listed(self.older)} to run a release that supports it")
+        if self.disconnected:
+            reasons.append(f"{join_ids(self.disconnected)} to be connected")
+        if self.outdated:
+            reasons.append(f"{join_ids(self.outdated)} to run a release that supports it")
         if reasons:
             return f"feature level {self.level} is waiting for {', and for '.join(reasons)}"
         if self.wait_ms is None:
             return f"feature level {self.level} is waiting for RAFT.UPGRADE"
-        return f"feature level {self.level} takes effect in {_shown(self.wait_ms)}, or with RAFT.UPGRADE"
+        wait = _format_duration(self.wait_ms)
+        return f"feature level {self.level} takes effect in {wait}, or with RAFT.UPGRADE"
 
 
-def listed(ids: tuple[NodeId, ...]) -> str:
+def join_ids(ids: tuple[NodeId, ...]) -> str:
     """Join node IDs with "and", for use in a message."""
     return " and ".join(ids)
 
 
-def _shown(wait_ms: int) -> str:
+def _format_duration(wait_ms: int) -> str:
     """Format a duration in the largest unit (hours, minutes, seconds) that gives a value of at least 2."""
     seconds = -(-wait_ms // 1000)
     for unit, length in (("hours", 3600), ("minutes", 60)):

@@ -17,7 +17,7 @@ from resplock.operations.sorted_sets import PoppedScores
 from resplock.types import LockName, Natural
 
 
-class TakeItem(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=69):
+class BlockingPop(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=69):
     """BLPOP, BRPOP, BLMPOP, BZPOPMIN, BZPOPMAX, BZMPOP, BLMOVE, BRPOPLPUSH: pop from the first non-empty key.
 
     - If all keys are empty, `client` waits for `wait_ms` (0 means forever). Without a `client`, the command
@@ -26,7 +26,7 @@ class TakeItem(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=69):
     - `kind`: the type of the keys. The front of a sorted set has the lowest scores.
     - `count`: the maximum number of elements to pop.
 
-    Answers: Taken, or Bulk with `moves`; Blocked; NoItem.
+    Answers: BlockingPopResult, or Bulk with `moves`; Blocked; NullArray.
     """
 
     names: tuple[LockName, ...]
@@ -60,11 +60,11 @@ class PoppedMember(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=9
 Popped: TypeAlias = PoppedItems | PoppedScores | PoppedMember
 
 
-class Taken(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=83):
+class BlockingPopResult(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=83):
     """The result of a blocking pop, and the key that it came from.
 
     `ticket` is the command's log index (0 inside a transaction), which the client's node uses to report the
-    delivery in `ReportItems`. `item` holds a single list item, and `popped` holds any other result.
+    delivery in `ReportDeliveries`. `item` holds a single list item, and `popped` holds any other result.
     """
 
     name: LockName

@@ -26,7 +26,7 @@ TtlOrKeep: TypeAlias = Annotated[int, Meta(ge=KEEP_TTL, le=limits.INTEGER_MAX)]
 
 Database: TypeAlias = Annotated[int, Meta(ge=ALL_DATABASES, lt=limits.DATABASES)]
 
-Signed: TypeAlias = Annotated[int, Meta(ge=-limits.INTEGER_MAX - 1, le=limits.INTEGER_MAX)]
+Int64: TypeAlias = Annotated[int, Meta(ge=-limits.INTEGER_MAX - 1, le=limits.INTEGER_MAX)]
 
 Priority: TypeAlias = Annotated[int, Meta(ge=limits.PRIORITY_MIN, le=limits.PRIORITY_MAX)]
 
@@ -46,7 +46,7 @@ class Done(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=11):
     """The operation succeeded, and has no return value."""
 
 
-class Refused(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=48):
+class Rejected(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=48):
     """The state machine rejected the command. `code` and `text` form the error reply."""
 
     text: str
@@ -54,9 +54,9 @@ class Refused(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=48):
 
 
 class Busy(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=14):
-    """The command hit a limit and had no effect. `what` describes the limit."""
+    """The command hit a limit and had no effect. `reason` describes the limit."""
 
-    what: str
+    reason: str
 
 
-CommonAnswer: TypeAlias = Done | Refused | Busy
+CommonAnswer: TypeAlias = Done | Rejected | Busy

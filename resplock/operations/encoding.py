@@ -23,10 +23,10 @@ def encode_batch(operations: list[Operation], senders: Senders | None = None) ->
 
 def decode_batch(payload: bytes) -> list[Operation]:
     """Decode an entry's commands. Raises msgspec.DecodeError."""
-    return decode_sent(payload)[0]
+    return decode_batch_with_senders(payload)[0]
 
 
-def decode_sent(payload: bytes) -> tuple[list[Operation], Senders | None]:
+def decode_batch_with_senders(payload: bytes) -> tuple[list[Operation], Senders | None]:
     """Decode an entry's commands and their senders, if recorded. Raises msgspec.DecodeError."""
     decoded: list[Any] = _decoder.decode(payload)
     senders = decoded.pop() if decoded and type(decoded[-1]) is Senders else None

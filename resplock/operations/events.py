@@ -12,11 +12,11 @@ from resplock.operations.transactions import Answer
 from resplock.types import LockName
 
 
-class Ended(msgspec.Struct, frozen=True, gc=False):
+class WaitEnded(msgspec.Struct, frozen=True, gc=False):
     """The completion of a wait. Every `Blocked(ticket)` answer is followed by exactly one.
 
     The client's node sends `outcome` to `client`. `names`, `owner` and `request` repeat the request. A
-    `TakeItem` that succeeds immediately also produces an `Ended`, in addition to its answer.
+    `BlockingPop` that succeeds immediately also produces an `WaitEnded`, in addition to its answer.
     """
 
     ticket: int
@@ -27,14 +27,14 @@ class Ended(msgspec.Struct, frozen=True, gc=False):
     request: bytes
 
 
-class Offered(msgspec.Struct, frozen=True, gc=False):
-    """An item was popped for a blocked client. The client's node claims it with `ReportItems`."""
+class ItemOffered(msgspec.Struct, frozen=True, gc=False):
+    """An item was popped for a blocked client. The client's node claims it with `ReportDeliveries`."""
 
     ticket: int
     client: ClientId
 
 
-class Event(msgspec.Struct, frozen=True, gc=False):
+class LockEvent(msgspec.Struct, frozen=True, gc=False):
     """A lock event for subscribers.
 
     `kind` is acquired, released, expired, renewed, broken, deleted, queued, cancelled, or del (the key no

@@ -13,9 +13,9 @@ class InDoubt(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=12):
 
 
 class NoLeader(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=13):
-    """There is no leader, and the operation was definitely not proposed. `why` gives details."""
+    """There is no leader, and the operation was definitely not proposed. `reason` gives details."""
 
-    why: str = "there is no leader"
+    reason: str = "there is no leader"
 
 
 class Moved(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=15):

@@ -13,42 +13,42 @@ import msgspec
 from msgspec import Meta
 
 from resplock import limits
-from resplock.operations.common import Signed
+from resplock.operations.common import Int64
 from resplock.types import LockName, Natural
 
 CollectionType: TypeAlias = Literal["hash", "set", "zset", "list"]
 """A collection's type, as TYPE reports it."""
 
-Several: TypeAlias = Annotated[tuple[bytes, ...], Meta(min_length=1)]
+NonEmptyElements: TypeAlias = Annotated[tuple[bytes, ...], Meta(min_length=1)]
 """One or more elements."""
 
 
-class SetFields(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=50):
+class HSet(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=50):
     """HSET, HMSET, HSETNX: set hash fields. `pairs` alternates fields and values.
 
-    With `if_absent`, existing fields are left unchanged. Answer: Number of new fields, or Done if `counts` is
-    false.
+    With `if_absent`, existing fields are left unchanged. Answer: Number of new fields, or Done if
+    `returns_count` is false.
     """
 
     name: LockName
     pairs: Annotated[tuple[bytes, ...], Meta(min_length=2)]
     if_absent: bool = False
-    counts: bool = True
+    returns_count: bool = True
 
 
-class IncrementField(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=51):
+class HIncrBy(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=51):
     """HINCRBY: add to an integer field. A missing field counts as 0.
 
-    Answers: Number with the new value, or Refused.
+    Answers: Number with the new value, or Rejected.
     """
 
     name: LockName
     field: bytes
-    by: Signed
+    by: Int64
 
 
-class IncrementFieldDecimal(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=52):
-    """HINCRBYFLOAT: add to a decimal field. Answers: Bulk with the new value, or Refused."""
+class HIncrByFloat(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=52):
+    """HINCRBYFLOAT: add to a decimal field. Answers: Bulk with the new value, or Rejected."""
 
     name: LockName
     field: bytes
@@ -60,14 +60,14 @@ class RemoveElements(msgspec.Struct, frozen=True, gc=False, array_like=True, tag
 
     name: LockName
     kind: CollectionType
-    elements: Several
+    elements: NonEmptyElements
 
 
-class AddMembers(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=54):
+class SAdd(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=54):
     """SADD: add members to a set. Answer: Number of new members."""
 
     name: LockName
-    members: Several
+    members: NonEmptyElements
 
 
 class CountElements(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=50):
@@ -78,33 +78,33 @@ class CountElements(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=
 
 
 class HasElements(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=51):
-    """HEXISTS, SISMEMBER, SMISMEMBER. Answer: Number 1 or 0; with `many`, Numbers."""
+    """HEXISTS, SISMEMBER, SMISMEMBER. Answer: Number 1 or 0; with `returns_array`, Numbers."""
 
     name: LockName
     kind: CollectionType
-    elements: Several
-    many: bool = False
+    elements: NonEmptyElements
+    returns_array: bool = False
 
 
-class GetFields(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=52):
-    """HGET, HMGET. Answer: Bulk; with `many`, Values."""
+class HGet(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=52):
+    """HGET, HMGET. Answer: Bulk; with `returns_array`, Values."""
 
     name: LockName
-    fields: Several
-    many: bool = False
+    fields: NonEmptyElements
+    returns_array: bool = False
 
 
 class GetElements(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=53):
     """HKEYS, HVALS, HGETALL, SMEMBERS: get all elements of a hash or set, in insertion order.
 
-    Answer, depending on `shows`: Values for fields or values, Pairs for pairs, Members for members.
+    Answer, depending on `reply_kind`: Values for fields or values, Pairs for pairs, Members for members.
     """
 
     name: LockName
-    shows: Literal["fields", "values", "pairs", "members"]
+    reply_kind: Literal["fields", "values", "pairs", "members"]
 
 
-class GetFieldLength(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=54):
+class HStrLen(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=54):
     """HSTRLEN. Answer: Number of bytes, 0 when the field does not exist."""
 
     name: LockName
@@ -124,17 +124,17 @@ class ScanElements(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=9
     count: Natural = limits.SCAN_COUNT_DEFAULT
 
 
-class DrawElements(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=94):
+class RandomElements(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=94):
     """HRANDFIELD, SRANDMEMBER, ZRANDMEMBER: get random elements. A negative `count` allows duplicates.
 
     `seed` makes the choice the same on all replicas; with 0, the node picks its own seed.
 
-    Answer: Bulk without a `count`. Otherwise Values, or FieldValues or Scored with `with_values`.
+    Answer: Bulk without a `count`. Otherwise Values, or FieldValues or ScoredMembers with `with_values`.
     """
 
     name: LockName
     kind: CollectionType
-    count: Signed | None = None
+    count: Int64 | None = None
     with_values: bool = False
     seed: Natural = 0
 
@@ -173,16 +173,8 @@ class Numbers(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=73):
     values: tuple[int, ...]
 
 
-HashOperation: TypeAlias = (
-    SetFields | IncrementField | IncrementFieldDecimal | RemoveElements | AddMembers
-)
+HashOperation: TypeAlias = HSet | HIncrBy | HIncrByFloat | RemoveElements | SAdd
 HashQuery: TypeAlias = (
-    CountElements
-    | HasElements
-    | GetFields
-    | GetElements
-    | GetFieldLength
-    | ScanElements
-    | DrawElements
+    CountElements | HasElements | HGet | GetElements | HStrLen | ScanElements | RandomElements
 )
 HashAnswer: TypeAlias = Pairs | FieldValues | ElementPage | Members | Numbers

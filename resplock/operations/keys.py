@@ -12,23 +12,23 @@ from msgspec import Meta
 
 from resplock import limits
 from resplock.operations.common import ALL_DATABASES, Database
-from resplock.operations.hashes import CollectionType, Several
+from resplock.operations.hashes import CollectionType, NonEmptyElements
 from resplock.types import LockName, Natural
 
 
-class Delete(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=21):
+class Del(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=21):
     """DEL and UNLINK of one key. Answer: Number of deleted keys."""
 
     name: LockName
 
 
-class DeleteAll(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=22):
+class DelMany(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=22):
     """DEL and UNLINK of several keys. Answers: Number of deleted keys, or Busy."""
 
     names: tuple[LockName, ...]
 
 
-class CountKeys(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=24):
+class Exists(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=24):
     """EXISTS and TOUCH: count the keys that exist. A repeated key counts each time. Answer: Number."""
 
     names: tuple[LockName, ...]
@@ -81,7 +81,7 @@ class Rename(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=34):
 
     The destination is a new grant, with the source's value and expiry.
 
-    Answers: Done; with `if_absent`, Number 1, or 0 if the destination is in use; Refused if the source is
+    Answers: Done; with `if_absent`, Number 1, or 0 if the destination is in use; Rejected if the source is
     absent; WrongType.
     """
 
@@ -102,7 +102,7 @@ class Copy(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=35):
     moves: bool = False
 
 
-class DumpString(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=32):
+class Dump(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=32):
     """DUMP: serialize a value of any type in Redis's RDB format. Answers: Bulk or WrongType."""
 
     name: LockName
@@ -111,7 +111,7 @@ class DumpString(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=32)
 class Restore(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=36):
     """RESTORE of a string value. `ttl_ms` and `at_ms` are as in `SetString`.
 
-    Answers: Done; Refused if the key is in use and `replaces` is false; WrongType.
+    Answers: Done; Rejected if the key is in use and `replaces` is false; WrongType.
     """
 
     name: LockName
@@ -121,7 +121,7 @@ class Restore(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=36):
     replaces: bool = False
 
 
-class RestoreElements(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=98):
+class RestoreCollection(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=98):
     """RESTORE of a collection. `words` holds its members, its items, or alternating fields and values.
 
     The other fields and the answers are as in `Restore`.
@@ -129,17 +129,17 @@ class RestoreElements(msgspec.Struct, frozen=True, gc=False, array_like=True, ta
 
     name: LockName
     kind: CollectionType
-    words: Several
+    words: NonEmptyElements
     scores: tuple[float, ...] = ()
     ttl_ms: Natural = 0
     at_ms: Natural = 0
     replaces: bool = False
 
 
-class ListKeys(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=27):
+class Keys(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=27):
     """KEYS: get the keys of a database that match a glob.
 
-    Answers: Values; Refused if it would take too long.
+    Answers: Values; Rejected if it would take too long.
     """
 
     db: Database
@@ -148,7 +148,7 @@ class ListKeys(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=27):
     """Only keys that this user may read are listed; empty for all keys."""
 
 
-class ScanKeys(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=28):
+class Scan(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=28):
     """SCAN: get a page of keys from one database or all. Answer: KeyPage.
 
     `cursor` comes from the previous page; 0 starts a scan. Keys must match `pattern`, and have the TYPE
@@ -172,22 +172,22 @@ class KeyPage(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=67):
 
 
 class RandomKey(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=29):
-    """RANDOMKEY: get a random key. Answers: Bulk, or Refused if the search hit its limit."""
+    """RANDOMKEY: get a random key. Answers: Bulk, or Rejected if the search hit its limit."""
 
     db: Database
 
 
-class DescribeKey(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=30):
+class ObjectInfo(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=30):
     """OBJECT and MEMORY USAGE. `aspect` is encoding, freq, idletime, refcount or memory.
 
-    Answers: Bulk, Number, Refused or WrongType.
+    Answers: Bulk, Number, Rejected or WrongType.
     """
 
     name: LockName
     aspect: str
 
 
-class Flush(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=31):
+class FlushDb(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=31):
     """FLUSHDB, and FLUSHALL with `ALL_DATABASES`: delete all keys.
 
     Answers: Done; Busy if there are too many keys for one entry.
@@ -197,11 +197,9 @@ class Flush(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=31):
 
 
 KeyOperation: TypeAlias = (
-    Delete | DeleteAll | Expire | Persist | Rename | Copy | Restore | RestoreElements | Flush
+    Del | DelMany | Expire | Persist | Rename | Copy | Restore | RestoreCollection | FlushDb
 )
 
-KeyQuery: TypeAlias = (
-    CountKeys | GetType | GetTtl | DumpString | ListKeys | ScanKeys | RandomKey | DescribeKey
-)
+KeyQuery: TypeAlias = Exists | GetType | GetTtl | Dump | Keys | Scan | RandomKey | ObjectInfo
 
 KeyAnswer: TypeAlias = KeyPage

@@ -9,28 +9,28 @@ from typing import TypeAlias
 
 import msgspec
 
-from resplock.operations.common import Signed
-from resplock.operations.hashes import Several
-from resplock.operations.sets import Names
+from resplock.operations.common import Int64
+from resplock.operations.hashes import NonEmptyElements
+from resplock.operations.sets import NonEmptyKeys
 from resplock.types import LockName, Natural
 
 
-class PushItems(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=62):
+class ListPush(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=62):
     """LPUSH, RPUSH, LPUSHX, RPUSHX: push items one by one. With `if_present`, the list must exist.
 
     Answer: Number with the list's length.
     """
 
     name: LockName
-    items: Several
+    items: NonEmptyElements
     to_front: bool = False
     if_present: bool = False
 
 
-class PopItems(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=63):
+class ListPop(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=63):
     """LPOP, RPOP: pop items from the head or the tail.
 
-    Answer: Bulk without a `count`; otherwise Values or NoItem.
+    Answer: Bulk without a `count`; otherwise Values or NullArray.
     """
 
     name: LockName
@@ -38,15 +38,15 @@ class PopItems(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=63):
     count: int | None = None
 
 
-class SetItem(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=64):
-    """LSET: replace the item at a position. Answer: Done, or Refused."""
+class LSet(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=64):
+    """LSET: replace the item at a position. Answer: Done, or Rejected."""
 
     name: LockName
-    position: Signed
+    position: Int64
     item: bytes
 
 
-class InsertItem(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=65):
+class LInsert(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=65):
     """LINSERT: insert an item before or after the first occurrence of `pivot`.
 
     Answer: Number with the list's length; -1 if `pivot` is not found, 0 if the key is absent.
@@ -58,26 +58,26 @@ class InsertItem(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=65)
     is_before: bool = False
 
 
-class RemoveItems(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=66):
+class LRem(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=66):
     """LREM: remove `count` occurrences of `item`: from the tail if negative, and all of them if 0.
 
     Answer: Number of removed items.
     """
 
     name: LockName
-    count: Signed
+    count: Int64
     item: bytes
 
 
-class TrimList(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=67):
+class LTrim(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=67):
     """LTRIM: keep only the items of a range. Negative positions count from the end. Answer: Done."""
 
     name: LockName
-    first: Signed
-    last: Signed
+    first: Int64
+    last: Int64
 
 
-class MoveItem(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=68):
+class LMove(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=68):
     """LMOVE, RPOPLPUSH: pop an item from the first list and push it onto the second. Answer: Bulk."""
 
     names: tuple[LockName, LockName]
@@ -85,47 +85,47 @@ class MoveItem(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=68):
     to_front: bool = True
 
 
-class NoItem(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=84):
+class NullArray(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=84):
     """A null array: the element does not exist, or a blocking pop timed out."""
 
 
-class PopFirstItems(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=97):
-    """LMPOP: pop items from the first non-empty list. Answers: PoppedItems or NoItem."""
+class LMPop(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=97):
+    """LMPOP: pop items from the first non-empty list. Answers: PoppedItems or NullArray."""
 
-    names: Names
+    names: NonEmptyKeys
     count: Natural = 1
     from_front: bool = False
 
 
-class GetItem(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=61):
+class LIndex(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=61):
     """LINDEX. Answer: Bulk."""
 
     name: LockName
-    position: Signed
+    position: Int64
 
 
-class GetItems(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=62):
+class LRange(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=62):
     """LRANGE. Negative positions count from the end. Answer: Values."""
 
     name: LockName
-    first: Signed
-    last: Signed
+    first: Int64
+    last: Int64
 
 
-class FindItems(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=98):
+class LPos(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=98):
     """LPOS: find the positions of `item`.
 
-    `rank` selects the first match to return, counting from the tail if negative. `most` is MAXLEN, the number
-    of items to compare. For `most` and `count`, 0 means no limit.
+    `rank` selects the first match to return, counting from the tail if negative. `maxlen` is MAXLEN, the
+    number of items to compare. For `maxlen` and `count`, 0 means no limit.
 
     Answer: Numbers with a `count`; otherwise Number, or a null Bulk if there is no match.
     """
 
     name: LockName
     item: bytes
-    rank: Signed = 1
+    rank: Int64 = 1
     count: Natural | None = None
-    most: Natural = 0
+    maxlen: Natural = 0
 
 
 class PoppedItems(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=94):
@@ -135,8 +135,6 @@ class PoppedItems(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=94
     items: tuple[bytes, ...]
 
 
-ListOperation: TypeAlias = (
-    PushItems | PopItems | PopFirstItems | SetItem | InsertItem | RemoveItems | TrimList | MoveItem
-)
-ListQuery: TypeAlias = GetItem | GetItems | FindItems
-ListAnswer: TypeAlias = PoppedItems | NoItem
+ListOperation: TypeAlias = ListPush | ListPop | LMPop | LSet | LInsert | LRem | LTrim | LMove
+ListQuery: TypeAlias = LIndex | LRange | LPos
+ListAnswer: TypeAlias = PoppedItems | NullArray

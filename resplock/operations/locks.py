@@ -14,7 +14,7 @@ from resplock.operations.common import KEEP_TTL, ClientId, Metadata, Priority, T
 from resplock.types import LockName, Natural
 
 
-class Options(msgspec.Struct, frozen=True, gc=False, array_like=True):
+class AcquireOptions(msgspec.Struct, frozen=True, gc=False, array_like=True):
     """The less common options of an acquire. The defaults request an exclusive lock without waiting.
 
     - `wait_ms`: how long to wait; 0 means not at all. If `blocking` is false (LOCK.ENQUEUE), this is the
@@ -41,31 +41,32 @@ class Options(msgspec.Struct, frozen=True, gc=False, array_like=True):
 
     @property
     def at_least_ms(self) -> int:
-        """The minimum hold time; always 0 except in `HoldOptions`."""
+        """The minimum hold time; always 0 except in `ExtendedOptions`."""
         return 0
 
     @property
-    def numbered(self) -> bool:
-        """Whether the hold gets a semaphore slot; always false except in `HoldOptions`."""
+    def wants_slot(self) -> bool:
+        """Whether the hold gets a semaphore slot; always false except in `ExtendedOptions`."""
         return False
 
 
-class HoldOptions(Options, frozen=True, gc=False, array_like=True):
-    """`Options` plus the fields that require feature level RELEASE_0_4.
+class ExtendedOptions(AcquireOptions, frozen=True, gc=False, array_like=True):
+    """`AcquireOptions` plus the fields that require feature level RELEASE_0_4.
 
     - `at_least_ms` (ATLEAST): the minimum hold time. The lock is not granted again until this long after the
       grant, even if the hold ends sooner.
-    - `numbered` (SLOT): take one semaphore permit, and get a unique slot number below `limit`.
+    - `wants_slot` (SLOT): take one semaphore permit, and get a unique slot number below `limit`.
     """
 
     at_least_ms: Natural = 0
-    numbered: bool = False
+    wants_slot: bool = False
 
 
 class Acquire(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=1):
     """LOCK.ACQUIRE and LOCK.ENQUEUE: acquire a lock, or extend the owner's existing hold.
 
-    Answers: Granted or Held; Lost if this REQUEST was already granted and that hold has ended; Refused if the
+    Answers: Granted or Held; Lost if this REQUEST was already granted and that hold has ended; Rejected if
+        the
     lock is held in another mode; Busy. A request that waits can also get Blocked (Queued for LOCK.ENQUEUE),
     QueueFull or Deadlock. After Blocked, an `Ended` delivers Granted, TimedOut or Unblocked.
     """
@@ -75,18 +76,18 @@ class Acquire(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=1):
     ttl_ms: Natural = limits.TTL_MS_DEFAULT
     request: bytes = b""
     metadata: Metadata = ()
-    options: Options | None = None
+    options: AcquireOptions | None = None
 
 
-class AcquireHold(Acquire, frozen=True, gc=False, array_like=True, tag=110):
-    """LOCK.ACQUIRE and LOCK.ENQUEUE with `HoldOptions` (ATLEAST or SLOT).
+class AcquireExtended(Acquire, frozen=True, gc=False, array_like=True, tag=110):
+    """LOCK.ACQUIRE and LOCK.ENQUEUE with `ExtendedOptions` (ATLEAST or SLOT).
 
     This is a separate operation so that the encoding of `Acquire` stays compatible with earlier releases.
 
-    Answers: as for `Acquire`, but GrantedNumber replaces Granted with `options.numbered`.
+    Answers: as for `Acquire`, but GrantedWithSlot replaces Granted with `options.wants_slot`.
     """
 
-    options: HoldOptions | None = None
+    options: ExtendedOptions | None = None
 
 
 class AcquireAll(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=8):
@@ -100,10 +101,10 @@ class AcquireAll(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=8):
     ttl_ms: Natural = limits.TTL_MS_DEFAULT
     request: bytes = b""
     metadata: Metadata = ()
-    options: Options | None = None
+    options: AcquireOptions | None = None
 
 
-class Advice(msgspec.Struct, frozen=True, gc=False, array_like=True):
+class BackoffAdvice(msgspec.Struct, frozen=True, gc=False, array_like=True):
     """Backoff advice: retry after `retry_after_ms`, and then with exponential backoff.
 
     The multiplier and the jitter are percentages (150 means 1.5), because `apply` avoids floats.
@@ -124,10 +125,10 @@ class Granted(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=1):
     waiters: int = 0
 
 
-class GrantedNumber(Granted, frozen=True, gc=False, array_like=True, tag=110):
-    """The lock was granted with the semaphore slot `number`."""
+class GrantedWithSlot(Granted, frozen=True, gc=False, array_like=True, tag=110):
+    """The lock was granted with the semaphore slot `semaphore_slot`."""
 
-    number: int = 0
+    semaphore_slot: int = 0
 
 
 class Held(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=2):
@@ -141,7 +142,7 @@ class Held(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=2):
     version: int
     ttl_ms: int
     waiters: int
-    advice: Advice
+    advice: BackoffAdvice
 
 
 class HeldAtHolderLimit(Held, frozen=True, gc=False, array_like=True, tag=111):
@@ -181,7 +182,7 @@ class Renewed(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=5):
 class KeepAlive(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=4):
     """LOCK.KEEPALIVE: renew all of an owner's holds, and report which of the holds in `versions` are lost.
 
-    Answers: Kept; Refused if the owner has too many holds (see `limits.KEEPALIVE_HOLDS_MAX`).
+    Answers: KeepAliveResult; Rejected if the owner has too many holds (see `limits.KEEPALIVE_HOLDS_MAX`).
     """
 
     owner: bytes
@@ -191,7 +192,7 @@ class KeepAlive(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=4):
     """Only locks that this user may write are renewed; empty for all keys."""
 
 
-class Kept(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=6):
+class KeepAliveResult(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=6):
     """The LOCK.KEEPALIVE result: the number of renewed holds, and the lost locks (None without
     `versions`)."""
 
@@ -264,16 +265,18 @@ class Stale(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=10):
     current: int
 
 
-LockOperation: TypeAlias = Acquire | AcquireHold | AcquireAll | Renew | KeepAlive | Release | Break
+LockOperation: TypeAlias = (
+    Acquire | AcquireExtended | AcquireAll | Renew | KeepAlive | Release | Break
+)
 
 LockAnswer: TypeAlias = (
     Granted
-    | GrantedNumber
+    | GrantedWithSlot
     | Held
     | HeldAtHolderLimit
     | Lost
     | Renewed
-    | Kept
+    | KeepAliveResult
     | Released
     | Broken
     | NotHeld

@@ -1,7 +1,7 @@
 """Operations and answers for waiting in a lock's queue.
 
-An `Acquire` that must wait gets the answer `Blocked`. The wait completes exactly once, with an `events.Ended`
-that has the same ticket.
+An `Acquire` that must wait gets the answer `Blocked`. The wait completes exactly once, with an
+`events.WaitEnded` that has the same ticket.
 
 Pure. See the package docstring for the encoding rules.
 """
@@ -13,7 +13,7 @@ from typing import TypeAlias
 import msgspec
 
 from resplock.operations.common import ClientId
-from resplock.operations.locks import Advice
+from resplock.operations.locks import BackoffAdvice
 from resplock.types import LockName
 
 
@@ -37,7 +37,7 @@ class TimedOut(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=42):
     version: int
     ttl_ms: int
     waiters: int
-    advice: Advice
+    advice: BackoffAdvice
 
 
 class TimedOutAtHolderLimit(TimedOut, frozen=True, gc=False, array_like=True, tag=112):

@@ -16,10 +16,10 @@ from resplock.types import LockName, Natural
 _DatabaseIndex: TypeAlias = Annotated[int, Meta(ge=0, lt=limits.DATABASES)]
 
 
-class Evaluate(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=40):
+class Eval(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=40):
     """EVAL, EVALSHA, EVAL_RO and EVALSHA_RO: run a script. `names` are its declared keys.
 
-    `script` is the source, or its SHA1 in hex with `by_sha`. Answers: Scripted or Busy.
+    `script` is the source, or its SHA1 in hex with `by_sha`. Answers: ScriptReply or Busy.
     """
 
     script: bytes
@@ -34,31 +34,31 @@ class Evaluate(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=40):
     RELEASE_0_5, because earlier releases skip this field when they decode the operation."""
 
 
-class Scripted(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=64):
+class ScriptReply(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=64):
     """A script's reply, already encoded as RESP. `resp3` is empty if it would equal `resp2`."""
 
     resp2: bytes
     resp3: bytes = b""
 
 
-class LoadScript(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=41):
-    """SCRIPT LOAD: store a script. Answers: Scripted, with its SHA1, or Busy."""
+class ScriptLoad(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=41):
+    """SCRIPT LOAD: store a script. Answers: ScriptReply, with its SHA1, or Busy."""
 
     script: bytes
 
 
-class ScriptsExist(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=40):
-    """SCRIPT EXISTS: check which SHA1s are known. Answer: Scripted, with 1 or 0 for each."""
+class ScriptExists(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=40):
+    """SCRIPT EXISTS: check which SHA1s are known. Answer: ScriptReply, with 1 or 0 for each."""
 
     digests: tuple[bytes, ...]
 
 
-class FlushScripts(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=42):
+class ScriptFlush(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=42):
     """SCRIPT FLUSH: clear the script cache. Answer: Done."""
 
 
-class CallFunction(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=47):
-    """FCALL and FCALL_RO: call a library function. Fields as in `Evaluate`. Answers: Scripted or Busy."""
+class FCall(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=47):
+    """FCALL and FCALL_RO: call a library function. Fields as in `Eval`. Answers: ScriptReply or Busy."""
 
     function: bytes
     names: tuple[LockName, ...] = ()
@@ -68,31 +68,31 @@ class CallFunction(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=4
     db: _DatabaseIndex = 0
 
 
-class LoadLibrary(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=43):
+class FunctionLoad(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=43):
     """FUNCTION LOAD: load a library. `replaces` allows overwriting a library with the same name.
 
-    Answers: Bulk with the library's name, Refused or Busy.
+    Answers: Bulk with the library's name, Rejected or Busy.
     """
 
     source: bytes
     replaces: bool = False
 
 
-class DeleteLibrary(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=44):
-    """FUNCTION DELETE: delete a library. Answers: Done or Refused."""
+class FunctionDelete(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=44):
+    """FUNCTION DELETE: delete a library. Answers: Done or Rejected."""
 
     library: bytes
 
 
-class FlushLibraries(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=45):
+class FunctionFlush(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=45):
     """FUNCTION FLUSH: delete all libraries. Answer: Done."""
 
 
-class RestoreLibraries(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=46):
+class FunctionRestore(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=46):
     """FUNCTION RESTORE: load several libraries atomically.
 
     `replaces` overwrites libraries with the same names. `flushes` deletes all other libraries. Answers: Done,
-    Refused or Busy.
+    Rejected or Busy.
     """
 
     sources: tuple[bytes, ...]
@@ -100,8 +100,8 @@ class RestoreLibraries(msgspec.Struct, frozen=True, gc=False, array_like=True, t
     flushes: bool = False
 
 
-class ListLibraries(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=41):
-    """FUNCTION LIST: get the libraries whose names match a glob. Answers: LibraryPage or Refused."""
+class FunctionList(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=41):
+    """FUNCTION LIST: get the libraries whose names match a glob. Answers: LibraryList or Rejected."""
 
     pattern: bytes = b"*"
     with_code: bool = False
@@ -123,13 +123,13 @@ class LibraryInfo(msgspec.Struct, frozen=True, gc=False, array_like=True):
     code: bytes | None = None
 
 
-class LibraryPage(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=69):
+class LibraryList(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=69):
     """The libraries that FUNCTION LIST found."""
 
     libraries: tuple[LibraryInfo, ...]
 
 
-class CountLibraries(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=42):
+class FunctionStats(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=42):
     """FUNCTION STATS. Answer: LibraryCounts."""
 
 
@@ -140,21 +140,21 @@ class LibraryCounts(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=
     functions: Natural
 
 
-class DumpLibraries(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=43):
-    """FUNCTION DUMP: serialize all libraries for FUNCTION RESTORE. Answers: Bulk or Refused."""
+class FunctionDump(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=43):
+    """FUNCTION DUMP: serialize all libraries for FUNCTION RESTORE. Answers: Bulk or Rejected."""
 
 
 ScriptOperation: TypeAlias = (
-    Evaluate
-    | LoadScript
-    | FlushScripts
-    | CallFunction
-    | LoadLibrary
-    | DeleteLibrary
-    | FlushLibraries
-    | RestoreLibraries
+    Eval
+    | ScriptLoad
+    | ScriptFlush
+    | FCall
+    | FunctionLoad
+    | FunctionDelete
+    | FunctionFlush
+    | FunctionRestore
 )
 
-ScriptQuery: TypeAlias = ScriptsExist | ListLibraries | CountLibraries | DumpLibraries
+ScriptQuery: TypeAlias = ScriptExists | FunctionList | FunctionStats | FunctionDump
 
-ScriptAnswer: TypeAlias = Scripted | LibraryPage | LibraryCounts
+ScriptAnswer: TypeAlias = ScriptReply | LibraryList | LibraryCounts

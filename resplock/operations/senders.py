@@ -10,10 +10,10 @@ from typing import Final, NamedTuple
 
 import msgspec
 
-from resplock.limits import SENDER_WORD_BYTES_MAX
+from resplock.limits import SENDER_FIELD_BYTES_MAX
 from resplock.types import Natural
 
-_BETWEEN: Final = b"\0"
+_SEPARATOR: Final = b"\0"
 """The field separator, which never appears in a client name or an address."""
 
 
@@ -27,13 +27,13 @@ class Sender(NamedTuple):
 
 def pack_sender(user: bytes, name: bytes, address: str) -> bytes:
     """Pack a client's identity into one value, truncating long names."""
-    words = (user[:SENDER_WORD_BYTES_MAX], name[:SENDER_WORD_BYTES_MAX], address.encode())
-    return _BETWEEN.join(words)
+    fields = (user[:SENDER_FIELD_BYTES_MAX], name[:SENDER_FIELD_BYTES_MAX], address.encode())
+    return _SEPARATOR.join(fields)
 
 
 def unpack_sender(packed: bytes) -> Sender | None:
     """Unpack a value from `pack_sender`. Return None if it is empty, which means an unknown sender."""
-    return Sender(*packed.rsplit(_BETWEEN, 2)) if packed else None
+    return Sender(*packed.rsplit(_SEPARATOR, 2)) if packed else None
 
 
 class Senders(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=17):
@@ -48,13 +48,13 @@ class Senders(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=17):
     counts: tuple[Natural, ...] = ()
 
     @property
-    def operations(self) -> int:
+    def operation_count(self) -> int:
         """The number of operations covered."""
         return sum(self.counts) if self.counts else len(self.clients)
 
-    def each(self) -> list[bytes]:
+    def per_operation(self) -> list[bytes]:
         """Return the sender of each operation."""
         if not self.counts:
             return list(self.clients)
-        all_of = zip(self.clients, self.counts, strict=True)
-        return [client for client, count in all_of for _ in range(count)]
+        runs = zip(self.clients, self.counts, strict=True)
+        return [client for client, count in runs for _ in range(count)]

@@ -13,38 +13,38 @@ from msgspec import Meta
 from resplock.operations.hashes import CollectionType
 from resplock.types import LockName, Natural
 
-Combination: TypeAlias = Literal["union", "inter", "diff"]
+SetOperator: TypeAlias = Literal["union", "inter", "diff"]
 """A set operation: union, intersection or difference."""
 
-Names: TypeAlias = Annotated[tuple[LockName, ...], Meta(min_length=1)]
+NonEmptyKeys: TypeAlias = Annotated[tuple[LockName, ...], Meta(min_length=1)]
 """One or more keys."""
 
-Stored: TypeAlias = Annotated[tuple[LockName, ...], Meta(min_length=2)]
+DestinationAndSources: TypeAlias = Annotated[tuple[LockName, ...], Meta(min_length=2)]
 """The destination key, followed by the source keys."""
 
 
-class MoveMember(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=90):
+class SMove(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=90):
     """SMOVE: move a member from the first set to the second. Answer: Number 1, or 0 if it is absent."""
 
     names: tuple[LockName, LockName]
     member: bytes
 
 
-class PopMembers(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=91):
+class SPop(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=91):
     """SPOP: remove random members. Answer: Bulk; Members when a `count` was given."""
 
     name: LockName
     count: Natural | None = None
 
 
-class StoreMembers(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=92):
+class SCombineStore(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=92):
     """SUNIONSTORE, SINTERSTORE, SDIFFSTORE: store a combination of sets. Answer: Number of its members."""
 
-    names: Stored
-    how: Combination
+    names: DestinationAndSources
+    operator: SetOperator
 
 
-class Weighing(msgspec.Struct, frozen=True, gc=False, array_like=True):
+class Aggregation(msgspec.Struct, frozen=True, gc=False, array_like=True):
     """The WEIGHTS and AGGREGATE options for combining sorted sets.
 
     Each score is multiplied by its key's weight (1 if `weights` is empty), and the results are aggregated.
@@ -54,43 +54,43 @@ class Weighing(msgspec.Struct, frozen=True, gc=False, array_like=True):
     aggregate: Literal["SUM", "MIN", "MAX"] = "SUM"
 
 
-class StoreScores(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=93):
+class ZCombineStore(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=93):
     """ZUNIONSTORE, ZINTERSTORE, ZDIFFSTORE: store a combination of sorted sets and sets.
 
     Answer: Number of its members.
     """
 
-    names: Stored
-    how: Combination
-    weighing: Weighing = Weighing()
+    names: DestinationAndSources
+    operator: SetOperator
+    aggregation: Aggregation = Aggregation()
 
 
-class CombineMembers(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=90):
+class SCombine(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=90):
     """SUNION, SINTER, SDIFF. Answer: Members."""
 
-    names: Names
-    how: Combination
+    names: NonEmptyKeys
+    operator: SetOperator
 
 
-class CombineScores(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=91):
-    """ZUNION, ZINTER, ZDIFF. Answer: Values, or Scored with `with_scores`."""
+class ZCombine(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=91):
+    """ZUNION, ZINTER, ZDIFF. Answer: Values, or ScoredMembers with `with_scores`."""
 
-    names: Names
-    how: Combination
-    weighing: Weighing = Weighing()
+    names: NonEmptyKeys
+    operator: SetOperator
+    aggregation: Aggregation = Aggregation()
     with_scores: bool = False
 
 
-class CountCommon(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=92):
-    """SINTERCARD, ZINTERCARD: count the members of the intersection, up to `most` (0 means no limit).
+class InterCard(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=92):
+    """SINTERCARD, ZINTERCARD: count the members of the intersection, up to `limit` (0 means no limit).
 
     Answer: Number.
     """
 
-    names: Names
+    names: NonEmptyKeys
     kind: CollectionType
-    most: Natural = 0
+    limit: Natural = 0
 
 
-SetOperation: TypeAlias = MoveMember | PopMembers | StoreMembers | StoreScores
-SetQuery: TypeAlias = CombineMembers | CombineScores | CountCommon
+SetOperation: TypeAlias = SMove | SPop | SCombineStore | ZCombineStore
+SetQuery: TypeAlias = SCombine | ZCombine | InterCard

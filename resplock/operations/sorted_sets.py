@@ -10,36 +10,36 @@ from typing import Annotated, Literal, TypeAlias
 import msgspec
 from msgspec import Meta
 
-from resplock.operations.hashes import Several
-from resplock.operations.sets import Names
+from resplock.operations.hashes import NonEmptyElements
+from resplock.operations.sets import NonEmptyKeys
 from resplock.types import LockName, Natural
 
 
-class Bound(msgspec.Struct, frozen=True, gc=False, array_like=True):
-    """One bound of a score range; exclusive if `is_open`."""
+class ScoreBound(msgspec.Struct, frozen=True, gc=False, array_like=True):
+    """One bound of a score range; exclusive if `is_exclusive`."""
 
     score: float
-    is_open: bool = False
+    is_exclusive: bool = False
 
 
-class NameBound(msgspec.Struct, frozen=True, gc=False, array_like=True):
-    """One bound of a lexicographic (BYLEX) range; exclusive if `is_open`.
+class LexBound(msgspec.Struct, frozen=True, gc=False, array_like=True):
+    """One bound of a lexicographic (BYLEX) range; exclusive if `is_exclusive`.
 
-    A `member` of None means unbounded, or an empty range if `is_open` is set too.
+    A `member` of None means unbounded, or an empty range if `is_exclusive` is set too.
     """
 
     member: bytes | None
-    is_open: bool = False
+    is_exclusive: bool = False
 
 
-class AddScores(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=56):
+class ZAdd(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=56):
     """ZADD, ZINCRBY: set members' scores, or increment one member's score with `increments`.
 
     `condition` is NX (only add), XX (only update) or empty. `comparison` is GT or LT (update only to a
     greater or lower score) or empty.
 
     Answers: Number of added members, plus updated members with `counts_changed`; with `increments`, the new
-    Score, which is None if a condition fails; Refused.
+    Score, which is None if a condition fails; Rejected.
     """
 
     name: LockName
@@ -50,15 +50,15 @@ class AddScores(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=56):
     increments: bool = False
 
 
-class RemoveByScore(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=57):
+class ZRemRangeByScore(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=57):
     """ZREMRANGEBYSCORE. Answer: Number of members removed."""
 
     name: LockName
-    first: Bound
-    last: Bound
+    first: ScoreBound
+    last: ScoreBound
 
 
-class RemoveByRank(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=58):
+class ZRemRangeByRank(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=58):
     """ZREMRANGEBYRANK. Negative ranks count from the end. Answer: Number of members removed."""
 
     name: LockName
@@ -66,10 +66,10 @@ class RemoveByRank(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=5
     last: int
 
 
-class PopScores(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=59):
+class ZPop(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=59):
     """ZPOPMIN, ZPOPMAX: pop the members with the lowest or highest scores.
 
-    `is_single` means that no count was given. Answer: Scored, or ScoredMember with `is_single`.
+    `is_single` means that no count was given. Answer: ScoredMembers, or ScoredMember with `is_single`.
     """
 
     name: LockName
@@ -78,13 +78,13 @@ class PopScores(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=59):
     is_single: bool = False
 
 
-class PopFirstScores(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=94):
+class ZMPop(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=94):
     """ZMPOP: pop the members with the lowest or highest scores from the first non-empty key.
 
-    Answers: PoppedScores or NoItem.
+    Answers: PoppedScores or NullArray.
     """
 
-    names: Names
+    names: NonEmptyKeys
     count: Natural = 1
     from_end: bool = False
 
@@ -94,23 +94,23 @@ class PopFirstScores(msgspec.Struct, frozen=True, gc=False, array_like=True, tag
         return not self.from_end
 
 
-class RemoveByName(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=95):
+class ZRemRangeByLex(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=95):
     """ZREMRANGEBYLEX. Answer: Number of members removed."""
 
     name: LockName
-    first: NameBound
-    last: NameBound
+    first: LexBound
+    last: LexBound
 
 
-class GetScores(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=55):
-    """ZSCORE, ZMSCORE. Answer: Score; with `many`, Scores."""
+class ZScore(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=55):
+    """ZSCORE, ZMSCORE. Answer: Score; with `returns_array`, Scores."""
 
     name: LockName
-    members: Several
-    many: bool = False
+    members: NonEmptyElements
+    returns_array: bool = False
 
 
-class GetRank(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=56):
+class ZRank(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=56):
     """ZRANK, ZREVRANK. Answer: Number, or a null Bulk if the member is absent."""
 
     name: LockName
@@ -118,18 +118,18 @@ class GetRank(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=56):
     from_end: bool = False
 
 
-class CountScores(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=57):
+class ZCount(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=57):
     """ZCOUNT. Answer: Number."""
 
     name: LockName
-    first: Bound
-    last: Bound
+    first: ScoreBound
+    last: ScoreBound
 
 
-class GetByRank(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=58):
+class ZRange(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=58):
     """ZRANGE, ZREVRANGE: get members by rank. Negative ranks count from the end.
 
-    Answer: Values, or Scored with `with_scores`.
+    Answer: Values, or ScoredMembers with `with_scores`.
     """
 
     name: LockName
@@ -139,57 +139,57 @@ class GetByRank(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=58):
     with_scores: bool = False
 
 
-class GetByScore(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=59):
+class ZRangeByScore(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=59):
     """ZRANGE BYSCORE, ZRANGEBYSCORE, ZREVRANGEBYSCORE: get members by score.
 
     `first` is the lower bound. `offset` and `count` are the LIMIT option; a negative `count` means no limit.
-    Answer: Values, or Scored with `with_scores`.
+    Answer: Values, or ScoredMembers with `with_scores`.
     """
 
     name: LockName
-    first: Bound
-    last: Bound
+    first: ScoreBound
+    last: ScoreBound
     is_reversed: bool = False
     with_scores: bool = False
     offset: int = 0
     count: int = -1
 
 
-class GetByName(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=95):
+class ZRangeByLex(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=95):
     """ZRANGE BYLEX, ZRANGEBYLEX, ZREVRANGEBYLEX: get members in a lexicographic range.
 
-    `first`, `offset` and `count` are as in `GetByScore`. Answer: Values.
+    `first`, `offset` and `count` are as in `ZRangeByScore`. Answer: Values.
     """
 
     name: LockName
-    first: NameBound
-    last: NameBound
+    first: LexBound
+    last: LexBound
     is_reversed: bool = False
     offset: int = 0
     count: int = -1
 
 
-class CountNames(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=96):
+class ZLexCount(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=96):
     """ZLEXCOUNT. Answer: Number."""
 
     name: LockName
-    first: NameBound
-    last: NameBound
+    first: LexBound
+    last: LexBound
 
 
-class GetRankedScore(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=97):
-    """ZRANK, ZREVRANK WITHSCORE. Answer: RankedScore, or NoItem."""
+class ZRankWithScore(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=97):
+    """ZRANK, ZREVRANK WITHSCORE. Answer: RankAndScore, or NullArray."""
 
     name: LockName
     member: bytes
     from_end: bool = False
 
 
-class StoreRange(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=96):
+class ZRangeStore(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=96):
     """ZRANGESTORE: store a range of a sorted set under another key. Answer: Number of its members."""
 
     name: LockName
-    range: GetByRank | GetByScore | GetByName
+    range: ZRange | ZRangeByScore | ZRangeByLex
 
     @property
     def names(self) -> tuple[LockName, LockName]:
@@ -209,13 +209,13 @@ class Scores(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=75):
     values: tuple[float | None, ...]
 
 
-class Scored(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=76):
+class ScoredMembers(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=76):
     """Members with their scores."""
 
     pairs: tuple[tuple[bytes, float], ...]
 
 
-class RankedScore(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=92):
+class RankAndScore(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=92):
     """The rank of a member and its score."""
 
     rank: int
@@ -237,22 +237,11 @@ class ScoredMember(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=9
 
 
 SortedSetOperation: TypeAlias = (
-    AddScores
-    | RemoveByScore
-    | RemoveByRank
-    | RemoveByName
-    | PopScores
-    | PopFirstScores
-    | StoreRange
+    ZAdd | ZRemRangeByScore | ZRemRangeByRank | ZRemRangeByLex | ZPop | ZMPop | ZRangeStore
 )
 SortedSetQuery: TypeAlias = (
-    GetScores
-    | GetRank
-    | GetRankedScore
-    | CountScores
-    | CountNames
-    | GetByRank
-    | GetByScore
-    | GetByName
+    ZScore | ZRank | ZRankWithScore | ZCount | ZLexCount | ZRange | ZRangeByScore | ZRangeByLex
 )
-SortedSetAnswer: TypeAlias = Score | Scores | Scored | ScoredMember | RankedScore | PoppedScores
+SortedSetAnswer: TypeAlias = (
+    Score | Scores | ScoredMembers | ScoredMember | RankAndScore | PoppedScores
+)

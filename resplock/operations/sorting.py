@@ -7,37 +7,37 @@ from __future__ import annotations
 
 import msgspec
 
-from resplock.operations.common import Signed
+from resplock.operations.common import Int64
 from resplock.types import LockName
 
 
-class GetSorted(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=100):
-    """SORT_RO: sort elements numerically, or lexicographically with `as_text` (ALPHA).
+class SortRo(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=100):
+    """SORT_RO: sort elements numerically, or lexicographically with `is_alpha` (ALPHA).
 
     Substituting an element for the `*` in a pattern yields a key, or a hash field with `->`. Elements are
     sorted by the values found through `by_pattern`, and replaced by the values found through `get_patterns`.
     A `by_pattern` without `*` skips sorting. `offset` and `count` are the LIMIT option; a negative `count`
     means no limit.
 
-    Answers: Values or Refused.
+    Answers: Values or Rejected.
     """
 
     name: LockName
     by_pattern: bytes | None = None
     get_patterns: tuple[bytes, ...] = ()
-    offset: Signed = 0
-    count: Signed = -1
+    offset: Int64 = 0
+    count: Int64 = -1
     is_reversed: bool = False
-    as_text: bool = False
+    is_alpha: bool = False
 
 
-class SortElements(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=100):
+class Sort(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=100):
     """SORT: sort elements, and store the result as a list if `target` is set.
 
     Answer: Values, or the Number of stored items.
     """
 
-    query: GetSorted
+    query: SortRo
     target: LockName | None = None
 
     @property

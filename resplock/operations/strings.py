@@ -9,7 +9,7 @@ from typing import TypeAlias
 
 import msgspec
 
-from resplock.operations.common import KEEP_TTL, Signed, TtlOrKeep
+from resplock.operations.common import KEEP_TTL, Int64, TtlOrKeep
 from resplock.types import LockName, Natural
 
 
@@ -46,11 +46,13 @@ class SetString(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=20):
 
     - The key expires at `at_ms` (Unix milliseconds) if that is nonzero, and otherwise after `ttl_ms`.
     - `condition` is NX (only if the key is absent), XX (only if it exists), or empty.
-    - `is_repeatable` makes NX idempotent: if the key already has this value, the command is treated as a
+    - `is_retry_safe` makes NX idempotent: if the key already has this value, the command is treated as a
       retry after a lost reply (`--retry-safe-prefix`).
 
-    Answers: Done; Number 1 with `counts`; Bulk with the old value with `gives_old`; WrongType. If the
-    condition fails: Number 0 with `counts`, the old value with `gives_old`, and otherwise a null Bulk.
+    Answers: Done; Number 1 with `returns_count`; Bulk with the old value with `returns_old_value`; WrongType.
+        If the
+    condition fails: Number 0 with `returns_count`, the old value with `returns_old_value`, and otherwise a
+    null Bulk.
     """
 
     name: LockName
@@ -58,28 +60,28 @@ class SetString(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=20):
     ttl_ms: TtlOrKeep = 0
     condition: str = ""
     at_ms: Natural = 0
-    gives_old: bool = False
-    counts: bool = False
-    is_repeatable: bool = False
+    returns_old_value: bool = False
+    returns_count: bool = False
+    is_retry_safe: bool = False
 
 
 class SetIf(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=99):
     """SET with IFEQ or IFNE: compare and set.
 
-    With `is_equal` (IFEQ), set the key if its value equals `compared`. Otherwise (IFNE), set it if its value
-    differs or it is absent. The other fields and the answers are as in `SetString`.
+    With `is_equal` (IFEQ), set the key if its value equals `comparison_value`. Otherwise (IFNE), set it if
+    its value differs or it is absent. The other fields and the answers are as in `SetString`.
     """
 
     name: LockName
     value: bytes
-    compared: bytes
+    comparison_value: bytes
     is_equal: bool = True
     ttl_ms: TtlOrKeep = 0
     at_ms: Natural = 0
-    gives_old: bool = False
+    returns_old_value: bool = False
 
 
-class SetAll(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=28):
+class MSet(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=28):
     """MSET and MSETNX: atomically set each `names[i]` to `values[i]`.
 
     Answers: Done, WrongType or Busy. With `if_absent`, all keys must be absent, and the answers are Number 1
@@ -97,16 +99,16 @@ class GetString(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=20):
     name: LockName
 
 
-class GetStrings(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=26):
+class MGet(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=26):
     """MGET: get several values.
 
-    Answers: Values, with None for shared locks and semaphores; Refused if the reply would be too large.
+    Answers: Values, with None for shared locks and semaphores; Rejected if the reply would be too large.
     """
 
     names: tuple[LockName, ...]
 
 
-class GetLength(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=21):
+class StrLen(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=21):
     """STRLEN: get the length of a value. Answers: Number or WrongType."""
 
     name: LockName
@@ -119,21 +121,21 @@ class GetRange(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=25):
     """
 
     name: LockName
-    first: Signed
-    last: Signed
+    first: Int64
+    last: Int64
 
 
-class GetDelete(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=24):
+class GetDel(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=24):
     """GETDEL: get a value, and delete the key. Answers: Bulk, WrongType or Busy."""
 
     name: LockName
 
 
-class GetExpire(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=25):
+class GetEx(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=25):
     """GETEX: get a value, and change the key's expiry. `ttl_ms` and `at_ms` are as in `SetString`.
 
     `error` is the message for an invalid expiry. As in Redis, it is returned only if the key exists. Answers:
-    Bulk, Refused, WrongType or Busy.
+    Bulk, Rejected, WrongType or Busy.
     """
 
     name: LockName
@@ -142,7 +144,7 @@ class GetExpire(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=25):
     error: str = ""
 
 
-class DeleteIf(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=23):
+class DelEx(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=23):
     """DELIFEQ and DELEX: delete a key if its value equals `value`, or differs if `is_equal` is false.
 
     Answers: Number 1 or 0, or WrongType.
@@ -153,20 +155,20 @@ class DeleteIf(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=23):
     is_equal: bool = True
 
 
-class Increment(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=29):
+class IncrBy(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=29):
     """INCR, DECR, INCRBY and DECRBY: add to an integer. An absent key counts as 0. Keeps the TTL.
 
-    Answers: Number with the new value, Refused or WrongType.
+    Answers: Number with the new value, Rejected or WrongType.
     """
 
     name: LockName
-    by: Signed
+    by: Int64
 
 
-class IncrementDecimal(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=32):
+class IncrByFloat(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=32):
     """INCRBYFLOAT: add `by`, a decimal as the client wrote it. An absent key counts as 0. Keeps the TTL.
 
-    Answers: Bulk with the new value, Refused or WrongType.
+    Answers: Bulk with the new value, Rejected or WrongType.
     """
 
     name: LockName
@@ -176,17 +178,17 @@ class IncrementDecimal(msgspec.Struct, frozen=True, gc=False, array_like=True, t
 class Append(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=30):
     """APPEND: append bytes to a value. Keeps the TTL.
 
-    Answers: Number with the new length, Refused or WrongType.
+    Answers: Number with the new length, Rejected or WrongType.
     """
 
     name: LockName
     value: bytes
 
 
-class Overwrite(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=33):
+class SetRange(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=33):
     """SETRANGE: overwrite part of a value, starting at `offset`. Keeps the TTL.
 
-    A value shorter than `offset` is padded with zero bytes. Answers: Number with the new length, Refused or
+    A value shorter than `offset` is padded with zero bytes. Answers: Number with the new length, Rejected or
     WrongType.
     """
 
@@ -195,20 +197,21 @@ class Overwrite(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=33):
     value: bytes
 
 
-class CompareStrings(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=31):
+class Lcs(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=31):
     """LCS: get the longest common subsequence of two values.
 
-    Answers: Bulk; Number with the length if `shows` is LEN; Matches with the ranges of at least `length_min`
-    bytes if `shows` is IDX; WrongType; Refused if it would take too long.
+    Answers: Bulk; Number with the length if `reply_kind` is LEN; LcsMatches with the ranges of at least
+        `min_match_length`
+    bytes if `reply_kind` is IDX; WrongType; Rejected if it would take too long.
     """
 
     names: tuple[LockName, LockName]
-    shows: str = ""
-    length_min: Natural = 0
+    reply_kind: str = ""
+    min_match_length: Natural = 0
     with_lengths: bool = False
 
 
-class Matches(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=68):
+class LcsMatches(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=68):
     """The result of LCS IDX: the matching ranges, from last to first.
 
     Each range is an inclusive (first, last) in the first value, followed by the same for the second value.
@@ -221,18 +224,9 @@ class Matches(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=68):
 
 
 StringOperation: TypeAlias = (
-    SetString
-    | SetAll
-    | GetDelete
-    | GetExpire
-    | DeleteIf
-    | Increment
-    | IncrementDecimal
-    | Append
-    | Overwrite
-    | SetIf
+    SetString | MSet | GetDel | GetEx | DelEx | IncrBy | IncrByFloat | Append | SetRange | SetIf
 )
 
-StringQuery: TypeAlias = GetString | GetStrings | GetLength | GetRange | CompareStrings
+StringQuery: TypeAlias = GetString | MGet | StrLen | GetRange | Lcs
 
-StringAnswer: TypeAlias = Bulk | Number | Status | Values | WrongType | Matches
+StringAnswer: TypeAlias = Bulk | Number | Status | Values | WrongType | LcsMatches

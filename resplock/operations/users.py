@@ -28,13 +28,13 @@ class Selector(msgspec.Struct, frozen=True, gc=False, array_like=True):
     """The command rules in order, such as `-@all`, `+@read` and `-get`."""
     keys: tuple[KeyRule, ...] = ()
     channels: tuple[bytes, ...] = ()
-    in_scripts: tuple[bytes, ...] | None = ()
+    script_commands: tuple[bytes, ...] | None = ()
     """The upper-case names of the commands that scripts may call; None for all. The node that received the
     rules computes this list, so replicas agree even if their releases know different commands.
     """
 
 
-class Bounds(msgspec.Struct, frozen=True, gc=False, array_like=True):
+class UserQuotas(msgspec.Struct, frozen=True, gc=False, array_like=True):
     """A user's quotas. 0 means no limit."""
 
     commands: Natural = 0
@@ -51,31 +51,32 @@ class User(msgspec.Struct, frozen=True, gc=False, array_like=True):
     """An ACL user. The first (root) selector holds the rules outside parentheses."""
 
     name: bytes
-    is_on: bool = False
-    needs_no_password: bool = False
+    is_enabled: bool = False
+    is_nopass: bool = False
     passwords: tuple[str, ...] = ()
     """The SHA-256 of each valid password, in hex."""
     selectors: Annotated[tuple[Selector, ...], Meta(min_length=1)] = (Selector(),)
-    bounds: Bounds = Bounds()
+    quotas: UserQuotas = UserQuotas()
     changed_at: Natural = 0
     """The log index of the last change."""
 
 
-class PutUser(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=120):
-    """ACL SETUSER: create or replace a user, if its `changed_at` still equals `before` (0 for a new user).
+class AclSetUser(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=120):
+    """ACL SETUSER: create or replace a user, if its `changed_at` still equals `expected_changed_at` (0 for a
+    new user).
 
     Answers: Numbers (1, the log index of this change); Numbers (-1, the user's `changed_at`) after a
-    concurrent change; Refused.
+    concurrent change; Rejected.
     """
 
     user: User
-    before: Natural = 0
+    expected_changed_at: Natural = 0
 
 
-class DeleteUsers(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=121):
+class AclDelUser(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=121):
     """ACL DELUSER: delete users. Answer: Numbers (the count of deleted users, the log index)."""
 
     names: tuple[bytes, ...]
 
 
-UserOperation: TypeAlias = PutUser | DeleteUsers
+UserOperation: TypeAlias = AclSetUser | AclDelUser

@@ -11,8 +11,8 @@ import msgspec
 
 from resplock import limits
 from resplock.operations.common import ClientId, Metadata
-from resplock.operations.locks import Advice
-from resplock.types import LockName, StampMs, UnixMs
+from resplock.operations.locks import BackoffAdvice
+from resplock.types import LockName, TimestampMs, UnixMs
 
 
 class GetLock(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=1):
@@ -35,7 +35,7 @@ class HoldInfo(msgspec.Struct, frozen=True, gc=False, array_like=True):
     permits: int
     holds: int
     metadata: Metadata
-    number: int | None = None
+    semaphore_slot: int | None = None
     """The semaphore slot, if the hold was acquired with SLOT."""
     user: bytes | None = None
     client_name: bytes | None = None
@@ -125,29 +125,29 @@ class LockPage(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=21):
     locks: tuple[LockInfo, ...]
 
 
-class CheckVersion(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=3):
+class CheckFencingToken(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=3):
     """LOCK.CHECK: test whether a fencing token belongs to a current hold of the lock. Answer: 1 or 0."""
 
     name: LockName
     version: int
 
 
-class CountLocks(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=6):
+class DbSize(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=6):
     """DBSIZE: count the held locks in a database. Answer: an int."""
 
     db: int
 
 
 class GetBackoff(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=4):
-    """LOCK.BACKOFF: get advice on when to retry. Answer: Advised."""
+    """LOCK.BACKOFF: get advice on when to retry. Answer: BackoffResult."""
 
     name: LockName
 
 
-class Advised(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=31):
-    """Wraps an `Advice` as a standalone answer."""
+class BackoffResult(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=31):
+    """Wraps an `BackoffAdvice` as a standalone answer."""
 
-    advice: Advice
+    advice: BackoffAdvice
 
 
 class GetStats(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=5):
@@ -173,9 +173,9 @@ class Stats(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=22):
     expired: int
     broken: int
     last_version: int
-    clock_ms: StampMs
+    clock_ms: TimestampMs
 
 
-ViewQuery: TypeAlias = GetLock | ListLocks | CheckVersion | CountLocks | GetBackoff | GetStats
+ViewQuery: TypeAlias = GetLock | ListLocks | CheckFencingToken | DbSize | GetBackoff | GetStats
 
-ViewAnswer: TypeAlias = LockInfo | LockPage | Advised | Stats
+ViewAnswer: TypeAlias = LockInfo | LockPage | BackoffResult | Stats

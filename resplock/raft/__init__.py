@@ -5,13 +5,13 @@ core. Commands are opaque bytes to the core.
 
 Interface:
 
-    core                 RaftCore: tick, step, propose, ready, advance
-    ready                the work that the runtime must do, and its order
-    storage              the core's read-only view of stable storage
-    entries              log entries, hard state, configurations, snapshot metadata
-    messages             Raft messages and their encoding
-    log_reports          the log positions that servers exchange when they connect
-    events               state transitions for the runtime to log
+    core         RaftCore: tick, step, propose, ready, advance
+    ready        the work that the runtime must do, and its order
+    storage      the core's read-only view of stable storage
+    entries      log entries, hard state, configurations, snapshot metadata
+    messages     Raft messages and their encoding
+    log_reports  the log positions that servers exchange when they connect
+    events       state transitions for the runtime to log
 
 Implementation:
 
@@ -25,7 +25,7 @@ Implementation:
     reads                linearizable reads with ReadIndex             thesis 6.4
     lease                lease-based reads                             thesis 6.4.1
     leadership_transfer  leadership transfer                           thesis 3.10
-    recollection         stale disk detection
+    stale_disk           stale disk detection
     links                connection changes and early elections
     membership           the active configuration                      thesis 4.1
     configurations       building and validating membership changes    thesis 4.1, 4.2

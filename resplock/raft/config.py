@@ -52,7 +52,7 @@ class RaftConfig(msgspec.Struct, frozen=True):
     """
     tick_ms: int = 50
     """The tick length. Used only for lease calculations."""
-    kept_promise_ms: int = 0
+    previous_promise_ms: int = 0
     """The `promise_ms` of this server's previous run, which it must honor after a restart; 0 if none."""
     append_bytes_max: int = APPEND_BYTES_MAX
     inflight_bytes_max: int = INFLIGHT_BYTES_MAX
@@ -90,6 +90,6 @@ class RaftConfig(msgspec.Struct, frozen=True):
         return self.promise_ms * 100 // (100 + CLOCK_DRIFT_PERCENT)
 
     @property
-    def kept_promise_ticks(self) -> int:
-        """The number of ticks after startup during which `kept_promise_ms` applies; 0 if none."""
-        return -(-self.kept_promise_ms // self.tick_ms) + 2 if self.kept_promise_ms else 0
+    def previous_promise_ticks(self) -> int:
+        """The number of ticks after startup during which `previous_promise_ms` applies; 0 if none."""
+        return -(-self.previous_promise_ms // self.tick_ms) + 2 if self.previous_promise_ms else 0

@@ -18,7 +18,7 @@ from resplock.raft.entries import Configuration, Member
 from resplock.types import NodeId
 
 
-class ChangeRefusal(enum.Enum):
+class ChangeRejection(enum.Enum):
     """Why a membership change was rejected. A rejected change was not appended to the log."""
 
     NOT_LEADER = "this node is not the leader"
@@ -26,11 +26,11 @@ class ChangeRefusal(enum.Enum):
     TERM_NOT_COMMITTED = "the leader has not committed an entry of its term yet"
     CHANGE_IN_FLIGHT = "an earlier membership change is not committed yet"
     NOT_ONE_SERVER = "a change must add, promote, demote, update or remove exactly one server"
-    NOT_ONLY_THE_LEVEL = "the feature level can only be raised, and only in a change of its own"
+    INVALID_LEVEL_CHANGE = "the feature level can only be raised, and only in a change of its own"
     NOT_CAUGHT_UP = "a new voter must be a learner that has caught up"
     REMOVED = "a removed server cannot rejoin, and its tombstone cannot be dropped"
     NO_VOTER = "the last voter cannot be removed"
-    NO_MAJORITY = (
+    NO_QUORUM = (
         "too few voters would be reachable to form a quorum after this change; first restart the "
         "unreachable nodes, or remove those that are permanently lost"
     )
@@ -41,7 +41,7 @@ def is_well_formed(configuration: Configuration) -> bool:
     """Return whether there is a voter, members are sorted and have unique, non-empty IDs, and tombstones are
     unique and within their limit.
     """
-    voters, learners = ids(configuration.voters), ids(configuration.learners)
+    voters, learners = member_ids(configuration.voters), member_ids(configuration.learners)
     return (
         bool(voters)
         and _is_sorted(voters)
@@ -52,11 +52,11 @@ def is_well_formed(configuration: Configuration) -> bool:
     )
 
 
-def ids(members: tuple[Member, ...]) -> tuple[NodeId, ...]:
+def member_ids(members: tuple[Member, ...]) -> tuple[NodeId, ...]:
     return tuple(member.id for member in members)
 
 
-def is_of(member: Member, id: NodeId, uuid: str) -> bool:
+def is_same_server(member: Member, id: NodeId, uuid: str) -> bool:
     """Return whether `member` is the server (id, uuid). If either UUID is empty, compare only the IDs."""
     return member.id == id and (uuid == member.uuid or not (uuid and member.uuid))
 
@@ -71,7 +71,7 @@ def tombstone(member: Member) -> str:
 
 def with_learner(configuration: Configuration, member: Member) -> Configuration:
     """Return the configuration with `member` added as a learner (thesis 4.2.1)."""
-    return replace(configuration, learners=_put(configuration.learners, member))
+    return replace(configuration, learners=_upsert(configuration.learners, member))
 
 
 def with_voter(configuration: Configuration, id: NodeId) -> Configuration:
@@ -79,8 +79,8 @@ def with_voter(configuration: Configuration, id: NodeId) -> Configuration:
     member = _find(configuration.learners, id)
     return replace(
         configuration,
-        voters=_put(configuration.voters, member),
-        learners=_drop(configuration.learners, id),
+        voters=_upsert(configuration.voters, member),
+        learners=_remove(configuration.learners, id),
     )
 
 
@@ -90,24 +90,24 @@ def with_replacement(configuration: Configuration, member: Member) -> Configurat
     The old server is removed permanently, and the new one joins as a learner. A single change is safe because
     the voter set loses at most one server. Raises KeyError.
     """
-    return with_learner(without(configuration, member.id), member)
+    return with_learner(without_member(configuration, member.id), member)
 
 
 def with_addresses(configuration: Configuration, member: Member) -> Configuration:
     """Return the configuration with the member's addresses updated. Raises KeyError."""
-    if member.id in ids(configuration.voters):
-        return replace(configuration, voters=_put(configuration.voters, member))
+    if member.id in member_ids(configuration.voters):
+        return replace(configuration, voters=_upsert(configuration.voters, member))
     _find(configuration.learners, member.id)
     return with_learner(configuration, member)
 
 
-def without(configuration: Configuration, id: NodeId) -> Configuration:
+def without_member(configuration: Configuration, id: NodeId) -> Configuration:
     """Return the configuration with `id` removed permanently. Raises KeyError."""
     member = _find(configuration.voters + configuration.learners, id)
     return replace(
         configuration,
-        voters=_drop(configuration.voters, id),
-        learners=_drop(configuration.learners, id),
+        voters=_remove(configuration.voters, id),
+        learners=_remove(configuration.learners, id),
         removed=with_tombstones(configuration.removed, tombstone(member)),
     )
 
@@ -117,7 +117,7 @@ def with_level(configuration: Configuration, level: int) -> Configuration:
     return replace(configuration, level=level)
 
 
-def with_tombstones(removed: tuple[str, ...], *gone: str) -> tuple[str, ...]:
+def with_tombstones(removed: tuple[str, ...], *removed_servers: str) -> tuple[str, ...]:
     """Append tombstones, keeping only the newest `TOMBSTONES_MAX`.
 
     Dropping old tombstones is safe: once a removal is committed, no quorum needs the removed server. If an
@@ -125,28 +125,30 @@ def with_tombstones(removed: tuple[str, ...], *gone: str) -> tuple[str, ...]:
     them would have a different UUID. Tombstones only help operators and automatic membership changes: a
     removed server that returns is notified of its removal instead of being added again.
     """
-    return (*removed, *gone)[-TOMBSTONES_MAX:]
+    return (*removed, *removed_servers)[-TOMBSTONES_MAX:]
 
 
 # --- checking a change ----------------------------------------------------------------------------
 
 
-def refusal_of_change(old: Configuration, new: Configuration) -> ChangeRefusal | None:
+def validate_change(old: Configuration, new: Configuration) -> ChangeRejection | None:
     """Return why changing `old` to `new` is invalid, or None if it is valid. Ignores the leader's state."""
     if not new.voters:
-        return ChangeRefusal.NO_VOTER
+        return ChangeRejection.NO_VOTER
     if not is_well_formed(new):
-        return ChangeRefusal.MALFORMED
+        return ChangeRejection.MALFORMED
     if new.level != old.level:
         is_raised = new.level > old.level and new == with_level(old, new.level)
-        return None if is_raised else ChangeRefusal.NOT_ONLY_THE_LEVEL
+        return None if is_raised else ChangeRejection.INVALID_LEVEL_CHANGE
     before, after = _servers(old), _servers(new)
     changed = [key for key in before.keys() | after.keys() if before.get(key) != after.get(key)]
     if len(changed) != 1 and not _is_replacement(before, after, changed):
-        return ChangeRefusal.NOT_ONE_SERVER
-    gone = before.keys() - after.keys()
-    if new.removed != with_tombstones(old.removed, *gone) or after.keys() & set(new.removed):
-        return ChangeRefusal.REMOVED
+        return ChangeRejection.NOT_ONE_SERVER
+    removed_servers = before.keys() - after.keys()
+    if new.removed != with_tombstones(old.removed, *removed_servers) or after.keys() & set(
+        new.removed
+    ):
+        return ChangeRejection.REMOVED
     return None
 
 
@@ -156,17 +158,17 @@ def _is_replacement(
     changed: list[str],
 ) -> bool:
     """Return whether one server was removed, and a learner with the same id was added."""
-    went = [key for key in changed if key not in after]
-    came = [key for key in changed if key not in before]
-    if len(changed) != 2 or len(went) != 1 or len(came) != 1:
+    removed = [key for key in changed if key not in after]
+    added = [key for key in changed if key not in before]
+    if len(changed) != 2 or len(removed) != 1 or len(added) != 1:
         return False
-    votes, member = after[came[0]]
-    return not votes and member.id == before[went[0]][1].id
+    is_voter, member = after[added[0]]
+    return not is_voter and member.id == before[removed[0]][1].id
 
 
 def new_voter(old: Configuration, new: Configuration) -> NodeId | None:
     """Return the server that votes in `new` and not in `old`. A legal change has at most one."""
-    added = set(ids(new.voters)) - set(ids(old.voters))
+    added = set(member_ids(new.voters)) - set(member_ids(old.voters))
     return added.pop() if added else None
 
 
@@ -177,8 +179,8 @@ def _servers(configuration: Configuration) -> dict[str, tuple[bool, Member]]:
     }
 
 
-def _is_sorted(words: tuple[str, ...]) -> bool:
-    return all(a < b for a, b in pairwise(words))
+def _is_sorted(values: tuple[str, ...]) -> bool:
+    return all(a < b for a, b in pairwise(values))
 
 
 def _find(members: tuple[Member, ...], id: NodeId) -> Member:
@@ -188,9 +190,9 @@ def _find(members: tuple[Member, ...], id: NodeId) -> Member:
     raise KeyError(id)
 
 
-def _put(members: tuple[Member, ...], member: Member) -> tuple[Member, ...]:
-    return tuple(sorted((*_drop(members, member.id), member), key=lambda each: each.id))
+def _upsert(members: tuple[Member, ...], member: Member) -> tuple[Member, ...]:
+    return tuple(sorted((*_remove(members, member.id), member), key=lambda each: each.id))
 
 
-def _drop(members: tuple[Member, ...], id: NodeId) -> tuple[Member, ...]:
+def _remove(members: tuple[Member, ...], id: NodeId) -> tuple[Member, ...]:
     return tuple(member for member in members if member.id != id)

@@ -26,16 +26,16 @@ from resplock.raft import (
     leadership_transfer,
     links,
     proposals,
-    recollection,
     replication,
     snapshots,
+    stale_disk,
 )
 from resplock.raft.config import RaftConfig
-from resplock.raft.configurations import ChangeRefusal
-from resplock.raft.entries import Configuration, Entry, HardState, Skipped, SnapshotMeta
-from resplock.raft.leadership_transfer import TransferRefusal
+from resplock.raft.configurations import ChangeRejection
+from resplock.raft.entries import Configuration, Entry, HardState, SkippedRange, SnapshotMeta
+from resplock.raft.leadership_transfer import TransferRejection
 from resplock.raft.log import entry_bytes
-from resplock.raft.log_reports import LogReport, Mark
+from resplock.raft.log_reports import AckWatermark, LogReport
 from resplock.raft.messages import (
     TERM_JUMP_MAX,
     AppendReply,
@@ -54,10 +54,10 @@ from resplock.raft.replica import Replica
 from resplock.raft.roles import Role
 from resplock.raft.status import RaftStatus, status_of
 from resplock.raft.storage import LogReader
-from resplock.types import Index, NodeId, StampMs, Term
+from resplock.types import Index, NodeId, Term, TimestampMs
 
-_BEGINNING = Index(0)
-_NO_MARK = (Term(0), Index(0))
+_ZERO_INDEX = Index(0)
+_NO_WATERMARK = (Term(0), Index(0))
 
 
 @final
@@ -65,7 +65,7 @@ class RaftCore(Replica):
     """One Raft server. A cluster may consist of this server alone.
 
     Besides the properties below, callers may read `id`, `term`, `vote`, `role`, `leader_id`, `is_voter`,
-    `progress` (by ID, on the leader), `has_forgotten` (see `recollection`), `events` (a queue that the
+    `progress` (by ID, on the leader), `has_stale_log` (see `stale_disk`), `events` (a queue that the
     runtime drains), and:
 
     - `clock_ms`: the replicated clock. The core sets it when this server is elected. After that, `Node`
@@ -91,9 +91,9 @@ class RaftCore(Replica):
         config: RaftConfig,
         log: LogReader,
         rng: random.Random,
-        applied: Index = _BEGINNING,
+        applied: Index = _ZERO_INDEX,
         configuration: Configuration | None = None,
-        voting_mark: tuple[Term, Index] = _NO_MARK,
+        ack_watermark: tuple[Term, Index] = _NO_WATERMARK,
     ) -> None:
         """Initialize the core from durable state.
 
@@ -101,11 +101,11 @@ class RaftCore(Replica):
         configuration: the bootstrap configuration, used until the log contains one. Pass it at every start,
             or store it as the configuration of `log.snapshot` at index 0.
         voting_mark: the last (term, index) that this server is known to have made durable. A log that ends
-            earlier is stale; see `recollection`.
+            earlier is stale; see `stale_disk`.
         """
-        super().__init__(config, log, rng, applied, configuration, voting_mark)
+        super().__init__(config, log, rng, applied, configuration, ack_watermark)
 
-    def begin(self, configuration: Configuration) -> None:
+    def bootstrap(self, configuration: Configuration) -> None:
         """Bootstrap a new cluster, as if `configuration` had been passed at startup.
 
         The server must have an empty log, term 0, and no configuration.
@@ -113,7 +113,7 @@ class RaftCore(Replica):
         assert self.last_index == 0
         assert self.term == 0
         assert not self.configuration.voters
-        self.membership.restart(_BEGINNING, configuration)
+        self.membership.reset(_ZERO_INDEX, configuration)
         self.configuration_changed()
         self.restart_election_timer()
 
@@ -163,7 +163,7 @@ class RaftCore(Replica):
         return self.membership.configuration
 
     @property
-    def has_applied_all(self) -> bool:
+    def has_applied_committed(self) -> bool:
         """Whether the leader has applied every entry whose result a client may have seen.
 
         This holds once it has committed an entry of its own term and applied up to its commit index, provided
@@ -173,7 +173,7 @@ class RaftCore(Replica):
         return self.term_start <= log.commit_index == log.applied_index
 
     @property
-    def behind(self) -> int:
+    def apply_lag(self) -> int:
         """The apply lag: how many commands this server must apply to be up to date. Never negative.
 
         A leader counts the commands that were in its log when it was elected, even if they are not known to
@@ -200,7 +200,7 @@ class RaftCore(Replica):
         """Start an election now, if this server may campaign. A sole voter has won when this returns."""
         elections.campaign(self)
 
-    def transfer(self, id: NodeId | None) -> TransferRefusal | None:
+    def transfer(self, id: NodeId | None) -> TransferRejection | None:
         """Start a leadership transfer to `id`, or to the most up-to-date voter if None (thesis 3.10).
 
         Return None if the transfer has started or `id` is already the leader. The transfer is complete when
@@ -209,7 +209,7 @@ class RaftCore(Replica):
         """
         return leadership_transfer.transfer(self, id)
 
-    def give_up_transfer(self) -> None:
+    def abort_transfer(self) -> None:
         """Abort the leadership transfer and accept proposals again."""
         self.transferee = None
 
@@ -236,7 +236,7 @@ class RaftCore(Replica):
     def _step_later_term(self, message: Message) -> None:
         """Adopt the message's higher term (Raft paper, 5.1), unless the sender is a disruptive candidate."""
         if isinstance(message, VoteRequest):
-            if elections.hears_leader(self) and not message.transfer:
+            if elections.has_leader_contact(self) and not message.transfer:
                 return
         self.become_follower(Term(message.term), None)
         self._handle(message)
@@ -285,7 +285,7 @@ class RaftCore(Replica):
 
     # --- proposals and reads ---------------------------------------------------------------------
 
-    def propose(self, payload: bytes, commands: int, stamp_ms: StampMs) -> Entry | None:
+    def propose(self, payload: bytes, commands: int, stamp_ms: TimestampMs) -> Entry | None:
         """Append a batch of `commands` commands, each of which takes one log index.
 
         stamp_ms: the replicated clock; at least the last entry's timestamp.
@@ -295,19 +295,19 @@ class RaftCore(Replica):
         """
         return proposals.propose_batch(self, payload, commands, stamp_ms)
 
-    def propose_clock(self, stamp_ms: StampMs) -> Entry | None:
+    def propose_clock(self, stamp_ms: TimestampMs) -> Entry | None:
         """Append an entry that only advances the replicated clock. Return None if rejected, as in
         `propose`."""
         return proposals.propose_clock(self, stamp_ms)
 
-    def propose_skip(self, skipped: Skipped) -> Entry | None:
+    def propose_skip(self, skipped: SkippedRange) -> Entry | None:
         """Append a SKIP entry for committed commands that no server has applied.
 
         Return None if this server is not the leader or is transferring leadership.
         """
         return proposals.propose_skip(self, skipped)
 
-    def propose_configuration(self, configuration: Configuration) -> Entry | ChangeRefusal:
+    def propose_configuration(self, configuration: Configuration) -> Entry | ChangeRejection:
         """Append a single-server membership change, built with the helpers in `configurations`.
 
         The change takes effect immediately. It is committed when its entry appears in `Ready.committed`.
@@ -324,7 +324,7 @@ class RaftCore(Replica):
             return False
         if self.reads.pending >= self.config.reads_pending_max:
             return False
-        self.reads.ask(read_id)
+        self.reads.enqueue(read_id)
         return True
 
     def announce_commit(self) -> None:
@@ -337,26 +337,26 @@ class RaftCore(Replica):
 
     # --- snapshots and links ---------------------------------------------------------------------
 
-    def compacted(self, meta: SnapshotMeta) -> None:
+    def compact(self, meta: SnapshotMeta) -> None:
         """Report that a local snapshot is durable, so the log may be compacted up to `meta.index`."""
-        snapshots.compacted(self, meta)
+        snapshots.compact(self, meta)
 
-    def restore(self, meta: SnapshotMeta) -> bool:
+    def install_snapshot(self, meta: SnapshotMeta) -> bool:
         """Install a snapshot that was received, verified and synced. Return False if it is not needed."""
-        return snapshots.restore(self, meta)
+        return snapshots.install(self, meta)
 
-    def resume(self, meta: SnapshotMeta) -> bool:
+    def resume_applying(self, meta: SnapshotMeta) -> bool:
         """Resume applying entries after a diverged or suspended state machine was replaced.
 
         The new state machine is at the committed position `meta`. The log and the vote are kept. Return False
         if `meta` is before the applied index, or is not yet in the committed part of the local log. No
         `Ready` may be outstanding.
         """
-        return snapshots.resume(self, meta)
+        return snapshots.resume_applying(self, meta)
 
     def report_snapshot(self, id: NodeId, index: Index, ok: bool) -> None:
-        """Report whether a snapshot requested in `Ready.snapshots_wanted` was delivered."""
-        snapshots.report(self, id, index, ok)
+        """Report whether a snapshot requested in `Ready.snapshot_requests` was delivered."""
+        snapshots.on_transfer_result(self, id, index, ok)
 
     def report_link_up(self, id: NodeId, same_incarnation: bool) -> None:
         """Report that a connection to a peer was established.
@@ -364,14 +364,14 @@ class RaftCore(Replica):
         If `same_incarnation` is false, the peer has restarted: it may have lost log entries, and is no longer
         the leader. Reporting a restart twice only costs an extra message.
         """
-        links.up(self, id, same_incarnation)
+        links.on_link_up(self, id, same_incarnation)
 
     def report_link_down(self, id: NodeId) -> None:
         """Report that the connection to a peer broke. Messages may be lost, and the peer may have crashed.
 
         Call `take_early_campaign_ms` afterward.
         """
-        links.down(self, id)
+        links.on_link_down(self, id)
 
     def take_early_campaign_ms(self) -> int | None:
         """Return the delay after which to call `campaign_early`, or None if no new delay was set.
@@ -388,54 +388,56 @@ class RaftCore(Replica):
 
     # --- stale disk detection --------------------------------------------------------------------
 
-    def report_log(self) -> LogReport:
+    def log_report(self) -> LogReport:
         """Return the log position and marks to send to a peer on connecting, and to persist."""
-        return recollection.report(self)
+        return stale_disk.log_report(self)
 
-    def take_log_report(self, uuid: str, told: LogReport) -> None:
+    def on_log_report(self, uuid: str, report: LogReport) -> None:
         """Process the report that a peer sent on connecting. Call this before `report_link_up`."""
-        recollection.take_report(self, uuid, told)
+        stale_disk.on_log_report(self, uuid, report)
 
-    def remember(self, marks: Iterable[Mark]) -> None:
+    def merge_watermarks(self, watermarks: Iterable[AckWatermark]) -> None:
         """Merge marks that were loaded from disk or received from a peer."""
-        recollection.remember(self, marks)
+        stale_disk.merge_watermarks(self, watermarks)
 
     def mark_stale(self) -> None:
-        """Restore `has_forgotten` at startup, if the previous process exited before it had caught up."""
-        recollection.mark_stale(self)
+        """Restore `has_stale_log` at startup, if the previous process exited before it had caught up."""
+        stale_disk.mark_stale(self)
 
     def stale_voters(self) -> list[NodeId]:
         """Return the voters whose logs are known to be stale, including this server."""
-        return recollection.stale_voters(self)
+        return stale_disk.stale_voters(self)
 
     @property
     def is_durably_caught_up(self) -> bool:
         """Whether the log is not stale, and every entry that is known to be committed is on disk."""
-        return not self.has_forgotten and self.log.stable_index >= self.log.commit_index
+        return not self.has_stale_log and self.log.stable_index >= self.log.commit_index
 
     # --- work ------------------------------------------------------------------------------------
 
     def has_ready(self) -> bool:
         """Return whether `ready` has work. Always false between `ready` and `advance`."""
         log = self.log
-        return self.outstanding is None and bool(
+        return self.outstanding_ready is None and bool(
             log.has_unwritten
             or (log.commit_index > log.applied_index and not self.is_suspended)
             or self.to_send_after_persist
             or self.appends_due
             or self.heartbeat_due
             or self.to_send_now
-            or self.reads.is_asked
-            or self.reads.can_answer(log.applied_index)
-            or self.term != self.saved.term
-            or self.vote != self.saved.vote
+            or self.reads.has_queued
+            or self.reads.has_results(log.applied_index)
+            or self.term != self.saved_hard_state.term
+            or self.vote != self.saved_hard_state.vote
             or self.installed is not None
-            or self.snapshots_wanted
+            or self.snapshot_requests
         )
 
     def ready(self) -> Ready:
         """Return the next batch of work. Call `advance` before calling this again."""
-        assert self.outstanding is None, "the previous Ready is outstanding: call advance() first"
+        assert self.outstanding_ready is None, (
+            "the previous Ready is outstanding: call advance() first"
+        )
         if self.role is Role.LEADER:
             replication.flush(self)
         log = self.log
@@ -446,7 +448,7 @@ class RaftCore(Replica):
         applied = Index(committed[0].last) if committed else log.applied_index
         send_now, send_after_persist = self.take_messages(hard_state)
         reads, lost = self.reads.take(applied) if self.reads.pending else ((), ())
-        self.outstanding = Ready(
+        self.outstanding_ready = Ready(
             send_now=send_now,
             installed=self.installed,
             hard_state=hard_state,
@@ -456,11 +458,11 @@ class RaftCore(Replica):
             committed=committed,
             reads=reads,
             reads_lost=lost,
-            snapshots_wanted=tuple(self.snapshots_wanted),
+            snapshot_requests=tuple(self.snapshot_requests),
         )
         self.installed = None
-        self.snapshots_wanted.clear()
-        return self.outstanding
+        self.snapshot_requests.clear()
+        return self.outstanding_ready
 
     def advance(self, applied: int | None = None) -> None:
         """Report that the last `Ready` was processed.
@@ -468,35 +470,35 @@ class RaftCore(Replica):
         applied: how many of its committed entries were applied; None means all. The next `Ready` repeats the
         remaining entries and the reads that depend on them.
         """
-        ready = self.outstanding
+        ready = self.outstanding_ready
         assert ready is not None, "no Ready is outstanding: call ready() first"
-        self.outstanding = None
+        self.outstanding_ready = None
         if ready.installed is not None and self.installed is None:
-            self.log.reader_was_replaced()
+            self.log.mark_reader_valid()
         if self.persisting:
-            self.log.written(self.persisting)
+            self.log.mark_written(self.persisting)
             self.persisting = ()
         if ready.sync:
-            self.synced()
+            self.mark_synced()
         if done := ready.committed[:applied]:
-            self._count_out(done)
-            self.log.applied(done)
+            self._release_uncommitted_bytes(done)
+            self.log.mark_applied(done)
         if self.is_suspended:
             self.log.shrink()
         if len(done) < len(ready.committed):
             at = self.log.applied_index
-            self.reads.give_back([read for read in ready.reads if read.index > at])
+            self.reads.requeue([read for read in ready.reads if read.index > at])
 
     @property
     def has_unsynced(self) -> bool:
         """Whether any written entries are not yet known to be durable. See `Ready.sync`."""
         return self.log.stable_index < self.log.written_index
 
-    def synced(self) -> None:
+    def mark_synced(self) -> None:
         """Report that all entries written so far are durable, including those of Readys without `sync`."""
         if self.log.stable_index == self.log.written_index:
             return
-        self.log.synced()
+        self.log.mark_synced()
         if self.role is Role.LEADER:
             replication.advance_commit(self)
 
@@ -516,10 +518,10 @@ class RaftCore(Replica):
 
     def unsaved_hard_state(self) -> HardState | None:
         """Return the term and vote if they have changed since the last Ready."""
-        if self.term == self.saved.term and self.vote == self.saved.vote:
+        if self.term == self.saved_hard_state.term and self.vote == self.saved_hard_state.vote:
             return None
-        self.saved = HardState(self.term, self.vote)
-        return self.saved
+        self.saved_hard_state = HardState(self.term, self.vote)
+        return self.saved_hard_state
 
     def take_messages(
         self, hard_state: HardState | None
@@ -537,7 +539,7 @@ class RaftCore(Replica):
         self.to_send_after_persist.clear()
         return (now, after) if hard_state is None else ((), now + after)
 
-    def _count_out(self, committed: tuple[Entry, ...]) -> None:
+    def _release_uncommitted_bytes(self, committed: tuple[Entry, ...]) -> None:
         """Subtract this term's applied entries from `uncommitted_bytes`."""
         if self.role is Role.LEADER:
             for entry in committed:

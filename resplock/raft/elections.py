@@ -23,14 +23,14 @@ A server that missed its own removal learns of it from the replies to its pre-vo
 
 from __future__ import annotations
 
-from resplock.limits import EARLY_VOTE_JITTER_MS, EARLY_VOTES_MAX, UNFIT_TIMEOUTS
-from resplock.raft import recollection, replication
+from resplock.limits import DEGRADED_CAMPAIGN_TIMEOUTS, EARLY_VOTE_JITTER_MS, EARLY_VOTES_MAX
+from resplock.raft import replication, stale_disk
 from resplock.raft.entries import Member
 from resplock.raft.events import LeaderFound
 from resplock.raft.messages import PreVoteReply, PreVoteRequest, VoteReply, VoteRequest
 from resplock.raft.replica import Replica
 from resplock.raft.roles import Role
-from resplock.types import Index, NodeId, StampMs, Term
+from resplock.types import Index, NodeId, Term, TimestampMs
 
 # --- campaigning ----------------------------------------------------------------------------------
 
@@ -42,17 +42,17 @@ def tick(replica: Replica) -> None:
         replica.restart_election_timer()
         replica.leader_id = None
         if replica.role is Role.LEARNER:
-            _ask_whether_removed(replica)
+            _probe_for_removal(replica)
         else:
             campaign(replica)
 
 
 def campaign(replica: Replica) -> None:
     """Start an election: ask for pre-votes first, unless they are disabled."""
-    if not may_campaign(replica) or keeps_lease(replica):
+    if not may_campaign(replica) or is_bound_by_lease(replica):
         return
     if replica.config.pre_vote:
-        _ask_first(replica)
+        _become_pre_candidate(replica)
     else:
         become_candidate(replica)
 
@@ -66,30 +66,30 @@ def may_campaign(replica: Replica) -> bool:
     return (
         replica.role not in (Role.LEADER, Role.LEARNER)
         and may_vote(replica)
-        and recollection.may_elect(replica)
-        and (not replica.is_unfit or _is_needed(replica))
+        and stale_disk.may_elect(replica)
+        and (not replica.is_degraded or _is_last_resort(replica))
     )
 
 
-def _is_needed(replica: Replica) -> bool:
+def _is_last_resort(replica: Replica) -> bool:
     """Return whether the cluster has been leaderless for so long that an unfit server should campaign.
 
     The other servers may lack entries that this one acknowledged. It then leads until they have caught up.
     """
-    patience = UNFIT_TIMEOUTS * replica.config.election_ticks
-    return replica.now - max(replica.leader_heard_at, replica.led_until) >= patience
+    timeout_ticks = DEGRADED_CAMPAIGN_TIMEOUTS * replica.config.election_ticks
+    return replica.now - max(replica.last_leader_contact, replica.stepped_down_at) >= timeout_ticks
 
 
-def _ask_first(replica: Replica) -> None:
+def _become_pre_candidate(replica: Replica) -> None:
     """Become a pre-candidate, in the same term (thesis 9.6)."""
-    _begin(replica, Role.PRE_CANDIDATE)
+    _start_campaign(replica, Role.PRE_CANDIDATE)
     if is_won(replica):
         become_candidate(replica)
         return
-    _ask_for_pre_votes(replica)
+    _request_pre_votes(replica)
 
 
-def _ask_for_pre_votes(replica: Replica) -> None:
+def _request_pre_votes(replica: Replica) -> None:
     log = replica.log
     for voter in _other_voters(replica):
         replica.send(
@@ -105,10 +105,10 @@ def _ask_for_pre_votes(replica: Replica) -> None:
         )
 
 
-def _ask_whether_removed(replica: Replica) -> None:
+def _probe_for_removal(replica: Replica) -> None:
     """Send pre-vote requests from a learner without a leader, only to find out whether it was removed."""
     if replica.membership.has_learner(replica.id, replica.config.uuid):
-        _ask_for_pre_votes(replica)
+        _request_pre_votes(replica)
 
 
 def become_candidate(replica: Replica, transfer: bool = False) -> None:
@@ -118,7 +118,7 @@ def become_candidate(replica: Replica, transfer: bool = False) -> None:
     """
     replica.term = Term(replica.term + 1)
     replica.vote = replica.id
-    _begin(replica, Role.CANDIDATE)
+    _start_campaign(replica, Role.CANDIDATE)
     if is_won(replica):
         become_leader(replica)
         return
@@ -137,10 +137,10 @@ def become_candidate(replica: Replica, transfer: bool = False) -> None:
         )
 
 
-def _begin(replica: Replica, role: Role) -> None:
+def _start_campaign(replica: Replica, role: Role) -> None:
     replica.set_role(role)
     replica.leader_id = None
-    replica.plans_early_campaign = False
+    replica.is_early_campaign_scheduled = False
     replica.votes_received = {replica.id: True}
     replica.restart_election_timer()
 
@@ -153,31 +153,31 @@ def _other_voters(replica: Replica) -> list[Member]:
 # --- early campaigns ------------------------------------------------------------------------------
 
 
-def plan_early_campaign(replica: Replica, not_before_ms: int = 0) -> None:
+def schedule_early_campaign(replica: Replica, not_before_ms: int = 0) -> None:
     """Schedule `campaign_early` after a short random delay, because the connection to the leader broke."""
     config = replica.config
     if not config.pre_vote or config.lease or not may_campaign(replica):
         return
-    if replica.early_votes >= EARLY_VOTES_MAX or (
-        replica.plans_early_campaign and not not_before_ms
+    if replica.early_campaigns >= EARLY_VOTES_MAX or (
+        replica.is_early_campaign_scheduled and not not_before_ms
     ):
         return
-    replica.plans_early_campaign = True
+    replica.is_early_campaign_scheduled = True
     replica.early_campaign_ms = not_before_ms + replica.rng.randrange(EARLY_VOTE_JITTER_MS)
 
 
 def campaign_early(replica: Replica) -> None:
     """Start the scheduled early election, unless it was canceled."""
-    if replica.plans_early_campaign:
-        replica.plans_early_campaign = False
-        replica.early_votes += 1
+    if replica.is_early_campaign_scheduled:
+        replica.is_early_campaign_scheduled = False
+        replica.early_campaigns += 1
         campaign(replica)
 
 
 # --- voting --------------------------------------------------------------------------------------
 
 
-def hears_leader(replica: Replica) -> bool:
+def has_leader_contact(replica: Replica) -> bool:
     """Return whether to ignore candidates because this server is in contact with a leader.
 
     Contact means a message within the minimum election timeout over a connection that is still up, or an
@@ -200,12 +200,12 @@ def hears_leader(replica: Replica) -> bool:
 def is_in_lease(replica: Replica) -> bool:
     """Return whether a leader's lease may rely on this voter, even across a term change or restart."""
     config = replica.config
-    if config.lease and replica.now - replica.leader_heard_at < config.election_ticks:
+    if config.lease and replica.now - replica.last_leader_contact < config.election_ticks:
         return True
-    return replica.now < config.kept_promise_ticks
+    return replica.now < config.previous_promise_ticks
 
 
-def keeps_lease(replica: Replica) -> bool:
+def is_bound_by_lease(replica: Replica) -> bool:
     """Return whether a lease promise forbids voting, even for itself. A sole voter is exempt, because the
     lease can only be its own.
     """
@@ -221,7 +221,7 @@ def may_vote(replica: Replica, voter_uuid: str = "") -> bool:
     uuid = replica.config.uuid
     if uuid and voter_uuid:
         return uuid == voter_uuid
-    return replica.membership.may_count(replica.id, uuid, replica.log.commit_index)
+    return replica.membership.may_be_member(replica.id, uuid, replica.log.commit_index)
 
 
 def is_up_to_date(replica: Replica, last_term: int, last_index: int) -> bool:
@@ -230,7 +230,7 @@ def is_up_to_date(replica: Replica, last_term: int, last_index: int) -> bool:
     A server with a stale log cannot tell, and rejects every candidate.
     """
     own = (replica.log.last_term, replica.log.last_index)
-    return (last_term, last_index) >= own and recollection.may_elect(replica)
+    return (last_term, last_index) >= own and stale_disk.may_elect(replica)
 
 
 def on_pre_vote_request(replica: Replica, message: PreVoteRequest) -> None:
@@ -248,17 +248,17 @@ def on_pre_vote_request(replica: Replica, message: PreVoteRequest) -> None:
             )
         )
         return
-    if hears_leader(replica):
+    if has_leader_contact(replica):
         return
     granted = (
         message.term >= replica.term
         and is_up_to_date(replica, message.last_term, message.last_index)
         and may_vote(replica, message.voter_uuid)
     )
-    if granted and replica.plans_early_campaign:
-        plan_early_campaign(replica, EARLY_VOTE_JITTER_MS)  # let the sender go first
-    elif not granted and replica.early_votes:
-        plan_early_campaign(replica)  # the sender is behind, but has lost the leader too
+    if granted and replica.is_early_campaign_scheduled:
+        schedule_early_campaign(replica, EARLY_VOTE_JITTER_MS)  # let the sender go first
+    elif not granted and replica.early_campaigns:
+        schedule_early_campaign(replica)  # the sender is behind, but has lost the leader too
     replica.send(PreVoteReply(replica.term, replica.id, message.from_id, message.term, granted))
 
 
@@ -274,7 +274,7 @@ def on_vote_request(replica: Replica, message: VoteRequest) -> None:
         replica.vote in ("", message.from_id)
         and is_up_to_date(replica, message.last_term, message.last_index)
         and may_vote(replica, message.voter_uuid)
-        and (message.transfer or not keeps_lease(replica))
+        and (message.transfer or not is_bound_by_lease(replica))
     )
     if granted:
         replica.cancel_early_campaign()
@@ -292,8 +292,8 @@ def on_pre_vote_reply(replica: Replica, message: PreVoteReply) -> None:
     """Count a pre-vote if this server is still a pre-candidate in that term; handle a removal notice."""
     if message.removed and replica.role is not Role.LEADER:
         if message.uuid in ("", replica.config.uuid):
-            replica.learn_of_removal()
-    if replica.role is Role.PRE_CANDIDATE and message.asked_term == replica.term:
+            replica.on_removal_notice()
+    if replica.role is Role.PRE_CANDIDATE and message.request_term == replica.term:
         count_vote(replica, message.from_id, message.granted)
 
 
@@ -312,8 +312,8 @@ def count_vote(replica: Replica, from_id: NodeId, granted: bool) -> None:
             become_leader(replica)
     elif is_lost(replica):
         replica.become_follower(replica.term, None)
-        if replica.early_votes:
-            plan_early_campaign(replica, EARLY_VOTE_JITTER_MS)
+        if replica.early_campaigns:
+            schedule_early_campaign(replica, EARLY_VOTE_JITTER_MS)
 
 
 def is_won(replica: Replica) -> bool:
@@ -323,8 +323,8 @@ def is_won(replica: Replica) -> bool:
 def is_lost(replica: Replica) -> bool:
     """Return whether too many voters have denied their vote or are disconnected to reach a quorum."""
     votes_received, voters = replica.votes_received, replica.membership.voter_ids
-    left = [id for id in voters if votes_received.get(id, id not in replica.links_down)]
-    return len(left) < replica.membership.quorum
+    possible_voters = [id for id in voters if votes_received.get(id, id not in replica.links_down)]
+    return len(possible_voters) < replica.membership.quorum
 
 
 def _votes(replica: Replica) -> list[bool]:
@@ -344,13 +344,13 @@ def become_leader(replica: Replica) -> None:
     replica.leader_id = replica.id
     replica.events.append(LeaderFound(replica.id, replica.term))
     log = replica.log
-    replica.clock_ms = StampMs(max(log.last_stamp_ms, replica.heard_clock_ms))
+    replica.clock_ms = TimestampMs(max(log.last_timestamp_ms, replica.leader_clock_ms))
     replica.heartbeat_elapsed = 0
     replica.uncommitted_bytes = 0
     replica.cancel_early_campaign()
     if replica.lease is not None:
-        replica.lease.begin(replica.clock_ms)
+        replica.lease.start_term(replica.clock_ms)
     replica.term_start = Index(log.last_index + 1)
     replica.progress = {}
     replica.update_peers()
-    replication.begin_term(replica)
+    replication.start_term(replica)

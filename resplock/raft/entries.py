@@ -15,7 +15,7 @@ from typing import NamedTuple
 
 import msgspec
 
-from resplock.types import Index, Natural, NodeId, StampMs, Term
+from resplock.types import Index, Natural, NodeId, Term, TimestampMs
 
 
 class EntryKind(enum.IntEnum):
@@ -88,54 +88,54 @@ class SnapshotMeta(msgspec.Struct, frozen=True, gc=False, array_like=True):
     configuration: Configuration = Configuration()
 
 
-def noop(term: Term, index: Index, stamp_ms: StampMs) -> Entry:
+def noop(term: Term, index: Index, stamp_ms: TimestampMs) -> Entry:
     """Return the no-op entry that a new leader appends."""
     return Entry(term, index, index, EntryKind.NOOP, stamp_ms)
 
 
-def clock(term: Term, index: Index, stamp_ms: StampMs) -> Entry:
+def clock(term: Term, index: Index, stamp_ms: TimestampMs) -> Entry:
     """Return an entry that only advances the replicated clock."""
     return Entry(term, index, index, EntryKind.CLOCK, stamp_ms)
 
 
-def config(term: Term, index: Index, stamp_ms: StampMs, configuration: Configuration) -> Entry:
+def config(term: Term, index: Index, stamp_ms: TimestampMs, configuration: Configuration) -> Entry:
     """Return a CONFIG entry for `configuration`."""
     payload = _encoder.encode(configuration)
     if configuration.level > 1:
-        payload = _LEVELED + payload
+        payload = _LEVEL_PREFIX + payload
     return Entry(term, index, index, EntryKind.CONFIG, stamp_ms, payload)
 
 
 def configuration_of(entry: Entry) -> Configuration:
     """Decode a CONFIG entry. Raises msgspec.MsgspecError if the payload is invalid."""
     assert entry.kind is EntryKind.CONFIG
-    return _decoder.decode(entry.payload.removeprefix(_LEVELED))
+    return _decoder.decode(entry.payload.removeprefix(_LEVEL_PREFIX))
 
 
-class Skipped(NamedTuple):
+class SkippedRange(NamedTuple):
     """An inclusive range of log indexes whose commands are skipped."""
 
     first: int
     last: int
 
 
-def skip(term: Term, index: Index, stamp_ms: StampMs, skipped: Skipped) -> Entry:
+def skip(term: Term, index: Index, stamp_ms: TimestampMs, skipped: SkippedRange) -> Entry:
     """Return a SKIP entry for the earlier commands in `skipped`."""
     payload = _encoder.encode(skipped)
     return Entry(term, index, index, EntryKind.SKIP, stamp_ms, payload)
 
 
-def skipped_by(entry: Entry) -> Skipped:
+def skipped_range_of(entry: Entry) -> SkippedRange:
     """Decode a SKIP entry. Raises msgspec.MsgspecError if the payload is invalid."""
     assert entry.kind is EntryKind.SKIP
     return _skipped_decoder.decode(entry.payload)
 
 
-_LEVELED = b"\xc0"
+_LEVEL_PREFIX = b"\xc0"
 """The payload prefix of a configuration above feature level 1: msgpack nil, where release 0.1 expects an
 array. That release then rejects the entry, instead of ignoring the level and applying later entries under its
 old rules.
 """
 _encoder = msgspec.msgpack.Encoder()
 _decoder = msgspec.msgpack.Decoder(Configuration)
-_skipped_decoder = msgspec.msgpack.Decoder(Skipped)
+_skipped_decoder = msgspec.msgpack.Decoder(SkippedRange)

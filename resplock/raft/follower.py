@@ -13,23 +13,23 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from resplock.raft import recollection
+from resplock.raft import stale_disk
 from resplock.raft.entries import Entry
 from resplock.raft.messages import AppendReply, AppendRequest, Heartbeat, HeartbeatReply
 from resplock.raft.replica import Replica
 from resplock.raft.roles import Role
-from resplock.types import Index, StampMs, Term
+from resplock.types import Index, Term, TimestampMs
 
 
 def on_heartbeat(replica: Replica, message: Heartbeat) -> None:
     """Advance the commit index from a heartbeat, and reply with the match index and lease promise."""
-    if not _hear_leader(replica, message):
+    if not _accept_leader(replica, message):
         return
     end, term = Index(message.commit_index), Term(message.commit_term)
-    if end > replica.log.commit_index and replica.log.has(end, term):
+    if end > replica.log.commit_index and replica.log.matches(end, term):
         commit(replica, end, end)
-    if not replica.has_had_all or replica.has_forgotten:
-        recollection.heard_commit(replica, end, term)
+    if not replica.was_caught_up or replica.has_stale_log:
+        stale_disk.on_leader_commit(replica, end, term)
     replica.send(
         HeartbeatReply(
             replica.term,
@@ -44,7 +44,7 @@ def on_heartbeat(replica: Replica, message: Heartbeat) -> None:
 
 def on_append(replica: Replica, message: AppendRequest) -> None:
     """Handle AppendEntries: append the entries if the log matches at `prev_index`, or reject them."""
-    if not _hear_leader(replica, message):
+    if not _accept_leader(replica, message):
         return
     log = replica.log
     prev_index = Index(message.prev_index)
@@ -52,15 +52,15 @@ def on_append(replica: Replica, message: AppendRequest) -> None:
         _extend(replica, message)
         return
     # Committed entries match every leader's log, so skip the committed part of a delayed message.
-    agreed = max(prev_index, log.commit_index)
-    if agreed == prev_index and not log.has(prev_index, Term(message.prev_term)):
+    matched_index = max(prev_index, log.commit_index)
+    if matched_index == prev_index and not log.matches(prev_index, Term(message.prev_term)):
         _reject(replica, message)
         return
-    entries = [entry for entry in message.entries if entry.last > agreed]
-    if entries and not _may_follow(replica, agreed, entries[0]):
+    entries = [entry for entry in message.entries if entry.last > matched_index]
+    if entries and not _can_append_after(replica, matched_index, entries[0]):
         return
-    _take(replica, entries)
-    verified = Index(entries[-1].last) if entries else agreed
+    _merge_entries(replica, entries)
+    verified = Index(entries[-1].last) if entries else matched_index
     commit(replica, Index(message.commit_index), verified)
     replica.send(
         AppendReply(replica.term, replica.id, message.from_id, True, replica.verified_index)
@@ -70,7 +70,7 @@ def on_append(replica: Replica, message: AppendRequest) -> None:
 def _extend(replica: Replica, message: AppendRequest) -> None:
     """Handle the common case, in which the new entries start right after the end of the log."""
     for entry in message.entries:
-        if not _may_follow(replica, replica.log.last_index, entry):
+        if not _can_append_after(replica, replica.log.last_index, entry):
             return
         replica.append(entry)
     commit(replica, Index(message.commit_index), replica.log.last_index)
@@ -79,14 +79,16 @@ def _extend(replica: Replica, message: AppendRequest) -> None:
     )
 
 
-def _may_follow(replica: Replica, agreed: Index, entry: Entry) -> bool:
-    """Return whether `entry` can directly follow the index `agreed`. Always true for a correct leader."""
-    term = replica.log.term_at(agreed)
+def _can_append_after(replica: Replica, matched_index: Index, entry: Entry) -> bool:
+    """Return whether `entry` can directly follow the index `matched_index`. Always true for a
+    correct leader.
+    """
+    term = replica.log.term_at(matched_index)
     assert term is not None, "entries after the commit index must not be compacted"
-    return entry.first == agreed + 1 and entry.term >= term
+    return entry.first == matched_index + 1 and entry.term >= term
 
 
-def _hear_leader(replica: Replica, message: AppendRequest | Heartbeat) -> bool:
+def _accept_leader(replica: Replica, message: AppendRequest | Heartbeat) -> bool:
     """Accept the sender as this term's leader. Return False if the term already has a different leader."""
     if replica.leader_id is None or replica.role is not replica.passive_role:
         if replica.role is Role.LEADER:
@@ -95,20 +97,20 @@ def _hear_leader(replica: Replica, message: AppendRequest | Heartbeat) -> bool:
     elif replica.leader_id != message.from_id:
         return False
     replica.election_elapsed = 0
-    replica.leader_heard_at = replica.now
-    _hear_clock(replica, Term(message.term), StampMs(message.clock_ms))
+    replica.last_leader_contact = replica.now
+    _record_leader_clock(replica, Term(message.term), TimestampMs(message.clock_ms))
     return True
 
 
-def _hear_clock(replica: Replica, term: Term, clock_ms: StampMs) -> None:
+def _record_leader_clock(replica: Replica, term: Term, clock_ms: TimestampMs) -> None:
     """Record the latest clock of the latest leader. A higher term wins even if its clock is behind."""
-    if term > replica.heard_clock_term:
-        replica.heard_clock_term, replica.heard_clock_ms = term, clock_ms
-    elif term == replica.heard_clock_term:
-        replica.heard_clock_ms = StampMs(max(replica.heard_clock_ms, clock_ms))
+    if term > replica.leader_clock_term:
+        replica.leader_clock_term, replica.leader_clock_ms = term, clock_ms
+    elif term == replica.leader_clock_term:
+        replica.leader_clock_ms = TimestampMs(max(replica.leader_clock_ms, clock_ms))
 
 
-def _take(replica: Replica, entries: Sequence[Entry]) -> None:
+def _merge_entries(replica: Replica, entries: Sequence[Entry]) -> None:
     """Truncate any conflicting entries, then append the missing ones."""
     position = first_missing(replica, entries)
     if position == len(entries):
@@ -124,7 +126,7 @@ def first_missing(replica: Replica, entries: Sequence[Entry]) -> int:
     """Return the position of the first entry that is not in the log, or `len(entries)` if all are."""
     log = replica.log
     for position, entry in enumerate(entries):
-        if not log.has(Index(entry.last), Term(entry.term)):
+        if not log.matches(Index(entry.last), Term(entry.term)):
             return position
     return len(entries)
 
@@ -134,7 +136,7 @@ def commit(replica: Replica, leader_commit: Index, verified: Index) -> None:
     log = replica.log
     replica.verified_index = Index(max(replica.verified_index, verified))
     end = Index(min(leader_commit, verified))
-    if end > log.commit_index and log.is_end(end):
+    if end > log.commit_index and log.is_entry_end(end):
         replica.commit_to(end)
 
 
@@ -151,7 +153,7 @@ def _reject(replica: Replica, message: AppendRequest) -> None:
         found = log.term_at(prev_index)
         assert found is not None, "entries after the commit index must not be compacted"
         conflict_term = found
-        older = log.last_of_terms_up_to(Term(found - 1), log.commit_index, prev_index)
+        older = log.last_index_with_term_at_most(Term(found - 1), log.commit_index, prev_index)
         conflict_index = Index(older + 1)
     replica.send(
         AppendReply(

@@ -25,50 +25,52 @@ from resplock.raft.roles import Role
 from resplock.types import NodeId
 
 
-class TransferRefusal(enum.Enum):
+class TransferRejection(enum.Enum):
     """Why a leadership transfer was rejected. A rejected transfer changes nothing."""
 
     NOT_LEADER = "this node is not the leader"
-    UNDER_WAY = "a leadership transfer to another node is already in progress"
+    IN_PROGRESS = "a leadership transfer to another node is already in progress"
     NOT_A_VOTER = "only a voter can become the leader"
-    NOT_THERE = "that node is unreachable"
+    UNREACHABLE = "that node is unreachable"
     NOT_CAUGHT_UP = "that node needs a snapshot first"
-    NOBODY_THERE = "no other voter is reachable"
+    NO_REACHABLE_VOTER = "no other voter is reachable"
 
 
-def transfer(replica: Replica, id: NodeId | None) -> TransferRefusal | None:
+def transfer(replica: Replica, id: NodeId | None) -> TransferRejection | None:
     """Start a transfer to `id`, or to the most up-to-date voter if None. Return None if it has started.
 
     The transfer ends when this server steps down or `RaftCore.is_transferring` turns false.
     """
     if replica.role is not Role.LEADER:
-        return TransferRefusal.NOT_LEADER
+        return TransferRejection.NOT_LEADER
     if id == replica.id or (replica.transferee is not None and id in (None, replica.transferee)):
         return None
     if replica.transferee is not None:
-        return TransferRefusal.UNDER_WAY
-    progress = _named(replica, id) if id is not None else replication.successor(replica)
+        return TransferRejection.IN_PROGRESS
+    progress = (
+        _voter_progress(replica, id) if id is not None else replication.best_transferee(replica)
+    )
     if progress is None:
-        return TransferRefusal.NOBODY_THERE if id is None else TransferRefusal.NOT_A_VOTER
+        return TransferRejection.NO_REACHABLE_VOTER if id is None else TransferRejection.NOT_A_VOTER
     if not replication.is_reachable(replica, progress):
-        return TransferRefusal.NOT_THERE
+        return TransferRejection.UNREACHABLE
     if progress.state is PeerState.SNAPSHOT:
-        return TransferRefusal.NOT_CAUGHT_UP
-    begin(replica, progress)
+        return TransferRejection.NOT_CAUGHT_UP
+    start(replica, progress)
     return None
 
 
-def _named(replica: Replica, id: NodeId) -> Progress | None:
+def _voter_progress(replica: Replica, id: NodeId) -> Progress | None:
     progress = replica.progress.get(id)
     return progress if progress in replica.voting_peers else None
 
 
-def begin(replica: Replica, progress: Progress) -> None:
+def start(replica: Replica, progress: Progress) -> None:
     replica.transferee = progress.id
-    replica.transfer_began = replica.now
+    replica.transfer_started_at = replica.now
     if replica.lease is not None:
-        replica.lease.end()
-    replication.hand_over(replica)
+        replica.lease.revoke()
+    replication.send_timeout_now(replica)
 
 
 def on_timeout_now(replica: Replica, message: TimeoutNow) -> None:

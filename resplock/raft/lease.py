@@ -24,43 +24,43 @@ from __future__ import annotations
 
 from collections import deque
 
-from resplock.types import StampMs
+from resplock.types import TimestampMs
 
 
 class Lease:
     """Tracks the time until which the leader knows that no other server can be elected."""
 
-    __slots__ = ("_began_ms", "_ended", "_lease_ms", "_rounds", "_until_ms")
+    __slots__ = ("_expires_ms", "_is_revoked", "_lease_ms", "_rounds", "_started_ms")
 
     def __init__(self, lease_ms: int) -> None:
         self._lease_ms = lease_ms
         self._rounds: deque[tuple[int, int]] = deque()  # (round, clock when it was sent)
-        self._began_ms = 0
-        self._until_ms = 0
-        self._ended = True
+        self._started_ms = 0
+        self._expires_ms = 0
+        self._is_revoked = True
 
-    def begin(self, clock_ms: StampMs) -> None:
+    def start_term(self, clock_ms: TimestampMs) -> None:
         """Start a new term, with no lease yet. `clock_ms` may lag until `Node` first advances the clock."""
         self._rounds.clear()
-        self._began_ms = self._until_ms = clock_ms
-        self._ended = False
+        self._started_ms = self._expires_ms = clock_ms
+        self._is_revoked = False
 
-    def end(self) -> None:
+    def revoke(self) -> None:
         """Revoke the lease for the rest of the term."""
-        self._ended = True
+        self._is_revoked = True
         self._rounds.clear()
 
-    def sent(self, round: int, clock_ms: StampMs) -> None:
+    def record_round(self, round: int, clock_ms: TimestampMs) -> None:
         """Record the send time of a heartbeat round. At most one round per millisecond is kept."""
-        last_ms = self._rounds[-1][1] if self._rounds else self._began_ms
-        if clock_ms > last_ms and not self._ended:
+        last_ms = self._rounds[-1][1] if self._rounds else self._started_ms
+        if clock_ms > last_ms and not self._is_revoked:
             self._rounds.append((round, clock_ms))
 
     def confirm(self, round: int) -> None:
         """Extend the lease, after a quorum replied to `round` or a later round with sufficient promises."""
         while self._rounds and self._rounds[0][0] <= round:
-            self._until_ms = self._rounds.popleft()[1] + self._lease_ms
+            self._expires_ms = self._rounds.popleft()[1] + self._lease_ms
 
-    def holds(self, clock_ms: StampMs) -> bool:
+    def is_valid(self, clock_ms: TimestampMs) -> bool:
         """Return whether the lease is valid at `clock_ms`."""
-        return not self._ended and clock_ms < self._until_ms
+        return not self._is_revoked and clock_ms < self._expires_ms

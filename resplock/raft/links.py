@@ -23,34 +23,34 @@ from resplock.raft.roles import Role
 from resplock.types import NodeId
 
 
-def down(replica: Replica, id: NodeId) -> None:
+def on_link_down(replica: Replica, id: NodeId) -> None:
     """Handle a broken connection: messages may have been lost, and the peer may have crashed."""
     replica.links_down.add(id)
     if replica.role is Role.LEADER:
-        replication.lost_link(replica, id)
+        replication.on_link_down(replica, id)
         replication.choose_eager_followers(replica)
     elif id == replica.leader_id:
-        elections.plan_early_campaign(replica)
+        elections.schedule_early_campaign(replica)
 
 
-def up(replica: Replica, id: NodeId, same_incarnation: bool) -> None:
+def on_link_up(replica: Replica, id: NodeId, same_incarnation: bool) -> None:
     """Handle a newly established connection to a peer.
 
     same_incarnation: whether the peer is the same process as on the previous connection.
     """
     replica.links_down.discard(id)
     if not same_incarnation:
-        _restarted(replica, id)
+        _on_peer_restarted(replica, id)
     elif replica.role is Role.LEADER:
-        replication.link_is_back(replica, id)
+        replication.on_link_up(replica, id)
     elif id == replica.leader_id:
         replica.cancel_early_campaign()
 
 
-def _restarted(replica: Replica, id: NodeId) -> None:
+def _on_peer_restarted(replica: Replica, id: NodeId) -> None:
     """Handle a restarted peer, which may have lost log entries and is no longer the leader."""
     if replica.role is Role.LEADER:
-        replication.peer_restarted(replica, id)
+        replication.on_peer_restarted(replica, id)
     elif id == replica.leader_id:
         replica.leader_id = None
-        elections.plan_early_campaign(replica)
+        elections.schedule_early_campaign(replica)

@@ -30,10 +30,10 @@ from typing import final
 
 from resplock.raft.entries import Entry, SnapshotMeta
 from resplock.raft.storage import LogReader
-from resplock.types import Index, StampMs, Term
+from resplock.types import Index, Term, TimestampMs
 
 _last_of = attrgetter("last")
-_EVICT_SHARE = 16
+_EVICT_DIVISOR = 16
 """An oversized tail is evicted down to 1/16 below its limit, which amortizes the cost without a long
 pause."""
 
@@ -48,18 +48,18 @@ class RaftLog:
     """One server's Raft log. An argument named `end` must be the last index of an entry."""
 
     __slots__ = (
-        "_apply_at",
+        "_apply_position",
+        "_is_reader_stale",
         "_reader",
-        "_replaced",
         "_tail_bytes",
         "_tail_bytes_max",
-        "_unwritten_at",
+        "_unwritten_position",
         "applied_index",
         "base",
         "commit_index",
         "last_index",
-        "last_stamp_ms",
         "last_term",
+        "last_timestamp_ms",
         "stable_index",
         "tail",
         "tail_first",
@@ -77,10 +77,10 @@ class RaftLog:
         self.tail_first = Index(self.last_index + 1)
         self._tail_bytes = 0
         self._tail_bytes_max = tail_bytes_max
-        self._unwritten_at = 0  # position in the tail of the first unwritten entry
-        self._apply_at = 0  # position in the tail of the first entry to apply
-        self._replaced = False  # whether a snapshot has made the reader's log obsolete
-        self._read_end()
+        self._unwritten_position = 0  # position in the tail of the first unwritten entry
+        self._apply_position = 0  # position in the tail of the first entry to apply
+        self._is_reader_stale = False  # whether a snapshot has made the reader's log obsolete
+        self._reload_last_entry()
 
     # --- reading ---------------------------------------------------------------------------------
 
@@ -90,7 +90,7 @@ class RaftLog:
             return self.last_term
         if index == self.base.index:
             return Term(self.base.term)
-        if index >= self.tail_first or self._replaced:
+        if index >= self.tail_first or self._is_reader_stale:
             entry = self.entry_at(index)
             return Term(entry.term) if entry is not None else None
         return self._reader.term_at(index)
@@ -99,13 +99,13 @@ class RaftLog:
         """Return the entry that covers `index`; None if it was compacted or never existed."""
         if index >= self.tail_first:
             return self.tail[self._position(index)] if index <= self.last_index else None
-        return self._reader.entry_at(index) if not self._replaced else None
+        return self._reader.entry_at(index) if not self._is_reader_stale else None
 
-    def has(self, end: Index, term: Term) -> bool:
+    def matches(self, end: Index, term: Term) -> bool:
         """Return whether an entry of `term` ends at `end`. Logs that share this entry match up to it."""
-        return self.term_at(end) == term and self.is_end(end)
+        return self.term_at(end) == term and self.is_entry_end(end)
 
-    def is_end(self, index: Index) -> bool:
+    def is_entry_end(self, index: Index) -> bool:
         """Return whether `index` is the last index of the snapshot or of a retained entry."""
         if index == self.last_index or index == self.base.index:
             return True
@@ -115,7 +115,11 @@ class RaftLog:
     @property
     def first_index(self) -> Index:
         """The first index of the oldest retained entry; `last_index + 1` if there is none."""
-        return self.tail_first if self._replaced else min(self._reader.first_index, self.tail_first)
+        return (
+            self.tail_first
+            if self._is_reader_stale
+            else min(self._reader.first_index, self.tail_first)
+        )
 
     def start_of(self, index: Index) -> Index:
         """Return the first index of the entry that covers `index`; `index` itself if there is none."""
@@ -132,11 +136,11 @@ class RaftLog:
             return ()
         if first >= self.tail_first:
             return self._from_tail(self._position(first), self.last_index, bytes_max)
-        if self._replaced or first < self._reader.first_index:
+        if self._is_reader_stale or first < self._reader.first_index:
             return None
         return self._from_reader(first, self.last_index, bytes_max)
 
-    def last_of_terms_up_to(self, term: Term, low: Index, high: Index) -> Index:
+    def last_index_with_term_at_most(self, term: Term, low: Index, high: Index) -> Index:
         """Return the largest index in [low, high] whose term is at most `term`; `low` if there is none.
 
         Terms never decrease along the log, which allows a binary search. Compacted entries count as older.
@@ -157,7 +161,7 @@ class RaftLog:
         assert entry.term >= self.last_term, "terms must not decrease along the log"
         self.tail.append(entry)
         self._tail_bytes += entry_bytes(entry)
-        self._end_at(entry)
+        self._set_last_entry(entry)
 
     def truncate(self, first: Index) -> None:
         """Drop the entry that starts at `first` and all later entries, which conflict with the leader's."""
@@ -170,27 +174,29 @@ class RaftLog:
             self.tail_first = first
         self._tail_bytes -= sum(map(entry_bytes, self.tail[position:]))
         del self.tail[position:]
-        self._unwritten_at = min(self._unwritten_at, position)
+        self._unwritten_position = min(self._unwritten_position, position)
         self.written_index = Index(min(self.written_index, first - 1))
         self.stable_index = Index(min(self.stable_index, first - 1))
         self.last_index = Index(first - 1)
-        self._read_end()
+        self._reload_last_entry()
 
-    def replace_by(self, meta: SnapshotMeta) -> None:
+    def reset_to_snapshot(self, meta: SnapshotMeta) -> None:
         """Discard all entries, and restart the log after a snapshot that is beyond the commit index."""
         assert meta.index > self.commit_index
         self.tail.clear()
-        self._tail_bytes = self._unwritten_at = self._apply_at = 0
+        self._tail_bytes = self._unwritten_position = self._apply_position = 0
         self.base = meta
-        self._replaced = True
+        self._is_reader_stale = True
         self.last_index = self.stable_index = self.written_index = Index(meta.index)
         self.commit_index = self.applied_index = self.last_index
         self.tail_first = Index(meta.index + 1)
-        self._read_end()
+        self._reload_last_entry()
 
-    def reader_was_replaced(self) -> None:
-        """Record that the runtime has applied `replace_by` to storage, so the reader is valid again."""
-        self._replaced = False
+    def mark_reader_valid(self) -> None:
+        """Record that the runtime has applied `reset_to_snapshot` to storage, so the reader is
+        valid again.
+        """
+        self._is_reader_stale = False
 
     def compact(self, meta: SnapshotMeta) -> None:
         """Record a newer durable snapshot. From now on, the reader may drop the entries that it covers."""
@@ -201,29 +207,29 @@ class RaftLog:
 
     @property
     def has_unwritten(self) -> bool:
-        return self._unwritten_at < len(self.tail)
+        return self._unwritten_position < len(self.tail)
 
     def unwritten(self) -> tuple[Entry, ...]:
         """Return the entries that are not yet written. They may overwrite a suffix of the log on disk."""
-        return tuple(self.tail[self._unwritten_at :])
+        return tuple(self.tail[self._unwritten_position :])
 
-    def written(self, entries: tuple[Entry, ...]) -> None:
-        """Mark `entries`, as returned by `unwritten`, as written. They are durable only after `synced`.
+    def mark_written(self, entries: tuple[Entry, ...]) -> None:
+        """Mark `entries`, as returned by `unwritten`, as written. They are durable only after `mark_synced`.
 
         The log may have been truncated in the meantime. If the last entry still has the same position, term
         and index, all earlier entries are unchanged too (log matching, Raft paper, 5.3). Otherwise nothing is
         marked, and the next `unwritten` starts at the same point or earlier.
         """
         last = entries[-1]
-        position = self._unwritten_at + len(entries) - 1
+        position = self._unwritten_position + len(entries) - 1
         if position >= len(self.tail):
             return
         found = self.tail[position]
         if found.last == last.last and found.term == last.term:
-            self._unwritten_at = position + 1
+            self._unwritten_position = position + 1
             self.written_index = Index(last.last)
 
-    def synced(self) -> None:
+    def mark_synced(self) -> None:
         """Mark all written entries as durable."""
         self.stable_index = self.written_index
 
@@ -241,10 +247,10 @@ class RaftLog:
             return ()
         first = Index(self.applied_index + 1)
         if first >= self.tail_first:
-            return self._from_tail(self._apply_at, commit_index, bytes_max)
+            return self._from_tail(self._apply_position, commit_index, bytes_max)
         return self._from_reader(first, commit_index, bytes_max)
 
-    def applied(self, entries: tuple[Entry, ...]) -> None:
+    def mark_applied(self, entries: tuple[Entry, ...]) -> None:
         """Mark `entries`, as returned by `to_apply`, as applied."""
         last = Index(entries[-1].last)
         if last <= self.applied_index:
@@ -252,33 +258,33 @@ class RaftLog:
         assert entries[0].first == self.applied_index + 1
         self.applied_index = last
         if last >= self.tail_first:
-            self._apply_at += len(entries)
+            self._apply_position += len(entries)
         if self._tail_bytes > self._tail_bytes_max:
-            self._evict(min(self._apply_at, self._unwritten_at, len(self.tail) - 1))
+            self._evict(min(self._apply_position, self._unwritten_position, len(self.tail) - 1))
 
     def skip_to(self, index: Index) -> None:
         """Move the applied index to `index`, after the state machine was replaced by one at that index."""
         assert self.applied_index <= index <= self.commit_index
-        assert self.is_end(index)
+        assert self.is_entry_end(index)
         self.applied_index = index
         first = Index(index + 1)
-        self._apply_at = self._position(first) if first >= self.tail_first else 0
+        self._apply_position = self._position(first) if first >= self.tail_first else 0
 
     def shrink(self) -> None:
         """Enforce the tail's size limit while applying is suspended. Evicts only written entries."""
         if self._tail_bytes > self._tail_bytes_max:
-            self._evict(min(self._unwritten_at, len(self.tail) - 1))
+            self._evict(min(self._unwritten_position, len(self.tail) - 1))
 
     def _evict(self, evictable: int) -> None:
         """Drop up to `evictable` of the oldest entries from the tail. Callers must keep the last entry."""
-        bytes_wanted = self._tail_bytes_max - self._tail_bytes_max // _EVICT_SHARE
+        bytes_wanted = self._tail_bytes_max - self._tail_bytes_max // _EVICT_DIVISOR
         count = 0
         while count < evictable and self._tail_bytes > bytes_wanted:
             self._tail_bytes -= entry_bytes(self.tail[count])
             count += 1
         del self.tail[:count]
-        self._apply_at = max(self._apply_at - count, 0)
-        self._unwritten_at -= count
+        self._apply_position = max(self._apply_position - count, 0)
+        self._unwritten_position -= count
         self.tail_first = Index(self.tail[0].first)
 
     # --- the tail, the reader, the end -----------------------------------------------------------
@@ -303,18 +309,18 @@ class RaftLog:
         read = self._reader.entries(first, bytes_max)
         return tuple(entry for entry in read if entry.last <= up_to)
 
-    def _end_at(self, entry: Entry) -> None:
+    def _set_last_entry(self, entry: Entry) -> None:
         self.last_index = Index(entry.last)
         self.last_term = Term(entry.term)
-        self.last_stamp_ms = StampMs(entry.stamp_ms)
+        self.last_timestamp_ms = TimestampMs(entry.stamp_ms)
 
-    def _read_end(self) -> None:
-        """Reload `last_term` and `last_stamp_ms` after `last_index` was reset or decreased."""
+    def _reload_last_entry(self) -> None:
+        """Reload `last_term` and `last_timestamp_ms` after `last_index` was reset or decreased."""
         if self.last_index == self.base.index:
             self.last_term = Term(self.base.term)
-            self.last_stamp_ms = StampMs(self.base.stamp_ms)
+            self.last_timestamp_ms = TimestampMs(self.base.stamp_ms)
             return
         entry = self.tail[-1] if self.tail else self._reader.entry_at(self.last_index)
         assert entry is not None, "the last entry of the log is missing"
         assert entry.last == self.last_index
-        self._end_at(entry)
+        self._set_last_entry(entry)

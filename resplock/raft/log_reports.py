@@ -1,4 +1,4 @@
-"""The log positions that servers exchange when they connect, to detect stale disks (see `recollection`).
+"""The log positions that servers exchange when they connect, to detect stale disks (see `stale_disk`).
 
 Pure. This is a wire format: add new fields only at the end, with a default that preserves the old behavior.
 """
@@ -13,10 +13,10 @@ from msgspec import Meta
 from resplock.raft.messages import Uuid
 from resplock.types import Natural
 
-MARKS_MAX = 64
+WATERMARKS_MAX = 64
 
 
-class Mark(msgspec.Struct, frozen=True, array_like=True):
+class AckWatermark(msgspec.Struct, frozen=True, array_like=True):
     """The latest committed entry that the server `uuid` is known to have acknowledged."""
 
     uuid: Uuid
@@ -32,10 +32,10 @@ class LogReport(msgspec.Struct, frozen=True, array_like=True):
     last_term: Natural
     last_index: Natural
     """The last index in the sender's log."""
-    marks: Annotated[tuple[Mark, ...], Meta(max_length=MARKS_MAX)] = ()
+    watermarks: Annotated[tuple[AckWatermark, ...], Meta(max_length=WATERMARKS_MAX)] = ()
     """One mark per voter in the sender's configuration; term 0 means unknown."""
 
     @property
-    def end(self) -> tuple[int, int]:
+    def last_position(self) -> tuple[int, int]:
         """The (term, index) of the sender's last entry."""
         return self.last_term, self.last_index

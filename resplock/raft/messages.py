@@ -21,7 +21,7 @@ from msgspec import Meta
 from resplock.errors import ResplockError
 from resplock.limits import APPEND_BYTES_MAX, BATCH_BYTES_MAX, BATCH_COMMANDS_MAX
 from resplock.raft.configurations import is_well_formed
-from resplock.raft.entries import Entry, EntryKind, configuration_of, skipped_by
+from resplock.raft.entries import Entry, EntryKind, configuration_of, skipped_range_of
 from resplock.types import Natural, NodeId
 
 MESSAGE_BYTES_MAX = 2 * max(APPEND_BYTES_MAX, BATCH_BYTES_MAX)
@@ -63,9 +63,9 @@ class PreVoteRequest(_Message, frozen=True, gc=False, array_like=True, tag=1):
 
 
 class PreVoteReply(_Message, frozen=True, gc=False, array_like=True, tag=2):
-    """The reply to a pre-vote request sent in `asked_term`. `term` is the voter's own term."""
+    """The reply to a pre-vote request sent in `request_term`. `term` is the voter's own term."""
 
-    asked_term: Natural
+    request_term: Natural
     granted: bool
     removed: bool = False
     """Whether the removal of the server `uuid` is committed. The leader also sends such a reply unsolicited
@@ -208,7 +208,7 @@ def _check_sequence(message: AppendRequest) -> None:
         if entry.kind is EntryKind.CONFIG and not is_well_formed(configuration_of(entry)):
             raise PeerError(f"the configuration at index {entry.first} is malformed")
         if entry.kind is EntryKind.SKIP:
-            skipped = skipped_by(entry)
+            skipped = skipped_range_of(entry)
             if not 0 < skipped.first <= skipped.last < entry.first:
                 raise PeerError(
                     f"the entry at index {entry.first} skips an invalid range, "

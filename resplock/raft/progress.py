@@ -30,7 +30,7 @@ class PeerState(enum.Enum):
     SNAPSHOT = "snapshot"
 
 
-class Window:
+class InflightWindow:
     """The in-flight AppendRequests to one follower, oldest first, limited in count and in bytes.
 
     A message may be sent whenever the window is not full, so one message can overshoot the byte limit.
@@ -75,27 +75,27 @@ class Progress:
     __slots__ = (
         "acked_round",
         "id",
-        "is_doubted",
+        "is_verifying_match",
         "last_active",
+        "last_heartbeat_match_index",
         "leased_round",
         "match_index",
         "next_index",
         "probe_sent",
-        "seen_match_index",
         "state",
-        "unanswered",
+        "unacked_heartbeats",
         "uuid",
         "window",
     )
 
     def __init__(
-        self, id: NodeId, next_index: Index, now: int, window: Window, uuid: str = ""
+        self, id: NodeId, next_index: Index, now: int, window: InflightWindow, uuid: str = ""
     ) -> None:
         self.id = id
         self.uuid = uuid
         self.match_index = Index(0)
         """The highest index known to match the leader's log and to be durable on the follower."""
-        self.seen_match_index = Index(0)
+        self.last_heartbeat_match_index = Index(0)
         """The value of `match_index` at the follower's last heartbeat reply."""
         self.next_index = next_index
         """The first index of the next entry to send."""
@@ -105,9 +105,9 @@ class Progress:
         """Whether a probe is awaiting its reply. Used only in PROBE."""
         self.last_active = now
         """The leader's tick at which it last heard from the follower."""
-        self.is_doubted = False
+        self.is_verifying_match = False
         """Whether the follower has rejected an append at `match_index` once, and is being rechecked."""
-        self.unanswered = 0
+        self.unacked_heartbeats = 0
         """The number of heartbeats sent since the leader last heard from the follower."""
         self.acked_round = 0
         """The latest ReadIndex round that the follower has acknowledged."""
@@ -125,18 +125,18 @@ class Progress:
             case PeerState.SNAPSHOT:
                 return True
 
-    def has_to_send(self, last_index: Index) -> bool:
+    def needs_append(self, last_index: Index) -> bool:
         """Return whether the follower lacks entries, or its match index must still be found by probing."""
         if self.next_index <= last_index:
             return True
         return self.state is PeerState.PROBE and self.match_index + 1 < self.next_index
 
-    def heard(self, now: int) -> None:
+    def record_activity(self, now: int) -> None:
         """Record that the follower sent a message in the leader's term."""
         self.last_active = now
-        self.unanswered = 0
+        self.unacked_heartbeats = 0
 
-    def answered_heartbeat(self, match_index: Index) -> bool:
+    def on_heartbeat_reply(self, match_index: Index) -> bool:
         """Record a heartbeat reply. Return whether to check the follower's log with an empty append.
 
         match_index: the match index in the reply.
@@ -145,12 +145,12 @@ class Progress:
         entries outstanding, a message was probably lost. If the follower reports less than it has
         acknowledged, it may have been rolled back to an older image.
         """
-        has_moved = self.match_index != self.seen_match_index
-        self.seen_match_index = self.match_index
-        is_even = self.match_index + 1 == self.next_index and match_index >= self.match_index
-        return not (has_moved or is_even)
+        has_advanced = self.match_index != self.last_heartbeat_match_index
+        self.last_heartbeat_match_index = self.match_index
+        is_in_sync = self.match_index + 1 == self.next_index and match_index >= self.match_index
+        return not (has_advanced or is_in_sync)
 
-    def sent(self, last: Index, size: int) -> None:
+    def on_sent(self, last: Index, size: int) -> None:
         """Record an AppendRequest sent for `next_index` through `last`. A probe may have no entries."""
         assert not self.is_paused
         if self.state is PeerState.PROBE:
@@ -159,17 +159,17 @@ class Progress:
         self.window.add(last, size)
         self.next_index = Index(last + 1)
 
-    def accepted(self, match_index: Index) -> bool:
+    def on_accepted(self, match_index: Index) -> bool:
         """Record that the follower's log matches up to `match_index`. Return whether that is progress."""
-        is_news = match_index > self.match_index
-        if is_news:
+        has_advanced = match_index > self.match_index
+        if has_advanced:
             self.match_index = match_index
             self.next_index = Index(max(self.next_index, match_index + 1))
             self.window.free(match_index)
         if self.state is PeerState.PROBE and match_index == self.match_index:
             self._become(PeerState.REPLICATE)
             self.next_index = Index(match_index + 1)
-        return is_news
+        return has_advanced
 
     def probe_from(self, next_index: Index) -> None:
         """Enter PROBE at `next_index`, but no earlier than `match_index + 1`."""
@@ -181,16 +181,16 @@ class Progress:
         self._become(PeerState.PROBE)
         self.probe_sent = True
 
-    def doubt(self) -> None:
+    def verify_match(self) -> None:
         """Pause appends until the follower confirms or denies that it still has `match_index`."""
         self.probe_from(Index(self.match_index + 1))
-        self.is_doubted = self.probe_sent = True
+        self.is_verifying_match = self.probe_sent = True
 
     def await_snapshot(self) -> None:
         """Pause appends until the follower has received a snapshot."""
         self._become(PeerState.SNAPSHOT)
 
-    def restarted(self, next_index: Index) -> None:
+    def reset(self, next_index: Index) -> None:
         """Reset the progress of a follower that has restarted and may have lost entries."""
         self.match_index = Index(0)
         self.acked_round = self.leased_round = 0
@@ -198,5 +198,5 @@ class Progress:
 
     def _become(self, state: PeerState) -> None:
         self.state = state
-        self.probe_sent = self.is_doubted = False
+        self.probe_sent = self.is_verifying_match = False
         self.window.clear()

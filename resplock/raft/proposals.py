@@ -9,20 +9,12 @@ from typing import Final
 
 from resplock.limits import BATCH_COMMANDS_MAX
 from resplock.raft import replication
-from resplock.raft.configurations import ChangeRefusal, ids, new_voter, refusal_of_change
-from resplock.raft.entries import (
-    Configuration,
-    Entry,
-    EntryKind,
-    Skipped,
-    clock,
-    config,
-    skip,
-)
+from resplock.raft.configurations import ChangeRejection, member_ids, new_voter, validate_change
+from resplock.raft.entries import Configuration, Entry, EntryKind, SkippedRange, clock, config, skip
 from resplock.raft.messages import PAYLOAD_BYTES_MAX
 from resplock.raft.replica import Replica
 from resplock.raft.roles import Role
-from resplock.types import Index, StampMs
+from resplock.types import Index, TimestampMs
 
 _BATCH: Final = EntryKind.BATCH  # cached: enum lookups are slow on the hot path
 
@@ -33,7 +25,7 @@ def is_busy(replica: Replica) -> bool:
 
 
 def propose_batch(
-    replica: Replica, payload: bytes, commands: int, stamp_ms: StampMs
+    replica: Replica, payload: bytes, commands: int, stamp_ms: TimestampMs
 ) -> Entry | None:
     """Append and return one entry for a batch of commands. Return None if the proposal is rejected.
 
@@ -50,7 +42,7 @@ def propose_batch(
     return entry
 
 
-def propose_clock(replica: Replica, stamp_ms: StampMs) -> Entry | None:
+def propose_clock(replica: Replica, stamp_ms: TimestampMs) -> Entry | None:
     """Append and return an entry that only advances the replicated clock. Return None if rejected."""
     if replica.role is not Role.LEADER or replica.transferee is not None or is_busy(replica):
         return None
@@ -59,7 +51,7 @@ def propose_clock(replica: Replica, stamp_ms: StampMs) -> Entry | None:
     return entry
 
 
-def propose_skip(replica: Replica, skipped: Skipped) -> Entry | None:
+def propose_skip(replica: Replica, skipped: SkippedRange) -> Entry | None:
     """Append and return a SKIP entry. Return None if the proposal is rejected.
 
     This is allowed while `is_busy`, because the commands to skip may be the cause of the backlog.
@@ -72,39 +64,41 @@ def propose_skip(replica: Replica, skipped: Skipped) -> Entry | None:
     return entry
 
 
-def propose_configuration(replica: Replica, configuration: Configuration) -> Entry | ChangeRefusal:
+def propose_configuration(
+    replica: Replica, configuration: Configuration
+) -> Entry | ChangeRejection:
     """Append a membership change, which takes effect immediately, or return why it is rejected."""
-    refusal = refusal_of(replica, configuration)
-    if refusal is not None:
-        return refusal
+    rejection = check_change(replica, configuration)
+    if rejection is not None:
+        return rejection
     index = Index(replica.log.last_index + 1)
     entry = config(replica.term, index, replica.clock_ms, configuration)
     replication.append(replica, entry)
     return entry
 
 
-def refusal_of(replica: Replica, configuration: Configuration) -> ChangeRefusal | None:
+def check_change(replica: Replica, configuration: Configuration) -> ChangeRejection | None:
     """Return why the membership change cannot be proposed now, or None if it can.
 
     The TERM_NOT_COMMITTED check is the fix for the known bug in chapter 4 of the thesis: without it, two
     leaders that each make one change could commit with disjoint quorums.
     """
     if replica.role is not Role.LEADER:
-        return ChangeRefusal.NOT_LEADER
+        return ChangeRejection.NOT_LEADER
     if replica.transferee is not None:
-        return ChangeRefusal.TRANSFERRING
+        return ChangeRejection.TRANSFERRING
     if replica.log.commit_index < replica.term_start:
-        return ChangeRefusal.TERM_NOT_COMMITTED
+        return ChangeRejection.TERM_NOT_COMMITTED
     if replica.membership.index > replica.log.commit_index:
-        return ChangeRefusal.CHANGE_IN_FLIGHT
+        return ChangeRejection.CHANGE_IN_FLIGHT
     return (
-        refusal_of_change(replica.membership.configuration, configuration)
-        or refusal_of_new_voter(replica, configuration)
-        or refusal_of_new_majority(replica, configuration)
+        validate_change(replica.membership.configuration, configuration)
+        or check_new_voter(replica, configuration)
+        or check_new_quorum(replica, configuration)
     )
 
 
-def refusal_of_new_voter(replica: Replica, configuration: Configuration) -> ChangeRefusal | None:
+def check_new_voter(replica: Replica, configuration: Configuration) -> ChangeRejection | None:
     """Reject a new voter that has not caught up, because it could stall commits (thesis 4.2.1).
 
     A server has caught up if it is active and its log includes both the leader's no-op and the active
@@ -119,23 +113,21 @@ def refusal_of_new_voter(replica: Replica, configuration: Configuration) -> Chan
         or not replication.is_active(replica, progress)
         or progress.match_index < max(replica.term_start, replica.membership.index)
     ):
-        return ChangeRefusal.NOT_CAUGHT_UP
+        return ChangeRejection.NOT_CAUGHT_UP
     return None
 
 
-def refusal_of_new_majority(replica: Replica, configuration: Configuration) -> ChangeRefusal | None:
+def check_new_quorum(replica: Replica, configuration: Configuration) -> ChangeRejection | None:
     """Reject a change that would leave too few live voters to commit or revert it.
 
     A change takes effect immediately, so losing the quorum would halt the cluster permanently. To notice a
     recent crash quickly, a voter counts as live only if it has at most one unanswered heartbeat.
     """
-    voters = ids(configuration.voters)
-    if voters == ids(replica.membership.configuration.voters):
+    voters = member_ids(configuration.voters)
+    if voters == member_ids(replica.membership.configuration.voters):
         return None
-    there = {replica.id}
+    live = {replica.id}
     for peer in replica.progress.values():
-        if replication.is_reachable(replica, peer) and peer.unanswered <= 1:
-            there.add(peer.id)
-    return (
-        ChangeRefusal.NO_MAJORITY if len(there.intersection(voters)) <= len(voters) // 2 else None
-    )
+        if replication.is_reachable(replica, peer) and peer.unacked_heartbeats <= 1:
+            live.add(peer.id)
+    return ChangeRejection.NO_QUORUM if len(live.intersection(voters)) <= len(voters) // 2 else None

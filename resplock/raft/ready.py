@@ -17,7 +17,7 @@ earlier writes.
 
 A Ready has entries but no `sync` only on a leader whose followers form a quorum without it. Followers sync
 before they acknowledge, so committed entries are still durable on a quorum. The runtime must sync by the next
-tick and call `RaftCore.synced`. Until then, the leader does not count itself toward the quorum.
+tick and call `RaftCore.mark_synced`. Until then, the leader does not count itself toward the quorum.
 """
 
 from __future__ import annotations
@@ -55,7 +55,7 @@ class Ready:
         "reads_lost",
         "send_after_persist",
         "send_now",
-        "snapshots_wanted",
+        "snapshot_requests",
         "sync",
     )
 
@@ -70,13 +70,13 @@ class Ready:
         committed: tuple[Entry, ...] = (),
         reads: tuple[ReadState, ...] = (),
         reads_lost: tuple[int, ...] = (),
-        snapshots_wanted: tuple[NodeId, ...] = (),
+        snapshot_requests: tuple[NodeId, ...] = (),
     ) -> None:
         self.send_now = send_now
         """Appends and heartbeats, from a leader whose term is durable."""
         self.installed = installed
-        """The snapshot accepted by `RaftCore.restore`. `restore` may be called with a newer snapshot before
-        this one is installed.
+        """The snapshot accepted by `RaftCore.install_snapshot`. `restore` may be called with a newer snapshot
+        before this one is installed.
         """
         self.hard_state = hard_state
         """The term and vote; None if they have not changed."""
@@ -95,5 +95,5 @@ class Ready:
         """IDs of reads that failed because leadership was lost; retry them. Every ID that `read_index`
         accepts appears exactly once, in `reads` or here.
         """
-        self.snapshots_wanted = snapshots_wanted
+        self.snapshot_requests = snapshot_requests
         """Peers that need a snapshot. Send the latest one, then call `RaftCore.report_snapshot`."""

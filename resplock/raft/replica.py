@@ -4,7 +4,7 @@ Pure. `RaftCore` is the public interface. Elections, replication, proposals and 
 take a `Replica`. All role and configuration changes go through this module. Invariants:
 
 - The term never decreases, and the vote changes at most once per term.
-- Role transitions follow `roles.LEGAL_STEPS`.
+- Role transitions follow `roles.LEGAL_TRANSITIONS`.
 - The active configuration is always the latest one in the log; `is_voter` and `progress` reflect it.
 """
 
@@ -38,15 +38,15 @@ from resplock.raft.log import RaftLog
 from resplock.raft.log_reports import LogReport
 from resplock.raft.membership import read_membership
 from resplock.raft.messages import Message
-from resplock.raft.progress import Progress, Window
+from resplock.raft.progress import InflightWindow, Progress
 from resplock.raft.reads import ReadQueue
 from resplock.raft.ready import Ready
 from resplock.raft.roles import Role, may_become
-from resplock.raft.skips import Skips
+from resplock.raft.skips import SkipTracker
 from resplock.raft.storage import LogReader
-from resplock.types import Index, NodeId, StampMs, Term
+from resplock.types import Index, NodeId, Term, TimestampMs
 
-NOBODY = ""
+NO_VOTE = ""
 """The value of `vote` while this server has not voted in its term."""
 _BATCH: Final = EntryKind.BATCH  # cached: enum lookups are slow on the hot path
 
@@ -60,37 +60,33 @@ class Replica:
         "config",
         "eager_followers",
         "early_campaign_ms",
-        "early_votes",
+        "early_campaigns",
         "election_elapsed",
         "election_timeout",
         "events",
-        "has_forgotten",
-        "has_gone_back",
-        "has_had_all",
-        "heard_clock_ms",
-        "heard_clock_term",
-        "heard_of_removal",
+        "has_stale_log",
         "heartbeat_due",
         "heartbeat_elapsed",
         "id",
         "installed",
+        "is_degraded",
+        "is_early_campaign_scheduled",
+        "is_removal_reported",
         "is_suspended",
-        "is_unfit",
         "is_voter",
+        "last_leader_contact",
         "lazy_appends_due",
-        "leader_heard_at",
+        "leader_clock_ms",
+        "leader_clock_term",
         "leader_id",
         "lease",
-        "led_until",
         "links_down",
         "log",
-        "marks",
         "member_kind",
         "membership",
         "now",
-        "outstanding",
+        "outstanding_ready",
         "persisting",
-        "plans_early_campaign",
         "progress",
         "quorum_first",
         "reads",
@@ -98,20 +94,24 @@ class Replica:
         "reports",
         "rng",
         "role",
-        "saved",
+        "saved_hard_state",
         "skips",
-        "snapshots_wanted",
+        "snapshot_requests",
+        "stepped_down_at",
         "term",
         "term_start",
         "to_send_after_persist",
         "to_send_now",
-        "transfer_began",
+        "transfer_started_at",
         "transferee",
         "uncommitted_bytes",
         "verified_index",
         "vote",
         "votes_received",
         "voting_peers",
+        "was_caught_up",
+        "was_rolled_back",
+        "watermarks",
     )
 
     def __init__(
@@ -121,7 +121,7 @@ class Replica:
         rng: random.Random,
         applied: Index,
         configuration: Configuration | None,
-        voting_mark: tuple[Term, Index],
+        ack_watermark: tuple[Term, Index],
     ) -> None:
         self.config = config
         self.id = config.id
@@ -129,28 +129,29 @@ class Replica:
         self.events: deque[RaftEvent] = deque(maxlen=EVENTS_MAX)
         """Transitions that the runtime has not logged yet, oldest first."""
 
-        # Persistent state (figure 2). `saved` is the hard state that was last handed out to be written.
-        self.saved: HardState = log.hard_state
-        self.term = Term(self.saved.term)
-        self.vote: str = self.saved.vote
+        # Persistent state (figure 2). `saved_hard_state` is the hard state that was last handed out to be
+        # written.
+        self.saved_hard_state: HardState = log.hard_state
+        self.term = Term(self.saved_hard_state.term)
+        self.vote: str = self.saved_hard_state.vote
         self.log = RaftLog(log, applied, config.tail_bytes_max)
         if self.log.last_term > self.term:
             # The server crashed after saving a snapshot from a later term, but before saving that term.
-            self.term, self.vote = self.log.last_term, NOBODY
-        self.skips = Skips()
+            self.term, self.vote = self.log.last_term, NO_VOTE
+        self.skips = SkipTracker()
         """The log's SKIP entries. A skip takes effect only once its entry is committed."""
         self.membership = read_membership(log, configuration, self.skips)
 
-        # Stale disk detection (see `recollection`).
-        self.has_forgotten = (self.log.last_term, self.log.last_index) < voting_mark
+        # Stale disk detection (see `stale_disk`).
+        self.has_stale_log = (self.log.last_term, self.log.last_index) < ack_watermark
         """Whether the log is stale: this server has lost entries that it had acknowledged."""
-        if self.has_forgotten:
+        if self.has_stale_log:
             self.events.append(StaleLogDetected(self.log.last_index))
-        self.has_had_all = False
+        self.was_caught_up = False
         """Whether this server has had all committed entries at some point since startup."""
-        self.has_gone_back = False
+        self.was_rolled_back = False
         """Whether this process was rolled back to an old memory image, and must exit."""
-        self.marks: dict[str, tuple[int, int]] = {}
+        self.watermarks: dict[str, tuple[int, int]] = {}
         """The (term, index) of each server's mark, by UUID."""
         self.reports: dict[str, LogReport] = {}
         """The latest report from each peer since startup, by UUID."""
@@ -161,11 +162,11 @@ class Replica:
         self.leader_id: NodeId | None = None
         self.is_voter = False
         self.member_kind: MemberKind | None = None
-        self.is_unfit = False
+        self.is_degraded = False
         """Whether the local state machine is unusable, so another server should lead."""
         self.is_suspended = False
         """Whether applying entries is paused. Voting and replication continue."""
-        self.heard_of_removal = False
+        self.is_removal_reported = False
         """Whether a peer has reported this server's removal, which the local log does not show yet."""
 
         # Time. `now` counts ticks. `Node` advances the replicated clock; see `RaftCore`.
@@ -173,21 +174,21 @@ class Replica:
         self.election_elapsed = 0
         self.election_timeout = 0
         self.heartbeat_elapsed = 0
-        self.leader_heard_at = 0
+        self.last_leader_contact = 0
         """The tick of the last message from any leader. Starts at 0, so startup counts for a lease."""
-        self.led_until = 0
+        self.stepped_down_at = 0
         """The tick at which this server last stopped leading."""
-        self.clock_ms = StampMs(0)
-        self.heard_clock_ms = StampMs(0)
-        self.heard_clock_term = Term(0)
+        self.clock_ms = TimestampMs(0)
+        self.leader_clock_ms = TimestampMs(0)
+        self.leader_clock_term = Term(0)
 
         # Peer connections and early elections (see `links`).
         self.links_down: set[NodeId] = set()
         """The disconnected peers. Never iterated, because set order is not deterministic."""
-        self.plans_early_campaign = False
+        self.is_early_campaign_scheduled = False
         """Whether an early election is scheduled."""
         self.early_campaign_ms: int | None = None
-        self.early_votes = 0
+        self.early_campaigns = 0
 
         # On a candidate: the votes received so far, including its own.
         self.votes_received: dict[NodeId, bool] = {}
@@ -204,7 +205,7 @@ class Replica:
         self.lease = Lease(config.lease_ms) if config.lease else None
         self.transferee: NodeId | None = None
         """The target of the leadership transfer in progress."""
-        self.transfer_began = 0
+        self.transfer_started_at = 0
         self.heartbeat_due = False
         self.appends_due = False
         self.lazy_appends_due = False
@@ -218,10 +219,10 @@ class Replica:
         # For the next Ready.
         self.to_send_now: list[Message] = []
         self.to_send_after_persist: list[Message] = []
-        self.snapshots_wanted: list[NodeId] = []
+        self.snapshot_requests: list[NodeId] = []
         self.installed: SnapshotMeta | None = None
         # The outstanding Ready, and its entries unless a snapshot has since replaced them.
-        self.outstanding: Ready | None = None
+        self.outstanding_ready: Ready | None = None
         self.persisting: tuple[Entry, ...] = ()
 
         self.restart_election_timer()
@@ -245,19 +246,19 @@ class Replica:
             return []
         return [peer.id for peer in self.voting_peers if peer.leased_round < peer.acked_round]
 
-    def reached_by_majority(self, own: int, of_peers: Iterable[int]) -> int:
+    def quorum_value(self, own: int, peer_values: Iterable[int]) -> int:
         """Return the largest value that a quorum of voters has reached.
 
         own: this server's value, which counts only if it is a voter.
         of_peers: the values of `voting_peers`.
         """
-        values = [*of_peers, own] if self.is_voter else [*of_peers]
+        values = [*peer_values, own] if self.is_voter else [*peer_values]
         values.sort()
         return values[-self.membership.quorum]
 
-    # --- marks (see `recollection`) ---------------------------------------------------------------
+    # --- marks (see `stale_disk`) ---------------------------------------------------------------
 
-    def note_marks(self) -> None:
+    def update_watermarks(self) -> None:
         """On a leader, raise each voter's mark to the last committed entry of this term that it has."""
         commit_index = self.log.commit_index
         if self.role is not Role.LEADER or commit_index < self.term_start:
@@ -267,26 +268,26 @@ class Replica:
             reached.append((self.config.uuid, self.log.stable_index))
         for uuid, index in reached:
             if uuid and index >= self.term_start:
-                self.raise_mark(uuid, self.term, min(index, commit_index))
+                self.raise_watermark(uuid, self.term, min(index, commit_index))
 
-    def raise_mark(self, uuid: str, term: int, index: int) -> None:
+    def raise_watermark(self, uuid: str, term: int, index: int) -> None:
         """Raise a server's mark to (term, index). An older position is ignored."""
-        if (term, index) > self.marks.get(uuid, (0, 0)):
-            self.marks[uuid] = (term, index)
+        if (term, index) > self.watermarks.get(uuid, (0, 0)):
+            self.watermarks[uuid] = (term, index)
 
     # --- roles and terms -------------------------------------------------------------------------
 
     def set_role(self, role: Role) -> None:
-        """Change the role. The transition must be in `roles.LEGAL_STEPS`."""
+        """Change the role. The transition must be in `roles.LEGAL_TRANSITIONS`."""
         assert may_become(self.role, role), f"illegal role transition from {self.role} to {role}"
         self.role = role
 
     @property
     def passive_role(self) -> Role:
         """The role of this server while it neither leads nor campaigns."""
-        if self.heard_of_removal:
+        if self.is_removal_reported:
             return Role.LEARNER
-        needed = self.is_voter or self.membership.may_need(
+        needed = self.is_voter or self.membership.may_be_voter(
             self.id, self.config.uuid, self.log.commit_index
         )
         return Role.FOLLOWER if needed else Role.LEARNER
@@ -303,7 +304,7 @@ class Replica:
             self._stop_leading()
         if term > self.term:
             self.term = term
-            self.vote = NOBODY
+            self.vote = NO_VOTE
             # Drop queued replies from the earlier term. Before the next batch is durable, the new leader may
             # truncate entries that they acknowledge.
             self.to_send_after_persist.clear()
@@ -319,19 +320,19 @@ class Replica:
 
     def _stop_leading(self) -> None:
         """Clear the leader-only state, and keep this server's clock as the last known leader clock."""
-        assert self.heard_clock_term <= self.term
-        self.note_marks()
-        self.heard_clock_term, self.heard_clock_ms = self.term, self.clock_ms
-        self.led_until = self.now
-        self.reads.lose()
+        assert self.leader_clock_term <= self.term
+        self.update_watermarks()
+        self.leader_clock_term, self.leader_clock_ms = self.term, self.clock_ms
+        self.stepped_down_at = self.now
+        self.reads.fail_unconfirmed()
         self.progress = {}
         self.voting_peers = []
-        self.snapshots_wanted.clear()
+        self.snapshot_requests.clear()
         self.heartbeat_due = self.appends_due = self.lazy_appends_due = False
         self.eager_followers = frozenset()
         self.transferee = None
         if self.lease is not None:
-            self.lease.end()
+            self.lease.revoke()
 
     def restart_election_timer(self) -> None:
         """Restart the election timer with a new random timeout, to avoid split votes (thesis 3.4)."""
@@ -341,9 +342,9 @@ class Replica:
 
     def cancel_early_campaign(self) -> None:
         """Cancel any early election, because a leader exists or is about to be elected."""
-        self.plans_early_campaign = False
+        self.is_early_campaign_scheduled = False
         self.early_campaign_ms = None
-        self.early_votes = 0
+        self.early_campaigns = 0
 
     # --- the log and its configuration ------------------------------------------------------------
 
@@ -353,10 +354,10 @@ class Replica:
         if entry.kind is _BATCH:
             return
         if entry.kind is EntryKind.CONFIG:
-            self.membership.put(Index(entry.first), configuration_of(entry))
+            self.membership.append(Index(entry.first), configuration_of(entry))
             self.configuration_changed()
         elif entry.kind is EntryKind.SKIP:
-            self.skips.put(entry)
+            self.skips.add_entry(entry)
 
     def truncate(self, first: Index) -> None:
         """Truncate the log from `first` on, and roll back the configurations and skips in that suffix."""
@@ -370,7 +371,7 @@ class Replica:
 
         A leader that removes itself keeps leading until the change is committed (thesis 4.2.2).
         """
-        self.heard_of_removal = False
+        self.is_removal_reported = False
         self.is_voter = self.membership.has_voter(self.id, self.config.uuid)
         if self.is_voter:
             self._set_member_kind(MemberKind.VOTER)
@@ -394,9 +395,9 @@ class Replica:
         if not self.is_voter and self.role is not Role.LEADER:
             self.update_role()
 
-    def learn_of_removal(self) -> None:
+    def on_removal_notice(self) -> None:
         """Stop campaigning, because a peer reported that this server's removal is committed."""
-        self.heard_of_removal = True
+        self.is_removal_reported = True
         self._set_member_kind(MemberKind.NON_MEMBER)
         self.become_follower(self.term, None)
 
@@ -404,7 +405,7 @@ class Replica:
     def is_removed(self) -> bool:
         """Whether this server knows that it was permanently removed from the cluster."""
         committed = self.membership.committed(self.log.commit_index)
-        return self.heard_of_removal or f"{self.id}/{self.config.uuid}" in committed.removed
+        return self.is_removal_reported or f"{self.id}/{self.config.uuid}" in committed.removed
 
     def update_role(self) -> None:
         """Switch to or from the learner role, as the configurations require."""
@@ -425,6 +426,6 @@ class Replica:
         known = self.progress.get(member.id)
         if known is not None and known.uuid == member.uuid:
             return known
-        window = Window(self.config.inflight_bytes_max, self.config.inflight_messages_max)
+        window = InflightWindow(self.config.inflight_bytes_max, self.config.inflight_messages_max)
         next_index = Index(self.log.last_index + 1)
         return Progress(member.id, next_index, self.now, window, member.uuid)

@@ -30,12 +30,12 @@ class Role(enum.Enum):
     """
 
     @property
-    def shown(self) -> str:
+    def display_name(self) -> str:
         """The role's name in RAFT.STATUS, which shows a pre-candidate as a candidate."""
         return Role.CANDIDATE.value if self is Role.PRE_CANDIDATE else self.value
 
 
-LEGAL_STEPS: dict[Role, frozenset[Role]] = {
+LEGAL_TRANSITIONS: dict[Role, frozenset[Role]] = {
     Role.FOLLOWER: frozenset({Role.PRE_CANDIDATE, Role.CANDIDATE, Role.LEARNER}),
     Role.PRE_CANDIDATE: frozenset({Role.FOLLOWER, Role.CANDIDATE, Role.LEARNER}),
     Role.CANDIDATE: frozenset({Role.FOLLOWER, Role.PRE_CANDIDATE, Role.LEADER, Role.LEARNER}),
@@ -47,4 +47,4 @@ LEGAL_STEPS: dict[Role, frozenset[Role]] = {
 
 def may_become(old: Role, new: Role) -> bool:
     """Return whether the transition from `old` to `new` is legal."""
-    return new is old or new in LEGAL_STEPS[old]
+    return new is old or new in LEGAL_TRANSITIONS[old]

@@ -9,8 +9,9 @@ sliding window. Finally, the receiver reports the outcome:
            <-  Acknowledge          the offset written so far
            <-  Done | Failed        whether the file was verified, synced and loaded
 
-A broken connection ends the attempt and its `Sending`. `Receiving` persists across attempts, so the transfer
-resumes if the same file is offered again. The runtime reads, writes, verifies and renames the files.
+A broken connection ends the attempt and its `SnapshotSender`. `SnapshotReceiver` persists across attempts, so
+the transfer resumes if the same file is offered again. The runtime reads, writes, verifies and renames the
+files.
 """
 
 from __future__ import annotations
@@ -66,7 +67,7 @@ class Accept(msgspec.Struct, frozen=True, array_like=True, tag=3):
 class Decline(msgspec.Struct, frozen=True, array_like=True, tag=4):
     """Declines the file: the receiver already has that state (`has_it`), or is receiving a newer file."""
 
-    has_it: bool
+    has_snapshot: bool
 
 
 class Acknowledge(msgspec.Struct, frozen=True, array_like=True, tag=5):
@@ -85,16 +86,16 @@ class Failed(msgspec.Struct, frozen=True, array_like=True, tag=7):
     text: _Text
 
 
-FromSender = Offer | Chunk
-FromReceiver = Accept | Decline | Acknowledge | Done | Failed
+SenderMessage = Offer | Chunk
+ReceiverMessage = Accept | Decline | Acknowledge | Done | Failed
 
 
-def encode(message: FromSender | FromReceiver) -> bytes:
+def encode(message: SenderMessage | ReceiverMessage) -> bytes:
     """Encode a message, without framing."""
     return _encoder.encode(message)
 
 
-def decode_from_sender(data: bytes | bytearray | memoryview) -> FromSender:
+def decode_from_sender(data: bytes | bytearray | memoryview) -> SenderMessage:
     """Decode a message from a sender. Raises PeerError."""
     try:
         message = _sender_decoder.decode(data)
@@ -105,7 +106,7 @@ def decode_from_sender(data: bytes | bytearray | memoryview) -> FromSender:
     return message
 
 
-def decode_from_receiver(data: bytes | bytearray | memoryview) -> FromReceiver:
+def decode_from_receiver(data: bytes | bytearray | memoryview) -> ReceiverMessage:
     """Decode a message from a receiver. Raises PeerError."""
     try:
         return _receiver_decoder.decode(data)
@@ -122,7 +123,7 @@ class Outcome(enum.Enum):
     FAILED = "failed"
 
 
-class Sending:
+class SnapshotSender:
     """One attempt to send a file. The runtime sends `offer`, and then the ranges from `next_range`."""
 
     def __init__(self, offer: Offer, window_bytes: int = SNAPSHOT_WINDOW_BYTES) -> None:
@@ -140,7 +141,7 @@ class Sending:
         """Whether the receiver has acknowledged the whole file. It may still be verifying it."""
         return self._accepted and self.acknowledged == self.offer.size
 
-    def receive(self, message: FromReceiver) -> None:
+    def receive(self, message: ReceiverMessage) -> None:
         """Process a message from the receiver. Raises TransferError on a protocol violation."""
         if self.outcome is not None:
             raise TransferError("the transfer has already ended")
@@ -187,15 +188,15 @@ class Sending:
         return Chunk(offset, zlib.crc32(data), data)
 
 
-class Receiving:
+class SnapshotReceiver:
     """The receiver's progress on a snapshot file, kept across attempts."""
 
     def __init__(self) -> None:
         self.offer: Offer | None = None
         self.offset = 0
         """The offset up to which the runtime has written the file."""
-        self._taken = 0
-        self._goes_on = False
+        self._received = 0
+        self._has_progressed = False
         """Whether the current transfer has made progress since an older offer was last declined."""
 
     @property
@@ -203,7 +204,7 @@ class Receiving:
         """Whether the whole file is written and ready to be verified."""
         return self.offer is not None and self.offset == self.offer.size
 
-    def offered(self, offer: Offer, wanted: bool) -> Accept | Decline:
+    def on_offer(self, offer: Offer, wanted: bool) -> Accept | Decline:
         """Return the reply to an offer.
 
         wanted: whether the snapshot is newer than this server's state.
@@ -214,42 +215,44 @@ class Receiving:
         permanently.
         """
         if not wanted:
-            return Decline(has_it=True)
+            return Decline(has_snapshot=True)
         is_older = self.offer is not None and offer.meta.index < self.offer.meta.index
-        if is_older and self._goes_on:
-            self._goes_on = False
-            return Decline(has_it=False)
+        if is_older and self._has_progressed:
+            self._has_progressed = False
+            return Decline(has_snapshot=False)
         if offer != self.offer:
             self.offer, self.offset = offer, 0
-        self._taken = self.offset
-        self._goes_on = True
+        self._received = self.offset
+        self._has_progressed = True
         return Accept(self.offset)
 
-    def take(self, chunk: Chunk) -> None:
+    def on_chunk(self, chunk: Chunk) -> None:
         """Validate a received chunk before the runtime writes it. Raises TransferError."""
         if self.offer is None:
             raise TransferError("received a chunk of a snapshot that was not offered")
-        if chunk.offset != self._taken or chunk.offset + len(chunk.data) > self.offer.size:
+        if chunk.offset != self._received or chunk.offset + len(chunk.data) > self.offer.size:
             raise TransferError(
-                f"unexpected chunk at offset {chunk.offset}: the next offset is {self._taken}"
+                f"unexpected chunk at offset {chunk.offset}: the next offset is {self._received}"
             )
         if zlib.crc32(chunk.data) != chunk.crc:
             raise TransferError(f"the chunk at {chunk.offset} does not match its checksum")
-        self._taken += len(chunk.data)
+        self._received += len(chunk.data)
 
-    def wrote(self, chunk: Chunk) -> Acknowledge:
+    def on_chunk_written(self, chunk: Chunk) -> Acknowledge:
         """Record that a chunk was written, and return its acknowledgment."""
         assert chunk.offset == self.offset
         self.offset += len(chunk.data)
-        self._goes_on = True
+        self._has_progressed = True
         return Acknowledge(self.offset)
 
     def reset(self) -> None:
         """Forget the current file, after it was installed or discarded."""
         self.offer = None
-        self.offset = self._taken = 0
+        self.offset = self._received = 0
 
 
 _encoder = msgspec.msgpack.Encoder()
-_sender_decoder: msgspec.msgpack.Decoder[FromSender] = msgspec.msgpack.Decoder(FromSender)
-_receiver_decoder: msgspec.msgpack.Decoder[FromReceiver] = msgspec.msgpack.Decoder(FromReceiver)
+_sender_decoder: msgspec.msgpack.Decoder[SenderMessage] = msgspec.msgpack.Decoder(SenderMessage)
+_receiver_decoder: msgspec.msgpack.Decoder[ReceiverMessage] = msgspec.msgpack.Decoder(
+    ReceiverMessage
+)

@@ -3,8 +3,8 @@
 Pure. The runtime creates, sends, receives and verifies snapshots (Raft paper, section 7; thesis 5). A
 snapshot covers only committed entries, so it is valid no matter which leader it came from.
 
-`restore` installs a snapshot that is beyond the commit index. An older snapshot is useful only to resync a
-faulty state machine: `resume` handles that case, and keeps the log.
+`install` installs a snapshot that is beyond the commit index. An older snapshot is useful only to resync a
+faulty state machine: `resume_applying` handles that case, and keeps the log.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ from resplock.raft.roles import Role
 from resplock.types import Index, NodeId, Term
 
 
-def compacted(replica: Replica, meta: SnapshotMeta) -> None:
+def compact(replica: Replica, meta: SnapshotMeta) -> None:
     """Compact the log up to the durable local snapshot `meta`, unless it is already compacted that far."""
     if meta.index <= replica.log.base.index:
         return
@@ -30,7 +30,7 @@ def compacted(replica: Replica, meta: SnapshotMeta) -> None:
     replica.skips.compact(Index(meta.index))
 
 
-def restore(replica: Replica, meta: SnapshotMeta) -> bool:
+def install(replica: Replica, meta: SnapshotMeta) -> bool:
     """Install a snapshot that the runtime has received, verified and synced.
 
     Return True if the log and the state machine must be replaced; the next `Ready` then has `installed` set.
@@ -41,37 +41,43 @@ def restore(replica: Replica, meta: SnapshotMeta) -> bool:
         return False
     if meta.term > replica.term:
         replica.become_follower(Term(meta.term), None)  # the term must not lag the log's last term
-    replaces = not replica.log.has(index, Term(meta.term))
+    replaces = not replica.log.matches(index, Term(meta.term))
     if replaces:
         _replace_log(replica, meta)
     else:
         replica.commit_to(index)
-    _tell_leader(replica, index)
+    _acknowledge(replica, index)
     return replaces
 
 
-def resume(replica: Replica, meta: SnapshotMeta) -> bool:
-    """Resume applying entries after a snapshot has replaced the state machine; see `RaftCore.resume`."""
-    assert replica.outstanding is None, "the previous Ready is outstanding: call advance() first"
+def resume_applying(replica: Replica, meta: SnapshotMeta) -> bool:
+    """Resume applying entries after a snapshot has replaced the state machine; see
+    `RaftCore.resume_applying`.
+    """
+    assert replica.outstanding_ready is None, (
+        "the previous Ready is outstanding: call advance() first"
+    )
     log, index = replica.log, Index(meta.index)
-    if not log.applied_index <= index <= log.commit_index or not log.has(index, Term(meta.term)):
+    if not log.applied_index <= index <= log.commit_index or not log.matches(
+        index, Term(meta.term)
+    ):
         return False
     log.skip_to(index)
-    compacted(replica, meta)
+    compact(replica, meta)
     return True
 
 
 def _replace_log(replica: Replica, meta: SnapshotMeta) -> None:
     """Replace the log with the snapshot, and disregard any entries that are being written."""
-    replica.log.replace_by(meta)
-    replica.membership.restart(Index(meta.index), meta.configuration)
+    replica.log.reset_to_snapshot(meta)
+    replica.membership.reset(Index(meta.index), meta.configuration)
     replica.skips.truncate(Index(0))
     replica.installed = meta
     replica.persisting = ()
     replica.configuration_changed()
 
 
-def _tell_leader(replica: Replica, index: Index) -> None:
+def _acknowledge(replica: Replica, index: Index) -> None:
     """Acknowledge the snapshot, which is durable, and matches any leader's log because it is committed."""
     replica.verified_index = Index(max(replica.verified_index, index))
     if replica.leader_id is not None:
@@ -80,7 +86,7 @@ def _tell_leader(replica: Replica, index: Index) -> None:
         )
 
 
-def report(replica: Replica, id: NodeId, index: Index, ok: bool) -> None:
+def on_transfer_result(replica: Replica, id: NodeId, index: Index, ok: bool) -> None:
     """Record whether the snapshot at `index` was delivered to a follower.
 
     After a failure, the next attempt waits for a heartbeat reply from the follower.

@@ -62,7 +62,7 @@ def status_of(replica: Replica) -> RaftStatus:
     log = replica.log
     return RaftStatus(
         id=replica.id,
-        role=replica.role.shown,
+        role=replica.role.display_name,
         term=replica.term,
         leader_id=replica.leader_id,
         last_log_index=log.last_index,
@@ -88,7 +88,7 @@ def _peer_status(replica: Replica, peer: Progress) -> PeerStatus:
         last_active=replica.now - peer.last_active,
         snapshot_in_progress=peer.state is PeerState.SNAPSHOT,
         replication_lag=replica.log.last_index - peer.match_index,
-        consecutive_failures=max(0, peer.unanswered - 1),
+        consecutive_failures=max(0, peer.unacked_heartbeats - 1),
         inflight_messages=len(peer.window),
         inflight_bytes=peer.window.bytes,
     )

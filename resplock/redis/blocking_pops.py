@@ -1,7 +1,7 @@
 """Argument parsers for BLPOP and the other blocking list and sorted set commands.
 
-Pure. Shared by clients and scripts. Error messages match Redis exactly. The parsers leave `TakeItem.client`
-unset; the connection fills it in.
+Pure. Shared by clients and scripts. Error messages match Redis exactly. The parsers leave
+`BlockingPop.client` unset; the connection fills it in.
 """
 
 from __future__ import annotations
@@ -12,16 +12,16 @@ from typing import Final, Literal
 
 from resplock.errors import CommandError
 from resplock.limits import INTEGER_MAX
-from resplock.operations import TakeItem
-from resplock.redis.lists import ends_of, pop_options
-from resplock.redis.strings import Grammar, Parse, lock_of
+from resplock.operations import BlockingPop
+from resplock.redis.lists import parse_directions, parse_mpop_arguments
+from resplock.redis.strings import Grammar, Parse, parse_key
 
 _SECONDS: Final = re.compile(rb"[+-]?(\d+\.?\d*|\.\d+)([eE][+-]?\d{1,4})?")
 _SECONDS_BYTES_MAX: Final = 64
 _INFINITE: Final = (b"inf", b"infinity")
 
 
-def wait_of(raw: bytes) -> int:
+def parse_timeout_ms(raw: bytes) -> int:
     """Convert a timeout in seconds to milliseconds, rounding up; 0 means no timeout. Raises CommandError."""
     if raw.lower().lstrip(b"+") in _INFINITE:
         raise CommandError("timeout is out of range")
@@ -38,43 +38,43 @@ def wait_of(raw: bytes) -> int:
 _Kind = Literal["list", "zset"]
 
 
-def _pop(*, from_front: bool, kind: _Kind = "list") -> Parse:
-    def parse(argv: list[bytes], db: int) -> TakeItem:
-        names = tuple([lock_of(key, db) for key in argv[1:-1]])
-        return TakeItem(names, from_front, wait_of(argv[-1]), kind=kind)
+def _blocking_pop(*, from_front: bool, kind: _Kind = "list") -> Parse:
+    def parse(argv: list[bytes], db: int) -> BlockingPop:
+        names = tuple([parse_key(key, db) for key in argv[1:-1]])
+        return BlockingPop(names, from_front, parse_timeout_ms(argv[-1]), kind=kind)
 
     return parse
 
 
-def _pop_several(kind: _Kind, front: bytes, back: bytes) -> Parse:
-    def parse(argv: list[bytes], db: int) -> TakeItem:
-        names, end, count = pop_options(argv[1:], db, (front, back))
-        return TakeItem(names, end == front, wait_of(argv[1]), kind=kind, count=count)
+def _blocking_mpop(kind: _Kind, front: bytes, back: bytes) -> Parse:
+    def parse(argv: list[bytes], db: int) -> BlockingPop:
+        names, end, count = parse_mpop_arguments(argv[1:], db, (front, back))
+        return BlockingPop(names, end == front, parse_timeout_ms(argv[1]), kind=kind, count=count)
 
     return parse
 
 
-def _move(argv: list[bytes], db: int) -> TakeItem:
-    from_front, to_front = ends_of(argv)
-    names = lock_of(argv[1], db), lock_of(argv[2], db)
-    return TakeItem(names, from_front, wait_of(argv[5]), moves=True, to_front=to_front)
+def _blmove(argv: list[bytes], db: int) -> BlockingPop:
+    from_front, to_front = parse_directions(argv)
+    names = parse_key(argv[1], db), parse_key(argv[2], db)
+    return BlockingPop(names, from_front, parse_timeout_ms(argv[5]), moves=True, to_front=to_front)
 
 
-def _brpoplpush(argv: list[bytes], db: int) -> TakeItem:
-    names = lock_of(argv[1], db), lock_of(argv[2], db)
-    return TakeItem(names, wait_ms=wait_of(argv[3]), moves=True, to_front=True)
+def _brpoplpush(argv: list[bytes], db: int) -> BlockingPop:
+    names = parse_key(argv[1], db), parse_key(argv[2], db)
+    return BlockingPop(names, wait_ms=parse_timeout_ms(argv[3]), moves=True, to_front=True)
 
 
 GRAMMARS: Final[dict[bytes, Grammar]] = {
     grammar.name.encode(): grammar
     for grammar in (
-        Grammar("BLPOP", -3, _pop(from_front=True)),
-        Grammar("BRPOP", -3, _pop(from_front=False)),
-        Grammar("BLMPOP", -5, _pop_several("list", b"LEFT", b"RIGHT")),
-        Grammar("BZPOPMIN", -3, _pop(from_front=True, kind="zset")),
-        Grammar("BZPOPMAX", -3, _pop(from_front=False, kind="zset")),
-        Grammar("BZMPOP", -5, _pop_several("zset", b"MIN", b"MAX")),
-        Grammar("BLMOVE", 6, _move),
+        Grammar("BLPOP", -3, _blocking_pop(from_front=True)),
+        Grammar("BRPOP", -3, _blocking_pop(from_front=False)),
+        Grammar("BLMPOP", -5, _blocking_mpop("list", b"LEFT", b"RIGHT")),
+        Grammar("BZPOPMIN", -3, _blocking_pop(from_front=True, kind="zset")),
+        Grammar("BZPOPMAX", -3, _blocking_pop(from_front=False, kind="zset")),
+        Grammar("BZMPOP", -5, _blocking_mpop("zset", b"MIN", b"MAX")),
+        Grammar("BLMOVE", 6, _blmove),
         Grammar("BRPOPLPUSH", 4, _brpoplpush),
     )
 }

@@ -7,7 +7,7 @@ from typing import Any, Final
 
 from resplock import levels
 from resplock import operations as ops
-from resplock.redis import blocking_pops, hashes, lists, messages, sets, sorted_sets, sorting
+from resplock.redis import blocking_pops, hashes, lists, pubsub, sets, sorted_sets, sorting
 from resplock.redis.strings import Grammar
 
 GRAMMARS: Final[dict[bytes, Grammar]] = {
@@ -15,98 +15,98 @@ GRAMMARS: Final[dict[bytes, Grammar]] = {
     **sets.GRAMMARS,
     **sorted_sets.GRAMMARS,
     **lists.GRAMMARS,
-    **messages.GRAMMARS,
+    **pubsub.GRAMMARS,
     **blocking_pops.GRAMMARS,
     **sorting.GRAMMARS,
 }
 """Grammars by upper-case command name."""
 
-_LEVELS_OF_TYPES: Final[dict[type[Any], int]] = {
+_LEVEL_BY_TYPE: Final[dict[type[Any], int]] = {
     kind: level
     for level, kinds in {
         levels.RELEASE_0_3: (
             *(
-                ops.SetFields,
-                ops.IncrementField,
-                ops.IncrementFieldDecimal,
+                ops.HSet,
+                ops.HIncrBy,
+                ops.HIncrByFloat,
                 ops.RemoveElements,
-                ops.AddMembers,
+                ops.SAdd,
             ),
             *(
-                ops.AddScores,
-                ops.RemoveByScore,
-                ops.RemoveByRank,
-                ops.RemoveByName,
-                ops.PopScores,
-                ops.PushItems,
-                ops.PopItems,
+                ops.ZAdd,
+                ops.ZRemRangeByScore,
+                ops.ZRemRangeByRank,
+                ops.ZRemRangeByLex,
+                ops.ZPop,
+                ops.ListPush,
+                ops.ListPop,
             ),
             *(
-                ops.SetItem,
-                ops.InsertItem,
-                ops.RemoveItems,
-                ops.TrimList,
-                ops.MoveItem,
-                ops.MoveMember,
-                ops.PopMembers,
+                ops.LSet,
+                ops.LInsert,
+                ops.LRem,
+                ops.LTrim,
+                ops.LMove,
+                ops.SMove,
+                ops.SPop,
             ),
             *(
-                ops.StoreMembers,
-                ops.StoreScores,
-                ops.StoreRange,
-                ops.PopFirstItems,
-                ops.PopFirstScores,
+                ops.SCombineStore,
+                ops.ZCombineStore,
+                ops.ZRangeStore,
+                ops.LMPop,
+                ops.ZMPop,
             ),
             *(
-                ops.RestoreElements,
-                ops.SortElements,
+                ops.RestoreCollection,
+                ops.Sort,
                 ops.SetIf,
                 ops.Publish,
-                ops.TakeItem,
-                ops.ReportItems,
-                ops.PutUser,
+                ops.BlockingPop,
+                ops.ReportDeliveries,
+                ops.AclSetUser,
             ),
-            *(ops.DeleteUsers, ops.NameOrigins),
+            *(ops.AclDelUser, ops.RecordOrigins),
             *(
                 ops.CountElements,
                 ops.HasElements,
-                ops.GetFields,
+                ops.HGet,
                 ops.GetElements,
-                ops.GetFieldLength,
-                ops.GetScores,
+                ops.HStrLen,
+                ops.ZScore,
             ),
             *(
-                ops.GetRank,
-                ops.CountScores,
-                ops.GetByRank,
-                ops.GetByScore,
-                ops.GetItem,
-                ops.GetItems,
-                ops.CombineMembers,
+                ops.ZRank,
+                ops.ZCount,
+                ops.ZRange,
+                ops.ZRangeByScore,
+                ops.LIndex,
+                ops.LRange,
+                ops.SCombine,
             ),
             *(
-                ops.CombineScores,
-                ops.CountCommon,
-                ops.CountNames,
-                ops.DrawElements,
-                ops.FindItems,
-                ops.GetByName,
+                ops.ZCombine,
+                ops.InterCard,
+                ops.ZLexCount,
+                ops.RandomElements,
+                ops.LPos,
+                ops.ZRangeByLex,
             ),
-            *(ops.GetRankedScore, ops.ScanElements, ops.GetSorted),
+            *(ops.ZRankWithScore, ops.ScanElements, ops.SortRo),
         ),
-        levels.RELEASE_0_4: (ops.AcquireHold,),
+        levels.RELEASE_0_4: (ops.AcquireExtended,),
     }.items()
     for kind in kinds
 }
 """The feature level that introduced each operation and query type. Unlisted types exist since 0.1.0."""
 
 
-def level_of(asked: ops.Operation | ops.Query) -> int:
+def required_level(request: ops.Operation | ops.Query) -> int:
     """Return the minimum feature level for an operation or query."""
-    what = asked.query if isinstance(asked, ops.Look) else asked
-    return _LEVELS_OF_TYPES.get(type(what), levels.FIRST)
+    inner = request.query if isinstance(request, ops.LoggedQuery) else request
+    return _LEVEL_BY_TYPE.get(type(inner), levels.FIRST)
 
 
-def level_of_command(name: bytes) -> int:
+def required_level_for_command(name: bytes) -> int:
     """Return the minimum feature level at which scripts can call a command. `name` must be upper case."""
     return levels.RELEASE_0_3 if name in GRAMMARS else levels.FIRST

@@ -10,44 +10,39 @@ import re
 from collections.abc import Callable
 from typing import Final
 
-from resplock.errors import CommandError, LimitReached
+from resplock.errors import CommandError, LimitExceeded
 from resplock.limits import INTEGER_MAX, PATTERN_BYTES_MAX, SCAN_COUNT_DEFAULT, SCAN_COUNT_MAX
-from resplock.operations import (
-    ALL_DATABASES,
-    DescribeKey,
-    Flush,
-    ListKeys,
-    RandomKey,
-    ScanKeys,
-)
-from resplock.redis.strings import Grammar, integer, lock_of, syntax_error
+from resplock.operations import ALL_DATABASES, FlushDb, Keys, ObjectInfo, RandomKey, Scan
+from resplock.redis.strings import Grammar, parse_int64, parse_key, syntax_error
 
 
-def _keys(argv: list[bytes], db: int) -> ListKeys:
-    return ListKeys(db, pattern_of(argv[1]))
+def _keys(argv: list[bytes], db: int) -> Keys:
+    return Keys(db, check_pattern(argv[1]))
 
 
-def pattern_of(pattern: bytes) -> bytes:
+def check_pattern(pattern: bytes) -> bytes:
     if len(pattern) > PATTERN_BYTES_MAX:
-        raise LimitReached(
+        raise LimitExceeded(
             f"pattern must be 0 to {PATTERN_BYTES_MAX} bytes, got {len(pattern)} bytes"
         )
     return pattern
 
 
-def _scan(argv: list[bytes], db: int) -> ScanKeys:
-    return ScanKeys(db, cursor_of(argv[1]), *scan_options(argv[2:], takes_type=True))
+def _scan(argv: list[bytes], db: int) -> Scan:
+    return Scan(db, parse_cursor(argv[1]), *parse_scan_options(argv[2:], takes_type=True))
 
 
-def scan_options(options: list[bytes], *, takes_type: bool = False) -> tuple[bytes, int, bytes]:
+def parse_scan_options(
+    options: list[bytes], *, takes_type: bool = False
+) -> tuple[bytes, int, bytes]:
     """Parse the MATCH, COUNT and TYPE options of the SCAN family. Return (pattern, count, type)."""
     pattern, count, kind = b"*", SCAN_COUNT_DEFAULT, b""
     for option, value in zip(options[::2], options[1::2], strict=False):
         match option.upper():
             case b"MATCH":
-                pattern = pattern_of(value)
+                pattern = check_pattern(value)
             case b"COUNT":
-                count = integer(value)
+                count = parse_int64(value)
                 if count < 1:
                     raise syntax_error()
             case b"TYPE" if takes_type:
@@ -59,7 +54,7 @@ def scan_options(options: list[bytes], *, takes_type: bool = False) -> tuple[byt
     return pattern, min(count, SCAN_COUNT_MAX), kind
 
 
-def cursor_of(raw: bytes) -> int:
+def parse_cursor(raw: bytes) -> int:
     """Parse a SCAN cursor as leniently as Redis does (strtoul). Raises CommandError.
 
     The server only returns plain non-negative cursors. A negative cursor wraps around, and a cursor beyond
@@ -73,26 +68,26 @@ def cursor_of(raw: bytes) -> int:
 _CURSOR: Final = re.compile(rb"(?:[+-]?[0-9]{1,20})?")
 
 
-def _flush(db_alone: bool) -> Callable[[list[bytes], int], Flush]:
-    def parse(argv: list[bytes], db: int) -> Flush:
+def _flush(current_db_only: bool) -> Callable[[list[bytes], int], FlushDb]:
+    def parse(argv: list[bytes], db: int) -> FlushDb:
         if len(argv) > 2 or (len(argv) == 2 and argv[1].upper() not in (b"ASYNC", b"SYNC")):
             raise syntax_error()
-        return Flush(db if db_alone else ALL_DATABASES)
+        return FlushDb(db if current_db_only else ALL_DATABASES)
 
     return parse
 
 
-def _describe(aspect: str) -> Callable[[list[bytes], int], DescribeKey]:
-    return lambda argv, db: DescribeKey(lock_of(argv[2], db), aspect)
+def _object(aspect: str) -> Callable[[list[bytes], int], ObjectInfo]:
+    return lambda argv, db: ObjectInfo(parse_key(argv[2], db), aspect)
 
 
-def _memory(argv: list[bytes], db: int) -> DescribeKey:
+def _memory_usage(argv: list[bytes], db: int) -> ObjectInfo:
     options = argv[3:]
     if options and (len(options) != 2 or options[0].upper() != b"SAMPLES"):
         raise syntax_error()
-    if options and integer(options[1]) < 0:
+    if options and parse_int64(options[1]) < 0:
         raise syntax_error()
-    return DescribeKey(lock_of(argv[2], db), "memory")
+    return ObjectInfo(parse_key(argv[2], db), "memory")
 
 
 GRAMMARS: Final[dict[str, Grammar]] = {
@@ -101,13 +96,13 @@ GRAMMARS: Final[dict[str, Grammar]] = {
         Grammar("keys", 2, _keys),
         Grammar("scan", -2, _scan),
         Grammar("randomkey", 1, lambda _, db: RandomKey(db)),
-        Grammar("flushdb", -1, _flush(db_alone=True)),
-        Grammar("flushall", -1, _flush(db_alone=False)),
-        Grammar("object|encoding", 3, _describe("encoding")),
-        Grammar("object|freq", 3, _describe("freq")),
-        Grammar("object|idletime", 3, _describe("idletime")),
-        Grammar("object|refcount", 3, _describe("refcount")),
-        Grammar("memory|usage", -3, _memory),
+        Grammar("flushdb", -1, _flush(current_db_only=True)),
+        Grammar("flushall", -1, _flush(current_db_only=False)),
+        Grammar("object|encoding", 3, _object("encoding")),
+        Grammar("object|freq", 3, _object("freq")),
+        Grammar("object|idletime", 3, _object("idletime")),
+        Grammar("object|refcount", 3, _object("refcount")),
+        Grammar("memory|usage", -3, _memory_usage),
     )
 }
 """Grammars by upper-case command name, spelled as in the command table ("OBJECT ENCODING")."""

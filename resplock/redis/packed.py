@@ -12,11 +12,11 @@ from __future__ import annotations
 from typing import Final
 
 from resplock.errors import CommandError
-from resplock.redis.payloads import DAMAGED, Reader
+from resplock.redis.payloads import BAD_FORMAT_ERROR, RdbReader
 
 
-class _Packed(Reader):
-    """A `Reader` with the little-endian integers of the compact encodings."""
+class _PackedReader(RdbReader):
+    """A `RdbReader` with the little-endian integers of the compact encodings."""
 
     def signed(self, size: int) -> bytes:
         """Read a signed integer of `size` bytes, and return it as a decimal string."""
@@ -29,59 +29,59 @@ class _Packed(Reader):
 _END: Final = 0xFF
 
 
-def in_listpack(packed: bytes) -> list[bytes]:
+def decode_listpack(packed: bytes) -> list[bytes]:
     """Decode a listpack. Layout: total bytes, entry count, entries, terminator."""
-    reader, words = _Packed(packed), []
+    reader, entries = _PackedReader(packed), []
     if reader.unsigned(4) != len(packed):
-        raise CommandError(DAMAGED)
+        raise CommandError(BAD_FORMAT_ERROR)
     reader.take(2)
     while (first := reader.number(1)) != _END:
-        words.append(_listpack_word(reader, first))
-    return _complete(reader, words)
+        entries.append(_listpack_entry(reader, first))
+    return _check_consumed(reader, entries)
 
 
-def _listpack_word(reader: _Packed, first: int) -> bytes:
+def _listpack_entry(reader: _PackedReader, first: int) -> bytes:
     """Read the entry whose encoding byte is `first`, and skip its trailing length field."""
     size = 1
     if first < 0x80:
-        word = b"%d" % first
+        entry = b"%d" % first
     elif first < 0xC0:
-        word = reader.take(first & 0x3F)
-        size += len(word)
+        entry = reader.take(first & 0x3F)
+        size += len(entry)
     elif first < 0xE0:  # 13 bits, signed
         number = (first & 0x1F) << 8 | reader.number(1)
-        word = b"%d" % (number - 0x2000 if number >= 0x1000 else number)
+        entry = b"%d" % (number - 0x2000 if number >= 0x1000 else number)
         size += 1
     elif first in _LISTPACK_INTEGERS:
-        word = reader.signed(_LISTPACK_INTEGERS[first])
+        entry = reader.signed(_LISTPACK_INTEGERS[first])
         size += _LISTPACK_INTEGERS[first]
     elif first <= 0xF0:
         long = first == 0xF0
-        word = reader.take(reader.unsigned(4) if long else (first & 0x0F) << 8 | reader.number(1))
-        size += (4 if long else 1) + len(word)
+        entry = reader.take(reader.unsigned(4) if long else (first & 0x0F) << 8 | reader.number(1))
+        size += (4 if long else 1) + len(entry)
     else:
-        raise CommandError(DAMAGED)
+        raise CommandError(BAD_FORMAT_ERROR)
     reader.take(1 + (size > 127) + (size >= 2**14 - 1) + (size >= 2**21 - 1))
-    return word
+    return entry
 
 
 _LISTPACK_INTEGERS: Final = {0xF1: 2, 0xF2: 3, 0xF3: 4, 0xF4: 8}
 
 
-def in_ziplist(packed: bytes) -> list[bytes]:
+def decode_ziplist(packed: bytes) -> list[bytes]:
     """Decode a ziplist. Layout: total bytes, offset of the last entry, entry count, entries, terminator."""
-    reader, words = _Packed(packed), []
+    reader, entries = _PackedReader(packed), []
     if reader.unsigned(4) != len(packed):
-        raise CommandError(DAMAGED)
+        raise CommandError(BAD_FORMAT_ERROR)
     reader.take(6)
-    while (before := reader.number(1)) != _END:
-        if before == 0xFE:
+    while (previous_length := reader.number(1)) != _END:
+        if previous_length == 0xFE:
             reader.take(4)
-        words.append(_ziplist_word(reader, reader.number(1)))
-    return _complete(reader, words)
+        entries.append(_ziplist_entry(reader, reader.number(1)))
+    return _check_consumed(reader, entries)
 
 
-def _ziplist_word(reader: _Packed, first: int) -> bytes:
+def _ziplist_entry(reader: _PackedReader, first: int) -> bytes:
     """Read the entry whose encoding byte is `first`."""
     if first < 0x40:
         return reader.take(first)
@@ -93,22 +93,22 @@ def _ziplist_word(reader: _Packed, first: int) -> bytes:
         return reader.signed(_ZIPLIST_INTEGERS[first])
     if 0xF1 <= first <= 0xFD:
         return b"%d" % (first - 0xF1)
-    raise CommandError(DAMAGED)
+    raise CommandError(BAD_FORMAT_ERROR)
 
 
 _ZIPLIST_INTEGERS: Final = {0xC0: 2, 0xD0: 4, 0xE0: 8, 0xF0: 3, 0xFE: 1}
 
 
-def in_intset(packed: bytes) -> list[bytes]:
+def decode_intset(packed: bytes) -> list[bytes]:
     """Decode an intset. Layout: bytes per integer, count, integers."""
-    reader = _Packed(packed)
+    reader = _PackedReader(packed)
     size, count = reader.unsigned(4), reader.unsigned(4)
     if size not in (2, 4, 8) or len(packed) != 8 + size * count:
-        raise CommandError(DAMAGED)
+        raise CommandError(BAD_FORMAT_ERROR)
     return [reader.signed(size) for _ in range(count)]
 
 
-def _complete(reader: Reader, words: list[bytes]) -> list[bytes]:
+def _check_consumed(reader: RdbReader, entries: list[bytes]) -> list[bytes]:
     if not reader.is_at_end:
-        raise CommandError(DAMAGED)
-    return words
+        raise CommandError(BAD_FORMAT_ERROR)
+    return entries

@@ -10,12 +10,12 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Final, NamedTuple
 
-from resplock.operations import GetSorted, SortElements
-from resplock.redis.keyspace import pattern_of
-from resplock.redis.strings import Grammar, integer, lock_of, syntax_error
+from resplock.operations import Sort, SortRo
+from resplock.redis.keyspace import check_pattern
+from resplock.redis.strings import Grammar, parse_int64, parse_key, syntax_error
 from resplock.types import LockName
 
-ELEMENT: Final = b"#"
+SELF_PATTERN: Final = b"#"
 """The pattern that stands for the element itself."""
 
 
@@ -27,23 +27,23 @@ class Pattern(NamedTuple):
     field: bytes
 
 
-def pattern_in(words: bytes) -> Pattern | None:
+def parse_pattern(pattern: bytes) -> Pattern | None:
     """Split a pattern into its parts. Return None if it has no `*`."""
-    before, star, after = words.partition(b"*")
+    before, star, after = pattern.partition(b"*")
     if not star:
         return None
     name, _, field = after.partition(b"->")
     return Pattern(before, name, field) if field else Pattern(before, after, b"")
 
 
-def denial(asked: SortElements | GetSorted) -> str:
+def acl_error(request: Sort | SortRo) -> str:
     """Return the ACL error for a user without read access to all keys; empty if the SORT does not need it."""
-    query = asked.query if isinstance(asked, SortElements) else asked
+    query = request.query if isinstance(request, Sort) else request
     option = "BY" if b"*" in (query.by_pattern or b"") else "GET" if query.get_patterns else ""
     return f"{option} option of SORT denied due to insufficient ACL permissions." if option else ""
 
 
-def _read(argv: list[bytes], db: int, *, may_store: bool) -> tuple[GetSorted, LockName | None]:
+def _parse_sort(argv: list[bytes], db: int, *, may_store: bool) -> tuple[SortRo, LockName | None]:
     """Parse the arguments. Return the query, and the STORE destination if there is one."""
     by: bytes | None = None
     target: LockName | None = None
@@ -58,20 +58,20 @@ def _read(argv: list[bytes], db: int, *, may_store: bool) -> tuple[GetSorted, Lo
             case b"ALPHA":
                 as_text = True
             case b"LIMIT":
-                offset, count = integer(_next(words)), integer(_next(words))
+                offset, count = parse_int64(_option_value(words)), parse_int64(_option_value(words))
             case b"BY":
-                by = pattern_of(_next(words))
+                by = check_pattern(_option_value(words))
             case b"GET":
-                gets.append(pattern_of(_next(words)))
+                gets.append(check_pattern(_option_value(words)))
             case b"STORE" if may_store:
-                target = lock_of(_next(words), db)
+                target = parse_key(_option_value(words), db)
             case _:
                 raise syntax_error()
-    name = lock_of(argv[1], db)
-    return GetSorted(name, by, tuple(gets), offset, count, is_reversed, as_text), target
+    name = parse_key(argv[1], db)
+    return SortRo(name, by, tuple(gets), offset, count, is_reversed, as_text), target
 
 
-def _next(words: Iterator[bytes]) -> bytes:
+def _option_value(words: Iterator[bytes]) -> bytes:
     """Return the value of an option. Raises CommandError if there is none."""
     word = next(words, None)
     if word is None:
@@ -79,16 +79,16 @@ def _next(words: Iterator[bytes]) -> bytes:
     return word
 
 
-def _sort(argv: list[bytes], db: int) -> SortElements:
-    return SortElements(*_read(argv, db, may_store=True))
+def _sort(argv: list[bytes], db: int) -> Sort:
+    return Sort(*_parse_sort(argv, db, may_store=True))
 
 
-def _get_sorted(argv: list[bytes], db: int) -> GetSorted:
-    return _read(argv, db, may_store=False)[0]
+def _sort_ro(argv: list[bytes], db: int) -> SortRo:
+    return _parse_sort(argv, db, may_store=False)[0]
 
 
 GRAMMARS: Final[dict[bytes, Grammar]] = {
     grammar.name.encode(): grammar
-    for grammar in (Grammar("SORT", -2, _sort), Grammar("SORT_RO", -2, _get_sorted))
+    for grammar in (Grammar("SORT", -2, _sort), Grammar("SORT_RO", -2, _sort_ro))
 }
 """Grammars by upper-case command name."""

@@ -14,11 +14,11 @@ from functools import lru_cache
 from typing import Final, TypeAlias
 
 from resplock import operations as ops
-from resplock.errors import CommandError, LimitReached
+from resplock.errors import CommandError, LimitExceeded
 from resplock.limits import ARGUMENT_BYTES_MAX, DATABASES, EXPIRY_MS_MAX, INTEGER_MAX, KEY_BYTES_MAX
-from resplock.operations import Delete, SetString
-from resplock.redis.payloads import TOO_LONG
-from resplock.redis.values import value_in
+from resplock.operations import Del, SetString
+from resplock.redis.payloads import STRING_TOO_LONG_ERROR
+from resplock.redis.rdb_values import decode_value
 from resplock.types import DB_PREFIXES, LockName
 
 Parse: TypeAlias = Callable[[list[bytes], int], ops.Operation | ops.Query]
@@ -45,7 +45,7 @@ class Grammar:
 # --- arguments -----------------------------------------------------------------------------------
 
 
-def integer(raw: bytes) -> int:
+def parse_int64(raw: bytes) -> int:
     """Parse a 64-bit integer like Redis's string2ll: no plus sign, whitespace or leading zeros."""
     digits = raw.removeprefix(b"-")
     if len(raw) <= _INTEGER_BYTES_MAX and digits.isdigit() and (digits[0] != _ZERO or raw == b"0"):
@@ -55,23 +55,23 @@ def integer(raw: bytes) -> int:
     raise CommandError("value is not an integer or out of range")
 
 
-def integer_from(raw: bytes, least: int, error: str = "") -> int:
+def parse_int64_at_least(raw: bytes, minimum: int, error: str = "") -> int:
     """Parse an integer of at least `least`. A nonempty `error` replaces the default error messages."""
     try:
-        number = integer(raw)
-    except CommandError as wrong:
-        raise CommandError(error or wrong.text) from None
-    if number >= least:
+        number = parse_int64(raw)
+    except CommandError as cause:
+        raise CommandError(error or cause.text) from None
+    if number >= minimum:
         return number
-    between = f"value is out of range, value must between {least} and {INTEGER_MAX}"
-    raise CommandError(error or between)
+    range_error = f"value is out of range, value must between {minimum} and {INTEGER_MAX}"
+    raise CommandError(error or range_error)
 
 
 _INTEGER_BYTES_MAX = 20
 _ZERO = ord("0")
 
 
-def decimal(raw: bytes) -> Decimal:
+def parse_decimal(raw: bytes) -> Decimal:
     """Parse a decimal number, rounded to 34 digits. Raises CommandError, also for infinity or 1e401 and up.
 
     Redis uses the platform's floating point, whereas decimal arithmetic gives the same sums on every replica.
@@ -79,15 +79,15 @@ def decimal(raw: bytes) -> Decimal:
     """
     if len(raw) < _DECIMAL_BYTES_MAX and _DECIMAL.fullmatch(raw):
         try:
-            return DECIMALS.create_decimal(raw.decode())
+            return DECIMAL_CONTEXT.create_decimal(raw.decode())
         except DecimalException:
             pass  # too large
     if _INFINITY.fullmatch(raw):
-        raise CommandError(INFINITE)
+        raise CommandError(NOT_FINITE_ERROR)
     raise CommandError("value is not a valid float")
 
 
-DECIMALS: Final = Context(prec=34, rounding=ROUND_HALF_EVEN, Emin=-400, Emax=400)
+DECIMAL_CONTEXT: Final = Context(prec=34, rounding=ROUND_HALF_EVEN, Emin=-400, Emax=400)
 """The platform-independent arithmetic context for INCRBYFLOAT. The exponent range covers every double, and
 keeps a result shorter than the maximum owner length, so these replies need no size limit of their own.
 """
@@ -95,34 +95,34 @@ _DECIMAL: Final = re.compile(rb"[+-]?(?:[0-9]+\.?[0-9]*|\.[0-9]+)(?:[eE][+-]?[0-
 _DECIMAL_BYTES_MAX = 512
 """Bounds the parsing time, because one script may add a thousand numbers."""
 _INFINITY: Final = re.compile(rb"[+-]?inf(?:inity)?", re.IGNORECASE)
-INFINITE: Final = "increment would produce NaN or Infinity"
+NOT_FINITE_ERROR: Final = "increment would produce NaN or Infinity"
 """Redis's error message for a result that is not finite."""
 
 
-def lock_of(key: bytes, db: int) -> LockName:
+def parse_key(key: bytes, db: int) -> LockName:
     """Return the `LockName` of a key in a database. Raises LimitReached if the key is empty or too long."""
     if not 1 <= len(key) <= KEY_BYTES_MAX:
-        raise LimitReached(f"key must be 1 to {KEY_BYTES_MAX} bytes, got {len(key)}")
+        raise LimitExceeded(f"key must be 1 to {KEY_BYTES_MAX} bytes, got {len(key)}")
     return LockName(DB_PREFIXES[db] + key)
 
 
-def _names(argv: list[bytes], db: int) -> tuple[LockName, ...]:
-    return tuple([lock_of(key, db) for key in argv[1:]])
+def _parse_keys(argv: list[bytes], db: int) -> tuple[LockName, ...]:
+    return tuple([parse_key(key, db) for key in argv[1:]])
 
 
-def _value(value: bytes) -> bytes:
+def _check_value(value: bytes) -> bytes:
     """Check the length of a value. Clients cannot send an oversized value, but scripts can build one."""
     if len(value) > ARGUMENT_BYTES_MAX:
-        raise LimitReached(TOO_LONG)
+        raise LimitExceeded(STRING_TOO_LONG_ERROR)
     return value
 
 
-def _shown(word: bytes) -> str:
-    text = word[:_SHOWN_BYTES_MAX].decode("ascii", "replace")
+def _printable(word: bytes) -> str:
+    text = word[:_PRINTED_BYTES_MAX].decode("ascii", "replace")
     return "".join([letter if letter.isprintable() else "?" for letter in text])
 
 
-_SHOWN_BYTES_MAX = 128
+_PRINTED_BYTES_MAX = 128
 
 
 def wrong_arity(command: str) -> CommandError:
@@ -143,62 +143,62 @@ def _invalid_expiry(argv: list[bytes]) -> CommandError:
 _MS_BY_UNIT: Final = {b"EX": 1000, b"PX": 1, b"EXAT": 1000, b"PXAT": 1}
 
 
-class _Options:
+class _SetOptions:
     """The parsed options of SET or GETEX. Options may come in any order and may be repeated."""
 
-    __slots__ = ("amount", "end", "others")
+    __slots__ = ("amount", "expiry_option", "flags")
 
     def __init__(self, words: list[bytes], allowed: frozenset[bytes]) -> None:
         """Parse the options, or raise a syntax error. The expiry amount is validated later, by `times`.
 
         allowed: the accepted options that take no argument.
         """
-        self.end = b""  # EX, PX, EXAT, PXAT, KEEPTTL or PERSIST
+        self.expiry_option = b""  # EX, PX, EXAT, PXAT, KEEPTTL or PERSIST
         self.amount = b""
-        self.others: set[bytes] = set()
-        left = iter(words)
-        for word in left:
+        self.flags: set[bytes] = set()
+        remaining = iter(words)
+        for word in remaining:
             option = word.upper()
-            if option in _MS_BY_UNIT or (option in _ENDS and option in allowed):
-                amount = next(left, None) if option in _MS_BY_UNIT else b""
-                if amount is None or self.end not in (b"", option):
+            if option in _MS_BY_UNIT or (option in _EXPIRY_FLAGS and option in allowed):
+                amount = next(remaining, None) if option in _MS_BY_UNIT else b""
+                if amount is None or self.expiry_option not in (b"", option):
                     raise syntax_error()
-                self.end, self.amount = option, amount
+                self.expiry_option, self.amount = option, amount
             elif option in allowed:
-                self.others.add(option)
+                self.flags.add(option)
             else:
                 raise syntax_error()
-        if self.others >= _BOTH_CONDITIONS:
+        if self.flags >= _BOTH_CONDITIONS:
             raise syntax_error()
 
-    def times(self, argv: list[bytes]) -> tuple[int, int]:
+    def expiry(self, argv: list[bytes]) -> tuple[int, int]:
         """Return the operation's (`ttl_ms`, `at_ms`), or (0, 0) for no expiry."""
-        if not self.end or self.end in _ENDS:
-            return (ops.KEEP_TTL if self.end == b"KEEPTTL" else 0), 0
-        ms = _lifetime(argv, self.amount, _MS_BY_UNIT[self.end])
-        return (0, ms) if self.end.endswith(b"AT") else (ms, 0)
+        if not self.expiry_option or self.expiry_option in _EXPIRY_FLAGS:
+            return (ops.KEEP_TTL if self.expiry_option == b"KEEPTTL" else 0), 0
+        ms = _parse_expiry_ms(argv, self.amount, _MS_BY_UNIT[self.expiry_option])
+        return (0, ms) if self.expiry_option.endswith(b"AT") else (ms, 0)
 
 
-_ENDS: Final = frozenset({b"KEEPTTL", b"PERSIST"})
+_EXPIRY_FLAGS: Final = frozenset({b"KEEPTTL", b"PERSIST"})
 _BOTH_CONDITIONS: Final = {b"NX", b"XX"}
-_OF_SET: Final = frozenset({b"NX", b"XX", b"GET", b"KEEPTTL"})
-_OF_GETEX: Final = frozenset({b"PERSIST"})
+_SET_FLAGS: Final = frozenset({b"NX", b"XX", b"GET", b"KEEPTTL"})
+_GETEX_FLAGS: Final = frozenset({b"PERSIST"})
 
 
-def _lifetime(argv: list[bytes], amount: bytes, unit_ms: int) -> int:
-    ms = integer(amount) * unit_ms
+def _parse_expiry_ms(argv: list[bytes], amount: bytes, unit_ms: int) -> int:
+    ms = parse_int64(amount) * unit_ms
     if not 0 < ms <= EXPIRY_MS_MAX:
         raise _invalid_expiry(argv)
     return ms
 
 
 def _set(argv: list[bytes], db: int) -> SetString | ops.SetIf:
-    name, value = lock_of(argv[1], db), _value(argv[2])
+    name, value = parse_key(argv[1], db), _check_value(argv[2])
     if len(argv) == 3:
         return SetString(name, value)
-    read = _set_options if len(argv) <= _REMEMBERED_WORDS_MAX else _set_options.__wrapped__
+    parse_options = _set_options if len(argv) <= _CACHED_ARGUMENTS_MAX else _set_options.__wrapped__
     try:
-        return SetString(name, value, *read(*argv[3:]))
+        return SetString(name, value, *parse_options(*argv[3:]))
     except CommandError as error:
         return _set_if(name, value, argv[3:], error)
 
@@ -216,7 +216,7 @@ def _set_if(name: LockName, value: bytes, words: list[bytes], error: CommandErro
     raise error
 
 
-_REMEMBERED_WORDS_MAX = 8
+_CACHED_ARGUMENTS_MAX = 8
 
 
 @lru_cache(maxsize=512)
@@ -225,49 +225,55 @@ def _set_options(*words: bytes) -> tuple[int, str, int, bool]:
 
     Cached, because clients repeat the same options.
     """
-    options = _Options(list(words), _OF_SET)
-    ttl_ms, at_ms = options.times([b"set"])
-    condition = "NX" if b"NX" in options.others else "XX" if b"XX" in options.others else ""
-    return ttl_ms, condition, at_ms, b"GET" in options.others
+    options = _SetOptions(list(words), _SET_FLAGS)
+    ttl_ms, at_ms = options.expiry([b"set"])
+    condition = "NX" if b"NX" in options.flags else "XX" if b"XX" in options.flags else ""
+    return ttl_ms, condition, at_ms, b"GET" in options.flags
 
 
 def _setnx(argv: list[bytes], db: int) -> SetString:
-    return SetString(lock_of(argv[1], db), _value(argv[2]), condition="NX", counts=True)
+    return SetString(
+        parse_key(argv[1], db), _check_value(argv[2]), condition="NX", returns_count=True
+    )
 
 
 def _setex(argv: list[bytes], db: int) -> SetString:
-    return SetString(lock_of(argv[1], db), _value(argv[3]), _lifetime(argv, argv[2], 1000))
+    return SetString(
+        parse_key(argv[1], db), _check_value(argv[3]), _parse_expiry_ms(argv, argv[2], 1000)
+    )
 
 
 def _psetex(argv: list[bytes], db: int) -> SetString:
-    return SetString(lock_of(argv[1], db), _value(argv[3]), _lifetime(argv, argv[2], 1))
+    return SetString(
+        parse_key(argv[1], db), _check_value(argv[3]), _parse_expiry_ms(argv, argv[2], 1)
+    )
 
 
 def _getset(argv: list[bytes], db: int) -> SetString:
-    return SetString(lock_of(argv[1], db), _value(argv[2]), gives_old=True)
+    return SetString(parse_key(argv[1], db), _check_value(argv[2]), returns_old_value=True)
 
 
-def _getdel(argv: list[bytes], db: int) -> ops.GetDelete:
-    return ops.GetDelete(lock_of(argv[1], db))
+def _getdel(argv: list[bytes], db: int) -> ops.GetDel:
+    return ops.GetDel(parse_key(argv[1], db))
 
 
-def _getex(argv: list[bytes], db: int) -> ops.GetExpire:
+def _getex(argv: list[bytes], db: int) -> ops.GetEx:
     """Parse GETEX. As in Redis, an invalid expiry is an error only if the key exists."""
-    name, options = lock_of(argv[1], db), _Options(argv[2:], _OF_GETEX)
-    if not options.end:
-        return ops.GetExpire(name)
+    name, options = parse_key(argv[1], db), _SetOptions(argv[2:], _GETEX_FLAGS)
+    if not options.expiry_option:
+        return ops.GetEx(name)
     try:
-        return ops.GetExpire(name, *options.times(argv))
+        return ops.GetEx(name, *options.expiry(argv))
     except CommandError as error:
-        return ops.GetExpire(name, error=error.text)
+        return ops.GetEx(name, error=error.text)
 
 
 def _mset(if_absent: bool) -> Parse:
-    def parse(argv: list[bytes], db: int) -> ops.SetAll:
+    def parse(argv: list[bytes], db: int) -> ops.MSet:
         if len(argv) % 2 == 0:
             raise wrong_arity(argv[0].decode())
-        names = tuple([lock_of(key, db) for key in argv[1::2]])
-        return ops.SetAll(names, tuple(map(_value, argv[2::2])), if_absent)
+        names = tuple([parse_key(key, db) for key in argv[1::2]])
+        return ops.MSet(names, tuple(map(_check_value, argv[2::2])), if_absent)
 
     return parse
 
@@ -275,64 +281,64 @@ def _mset(if_absent: bool) -> Parse:
 # --- changing values -----------------------------------------------------------------------------
 
 
-def _count(by: int) -> Parse:
-    return lambda argv, db: ops.Increment(lock_of(argv[1], db), by)
+def _incr(by: int) -> Parse:
+    return lambda argv, db: ops.IncrBy(parse_key(argv[1], db), by)
 
 
-def _incrby(argv: list[bytes], db: int) -> ops.Increment:
-    return ops.Increment(lock_of(argv[1], db), integer(argv[2]))
+def _incrby(argv: list[bytes], db: int) -> ops.IncrBy:
+    return ops.IncrBy(parse_key(argv[1], db), parse_int64(argv[2]))
 
 
-def _decrby(argv: list[bytes], db: int) -> ops.Increment:
-    by = -integer(argv[2])
+def _decrby(argv: list[bytes], db: int) -> ops.IncrBy:
+    by = -parse_int64(argv[2])
     if by > INTEGER_MAX:
         raise CommandError("decrement would overflow")
-    return ops.Increment(lock_of(argv[1], db), by)
+    return ops.IncrBy(parse_key(argv[1], db), by)
 
 
-def _incrbyfloat(argv: list[bytes], db: int) -> ops.IncrementDecimal:
-    name = lock_of(argv[1], db)
-    decimal(argv[2])
-    return ops.IncrementDecimal(name, argv[2])
+def _incrbyfloat(argv: list[bytes], db: int) -> ops.IncrByFloat:
+    name = parse_key(argv[1], db)
+    parse_decimal(argv[2])
+    return ops.IncrByFloat(name, argv[2])
 
 
 def _append(argv: list[bytes], db: int) -> ops.Append:
-    return ops.Append(lock_of(argv[1], db), argv[2])
+    return ops.Append(parse_key(argv[1], db), argv[2])
 
 
-def _setrange(argv: list[bytes], db: int) -> ops.Overwrite:
-    name, offset = lock_of(argv[1], db), integer(argv[2])
+def _setrange(argv: list[bytes], db: int) -> ops.SetRange:
+    name, offset = parse_key(argv[1], db), parse_int64(argv[2])
     if offset < 0:
         raise CommandError("offset is out of range")
-    return ops.Overwrite(name, offset, argv[3])
+    return ops.SetRange(name, offset, argv[3])
 
 
 # --- deleting ------------------------------------------------------------------------------------
 
 
-def _delete(argv: list[bytes], db: int) -> Delete | ops.DeleteAll:
-    return Delete(lock_of(argv[1], db)) if len(argv) == 2 else ops.DeleteAll(_names(argv, db))
+def _delete(argv: list[bytes], db: int) -> Del | ops.DelMany:
+    return Del(parse_key(argv[1], db)) if len(argv) == 2 else ops.DelMany(_parse_keys(argv, db))
 
 
-def _delifeq(argv: list[bytes], db: int) -> ops.DeleteIf:
-    return ops.DeleteIf(lock_of(argv[1], db), argv[2])
+def _delifeq(argv: list[bytes], db: int) -> ops.DelEx:
+    return ops.DelEx(parse_key(argv[1], db), argv[2])
 
 
-def _delex(argv: list[bytes], db: int) -> Delete | ops.DeleteIf:
-    name = lock_of(argv[1], db)
+def _delex(argv: list[bytes], db: int) -> Del | ops.DelEx:
+    name = parse_key(argv[1], db)
     if len(argv) == 2:
-        return Delete(name)
+        return Del(name)
     condition = argv[2].upper()
     if len(argv) != 4 or condition not in (b"IFEQ", b"IFNE"):
         raise syntax_error()
-    return ops.DeleteIf(name, argv[3], condition == b"IFEQ")
+    return ops.DelEx(name, argv[3], condition == b"IFEQ")
 
 
 # --- RENAME, COPY and MOVE -----------------------------------------------------------------------
 
 
 def _rename(if_absent: bool) -> Parse:
-    return lambda argv, db: ops.Rename((lock_of(argv[1], db), lock_of(argv[2], db)), if_absent)
+    return lambda argv, db: ops.Rename((parse_key(argv[1], db), parse_key(argv[2], db)), if_absent)
 
 
 def _copy(argv: list[bytes], db: int) -> ops.Copy:
@@ -343,25 +349,25 @@ def _copy(argv: list[bytes], db: int) -> ops.Copy:
             case b"REPLACE":
                 replaces = True
             case b"DB" if (number := next(options, None)) is not None:
-                to_db = _database(number)
+                to_db = _parse_db(number)
             case _:
                 raise syntax_error()
-    return ops.Copy(_two(lock_of(argv[1], db), lock_of(argv[2], to_db)), replaces)
+    return ops.Copy(_distinct_keys(parse_key(argv[1], db), parse_key(argv[2], to_db)), replaces)
 
 
 def _move(argv: list[bytes], db: int) -> ops.Copy:
-    name = lock_of(argv[1], db)
-    return ops.Copy(_two(name, lock_of(argv[1], _database(argv[2]))), moves=True)
+    name = parse_key(argv[1], db)
+    return ops.Copy(_distinct_keys(name, parse_key(argv[1], _parse_db(argv[2]))), moves=True)
 
 
-def _database(raw: bytes) -> int:
-    number = integer(raw)
+def _parse_db(raw: bytes) -> int:
+    number = parse_int64(raw)
     if not 0 <= number < DATABASES:
         raise CommandError("DB index is out of range")
     return number
 
 
-def _two(name: LockName, other: LockName) -> tuple[LockName, LockName]:
+def _distinct_keys(name: LockName, other: LockName) -> tuple[LockName, LockName]:
     if name == other:
         raise CommandError("source and destination objects are the same")
     return name, other
@@ -370,33 +376,37 @@ def _two(name: LockName, other: LockName) -> tuple[LockName, LockName]:
 # --- DUMP and RESTORE ----------------------------------------------------------------------------
 
 
-def _dump(argv: list[bytes], db: int) -> ops.DumpString:
-    return ops.DumpString(lock_of(argv[1], db))
+def _dump(argv: list[bytes], db: int) -> ops.Dump:
+    return ops.Dump(parse_key(argv[1], db))
 
 
-def _restore(argv: list[bytes], db: int) -> ops.Restore | ops.RestoreElements:
-    name, options = lock_of(argv[1], db), iter(argv[4:])
-    given: set[bytes] = set()
+def _restore(argv: list[bytes], db: int) -> ops.Restore | ops.RestoreCollection:
+    name, options = parse_key(argv[1], db), iter(argv[4:])
+    seen: set[bytes] = set()
     for word in options:
         option = word.upper()
-        if option in _USES and not given & _USES.keys() and (amount := next(options, None)):
-            if not 0 <= integer(amount) <= _USES[option]:
-                most = " and <= 255" if option == b"FREQ" else ""
-                raise CommandError(f"Invalid {option.decode()} value, must be >= 0{most}")
+        if (
+            option in _EVICTION_OPTIONS
+            and not seen & _EVICTION_OPTIONS.keys()
+            and (amount := next(options, None))
+        ):
+            if not 0 <= parse_int64(amount) <= _EVICTION_OPTIONS[option]:
+                upper_bound = " and <= 255" if option == b"FREQ" else ""
+                raise CommandError(f"Invalid {option.decode()} value, must be >= 0{upper_bound}")
         elif option not in (b"REPLACE", b"ABSTTL"):
             raise syntax_error()
-        given.add(option)
-    ms = integer(argv[2])
+        seen.add(option)
+    ms = parse_int64(argv[2])
     if not 0 <= ms <= EXPIRY_MS_MAX:
         raise CommandError("Invalid TTL value, must be >= 0")
-    kind, words, scores = value_in(argv[3])
-    times = (0, ms) if b"ABSTTL" in given else (ms, 0)
+    kind, words, scores = decode_value(argv[3])
+    times = (0, ms) if b"ABSTTL" in seen else (ms, 0)
     if kind == "string":
-        return ops.Restore(name, words[0], *times, b"REPLACE" in given)
-    return ops.RestoreElements(name, kind, words, scores, *times, b"REPLACE" in given)
+        return ops.Restore(name, words[0], *times, b"REPLACE" in seen)
+    return ops.RestoreCollection(name, kind, words, scores, *times, b"REPLACE" in seen)
 
 
-_USES: Final = {b"IDLETIME": INTEGER_MAX, b"FREQ": 255}
+_EVICTION_OPTIONS: Final = {b"IDLETIME": INTEGER_MAX, b"FREQ": 255}
 """The eviction options of RESTORE, with their maximum values. They are validated and then ignored."""
 
 
@@ -407,9 +417,9 @@ _CONDITIONS: Final = {b"NX": "NX", b"XX": "XX", b"GT": "GT", b"LT": "LT"}
 
 def _expire(unit_ms: int, is_unix: bool) -> Parse:
     def parse(argv: list[bytes], db: int) -> ops.Expire:
-        name = lock_of(argv[1], db)
-        conditions = _conditions(argv[3:]) if len(argv) > 3 else ()
-        ms = integer(argv[2]) * unit_ms
+        name = parse_key(argv[1], db)
+        conditions = _parse_conditions(argv[3:]) if len(argv) > 3 else ()
+        ms = parse_int64(argv[2]) * unit_ms
         if not -INTEGER_MAX - 1 <= ms <= (INTEGER_MAX if is_unix else EXPIRY_MS_MAX):
             raise _invalid_expiry(argv)
         return ops.Expire(name, max(ms, -INTEGER_MAX), is_unix, conditions)
@@ -417,12 +427,12 @@ def _expire(unit_ms: int, is_unix: bool) -> Parse:
     return parse
 
 
-def _conditions(words: list[bytes]) -> tuple[str, ...]:
+def _parse_conditions(words: list[bytes]) -> tuple[str, ...]:
     given = []
     for word in words:
         condition = _CONDITIONS.get(word.upper())
         if condition is None:
-            raise CommandError(f"Unsupported option {_shown(word)}")
+            raise CommandError(f"Unsupported option {_printable(word)}")
         given.append(condition)
     conditions = tuple(sorted(set(given)))
     if "NX" in conditions and len(conditions) > 1:
@@ -433,34 +443,34 @@ def _conditions(words: list[bytes]) -> tuple[str, ...]:
 
 
 def _persist(argv: list[bytes], db: int) -> ops.Persist:
-    return ops.Persist(lock_of(argv[1], db))
+    return ops.Persist(parse_key(argv[1], db))
 
 
 def _ttl(unit_ms: int, is_unix: bool) -> Parse:
-    return lambda argv, db: ops.GetTtl(lock_of(argv[1], db), unit_ms, is_unix)
+    return lambda argv, db: ops.GetTtl(parse_key(argv[1], db), unit_ms, is_unix)
 
 
 # --- reading -------------------------------------------------------------------------------------
 
 
 def _get(argv: list[bytes], db: int) -> ops.GetString:
-    return ops.GetString(lock_of(argv[1], db))
+    return ops.GetString(parse_key(argv[1], db))
 
 
-def _strlen(argv: list[bytes], db: int) -> ops.GetLength:
-    return ops.GetLength(lock_of(argv[1], db))
+def _strlen(argv: list[bytes], db: int) -> ops.StrLen:
+    return ops.StrLen(parse_key(argv[1], db))
 
 
-def _mget(argv: list[bytes], db: int) -> ops.GetStrings:
-    return ops.GetStrings(_names(argv, db))
+def _mget(argv: list[bytes], db: int) -> ops.MGet:
+    return ops.MGet(_parse_keys(argv, db))
 
 
 def _getrange(argv: list[bytes], db: int) -> ops.GetRange:
-    return ops.GetRange(lock_of(argv[1], db), integer(argv[2]), integer(argv[3]))
+    return ops.GetRange(parse_key(argv[1], db), parse_int64(argv[2]), parse_int64(argv[3]))
 
 
-def _lcs(argv: list[bytes], db: int) -> ops.CompareStrings:
-    names = (lock_of(argv[1], db), lock_of(argv[2], db))
+def _lcs(argv: list[bytes], db: int) -> ops.Lcs:
+    names = (parse_key(argv[1], db), parse_key(argv[2], db))
     shows, length_min = set[str](), 0
     words = iter(argv[3:])
     for word in words:
@@ -468,21 +478,21 @@ def _lcs(argv: list[bytes], db: int) -> ops.CompareStrings:
             case b"LEN" | b"IDX" | b"WITHMATCHLEN" as option:
                 shows.add(option.decode())
             case b"MINMATCHLEN" if (least := next(words, None)) is not None:
-                length_min = max(integer(least), 0)
+                length_min = max(parse_int64(least), 0)
             case _:
                 raise syntax_error()
     if shows >= {"LEN", "IDX"}:
         raise CommandError("If you want both the length and indexes, please just use IDX.")
     what = "LEN" if "LEN" in shows else "IDX" if "IDX" in shows else ""
-    return ops.CompareStrings(names, what, length_min, "WITHMATCHLEN" in shows)
+    return ops.Lcs(names, what, length_min, "WITHMATCHLEN" in shows)
 
 
 def _type(argv: list[bytes], db: int) -> ops.GetType:
-    return ops.GetType(lock_of(argv[1], db))
+    return ops.GetType(parse_key(argv[1], db))
 
 
-def _exists(argv: list[bytes], db: int) -> ops.CountKeys:
-    return ops.CountKeys(_names(argv, db))
+def _exists(argv: list[bytes], db: int) -> ops.Exists:
+    return ops.Exists(_parse_keys(argv, db))
 
 
 GRAMMARS: Final[dict[bytes, Grammar]] = {
@@ -495,8 +505,8 @@ GRAMMARS: Final[dict[bytes, Grammar]] = {
         Grammar("GETSET", 3, _getset),
         Grammar("MSET", -3, _mset(if_absent=False)),
         Grammar("MSETNX", -3, _mset(if_absent=True)),
-        Grammar("INCR", 2, _count(1)),
-        Grammar("DECR", 2, _count(-1)),
+        Grammar("INCR", 2, _incr(1)),
+        Grammar("DECR", 2, _incr(-1)),
         Grammar("INCRBY", 3, _incrby),
         Grammar("DECRBY", 3, _decrby),
         Grammar("INCRBYFLOAT", 3, _incrbyfloat),

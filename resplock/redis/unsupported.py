@@ -15,62 +15,62 @@ import msgspec
 
 from resplock import levels
 
-REFERENCE: Final = "docs/reference.md"
+REFERENCE_PATH: Final = "docs/reference.md"
 
 
-class Kind(msgspec.Struct, frozen=True):
+class UnsupportedGroup(msgspec.Struct, frozen=True):
     """A group of commands that are unsupported for the same reason. `why` completes "resplock ..."."""
 
     why: str
     names: tuple[str, ...]
 
 
-def _kind(why: str, names: str, container: str = "") -> Kind:
-    return Kind(why, tuple(f"{container} {name}".strip() for name in names.split()))
+def _group(why: str, names: str, container: str = "") -> UnsupportedGroup:
+    return UnsupportedGroup(why, tuple(f"{container} {name}".strip() for name in names.split()))
 
 
-KINDS: Final = (
-    _kind(
+UNSUPPORTED_GROUPS: Final = (
+    _group(
         "has no expiry for the fields of a hash",
         "HEXPIRE HPEXPIRE HEXPIREAT HPEXPIREAT HTTL HPTTL HPERSIST HEXPIRETIME HPEXPIRETIME HGETDEL "
         "HGETEX HSETEX",
     ),
-    _kind(
+    _group(
         "has no geospatial indexes",
         "GEOADD GEODIST GEOHASH GEOPOS GEORADIUS GEORADIUSBYMEMBER GEORADIUSBYMEMBER_RO GEORADIUS_RO "
         "GEOSEARCH GEOSEARCHSTORE",
     ),
-    _kind(
+    _group(
         "has no streams",
         "XACK XADD XAUTOCLAIM XCLAIM XDEL XGROUP XINFO XLEN XPENDING XRANGE XREAD XREADGROUP XREVRANGE "
         "XSETID XTRIM XACKDEL XDELEX",
     ),
-    _kind(
+    _group(
         "has no bitmaps and no HyperLogLogs",
         "BITCOUNT BITFIELD BITFIELD_RO BITOP BITPOS GETBIT SETBIT PFADD PFCOUNT PFDEBUG PFMERGE "
         "PFSELFTEST",
     ),
-    _kind(
+    _group(
         "does not move locks to another server, nor whole databases",
         "MIGRATE RESTORE-ASKING SWAPDB",
     ),
-    _kind("has no modules", "LOAD LOADEX UNLOAD", "MODULE"),
-    _kind(
+    _group("has no modules", "LOAD LOADEX UNLOAD", "MODULE"),
+    _group(
         "replicates through Raft, see RAFT.ADD and RAFT.TRANSFER",
         "FAILOVER PSYNC REPLCONF REPLICAOF SLAVEOF SYNC",
     ),
-    _kind(
+    _group(
         "has a single shard, whose membership is managed with RAFT.ADD and RAFT.REMOVE",
         "ADDSLOTS ADDSLOTSRANGE BUMPEPOCH COUNT-FAILURE-REPORTS DELSLOTS DELSLOTSRANGE FAILOVER "
         "FLUSHSLOTS FORGET MEET REPLICAS REPLICATE RESET SAVECONFIG SET-CONFIG-EPOCH SETSLOT SLAVES",
         "CLUSTER",
     ),
-    _kind("stores users in the Raft log, not in an ACL file", "LOAD SAVE", "ACL"),
-    _kind("aborts scripts automatically at a step limit", "DEBUG KILL", "SCRIPT"),
-    _kind("aborts functions automatically at a step limit", "KILL", "FUNCTION"),
+    _group("stores users in the Raft log, not in an ACL file", "LOAD SAVE", "ACL"),
+    _group("aborts scripts automatically at a step limit", "DEBUG KILL", "SCRIPT"),
+    _group("aborts functions automatically at a step limit", "KILL", "FUNCTION"),
 )
 
-WHY: Final = {name.encode(): kind.why for kind in KINDS for name in kind.names}
+WHY: Final = {name.encode(): kind.why for kind in UNSUPPORTED_GROUPS for name in kind.names}
 """Reasons by upper-case command name. A subcommand's key includes its container: "MODULE LOAD"."""
 
 
@@ -78,7 +78,7 @@ NOT_ALLOWED_IN_SCRIPTS: Final = b"This Redis command is not allowed from script"
 IN_SCRIPTS_SINCE_0_5: Final = (b"SELECT", b"DBSIZE", b"ECHO", b"LCS", b"MOVE", b"PING")
 """Commands that scripts can call only from feature level RELEASE_0_5 on."""
 
-_WHY_NOT_IN_SCRIPTS: Final = (
+_SCRIPT_REASONS: Final = (
     WHY
     | {b"WAITAOF": WHY[b"SYNC"]}
     | dict.fromkeys((b"SORT", b"SORT_RO"), "does not sort the elements of a key")
@@ -88,7 +88,7 @@ _WHY_NOT_IN_SCRIPTS: Final = (
     )
 )
 """`WHY`, plus the reasons that earlier releases gave to scripts. Some of these commands are supported now."""
-_WITHOUT_ELEMENTS: Final = {
+_SCRIPT_REASONS_0_1: Final = {
     name: why
     for why, names in (
         (
@@ -127,7 +127,7 @@ _WITHOUT_ELEMENTS: Final = {
     )
     for name in names.split()
 } | dict.fromkeys((b"PUBLISH", b"SPUBLISH"), "publishes what happens to locks, and nothing else")
-"""Overrides of `_WHY_NOT_IN_SCRIPTS` for the feature level of release 0.1.0, which has no collections."""
+"""Overrides of `_SCRIPT_REASONS` for the feature level of release 0.1.0, which has no collections."""
 
 
 def explanation(command: bytes, subcommand: bytes = b"") -> str:
@@ -135,15 +135,15 @@ def explanation(command: bytes, subcommand: bytes = b"") -> str:
     if b" " in command:
         return ""
     why = WHY.get((b"%b %b" % (command, subcommand) if subcommand else command).upper())
-    return f"(resplock {why}, see {REFERENCE})" if why else ""
+    return f"(resplock {why}, see {REFERENCE_PATH})" if why else ""
 
 
-def refusal(command: bytes, level: int = levels.NEWEST) -> str | None:
+def script_rejection(command: bytes, level: int = levels.NEWEST) -> str | None:
     """Return why a script cannot call a command at a feature level, or None if no reason is listed."""
     name = command.upper()
-    why = _WHY_NOT_IN_SCRIPTS.get(name)
+    why = _SCRIPT_REASONS.get(name)
     if level < levels.RELEASE_0_3:
-        why = _WITHOUT_ELEMENTS.get(name, why)
+        why = _SCRIPT_REASONS_0_1.get(name, why)
     if why is None or b" " in name:
         return None
-    return f"resplock {why}: no {name.decode()}, see {REFERENCE}"
+    return f"resplock {why}: no {name.decode()}, see {REFERENCE_PATH}"

@@ -4,23 +4,23 @@ from __future__ import annotations
 
 from typing import Final
 
-from resplock.acl.catalogue import Catalogue, Subject
-from resplock.acl.permissions import ChannelUse, KeyUse
+from resplock.acl.catalog import AclCommand, Catalog
+from resplock.acl.permissions import ChannelAccess, KeyAccess
 from resplock.errors import CommandError
 from resplock.redis.data_types import GRAMMARS as OF_DATA_TYPES
 from resplock.redis.strings import GRAMMARS as OF_STRINGS
-from resplock.redis.unsupported import KINDS
+from resplock.redis.unsupported import UNSUPPORTED_GROUPS
 from resplock.resp.command import Command
 from resplock.resp.commands import COMMANDS
 from resplock.resp.flags import Flag
-from resplock.resp.introspection import uses_of_keys
+from resplock.resp.introspection import keys_with_flags
 
-_SUBSCRIBES: Final = {"SUBSCRIBE": False, "SSUBSCRIBE": False, "PSUBSCRIBE": True}
+_SUBSCRIBE_COMMANDS: Final = {"SUBSCRIBE": False, "SSUBSCRIBE": False, "PSUBSCRIBE": True}
 """Maps each subscribe command to whether its arguments are patterns."""
-_PUBLISHES: Final = ("PUBLISH", "SPUBLISH")
+_PUBLISH_COMMANDS: Final = ("PUBLISH", "SPUBLISH")
 
 
-_ONLY_IN_RULES: Final = """
+_ACL_ONLY_COMMANDS: Final = """
     arcount ardel ardelrange arget argetrange argrep arinfo arinsert arlastitems arlen armget armset arnext
     arop arring arscan arseek arset
     client|caching client|import-source
@@ -40,15 +40,15 @@ _ONLY_IN_RULES: Final = """
 """
 """Commands of Redis 8.8, Valkey 9.1 and their Sentinels that resplock lacks but ACL rules may name.
 
-Adding them to `KINDS` instead would change the errors that scripts get during `apply`.
+Adding them to `UNSUPPORTED_GROUPS` instead would change the errors that scripts get during `apply`.
 """
 
 
-def _subject(command: Command, parent: Command | None = None) -> Subject:
+def _catalog_entry(command: Command, parent: Command | None = None) -> AclCommand:
     categories = set(command.acl_categories)
     if parent is not None:
         categories.update(parent.acl_categories)
-    return Subject(
+    return AclCommand(
         command.full_name,
         frozenset(categories),
         parent.full_name if parent is not None else "",
@@ -58,42 +58,44 @@ def _subject(command: Command, parent: Command | None = None) -> Subject:
     )
 
 
-def _catalogue() -> Catalogue:
-    found = {name: Subject(name, frozenset()) for name in _ONLY_IN_RULES.split()} | {
-        name.lower().replace(" ", "|"): Subject(name.lower().replace(" ", "|"), frozenset())
-        for kind in KINDS
+def _build_catalog() -> Catalog:
+    found = {name: AclCommand(name, frozenset()) for name in _ACL_ONLY_COMMANDS.split()} | {
+        name.lower().replace(" ", "|"): AclCommand(name.lower().replace(" ", "|"), frozenset())
+        for kind in UNSUPPORTED_GROUPS
         for name in kind.names
     }
     for command in COMMANDS.values():
-        found[command.full_name] = _subject(command)
+        found[command.full_name] = _catalog_entry(command)
         for sub in command.subcommands:
-            found[sub.full_name] = _subject(sub, command)
+            found[sub.full_name] = _catalog_entry(sub, command)
     return found
 
 
-CATALOGUE: Final[Catalogue] = _catalogue()
-IN_SCRIPTS: Final = [CATALOGUE[name.decode().lower()] for name in {**OF_STRINGS, **OF_DATA_TYPES}]
-"""The commands that `Selector.in_scripts` may list. See also `KEYLESS_IN_SCRIPTS`."""
+COMMAND_CATALOG: Final[Catalog] = _build_catalog()
+SCRIPT_CALLABLE_COMMANDS: Final = [
+    COMMAND_CATALOG[name.decode().lower()] for name in {**OF_STRINGS, **OF_DATA_TYPES}
+]
+"""The commands that `Selector.script_commands` may list. See also `KEYLESS_IN_SCRIPTS`."""
 
 
-def keys_of(command: Command, argv: list[bytes]) -> list[KeyUse]:
+def accessed_keys(command: Command, argv: list[bytes]) -> list[KeyAccess]:
     """Return the keys that a command reads or writes. An invalid command has none; it is rejected anyway."""
     if not command.key_specs:
         return []
     try:
-        found = uses_of_keys(command, argv)
+        found = keys_with_flags(command, argv)
     except CommandError:
         return []
     return [
-        KeyUse(key, "access" in uses, not {"insert", "update", "delete"}.isdisjoint(uses))
+        KeyAccess(key, "access" in uses, not {"insert", "update", "delete"}.isdisjoint(uses))
         for key, uses in found
     ]
 
 
-def channels_of(command: Command, argv: list[bytes]) -> list[ChannelUse]:
+def accessed_channels(command: Command, argv: list[bytes]) -> list[ChannelAccess]:
     """Return the channels that a command publishes or subscribes to."""
-    if command.name in _PUBLISHES:
-        return [ChannelUse(argv[1])]
-    if command.name in _SUBSCRIBES:
-        return [ChannelUse(name, _SUBSCRIBES[command.name]) for name in argv[1:]]
+    if command.name in _PUBLISH_COMMANDS:
+        return [ChannelAccess(argv[1])]
+    if command.name in _SUBSCRIBE_COMMANDS:
+        return [ChannelAccess(name, _SUBSCRIBE_COMMANDS[command.name]) for name in argv[1:]]
     return []

@@ -13,25 +13,26 @@ import msgspec
 from resplock import limits
 
 
-class Count(msgspec.Struct, frozen=True):
+class ListLength(msgspec.Struct, frozen=True):
     """The allowed length of a counted list: a list preceded by its number of items, as with `numkeys`.
 
     name: the name of the count in the syntax line.
     """
 
-    least: int
-    most: int
+    minimum: int
+    maximum: int
     name: str = "n"
 
 
 class Argument(msgspec.Struct, frozen=True):
     """The base class of all argument types.
 
-    A declaration sets only the fields that its page does not supply; `syntax_reader.py` fills in the rest.
+    A declaration sets only the fields that its page does not supply; `syntax_parser.py` fills in the rest.
 
         summary   a one-sentence description
         name      the name in the syntax line: `key`, or `ms` in `TTL ms`
-        field     the name of the value in the Operation or in `Call.values` (default: derived from `name`)
+        field     the name of the value in the Operation or in `LocalCall.values` (default: derived from
+                  `name`)
         token     the keyword that introduces the argument
         multiple  whether the argument can be repeated, as in `section [section ...]`, along with any token
         counted   the allowed length, if the argument is a list preceded by its length: `META n k v ...`
@@ -46,23 +47,23 @@ class Argument(msgspec.Struct, frozen=True):
     field: str = ""
     optional: bool = False
     multiple: bool = False
-    counted: Count | None = None
+    counted: ListLength | None = None
     unique: bool = False
     absent: str = ""
-    known_as: str = ""
+    error_label: str = ""
 
     @property
     def label(self) -> str:
         """The argument's name in error messages."""
-        return self.known_as or self.token or self.name
+        return self.error_label or self.token or self.name
 
     @property
-    def target(self) -> str:
+    def field_name(self) -> str:
         """The field name under which the argument's value is stored."""
         return self.field or self.name.replace("-", "_")
 
     @property
-    def expects(self) -> str:
+    def allowed_values(self) -> str:
         """A description of the allowed values for error messages, such as "an integer from 0 to 15"."""
         raise NotImplementedError
 
@@ -73,18 +74,18 @@ class Argument(msgspec.Struct, frozen=True):
 
 
 class Text(Argument, frozen=True, kw_only=True):
-    """A byte string of `least` to `most` bytes.
+    """A byte string of `minimum` to `maximum` bytes.
 
-    If `printable` is set, bytes outside `!` to `~` are rejected with that error message.
+    If `unprintable_error` is set, bytes outside `!` to `~` are rejected with that error message.
     """
 
-    least: int = 0
-    most: int = limits.ARGUMENT_BYTES_MAX
-    printable: str = ""
+    minimum: int = 0
+    maximum: int = limits.ARGUMENT_BYTES_MAX
+    unprintable_error: str = ""
 
     @property
-    def expects(self) -> str:
-        return f"{self.least} to {self.most} bytes"
+    def allowed_values(self) -> str:
+        return f"{self.minimum} to {self.maximum} bytes"
 
 
 class Key(Text, frozen=True, kw_only=True):
@@ -93,19 +94,19 @@ class Key(Text, frozen=True, kw_only=True):
     does: the Redis key flags (such as "RO access"), which override the command's `key_flags`.
     """
 
-    least: int = 1
-    most: int = limits.KEY_BYTES_MAX
-    does: str = ""
+    minimum: int = 1
+    maximum: int = limits.KEY_BYTES_MAX
+    key_flags: str = ""
 
 
 class Pattern(Text, frozen=True, kw_only=True):
     """A glob pattern. See `resplock.glob`."""
 
-    least: int = 1
-    most: int = limits.PATTERN_BYTES_MAX
+    minimum: int = 1
+    maximum: int = limits.PATTERN_BYTES_MAX
 
 
-class Wording(msgspec.Struct, frozen=True):
+class IntegerErrors(msgspec.Struct, frozen=True):
     """Redis's error messages for an invalid integer, which clients may match on.
 
     Most Redis commands use `not_integer` for every error. `out_of_range` and `too_small` override it for a
@@ -119,31 +120,31 @@ class Wording(msgspec.Struct, frozen=True):
 
 
 class Integer(Argument, frozen=True, kw_only=True):
-    """A decimal integer from `least` to `most`, without a plus sign, spaces or leading zeros.
+    """A decimal integer from `minimum` to `maximum`, without a plus sign, spaces or leading zeros.
 
     cached: whether to cache parsed values, for arguments such as TTLs that have a few common values.
     at_most: the field name of an earlier argument that this one must not exceed.
     wording: the error messages for Redis commands. resplock's own commands report the range instead.
     """
 
-    least: int = 0
-    most: int = limits.INTEGER_MAX
+    minimum: int = 0
+    maximum: int = limits.INTEGER_MAX
     unit: str = ""
     note: str = ""
     unix_time: bool = False
     cached: bool = False
-    at_most: str = ""
-    wording: Wording = Wording()
+    bounded_by: str = ""
+    errors: IntegerErrors = IntegerErrors()
 
     @property
-    def expects(self) -> str:
-        text = f"an integer from {self.least} to {self.most}"
+    def allowed_values(self) -> str:
+        text = f"an integer from {self.minimum} to {self.maximum}"
         if self.unit:
             text += f" {self.unit}"
         return f"{text} ({self.note})" if self.note else text
 
 
-ANY_INTEGER = Integer(least=-limits.INTEGER_MAX - 1)
+ANY_INTEGER = Integer(minimum=-limits.INTEGER_MAX - 1)
 """Any signed 64-bit integer."""
 
 
@@ -151,7 +152,7 @@ class Decimal(Argument, frozen=True, kw_only=True):
     """A decimal number. Only for commands that have a hand-written `Grammar`; binders cannot parse it."""
 
     @property
-    def expects(self) -> str:
+    def allowed_values(self) -> str:
         return "a decimal number"
 
 
@@ -159,7 +160,7 @@ class PureToken(Argument, frozen=True, kw_only=True):
     """A keyword without a value, such as WAITERS. It binds to True if present, under the keyword's name."""
 
     @property
-    def expects(self) -> str:
+    def allowed_values(self) -> str:
         return self.token
 
 
@@ -175,18 +176,18 @@ class OneOf(Argument, frozen=True, kw_only=True):
 
     arguments: tuple[Argument, ...] = ()
     flag: str = ""
-    wording: str = ""
+    unknown_word_error: str = ""
 
     @property
     def parts(self) -> tuple[Argument, ...]:
         return self.arguments
 
     @property
-    def expects(self) -> str:
-        return words(*(part.label for part in self.arguments))
+    def allowed_values(self) -> str:
+        return join_alternatives(*(part.label for part in self.arguments))
 
     @property
-    def of_words(self) -> bool:
+    def is_keyword_choice(self) -> bool:
         """Whether all alternatives are plain keywords."""
         return all(isinstance(part, PureToken) for part in self.arguments)
 
@@ -204,27 +205,27 @@ class Block(Argument, frozen=True, kw_only=True):
         return self.arguments
 
     @property
-    def expects(self) -> str:
-        inner = " ".join(syntax(part) for part in self.arguments)
+    def allowed_values(self) -> str:
+        inner = " ".join(format_syntax(part) for part in self.arguments)
         if self.counted is None:
             return inner
         count = self.counted
-        return f"a count from {count.least} to {count.most}, then {inner} repeated that many times"
+        return f"a count from {count.minimum} to {count.maximum}, then {inner} repeated that many times"
 
 
 class Conflict(msgspec.Struct, frozen=True):
     """Two mutually exclusive options, identified by their labels, and the reason for the conflict."""
 
-    one: str
-    other: str
-    why: str
+    first: str
+    second: str
+    reason: str
 
 
-def words(*alternatives: str, joint: str = "or") -> str:
+def join_alternatives(*alternatives: str, conjunction: str = "or") -> str:
     """Join the alternatives into a phrase: `A`, `A or B`, or `A, B or C`."""
     if len(alternatives) < 2:
         return "".join(alternatives)
-    return f"{', '.join(alternatives[:-1])} {joint} {alternatives[-1]}"
+    return f"{', '.join(alternatives[:-1])} {conjunction} {alternatives[-1]}"
 
 
 def is_option(argument: Argument) -> bool:
@@ -239,37 +240,39 @@ def starts_with_token(argument: Argument) -> bool:
     return isinstance(argument, OneOf) and all(map(starts_with_token, argument.arguments))
 
 
-def least_size(argument: Argument) -> int:
+def min_words(argument: Argument) -> int:
     """Return the minimum number of words that the argument consumes; 0 if it is optional."""
     if argument.optional:
         return 0
-    return least_size_given(argument)
+    return min_words_if_present(argument)
 
 
-def least_size_given(argument: Argument) -> int:
+def min_words_if_present(argument: Argument) -> int:
     """Return the minimum number of words that the argument consumes when it is present."""
     token = 1 if argument.token else 0
     if isinstance(argument, PureToken):
         return 1
     if isinstance(argument, OneOf):
-        return token + min(map(least_size_given, argument.arguments))
-    inner = max(sum(map(least_size, argument.parts)), 1)
+        return token + min(map(min_words_if_present, argument.arguments))
+    inner = max(sum(map(min_words, argument.parts)), 1)
     if argument.counted:
-        return token + 1 + argument.counted.least * inner
+        return token + 1 + argument.counted.minimum * inner
     return token + inner
 
 
-def is_fixed(argument: Argument) -> bool:
+def has_fixed_size(argument: Argument) -> bool:
     """Return whether the argument always consumes the same number of words."""
     if argument.optional or argument.multiple or argument.counted:
         return False
-    sizes = set(map(least_size_given, argument.parts))
-    return all(map(is_fixed, argument.parts)) and (isinstance(argument, Block) or len(sizes) < 2)
+    sizes = set(map(min_words_if_present, argument.parts))
+    return all(map(has_fixed_size, argument.parts)) and (
+        isinstance(argument, Block) or len(sizes) < 2
+    )
 
 
-def syntax(argument: Argument) -> str:
+def format_syntax(argument: Argument) -> str:
     """Format the argument as in the Redis manual, such as `[TTL ms]` or `<RELEASE | KEEP>`."""
-    parts = list(map(syntax, argument.parts))
+    parts = list(map(format_syntax, argument.parts))
     if isinstance(argument, PureToken):
         text = argument.token
     elif isinstance(argument, OneOf):
@@ -285,10 +288,10 @@ def syntax(argument: Argument) -> str:
     if argument.token and not isinstance(argument, PureToken):
         text = f"{argument.token} {text}"
         if argument.multiple:
-            text = f"{text} [{repeated(argument, text)} ...]"
+            text = f"{text} [{repeated_part(argument, text)} ...]"
     return f"[{text}]" if argument.optional else text
 
 
-def repeated(argument: Argument, text: str) -> str:
+def repeated_part(argument: Argument, text: str) -> str:
     """Return the part of `text` that repeats: all of it for a `OneOf`, otherwise without the token."""
     return text if isinstance(argument, OneOf) else text.removeprefix(argument.token + " ")

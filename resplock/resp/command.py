@@ -18,23 +18,18 @@ from resplock import levels
 from resplock.errors import CommandError
 from resplock.operations import Operation
 from resplock.redis import data_types, keyspace, strings
-from resplock.redis.data_types import level_of_command
+from resplock.redis.data_types import required_level_for_command
 from resplock.redis.strings import Grammar
-from resplock.resp.arguments import (
-    Argument,
-    Conflict,
-    is_fixed,
-    least_size,
-)
+from resplock.resp.arguments import Argument, Conflict, has_fixed_size, min_words
 from resplock.resp.binder import Binder, compile_binder
-from resplock.resp.flags import ANYTIME, Flag
+from resplock.resp.flags import LOADING_STALE, Flag
 from resplock.resp.keys import KeyFinder, KeySpec
-from resplock.resp.notation import Glossary, Page, Types, name_in
+from resplock.resp.page_parser import ArgumentTypes, Glossary, Page, parse_command_name
 from resplock.resp.quoting import verbatim
-from resplock.resp.shapes import HELP, Reply
-from resplock.resp.syntax_reader import read_arguments
+from resplock.resp.reply_schemas import HELP, Reply
+from resplock.resp.syntax_parser import parse_arguments
 
-_Facts = ParamSpec("_Facts")
+_Fields = ParamSpec("_Fields")
 
 GRAMMARS: Final[dict[bytes, Grammar]] = {
     **strings.GRAMMARS,
@@ -82,7 +77,7 @@ ERRORS_BY_ROUTE: dict[Route, tuple[str, ...]] = {
 """The error codes that a command can return because of its route."""
 
 
-class Nested(msgspec.Struct, frozen=True):
+class NestedOptions(msgspec.Struct, frozen=True):
     """A struct inside a command's Operation or Query, built from the options that match its field names.
 
     field   the field of the Operation or Query that holds the struct; its default means "no options"
@@ -94,14 +89,16 @@ class Nested(msgspec.Struct, frozen=True):
     """
 
     field: str
-    builds: type[Any]
+    struct_type: type[Any]
     always: dict[str, Any] = {}
-    fuller: tuple[type[Any], type[Any]] | None = None
+    extended: tuple[type[Any], type[Any]] | None = None
 
     @property
-    def targets(self) -> tuple[str, ...]:
+    def field_names(self) -> tuple[str, ...]:
         """The fields that options can set."""
-        fullest: type[msgspec.Struct] = self.builds if self.fuller is None else self.fuller[0]
+        fullest: type[msgspec.Struct] = (
+            self.struct_type if self.extended is None else self.extended[0]
+        )
         return fullest.__struct_fields__
 
 
@@ -109,11 +106,11 @@ class Nested(msgspec.Struct, frozen=True):
 class Command:
     """The declaration of a command.
 
-    text          the command's page: its syntax and documentation, in the format of `notation.py`
+    text          the command's page: its syntax and documentation, in the format of `page_parser.py`
     builds        the Operation or Query type that the arguments bind to, or None for a node-local `Call`
     flags         Redis command flags, except `movablekeys`, which is derived from the key positions
     key_flags     Redis key flags, such as "RW access delete", if `flags` do not imply them
-    shapes        replies declared in `shapes.py`; `text` declares the others
+    shapes        replies declared in `reply_schemas.py`; `text` declares the others
     where         the types of the values in the syntax line
     glossary      argument descriptions and types shared by the commands of a module
     notes         additional paragraphs for the command reference, shared by several commands
@@ -134,7 +131,7 @@ class Command:
     """
 
     text: str
-    builds: type[Any] | None = None
+    binds_to: type[Any] | None = None
     flags: tuple[Flag, ...] = ()
     key_flags: str = ""
     _: KW_ONLY
@@ -142,12 +139,12 @@ class Command:
     shapes: tuple[Reply, ...] = ()
     since: str = "0.1.0"
     level: int = levels.FIRST
-    where: Types = field(default_factory=dict)
+    where: ArgumentTypes = field(default_factory=dict)
     glossary: Glossary = _NO_GLOSSARY
     notes: tuple[str, ...] = ()
     errors: tuple[str, ...] = ()
     categories: tuple[str, ...] = ()
-    nested: Nested | None = None
+    nested: NestedOptions | None = None
     conflicts: tuple[Conflict, ...] = ()
     batchable: bool | None = None
     bare: bool = False
@@ -163,14 +160,14 @@ class Command:
     """The subcommands, by the last word of their upper-case name."""
 
     def __post_init__(self) -> None:
-        name = name_in(self.text)
+        name = parse_command_name(self.text)
         key = name.encode()
         children = {sub.words[-1].encode(): sub for sub in self.subcommands}
         derived = {
             "name": name,
-            "route": _route_of(self.builds),
+            "route": _route_of(self.binds_to),
             "grammar": self.grammar or GRAMMARS.get(key),
-            "level": max(self.level, level_of_command(key)),
+            "level": max(self.level, required_level_for_command(key)),
             "children": children,
         }
         self.__dict__.update(derived)  # the only mutation of this frozen object
@@ -198,7 +195,7 @@ class Command:
         yield from self.subcommands
 
     @property
-    def is_our_own(self) -> bool:
+    def is_native(self) -> bool:
         """Whether this is a resplock command (LOCK or RAFT), whose errors can describe the allowed input.
 
         Redis commands keep Redis's messages, because clients match on them.
@@ -244,7 +241,7 @@ class Command:
     @cached_property
     def arguments(self) -> tuple[Argument, ...]:
         """The arguments, in syntax order."""
-        return read_arguments(self._page, self.where, self.glossary)
+        return parse_arguments(self._page, self.where, self.glossary)
 
     @cached_property
     def _compiled(self) -> tuple[Binder, str]:
@@ -265,13 +262,13 @@ class Command:
     # --- arity ---
 
     @cached_property
-    def least_words(self) -> int:
+    def min_argc(self) -> int:
         """The minimum length of argv, including the command name."""
         if self.subcommands and not self.bare:
             return len(self.words) + 1
-        return len(self.words) + sum(map(least_size, self.arguments))
+        return len(self.words) + sum(map(min_words, self.arguments))
 
-    def has_arity(self, argv: list[bytes]) -> bool:
+    def matches_arity(self, argv: list[bytes]) -> bool:
         """Return whether the length of `argv` matches the arity."""
         count, arity = len(argv), self.arity
         return count == arity if arity > 0 else count >= -arity
@@ -279,27 +276,27 @@ class Command:
     @cached_property
     def arity(self) -> int:
         """The Redis arity: the length of argv, or the negated minimum length if the length varies."""
-        fixed = all(map(is_fixed, self.arguments)) and not self.subcommands
-        return self.least_words if fixed else -self.least_words
+        fixed = all(map(has_fixed_size, self.arguments)) and not self.subcommands
+        return self.min_argc if fixed else -self.min_argc
 
     def wrong_arity(self) -> CommandError:
         """Return the "wrong number of arguments" error."""
         text = f"wrong number of arguments for '{self.full_name}' command"
-        if self.is_our_own:
+        if self.is_native:
             text += f", usage: {self.syntax}"
-        return self.rejected(text)
+        return self.rejection(text)
 
-    def rejected(self, text: str) -> CommandError:
+    def rejection(self, text: str) -> CommandError:
         """Return the error for a command that is rejected before execution: EXECABORT for EXEC, or ERR."""
         if self.name == "EXEC":
             return CommandError(f"Transaction discarded because of: {text}", "EXECABORT")
         return CommandError(text)
 
-    def too_many(self, argv: list[bytes]) -> CommandError:
+    def too_many_arguments(self, argv: list[bytes]) -> CommandError:
         """Return the error for excess arguments to a command with a variable arity."""
         if self.excess:
             return CommandError(self.excess)
-        if self.is_our_own or len(self.words) == 1:
+        if self.is_native or len(self.words) == 1:
             return self.wrong_arity()
         container, word = self.words[0], verbatim(argv[1])
         return CommandError(
@@ -362,43 +359,43 @@ class Command:
     # --- keys ---
 
     @cached_property
-    def _finder(self) -> KeyFinder:
+    def _key_finder(self) -> KeyFinder:
         return KeyFinder(self.arguments, len(self.words), can_repeat=self.grammar is not None)
 
     @property
     def key_specs(self) -> tuple[KeySpec, ...]:
         """The positions of the keys, derived from the declared arguments."""
-        return self._finder.specs
+        return self._key_finder.specs
 
     @property
     def key_spec_indexes(self) -> tuple[int | None, ...]:
         """For each of `arguments`, the index of its entry in `key_specs`, or None if it has no keys."""
-        return self._finder.spec_indexes
+        return self._key_finder.spec_indexes
 
     def keys(self, argv: list[bytes]) -> list[bytes]:
         """Return the keys in `argv`, which must match the arity.
 
         Raises CommandError with the message of COMMAND GETKEYS.
         """
-        return [key for key, _ in self._finder.find(argv)]
+        return [key for key, _ in self._key_finder.find(argv)]
 
     def keys_with_specs(self, argv: list[bytes]) -> list[tuple[bytes, KeySpec]]:
         """Like `keys`, but pair each key with the key specification that matched it."""
-        return self._finder.find(argv)
+        return self._key_finder.find(argv)
 
 
-def _with_facts(
-    make: Callable[Concatenate[str, _Facts], Command],
-) -> Callable[_Facts, Callable[[str], Command]]:
+def _curry_page(
+    make: Callable[Concatenate[str, _Fields], Command],
+) -> Callable[_Fields, Callable[[str], Command]]:
     """Curry `make(text, ...)` so that it is called as `make(...)(text)`."""
 
-    def take_facts(*values: _Facts.args, **more: _Facts.kwargs) -> Callable[[str], Command]:
+    def take_facts(*values: _Fields.args, **more: _Fields.kwargs) -> Callable[[str], Command]:
         return lambda text: make(text, *values, **more)
 
     return take_facts
 
 
-command = _with_facts(Command)
+command = _curry_page(Command)
 """Declare a command: first the `Command` fields, then the page.
 
     command(ops.GetLock, group=Group.LOCK)('''
@@ -408,11 +405,11 @@ command = _with_facts(Command)
 """
 
 
-def help_of(
+def help_subcommand(
     container: str,
     group: Group,
     *,
-    flags: tuple[Flag, ...] = ANYTIME,
+    flags: tuple[Flag, ...] = LOADING_STALE,
     categories: tuple[str, ...] = (),
 ) -> Command:
     """Return the declaration of a container command's HELP subcommand."""
@@ -420,7 +417,7 @@ def help_of(
     return Command(text, None, flags, group=group, shapes=(HELP,), categories=categories)
 
 
-def _route_of(builds: type[Any] | None) -> Route:
-    if builds is None:
+def _route_of(binds_to: type[Any] | None) -> Route:
+    if binds_to is None:
         return Route.LOCAL
-    return Route.LOG if builds in _OPERATIONS else Route.READ
+    return Route.LOG if binds_to in _OPERATIONS else Route.READ

@@ -14,47 +14,47 @@ from typing import Final, NamedTuple
 from urllib.parse import quote_from_bytes
 
 from resplock.limits import DATABASES
-from resplock.operations import Event
+from resplock.operations import LockEvent
 from resplock.resp.values import Push
 from resplock.types import key_of
 
 
-class EventKind(NamedTuple):
+class EventType(NamedTuple):
     """The documentation of an event type. `reasons` describes the possible values of its `reason`."""
 
     name: str
-    meaning: str
+    description: str
     reasons: str = ""
 
 
-EVENT_KINDS: Final[dict[str, EventKind]] = {
+EVENT_TYPES: Final[dict[str, EventType]] = {
     kind.name: kind
     for kind in (
-        EventKind("acquired", "The lock was granted, either immediately or to the next waiter."),
-        EventKind(
+        EventType("acquired", "The lock was granted, either immediately or to the next waiter."),
+        EventType(
             "released",
             "The lock was released.",
             "Empty if the owner released it; `disconnected` if its connection closed and ONCLOSE RELEASE "
             "was set; `unclaimed` if the client had disconnected before it learned of the grant.",
         ),
-        EventKind("expired", "The lock expired."),
-        EventKind("renewed", "The lock's expiry changed. Its fencing token is unchanged."),
-        EventKind(
+        EventType("expired", "The lock expired."),
+        EventType("renewed", "The lock's expiry changed. Its fencing token is unchanged."),
+        EventType(
             "broken", "An operator broke the lock with LOCK.BREAK.", "The operator's REASON."
         ),
-        EventKind(
+        EventType(
             "deleted",
             "The lock was revoked by a key command other than the owner's release, such as DEL.",
             "Empty, or `replaced` if SET, INCR or APPEND changed the key's value.",
         ),
-        EventKind(
+        EventType(
             "del",
             "The key was removed for a reason other than expiry. For compatibility with Redis clients, "
             "this event is published only on `__keyevent@<db>__:del`, and matches only patterns that end "
             "with `:del`.",
         ),
-        EventKind("queued", "An owner joined the queue. The version is 0."),
-        EventKind(
+        EventType("queued", "An owner joined the queue. The version is 0."),
+        EventType(
             "cancelled",
             "An owner left the queue without a grant. The version is 0.",
             "`timeout`, `cancelled` (LOCK.CANCEL), `disconnected`, `unblocked` (CLIENT UNBLOCK), or "
@@ -69,31 +69,31 @@ KEYEVENT_PREFIXES: Final = tuple(b"__keyevent@%d__:" % db for db in range(DATABA
 """The channel prefixes, indexed by database."""
 LOCK_PREFIX: Final = b"__lock__:"
 
-_PLAIN = "".join(chr(byte) for byte in range(0x21, 0x7F) if chr(byte) != "%")
+_UNESCAPED = "".join(chr(byte) for byte in range(0x21, 0x7F) if chr(byte) != "%")
 
-LOSSES: Final = frozenset({"expired", "broken", "deleted"})
+LOSS_EVENTS: Final = frozenset({"expired", "broken", "deleted"})
 """The event types that always mean that a hold ended without its owner's request."""
 
 
-def is_loss(event: Event) -> bool:
+def is_loss(event: LockEvent) -> bool:
     """Return whether the event ended a hold that its owner did not release."""
-    return event.kind in LOSSES or (event.kind == "released" and event.reason != b"")
+    return event.kind in LOSS_EVENTS or (event.kind == "released" and event.reason != b"")
 
 
-def event_line(event: Event) -> bytes:
+def format_event(event: LockEvent) -> bytes:
     """Format the message for the lock's `__lock__:` channel: space-separated `field=value` pairs.
 
     In values, `%` and bytes outside `!` to `~` are percent-encoded, as in URLs.
     """
-    owner = quote_from_bytes(event.owner, _PLAIN)
-    reason = quote_from_bytes(event.reason, _PLAIN)
+    owner = quote_from_bytes(event.owner, _UNESCAPED)
+    reason = quote_from_bytes(event.reason, _UNESCAPED)
     return (
         f"event={event.kind} db={event.name[0]} owner={owner} version={event.version} "
         f"reason={reason}"
     ).encode()
 
 
-def loss_push(event: Event) -> Push:
+def loss_push(event: LockEvent) -> Push:
     """Return the push message for connections that watch the owner of a lost hold (LOCK.WATCH)."""
     kind = event.kind.encode()
     db, key = event.name[0], key_of(event.name)

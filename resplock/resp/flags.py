@@ -27,12 +27,12 @@ class Flag(StrEnum):
     NO_MANDATORY_KEYS = "no_mandatory_keys"
 
 
-READ = (Flag.READONLY, Flag.FAST)
-READ_SLOWLY = (Flag.READONLY,)
-WRITE = (Flag.WRITE, Flag.FAST)
-WRITE_SLOWLY = (Flag.WRITE,)
-ADD = (Flag.WRITE, Flag.DENYOOM, Flag.FAST)
-ADD_SLOWLY = (Flag.WRITE, Flag.DENYOOM)
-ANYTIME = (Flag.LOADING, Flag.STALE)
-ADMIN_ANYTIME = (Flag.ADMIN, Flag.NOSCRIPT, *ANYTIME)
+READ_FAST = (Flag.READONLY, Flag.FAST)
+READ_SLOW = (Flag.READONLY,)
+WRITE_FAST = (Flag.WRITE, Flag.FAST)
+WRITE_SLOW = (Flag.WRITE,)
+WRITE_DENYOOM_FAST = (Flag.WRITE, Flag.DENYOOM, Flag.FAST)
+WRITE_DENYOOM_SLOW = (Flag.WRITE, Flag.DENYOOM)
+LOADING_STALE = (Flag.LOADING, Flag.STALE)
+ADMIN_LOADING_STALE = (Flag.ADMIN, Flag.NOSCRIPT, *LOADING_STALE)
 """The ANYTIME combinations allow a command even while the node is loading or has no leader."""

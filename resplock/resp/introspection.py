@@ -1,6 +1,6 @@
 """Implement COMMAND, its subcommands and the HELP commands from the command table.
 
-Pure. `answer` is the entry point. The replies follow Redis 7 because clients parse them: redis-cli takes its
+Pure. `handle` is the entry point. The replies follow Redis 7 because clients parse them: redis-cli takes its
 hints from COMMAND DOCS, and cluster clients take key positions from COMMAND.
 
 Each command's description is built and encoded only once, because a single request can ask for it a thousand
@@ -25,22 +25,22 @@ from resplock.resp.arguments import (
     OneOf,
     Pattern,
     PureToken,
-    syntax,
+    format_syntax,
 )
-from resplock.resp.binder import Call
+from resplock.resp.binder import LocalCall
 from resplock.resp.command import Command
-from resplock.resp.commands import COMMANDS, find, look_up
+from resplock.resp.commands import COMMANDS, find, find_by_full_name
 from resplock.resp.flags import Flag
 from resplock.resp.keys import KeySpec
-from resplock.resp.values import Constant, Members, Simple
+from resplock.resp.values import Constant, RespSet, SimpleString
 
 
-def answer(call: Call) -> Any:
+def handle(call: LocalCall) -> Any:
     """Return the reply to COMMAND, a COMMAND subcommand or a HELP command, as a value for `replies.encode`.
 
-    Raises CommandError, or KeyError if the command is not in `ANSWERS`.
+    Raises CommandError, or KeyError if the command is not in `HANDLERS`.
     """
-    return ANSWERS[call.command.name](call)
+    return HANDLERS[call.command.name](call)
 
 
 # --- COMMAND -------------------------------------------------------------------------------------
@@ -63,15 +63,15 @@ def _command_info(command: Command) -> list[Any]:
         last,
         step,
         _simple_set("@" + category for category in command.acl_categories),
-        Members(command.tips),
-        Members(tuple(_key_spec(spec, command) for spec in specs)),
+        RespSet(command.tips),
+        RespSet(tuple(_key_spec(spec, command) for spec in specs)),
         [command_info(sub) for sub in command.subcommands]
-        or Members(()),  # Redis sends an empty set
+        or RespSet(()),  # Redis sends an empty set
     ]
 
 
-def _simple_set(words: Any) -> Members:
-    return Members(tuple(Simple(str(word)) for word in words))
+def _simple_set(words: Any) -> RespSet:
+    return RespSet(tuple(SimpleString(str(word)) for word in words))
 
 
 def _fixed_keys(specs: tuple[KeySpec, ...]) -> tuple[int, int, int]:
@@ -80,7 +80,7 @@ def _fixed_keys(specs: tuple[KeySpec, ...]) -> tuple[int, int, int]:
     if not fixed:
         return 0, 0, 0
     last = fixed[-1]
-    return fixed[0].index, last.last_key if last.many else last.index + last.more, last.step
+    return fixed[0].index, last.last_key if last.variadic else last.index + last.more, last.step
 
 
 def _key_spec(spec: KeySpec, command: Command) -> dict[str, Any]:
@@ -92,7 +92,7 @@ def _key_spec(spec: KeySpec, command: Command) -> dict[str, Any]:
         found = {"keynumidx": 0, "firstkey": 1, "keystep": spec.step}
     else:
         found = {
-            "lastkey": spec.last_key if spec.many else spec.more,
+            "lastkey": spec.last_key if spec.variadic else spec.more,
             "keystep": spec.step,
             "limit": 0,
         }
@@ -103,46 +103,46 @@ def _key_spec(spec: KeySpec, command: Command) -> dict[str, Any]:
     }
 
 
-def key_uses(command: Command, spec: KeySpec) -> tuple[str, ...]:
+def key_flags_of(command: Command, spec: KeySpec) -> tuple[str, ...]:
     """Return the Redis key flags (RO, RW, access, update and so on) of a key specification."""
     reads = Flag.READONLY in command.flags
     implied = ("RO", "access") if reads else ("RW", "access", "update")
-    return tuple((spec.does or command.key_flags).split()) or implied
+    return tuple((spec.key_flags or command.key_flags).split()) or implied
 
 
-def _key_flags(command: Command, spec: KeySpec) -> Members:
-    return _simple_set(key_uses(command, spec))
+def _key_flags(command: Command, spec: KeySpec) -> RespSet:
+    return _simple_set(key_flags_of(command, spec))
 
 
-def uses_of_keys(command: Command, argv: list[bytes]) -> list[tuple[bytes, tuple[str, ...]]]:
+def keys_with_flags(command: Command, argv: list[bytes]) -> list[tuple[bytes, tuple[str, ...]]]:
     """Return each key in `argv` with its Redis key flags. Raises CommandError."""
     found = command.keys_with_specs(argv)
     if "variable_flags" in command.key_flags:  # SET reads its key only with the GET option
         reads = b"GET" in (word.upper() for word in argv[3:])
         uses = ("RW", "access", "update") if reads else ("OW", "update")
         return [(key, uses) for key, _ in found]
-    return [(key, key_uses(command, spec)) for key, spec in found]
+    return [(key, key_flags_of(command, spec)) for key, spec in found]
 
 
-def all_info() -> list[Constant]:
+def command_reply() -> list[Constant]:
     """Return the reply to COMMAND."""
     return [command_info(command) for command in COMMANDS.values()]
 
 
-def info(names: tuple[bytes, ...]) -> list[Constant | None]:
+def command_info_reply(names: tuple[bytes, ...]) -> list[Constant | None]:
     """Return the reply to COMMAND INFO, with None for each unknown name."""
     if not names:
-        return [*all_info()]
-    found = map(look_up, names)
+        return [*command_reply()]
+    found = map(find_by_full_name, names)
     return [command_info(command) if command else None for command in found]
 
 
 # --- COMMAND DOCS --------------------------------------------------------------------------------
 
 
-def docs(names: tuple[bytes, ...]) -> dict[str, Constant]:
+def command_docs_reply(names: tuple[bytes, ...]) -> dict[str, Constant]:
     """Return the reply to COMMAND DOCS, omitting unknown names."""
-    found = map(look_up, names) if names else COMMANDS.values()
+    found = map(find_by_full_name, names) if names else COMMANDS.values()
     return {command.full_name: command_docs(command) for command in found if command}
 
 
@@ -153,14 +153,14 @@ def command_docs(command: Command) -> Constant:
 
 
 def _command_docs(command: Command) -> dict[str, Any]:
-    shown: dict[str, Any] = {
+    entry: dict[str, Any] = {
         "summary": command.summary,
         "since": command.since,
         "group": str(command.group),
         "complexity": command.complexity,
     }
     if command.arguments:
-        shown["arguments"] = [
+        entry["arguments"] = [
             each
             for argument, spec_index in zip(
                 command.arguments, command.key_spec_indexes, strict=True
@@ -168,12 +168,14 @@ def _command_docs(command: Command) -> dict[str, Any]:
             for each in _argument_docs(argument, spec_index)
         ]
     if command.subcommands:
-        shown["subcommands"] = {sub.full_name: command_docs(sub) for sub in command.subcommands}
-    return shown
+        entry["subcommands"] = {sub.full_name: command_docs(sub) for sub in command.subcommands}
+    return entry
 
 
-def _docs_of_all(arguments: tuple[Argument, ...], spec_index: int | None) -> list[dict[str, Any]]:
-    return [shown for argument in arguments for shown in _argument_docs(argument, spec_index)]
+def _all_argument_docs(
+    arguments: tuple[Argument, ...], spec_index: int | None
+) -> list[dict[str, Any]]:
+    return [entry for argument in arguments for entry in _argument_docs(argument, spec_index)]
 
 
 def _argument_docs(argument: Argument, spec_index: int | None) -> list[dict[str, Any]]:
@@ -184,8 +186,8 @@ def _argument_docs(argument: Argument, spec_index: int | None) -> list[dict[str,
     spec_index: the index of the key specification that covers the argument's keys, if it has any.
     """
     if not argument.counted:
-        return [_flagged(argument, _typed(argument, spec_index))]
-    items = _typed(argument, spec_index)
+        return [_with_token_and_flags(argument, _type_docs(argument, spec_index))]
+    items = _type_docs(argument, spec_index)
     number = {"name": argument.counted.name, "type": "integer"}
     inner = items.pop("arguments", None)
     items["flags"] = _simple_set(("multiple",))
@@ -194,10 +196,10 @@ def _argument_docs(argument: Argument, spec_index: int | None) -> list[dict[str,
     if not argument.token:
         return [number, items]
     block = {"name": argument.name, "type": "block"}
-    return [_flagged(argument, block | {"arguments": [number, items]})]
+    return [_with_token_and_flags(argument, block | {"arguments": [number, items]})]
 
 
-def _typed(argument: Argument, spec_index: int | None) -> dict[str, Any]:
+def _type_docs(argument: Argument, spec_index: int | None) -> dict[str, Any]:
     name = argument.name
     match argument:
         case Key():
@@ -214,20 +216,20 @@ def _typed(argument: Argument, spec_index: int | None) -> dict[str, Any]:
         case PureToken():
             return {"name": name, "type": "pure-token"}
         case OneOf():
-            parts = _docs_of_all(argument.arguments, spec_index)
+            parts = _all_argument_docs(argument.arguments, spec_index)
             return {"name": name, "type": "oneof", "arguments": parts}
         case Block():
-            parts = _docs_of_all(argument.arguments, spec_index)
+            parts = _all_argument_docs(argument.arguments, spec_index)
             return {"name": name, "type": "block", "arguments": parts}
         case _:
             return {"name": name, "type": "string"}
 
 
-def _flagged(argument: Argument, shown: dict[str, Any]) -> dict[str, Any]:
+def _with_token_and_flags(argument: Argument, entry: dict[str, Any]) -> dict[str, Any]:
     """Add the argument's token and flags to its description, in Redis's field order."""
-    inner = shown.pop("arguments", None)
+    inner = entry.pop("arguments", None)
     if argument.token:
-        shown["token"] = argument.token
+        entry["token"] = argument.token
     flags = []
     if argument.optional:
         flags.append("optional")
@@ -236,16 +238,16 @@ def _flagged(argument: Argument, shown: dict[str, Any]) -> dict[str, Any]:
         if argument.token and isinstance(argument, OneOf):
             flags.append("multiple_token")
     if flags:
-        shown["flags"] = _simple_set(flags)
+        entry["flags"] = _simple_set(flags)
     if inner:
-        shown["arguments"] = inner
-    return shown
+        entry["arguments"] = inner
+    return entry
 
 
 # --- COMMAND LIST, GETKEYS, HELP -----------------------------------------------------------------
 
 
-def names(category: bytes | None = None, pattern: bytes | None = None) -> list[str]:
+def command_names(category: bytes | None = None, pattern: bytes | None = None) -> list[str]:
     """Return the reply to COMMAND LIST, optionally filtered by ACL category or glob pattern."""
     commands = [each for command in COMMANDS.values() for each in command.walk()]
     if category is not None:
@@ -257,31 +259,33 @@ def names(category: bytes | None = None, pattern: bytes | None = None) -> list[s
     return [each.full_name for each in commands]
 
 
-def categories() -> list[str]:
+def acl_categories() -> list[str]:
     """Return all ACL categories in use."""
     commands = [each for command in COMMANDS.values() for each in command.walk()]
     return list(dict.fromkeys(name for each in commands for name in each.acl_categories))
 
 
-def _list(call: Call) -> list[str]:
+def _handle_list(call: LocalCall) -> list[str]:
     values = call.values
     if values["module"] is not None:
         return []  # resplock has no modules
-    return names(values["aclcat"], values["pattern"])
+    return command_names(values["aclcat"], values["pattern"])
 
 
-def keys(argv: list[bytes]) -> list[bytes]:
+def getkeys_reply(argv: list[bytes]) -> list[bytes]:
     """Return the reply to COMMAND GETKEYS for `argv`. Raises CommandError with Redis's message."""
-    return [key for key, _ in _keys(argv)[1]]
+    return [key for key, _ in _find_keys(argv)[1]]
 
 
-def keys_and_flags(argv: list[bytes]) -> list[list[Any]]:
-    """Return the reply to COMMAND GETKEYSANDFLAGS for `argv`. Raises CommandError like `keys`."""
-    command, found = _keys(argv)
-    return [[key, _simple_set(uses)] for key, uses in uses_of_keys(command, argv)] if found else []
+def getkeysandflags_reply(argv: list[bytes]) -> list[list[Any]]:
+    """Return the reply to COMMAND GETKEYSANDFLAGS for `argv`. Raises CommandError like `getkeys_reply`."""
+    command, found = _find_keys(argv)
+    return (
+        [[key, _simple_set(uses)] for key, uses in keys_with_flags(command, argv)] if found else []
+    )
 
 
-def _keys(argv: list[bytes]) -> tuple[Command, list[tuple[bytes, KeySpec]]]:
+def _find_keys(argv: list[bytes]) -> tuple[Command, list[tuple[bytes, KeySpec]]]:
     try:
         command = find(argv)
     except CommandError:
@@ -289,7 +293,7 @@ def _keys(argv: list[bytes]) -> tuple[Command, list[tuple[bytes, KeySpec]]]:
     if not command.key_specs:
         raise CommandError("The command has no key arguments")
     given = len(argv)
-    if given < command.least_words or (command.arity > 0 and given != command.arity):
+    if given < command.min_argc or (command.arity > 0 and given != command.arity):
         raise CommandError("Invalid number of arguments specified for command")
     try:
         found = command.keys_with_specs(argv)
@@ -302,49 +306,53 @@ def _keys(argv: list[bytes]) -> tuple[Command, list[tuple[bytes, KeySpec]]]:
     return command, found
 
 
-def help_of(container: Command) -> list[Simple]:
+def container_help(container: Command) -> list[SimpleString]:
     """Return the reply to a container command's HELP, such as CLIENT HELP."""
     lines = [f"{container.name} <subcommand> [<arg> [value] [opt] ...]. Subcommands are:"]
     if container.bare:
         lines += ["(no subcommand)", f"    {container.summary}"]
     for sub in container.subcommands:
         lines += _help_lines(sub, sub.syntax.removeprefix(container.name + " "))
-    return [Simple(line) for line in lines]
+    return [SimpleString(line) for line in lines]
 
 
-def lock_help() -> list[Simple]:
+def lock_help() -> list[SimpleString]:
     """Return the reply to LOCK.HELP."""
     lines = ["LOCK.<command> [<arg> [value] [opt] ...]. Commands are:"]
     for command in COMMANDS.values():
         if command.name.startswith("LOCK."):
             lines += _help_lines(command, command.syntax.removeprefix("LOCK."))
-    return [Simple(line) for line in lines]
+    return [SimpleString(line) for line in lines]
 
 
 def _help_lines(command: Command, usage: str) -> list[str]:
     lines = [usage, f"    {command.summary}"]
     for argument in command.arguments:
         if argument.optional and argument.summary:
-            shown = msgspec.structs.replace(argument, optional=False, multiple=False)
-            lines.append(f"    * {syntax(shown)}")
+            entry = msgspec.structs.replace(argument, optional=False, multiple=False)
+            lines.append(f"    * {format_syntax(entry)}")
             lines += wrap(argument.summary, 80, initial_indent="      ", subsequent_indent="      ")
     return lines
 
 
-def _help(call: Call) -> list[Simple]:
+def _handle_help(call: LocalCall) -> list[SimpleString]:
     container = call.command.name.removesuffix(" HELP").encode()
-    return help_of(COMMANDS[container])
+    return container_help(COMMANDS[container])
 
 
-ANSWERS: dict[str, Callable[[Call], Any]] = {
-    "COMMAND": lambda _call: all_info(),
+HANDLERS: dict[str, Callable[[LocalCall], Any]] = {
+    "COMMAND": lambda _call: command_reply(),
     "COMMAND COUNT": lambda _call: len(COMMANDS),
-    "COMMAND DOCS": lambda call: docs(call.values["names"]),
-    "COMMAND GETKEYS": lambda call: keys(call.argv[2:]),
-    "COMMAND GETKEYSANDFLAGS": lambda call: keys_and_flags(call.argv[2:]),
-    "COMMAND INFO": lambda call: info(call.values["names"]),
-    "COMMAND LIST": _list,
+    "COMMAND DOCS": lambda call: command_docs_reply(call.values["names"]),
+    "COMMAND GETKEYS": lambda call: getkeys_reply(call.argv[2:]),
+    "COMMAND GETKEYSANDFLAGS": lambda call: getkeysandflags_reply(call.argv[2:]),
+    "COMMAND INFO": lambda call: command_info_reply(call.values["names"]),
+    "COMMAND LIST": _handle_list,
     "LOCK.HELP": lambda _call: lock_help(),
-    **{f"{name.decode()} HELP": _help for name, command in COMMANDS.items() if command.subcommands},
+    **{
+        f"{name.decode()} HELP": _handle_help
+        for name, command in COMMANDS.items()
+        if command.subcommands
+    },
 }
-"""The handlers for `answer`, by command name."""
+"""The handlers for `handle`, by command name."""

@@ -10,7 +10,7 @@ from collections.abc import Iterator
 import msgspec
 
 from resplock.errors import CommandError
-from resplock.resp.arguments import Argument, Key, is_option, least_size, least_size_given
+from resplock.resp.arguments import Argument, Key, is_option, min_words, min_words_if_present
 
 
 class KeySpec(msgspec.Struct, frozen=True):
@@ -19,7 +19,7 @@ class KeySpec(msgspec.Struct, frozen=True):
     keyword  the keyword that precedes the keys, searched for from `index`; if empty, they start at `index`
     counted  whether the keys are preceded by their number
     step     the distance from one key to the next
-    many     whether the keys extend to the end of argv, except for the last `behind` words
+    many     whether the keys extend to the end of argv, except for the last `words_after` words
     more     the number of keys after the first
     does     the Redis key flags; see `Key`
     """
@@ -28,15 +28,15 @@ class KeySpec(msgspec.Struct, frozen=True):
     keyword: bytes = b""
     counted: bool = False
     step: int = 1
-    many: bool = False
+    variadic: bool = False
     more: int = 0
-    does: str = ""
-    behind: int = 0
+    key_flags: str = ""
+    words_after: int = 0
 
     @property
     def last_key(self) -> int:
-        """The index of the last key if `many` is set, counted from the end: -1 is the last word."""
-        return -1 - self.behind
+        """The index of the last key if `variadic` is set, counted from the end: -1 is the last word."""
+        return -1 - self.words_after
 
 
 class KeyFinder:
@@ -47,12 +47,12 @@ class KeyFinder:
     """
 
     def __init__(self, arguments: tuple[Argument, ...], first: int, *, can_repeat: bool) -> None:
-        self.specs, indexes = _joined(_key_specs(arguments, first))
+        self.specs, indexes = _merge_adjacent(_key_specs(arguments, first))
         self.spec_indexes = tuple(indexes.get(position) for position in range(len(arguments)))
         """For each top-level argument, the index of its specification in `specs`, or None without keys."""
         self._can_repeat = can_repeat
         options = [part for each in arguments for part in (each, *each.parts) if part.token]
-        self._option_sizes = {each.token.encode(): least_size_given(each) for each in options}
+        self._option_sizes = {each.token.encode(): min_words_if_present(each) for each in options}
 
     def find(self, argv: list[bytes]) -> list[tuple[bytes, KeySpec]]:
         """Return each key in `argv`, which must match the arity, with the specification that matched it.
@@ -63,12 +63,12 @@ class KeyFinder:
         for spec in self.specs:
             at = spec.index
             if spec.keyword:
-                option_at = self._option_at(spec, argv)
+                option_at = self._find_keyword(spec, argv)
                 if option_at is None:
                     continue
                 at = option_at + 1
             if not spec.counted:
-                end = len(argv) - spec.behind if spec.many else at + 1 + spec.more
+                end = len(argv) - spec.words_after if spec.variadic else at + 1 + spec.more
                 found += [(key, spec) for key in argv[at : end : spec.step]]
                 continue
             number = argv[at] if at < len(argv) else b""
@@ -79,7 +79,7 @@ class KeyFinder:
             found += [(key, spec) for key in keys]
         return found
 
-    def _option_at(self, spec: KeySpec, argv: list[bytes]) -> int | None:
+    def _find_keyword(self, spec: KeySpec, argv: list[bytes]) -> int | None:
         """Return the index of the specification's keyword in `argv`, or None if it is absent."""
         found, at = None, spec.index
         while at < len(argv):
@@ -92,7 +92,9 @@ class KeyFinder:
         return found
 
 
-def _joined(specs: Iterator[tuple[int, KeySpec]]) -> tuple[tuple[KeySpec, ...], dict[int, int]]:
+def _merge_adjacent(
+    specs: Iterator[tuple[int, KeySpec]],
+) -> tuple[tuple[KeySpec, ...], dict[int, int]]:
     """Merge the specifications of adjacent single keys.
 
     Return the result, and a map from each argument's position to the index of its specification.
@@ -126,9 +128,11 @@ def _key_specs(arguments: tuple[Argument, ...], index: int) -> Iterator[tuple[in
                 argument.counted is not None,
                 step,
                 argument.multiple,
-                does=keys[0].does,
-                behind=sum(map(least_size, arguments[position + 1 :])) if argument.multiple else 0,
+                key_flags=keys[0].key_flags,
+                words_after=sum(map(min_words, arguments[position + 1 :]))
+                if argument.multiple
+                else 0,
             )
             yield position, spec
         if not is_option(argument):
-            index += least_size(argument)
+            index += min_words(argument)

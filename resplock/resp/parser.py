@@ -8,8 +8,8 @@ Invariants:
 
 - The commands and any error do not depend on how the bytes are split across `feed` calls. Each decision is
   made at a position that depends only on the stream, not on how many later bytes have arrived.
-- No byte of an incomplete command is scanned twice: `_need` is the number of bytes that must be available
-  before another attempt can make progress.
+- No byte of an incomplete command is scanned twice: `_bytes_needed` is the number of bytes that must be
+  available before another attempt can make progress.
 - The parser buffers at most one incomplete command, plus bytes that were fed but not yet processed. A command
   that exceeds the limits in `resplock.limits` is counted and discarded as it arrives, and is replaced by an
   `Oversized`.
@@ -60,29 +60,31 @@ INLINE_BYTES_UNAUTHENTICATED_MAX = (
 )
 """The maximum size of an inline command before authentication; roughly the limit for arrays."""
 
-TOO_MANY = "too many arguments: at most {most} are allowed, including the command name, got {sent}"
-TOO_LONG = "argument too long: at most {most} bytes are allowed, got {sent}"
-TOO_LARGE = "command too large: at most {most} bytes are allowed, got {sent}"
+TOO_MANY_ARGUMENTS = (
+    "too many arguments: at most {most} are allowed, including the command name, got {sent}"
+)
+ARGUMENT_TOO_LONG = "argument too long: at most {most} bytes are allowed, got {sent}"
+COMMAND_TOO_LARGE = "command too large: at most {most} bytes are allowed, got {sent}"
 
 # --- lookup tables, so that the headers of ordinary commands need no parsing ---------------------
 
-TABLED_BYTES_MAX = 1024
+HEADER_TABLE_BYTES_MAX = 1024
 """The longest argument whose header is in the tables. Arguments up to this length are always allowed."""
-COUNTS = {b"*%d" % count: count for count in range(1, ARGUMENTS_MAX + 1)}
+ARGC_BY_HEADER = {b"*%d" % count: count for count in range(1, ARGUMENTS_MAX + 1)}
 """The number of arguments, by canonical array header."""
-SPANS = {b"*%d" % count: 1 + 2 * count for count in range(1, ARGUMENTS_MAX + 1)}
+LINES_BY_HEADER = {b"*%d" % count: 1 + 2 * count for count in range(1, ARGUMENTS_MAX + 1)}
 """The number of lines in an array whose arguments contain no CRLF, by canonical array header."""
-LENGTHS = {b"$%d" % length: length for length in range(TABLED_BYTES_MAX + 1)}
+LENGTH_BY_HEADER = {b"$%d" % length: length for length in range(HEADER_TABLE_BYTES_MAX + 1)}
 """The length of a bulk string, by canonical header."""
-length_header = [b"$%d" % length for length in range(TABLED_BYTES_MAX + 1)].__getitem__
+length_header = [b"$%d" % length for length in range(HEADER_TABLE_BYTES_MAX + 1)].__getitem__
 """Return the canonical bulk string header for a length. Raises IndexError above TABLED_BYTES_MAX."""
 
-assert TABLED_BYTES_MAX <= ARGUMENT_BYTES_UNAUTHENTICATED_MAX <= ARGUMENT_BYTES_MAX
+assert HEADER_TABLE_BYTES_MAX <= ARGUMENT_BYTES_UNAUTHENTICATED_MAX <= ARGUMENT_BYTES_MAX
 assert INLINE_BYTES_MAX <= ARGUMENT_BYTES_MAX <= COMMAND_BYTES_MAX
 
-LONE_SPLITS_MAX = 2 * 9 + 1
-"""The maximum number of splits in `Parser.lone`. Data with more lines is rarely a single command, and without
-a limit every chunk of a pipelined connection would be split twice.
+SINGLE_COMMAND_SPLITS_MAX = 2 * 9 + 1
+"""The maximum number of splits in `Parser.parse_single`. Data with more lines is rarely a single command, and
+without a limit every chunk of a pipelined connection would be split twice.
 """
 WINDOW_BYTES = 64 * 1024
 """The maximum number of bytes to split for one `take_canonical` call."""
@@ -90,19 +92,19 @@ assert WINDOW_BYTES <= COMMAND_BYTES_MAX
 
 # --- patterns ------------------------------------------------------------------------------------
 
-integer = re.compile(rb"0|-?[1-9][0-9]{0,18}").fullmatch
+match_integer = re.compile(rb"0|-?[1-9][0-9]{0,18}").fullmatch
 """Match a decimal integer as Redis's string2ll does: no plus sign, leading zero or negative zero."""
 
-ignored_run = re.compile(rb"(?:[ \t\r\x0b\x0c]{0,64}\n|\*(?:0|-[1-9])\r\n){1,256}").match
+match_empty_commands = re.compile(rb"(?:[ \t\r\x0b\x0c]{0,64}\n|\*(?:0|-[1-9])\r\n){1,256}").match
 """Match a run of blank lines and empty arrays, so that a flood of them is not parsed one by one."""
 
-foreign_request = re.compile(
+match_http_request = re.compile(
     rb"(?i)\s*(?:HOST:|POST(?:\s|$)"
     rb"|(?:GET|HEAD|PUT|DELETE|OPTIONS|PATCH|CONNECT|TRACE|PRI)\s+\S+\s+HTTP/)"
 ).match
 """Match a line of an HTTP request, which a browser can be tricked into sending, but not `GET key`."""
 
-inline_argument = re.compile(
+match_inline_argument = re.compile(
     rb"[ \t\n\r\x0b\x0c]*(?![ \t\n\r\x0b\x0c])"
     rb"([^ \t\n\r\"']*)"
     rb"(?:\"((?:\\.|[^\"\\])*)\"(?=[ \t\n\r\x0b\x0c]|\Z)"
@@ -130,46 +132,48 @@ class Parser:
 
     __slots__ = (
         "_arguments",
+        "_arguments_left",
+        "_array_start",
         "_authenticated",
-        "_begun",
+        "_bytes_left",
+        "_bytes_needed",
         "_data",
-        "_direct",
         "_error",
+        "_fast_path_ok",
         "_inline_bytes_max",
-        "_left",
-        "_more",
-        "_need",
-        "_passing",
+        "_oversize_error",
+        "_pending",
         "_position",
-        "_refusal",
-        "_room",
         "_searched",
-        "again",
+        "_skip_bytes",
+        "has_more",
     )
 
     def __init__(self, *, authenticated: bool = True) -> None:
-        self.again = False
+        self.has_more = False
         """Whether `commands` stopped at its limit or before an error, and must be called again."""
         self._data = b""
         self._position = 0
         """The offset in `_data` of the first unprocessed byte."""
-        self._more = bytearray()
+        self._pending = bytearray()
         """The bytes that follow `_data`, fed before `_data` was fully processed."""
-        self._need = 0
+        self._bytes_needed = 0
         """The number of bytes from `_position` that are needed to make progress; 0 between commands."""
         self._searched = -1
-        """The length of the prefix of `_more` that has no LF; -1 unless an inline command is incomplete."""
-        self._begun = 0
+        """The length of the prefix of `_pending` that has no LF; -1 unless an inline command is
+        incomplete.
+        """
+        self._array_start = 0
         """The offset in `_data` of the incomplete array; negative if its first bytes were dropped."""
         self._arguments: list[bytes] = []
         """The complete arguments of the incomplete array."""
-        self._left = 0
+        self._arguments_left = 0
         """The number of arguments missing from the incomplete array; 0 if there is none."""
-        self._room = 0
+        self._bytes_left = 0
         """The remaining byte budget for the arguments of the incomplete array."""
-        self._refusal = ""
+        self._oversize_error = ""
         """The error message template if the incomplete array is being skipped; otherwise empty."""
-        self._passing = 0
+        self._skip_bytes = 0
         """The number of bytes left to skip in a bulk string, including its CRLF."""
         self._error: str | None = None
         self.authenticated = authenticated
@@ -183,51 +187,52 @@ class Parser:
     def authenticated(self, value: bool) -> None:
         self._authenticated = value
         self._inline_bytes_max = INLINE_BYTES_MAX if value else INLINE_BYTES_UNAUTHENTICATED_MAX
-        self._set_direct()
+        self._update_fast_path()
 
-    def _set_direct(self) -> None:
-        # `_direct` means that `_data` holds all buffered bytes and starts at a command, and that the client
-        # is authenticated. `commands` can then try the fast path, and `feed` can replace an empty `_data`.
-        self._direct = (
+    def _update_fast_path(self) -> None:
+        # `_fast_path_ok` means that `_data` holds all buffered bytes and starts at a command, and that the
+        # client is authenticated. `commands` can then try the fast path, and `feed` can replace an empty
+        # `_data`.
+        self._fast_path_ok = (
             self._authenticated
-            and not (self._need or self._left or self._position or self._more)
+            and not (self._bytes_needed or self._arguments_left or self._position or self._pending)
             and self._error is None
         )
 
     @property
     def buffered(self) -> int:
         """The number of bytes that were fed for commands that have not been returned yet."""
-        begun = self._begun if self._left else self._position
-        return len(self._data) - begun + len(self._more)
+        begun = self._array_start if self._arguments_left else self._position
+        return len(self._data) - begun + len(self._pending)
 
     @property
     def partial(self) -> bool:
         """Whether the last `commands` call stopped in the middle of a command."""
-        return self._need > 0
+        return self._bytes_needed > 0
 
     @property
     def idle(self) -> bool:
         """Whether the buffer is empty and the client is authenticated, so fast paths may be used."""
-        return self._direct and not self._data
+        return self._fast_path_ok and not self._data
 
     def feed(self, data: bytes) -> None:
         """Buffer bytes from the socket without parsing them. After a protocol error, they are ignored."""
-        if self._direct and not self._data:
+        if self._fast_path_ok and not self._data:
             self._data = data
         elif self._error is None:
-            self._more += data
-            self._direct = False
+            self._pending += data
+            self._fast_path_ok = False
 
-    def lone(self, data: bytes) -> list[bytes] | None:
+    def parse_single(self, data: bytes) -> list[bytes] | None:
         """Return the arguments if `data` is exactly one canonically encoded command and the parser is idle.
 
         This is the usual case without pipelining, and is twice as fast as `feed` plus `commands`. None means
         only that this fast path does not apply, and that the caller must `feed` the data.
         """
-        if not self._direct or self._data:
+        if not self._fast_path_ok or self._data:
             return None
-        parts = data.split(CRLF, LONE_SPLITS_MAX)
-        if SPANS.get(parts[0]) != len(parts) - 1 or parts[-1]:
+        parts = data.split(CRLF, SINGLE_COMMAND_SPLITS_MAX)
+        if LINES_BY_HEADER.get(parts[0]) != len(parts) - 1 or parts[-1]:
             return None
         arguments = parts[2::2]
         try:
@@ -241,12 +246,12 @@ class Parser:
         """Return up to `limit` (at least 1) complete commands, in order, each a nonempty argv list.
 
         Raises ProtocolError for invalid input, and again on every later call. The commands that precede the
-        error are returned first (see `again`).
+        error are returned first (see `has_more`).
         """
         found: list[list[bytes]] = []
         canonical = self._authenticated
         data = self._data
-        if self._direct and len(data) <= WINDOW_BYTES:
+        if self._fast_path_ok and len(data) <= WINDOW_BYTES:
             parts = data.split(CRLF)
             rest = take_canonical(parts, found, limit)
             if rest == 0:
@@ -261,19 +266,19 @@ class Parser:
         except ProtocolError as error:
             # The next call rescans these bytes, because an AUTH among the commands in `found` may raise the
             # limits.
-            self.again = True
+            self.has_more = True
             if not found:
-                self._die(str(error))
+                self._fail(str(error))
                 raise
-        self._set_direct()
+        self._update_fast_path()
         return found
 
-    def _die(self, text: str) -> None:
+    def _fail(self, text: str) -> None:
         self._error = text
-        self._refusal = ""
-        self.again = self._direct = False
-        self._data, self._more, self._arguments = b"", bytearray(), []
-        self._position = self._left = self._need = 0
+        self._oversize_error = ""
+        self.has_more = self._fast_path_ok = False
+        self._data, self._pending, self._arguments = b"", bytearray(), []
+        self._position = self._arguments_left = self._bytes_needed = 0
 
     # --- the exact scanner ---------------------------------------------------------------------
 
@@ -283,22 +288,24 @@ class Parser:
         canonical: whether to try `take_canonical`. It is tried only once on the same bytes, and again for
         each later window.
         """
-        if self._need:
-            if not self._enough():
+        if self._bytes_needed:
+            if not self._can_resume():
                 return
             self._refill()
         while len(found) < limit:
-            if self._need or (self._position == len(self._data) and not self._left):
-                if not self._more:
+            if self._bytes_needed or (
+                self._position == len(self._data) and not self._arguments_left
+            ):
+                if not self._pending:
                     break
                 self._refill()
                 canonical = self._authenticated
-            if self._left:
-                if self._refusal:
-                    self._pass_over()
+            if self._arguments_left:
+                if self._oversize_error:
+                    self._skip_oversized()
                 else:
                     self._read_bulks()
-                if not self._left:
+                if not self._arguments_left:
                     found.append(self._arguments)
             elif self._data[self._position] != ARRAY:
                 self._read_inline(found)
@@ -306,145 +313,147 @@ class Parser:
                 canonical = self._take_window(found, limit)
             else:
                 self._read_count()
-        if self._need or self._position == len(self._data):
-            self._drop_done()
-        self.again = not self._need and bool(self._data or self._more)
+        if self._bytes_needed or self._position == len(self._data):
+            self._drop_consumed()
+        self.has_more = not self._bytes_needed and bool(self._data or self._pending)
 
     def _take_window(self, found: list[list[bytes]], limit: int) -> bool:
         """Try `take_canonical` on the next window of bytes, which is smaller for a small `limit`. Return
         whether to try the following window too.
         """
-        begin = self._position
-        window = self._data[begin : begin + min(WINDOW_BYTES, 512 * (limit - len(found)))]
+        start = self._position
+        window = self._data[start : start + min(WINDOW_BYTES, 512 * (limit - len(found)))]
         self._position += len(window) - take_canonical(window.split(CRLF), found, limit)
-        return self._position > begin and len(self._data) - begin > WINDOW_BYTES
+        return self._position > start and len(self._data) - start > WINDOW_BYTES
 
-    def _enough(self) -> bool:
+    def _can_resume(self) -> bool:
         """Return whether enough bytes have arrived to resume scanning."""
-        have = len(self._data) - self._position + len(self._more)
+        have = len(self._data) - self._position + len(self._pending)
         if self._searched < 0 or have > self._inline_bytes_max:
-            return have >= self._need
-        searched, self._searched = self._searched, len(self._more)
-        return self._more.find(b"\n", searched) >= 0
+            return have >= self._bytes_needed
+        searched, self._searched = self._searched, len(self._pending)
+        return self._pending.find(b"\n", searched) >= 0
 
-    def _drop_done(self) -> None:
+    def _drop_consumed(self) -> None:
         self._data = self._data[self._position :]
-        self._begun -= self._position
+        self._array_start -= self._position
         self._position = 0
 
     def _refill(self) -> None:
-        self._drop_done()
-        self._data += self._more
-        self._more = bytearray()
-        self._need = 0
+        self._drop_consumed()
+        self._data += self._pending
+        self._pending = bytearray()
+        self._bytes_needed = 0
         self._searched = -1
 
     def _read_count(self) -> None:
         """Read the array header `*N`, or skip an empty array."""
-        data, begin = self._data, self._position
-        end = data.find(CRLF, begin, begin + HEADER_BYTES_MAX)
+        data, start = self._data, self._position
+        end = data.find(CRLF, start, start + HEADER_BYTES_MAX)
         if end < 0:
-            if len(data) - begin >= HEADER_BYTES_MAX:
+            if len(data) - start >= HEADER_BYTES_MAX:
                 raise ProtocolError("Protocol error: too big mbulk count string")
-            self._need = len(data) - begin + 1
+            self._bytes_needed = len(data) - start + 1
             return
-        count = COUNTS.get(data[begin:end])
+        count = ARGC_BY_HEADER.get(data[start:end])
         if count is None:
-            count = parse_integer(data[begin + 1 : end])
+            count = parse_integer(data[start + 1 : end])
             if count is None or count > ARGUMENTS_SKIPPED_MAX:
                 raise ProtocolError("Protocol error: invalid multibulk length")
         if count > ARGUMENTS_UNAUTHENTICATED_MAX and not self._authenticated:
             raise ProtocolError("Protocol error: unauthenticated multibulk length")
         self._position = end + 2
         if count > 0:
-            self._begun = begin
+            self._array_start = start
             self._arguments = []
-            self._left = count
-            self._room = COMMAND_BYTES_MAX
+            self._arguments_left = count
+            self._bytes_left = COMMAND_BYTES_MAX
             if count > ARGUMENTS_MAX:
-                self._refusal = TOO_MANY.format(most=ARGUMENTS_MAX, sent=count)
-        elif ignored := ignored_run(data, end + 2):
+                self._oversize_error = TOO_MANY_ARGUMENTS.format(most=ARGUMENTS_MAX, sent=count)
+        elif ignored := match_empty_commands(data, end + 2):
             self._position = ignored.end()
 
     def _read_bulks(self) -> None:
         """Read bulk strings until the array is complete or more bytes are needed."""
         data, position = self._data, self._position
-        append, left, room = self._arguments.append, self._left, self._room
+        append, left, bytes_left = self._arguments.append, self._arguments_left, self._bytes_left
         try:
             while left:
                 end = data.find(CRLF, position, position + HEADER_BYTES_MAX)
-                length = LENGTHS.get(data[position:end]) if end >= 0 else None
+                length = LENGTH_BY_HEADER.get(data[position:end]) if end >= 0 else None
                 if length is None:
                     length = self._read_length(data, position, end)
                     if length is None:
-                        self._need = len(data) - position + 1
+                        self._bytes_needed = len(data) - position + 1
                         break
                     if length > ARGUMENT_BYTES_MAX:
-                        self._refusal = TOO_LONG.format(most=ARGUMENT_BYTES_MAX, sent=length)
+                        self._oversize_error = ARGUMENT_TOO_LONG.format(
+                            most=ARGUMENT_BYTES_MAX, sent=length
+                        )
                         break
-                if length > room:
-                    self._refusal = TOO_LARGE
+                if length > bytes_left:
+                    self._oversize_error = COMMAND_TOO_LARGE
                     break
                 stop = end + 2 + length
                 if data[stop : stop + 2] != CRLF:
                     if stop + 2 > len(data):
-                        self._need = stop + 2 - position
+                        self._bytes_needed = stop + 2 - position
                         break
                     raise ProtocolError("Protocol error: expected CRLF after bulk")
                 append(data[end + 2 : stop])
-                room -= length
+                bytes_left -= length
                 left -= 1
                 position = stop + 2
         finally:
-            self._position, self._left, self._room = position, left, room
+            self._position, self._arguments_left, self._bytes_left = position, left, bytes_left
 
-    def _pass_over(self) -> None:
+    def _skip_oversized(self) -> None:
         """Discard the rest of an oversized array, and replace it with an `Oversized` once it is complete."""
         data, position = self._data, self._position
-        left, room, passing = self._left, self._room, self._passing
+        left, bytes_left, skip_bytes = self._arguments_left, self._bytes_left, self._skip_bytes
         self._arguments = []
         try:
             while left:
-                if not passing:
+                if not skip_bytes:
                     end = data.find(CRLF, position, position + HEADER_BYTES_MAX)
-                    length = LENGTHS.get(data[position:end]) if end >= 0 else None
+                    length = LENGTH_BY_HEADER.get(data[position:end]) if end >= 0 else None
                     if length is None:
                         length = self._read_length(data, position, end)
                         if length is None:
-                            self._need = len(data) - position + 1
+                            self._bytes_needed = len(data) - position + 1
                             break
-                    room -= length
-                    passing = length + 2
+                    bytes_left -= length
+                    skip_bytes = length + 2
                     position = end + 2
-                passed = min(passing - 2, len(data) - position)
-                position += passed
-                passing -= passed
+                skipped = min(skip_bytes - 2, len(data) - position)
+                position += skipped
+                skip_bytes -= skipped
                 if data[position : position + 2] != CRLF:
                     if position + 2 > len(data):
-                        self._need = len(data) - position + 1
+                        self._bytes_needed = len(data) - position + 1
                         break
                     raise ProtocolError("Protocol error: expected CRLF after bulk")
                 position += 2
-                passing = 0
+                skip_bytes = 0
                 left -= 1
         finally:
-            self._position, self._left, self._room = position, left, room
-            self._begun, self._passing = position, passing
+            self._position, self._arguments_left, self._bytes_left = position, left, bytes_left
+            self._array_start, self._skip_bytes = position, skip_bytes
         if not left:
-            sent = COMMAND_BYTES_MAX - room
-            refusal = self._refusal.format(most=COMMAND_BYTES_MAX, sent=sent)
-            self._arguments = Oversized([refusal.encode()])
-            self._refusal = ""
+            sent = COMMAND_BYTES_MAX - bytes_left
+            message = self._oversize_error.format(most=COMMAND_BYTES_MAX, sent=sent)
+            self._arguments = Oversized([message.encode()])
+            self._oversize_error = ""
 
-    def _read_length(self, data: bytes, begin: int, end: int) -> int | None:
+    def _read_length(self, data: bytes, start: int, end: int) -> int | None:
         """Parse a bulk string header that is not in the tables. Return None if it is incomplete."""
-        if begin < len(data) and data[begin] != BULK:
-            raise ProtocolError(f"Protocol error: expected '$', got '{printable(data[begin])}'")
+        if start < len(data) and data[start] != BULK:
+            raise ProtocolError(f"Protocol error: expected '$', got '{printable(data[start])}'")
         if end < 0:
-            if len(data) - begin >= HEADER_BYTES_MAX:
+            if len(data) - start >= HEADER_BYTES_MAX:
                 raise ProtocolError("Protocol error: too big bulk count string")
             return None
-        length = parse_integer(data[begin + 1 : end])
+        length = parse_integer(data[start + 1 : end])
         if length is None or not 0 <= length <= ARGUMENT_BYTES_SKIPPED_MAX:
             raise ProtocolError("Protocol error: invalid bulk length")
         if length > ARGUMENT_BYTES_UNAUTHENTICATED_MAX and not self._authenticated:
@@ -453,21 +462,21 @@ class Parser:
 
     def _read_inline(self, found: list[list[bytes]]) -> None:
         """Read one line and append its command, or skip a blank line."""
-        data, begin = self._data, self._position
-        if data[begin] == TLS_HANDSHAKE:
+        data, start = self._data, self._position
+        if data[start] == TLS_HANDSHAKE:
             raise ProtocolError("Protocol error: TLS handshake on a port that does not expect TLS")
-        if ignored := ignored_run(data, begin):
+        if ignored := match_empty_commands(data, start):
             self._position = ignored.end()
             return
-        end = data.find(b"\n", begin, begin + self._inline_bytes_max + 1)
+        end = data.find(b"\n", start, start + self._inline_bytes_max + 1)
         if end < 0:
-            if len(data) - begin > self._inline_bytes_max:
+            if len(data) - start > self._inline_bytes_max:
                 raise ProtocolError("Protocol error: too big inline request")
-            self._need = len(data) - begin + 1
+            self._bytes_needed = len(data) - start + 1
             self._searched = 0
             return
-        line = data[begin:end]  # a trailing CR counts as whitespace
-        if foreign_request(line):
+        line = data[start:end]  # a trailing CR counts as whitespace
+        if match_http_request(line):
             raise ProtocolError("Protocol error: this port speaks RESP, not HTTP")
         if b"\0" in line:
             raise ProtocolError("Protocol error: NUL byte in inline request")
@@ -478,8 +487,8 @@ class Parser:
             if max(map(len, arguments), default=0) > ARGUMENT_BYTES_UNAUTHENTICATED_MAX:
                 raise ProtocolError("Protocol error: too big inline request")
         elif len(arguments) > ARGUMENTS_MAX:
-            refusal = TOO_MANY.format(most=ARGUMENTS_MAX, sent=len(arguments))
-            arguments = Oversized([refusal.encode()])
+            message = TOO_MANY_ARGUMENTS.format(most=ARGUMENTS_MAX, sent=len(arguments))
+            arguments = Oversized([message.encode()])
         self._position = end + 1
         if arguments:
             found.append(arguments)
@@ -496,7 +505,7 @@ def take_canonical(parts: list[bytes], found: list[list[bytes]], limit: int) -> 
     bulks: list[bytes] = []  # header, argument, header, argument, ...
     at = 0
     while at < last and len(found) < limit:
-        end = at + SPANS.get(parts[at], len(parts))
+        end = at + LINES_BY_HEADER.get(parts[at], len(parts))
         if end > last:
             break
         bulks += parts[at + 1 : end]
@@ -525,12 +534,12 @@ def split_inline(line: bytes) -> list[bytes]:
     position = 0
     end = len(line.rstrip())
     while position < end:
-        match = inline_argument(line, position)
+        match = match_inline_argument(line, position)
         if match is None:
             raise ProtocolError("Protocol error: unbalanced quotes in request")
         plain, double, single = match.groups()
         if double is not None:
-            plain += replace_escapes(unescaped, double)
+            plain += replace_escapes(decode_escape, double)
         elif single is not None:
             plain += single.replace(b"\\'", b"'")
         arguments.append(plain)
@@ -538,7 +547,7 @@ def split_inline(line: bytes) -> list[bytes]:
     return arguments
 
 
-def unescaped(match: re.Match[bytes]) -> bytes:
+def decode_escape(match: re.Match[bytes]) -> bytes:
     """Decode one escape sequence of a double-quoted argument."""
     if match[1] is not None:
         return bytes.fromhex(match[1].decode())
@@ -547,7 +556,7 @@ def unescaped(match: re.Match[bytes]) -> bytes:
 
 def parse_integer(text: bytes) -> int | None:
     """Parse a canonical signed 64-bit integer like Redis's string2ll. Return None if it is invalid."""
-    if integer(text) is None:
+    if match_integer(text) is None:
         return None
     value = int(text)
     return value if -(2**63) <= value < 2**63 else None

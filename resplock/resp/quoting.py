@@ -21,18 +21,18 @@ _DOUBLE_QUOTED: Final[dict[int, str]] = {
 }
 
 
-def printable(raw: bytes, most: int = QUOTED_BYTES_MAX) -> str:
-    """Return the first `most` bytes, with everything but printable ASCII escaped as in Redis."""
-    return raw[:most].decode("latin-1").translate(_ESCAPES)
+def printable(raw: bytes, max_bytes: int = QUOTED_BYTES_MAX) -> str:
+    """Return the first `max_bytes` bytes, with everything but printable ASCII escaped as in Redis."""
+    return raw[:max_bytes].decode("latin-1").translate(_ESCAPES)
 
 
-def verbatim(raw: bytes, most: int = QUOTED_BYTES_MAX) -> str:
-    """Return the first `most` bytes, unescaped and cut at the first NUL, as Redis errors show them.
+def verbatim(raw: bytes, max_bytes: int = QUOTED_BYTES_MAX) -> str:
+    """Return the first `max_bytes` bytes, unescaped and cut at the first NUL, as Redis errors show them.
 
-    Invalid UTF-8 is decoded to surrogates, which `replies.encode_failure` converts back to the original
+    Invalid UTF-8 is decoded to surrogates, which `replies.encode_error_line` converts back to the original
     bytes.
     """
-    return raw[:most].partition(b"\0")[0].decode("utf-8", "surrogateescape")
+    return raw[:max_bytes].partition(b"\0")[0].decode("utf-8", "surrogateescape")
 
 
 def escape(raw: bytes) -> str:
@@ -40,9 +40,11 @@ def escape(raw: bytes) -> str:
     return raw.decode("latin-1").translate(_DOUBLE_QUOTED)
 
 
-def quote(raw: bytes, most: int = QUOTED_BYTES_MAX) -> str:
-    """Return `raw` escaped and in single quotes, followed by `...` if it was truncated to `most` bytes."""
-    return f"'{printable(raw, most)}'" + ("..." if len(raw) > most else "")
+def quote(raw: bytes, max_bytes: int = QUOTED_BYTES_MAX) -> str:
+    """Return `raw` escaped and in single quotes, followed by `...` if it was truncated to
+    `max_bytes` bytes.
+    """
+    return f"'{printable(raw, max_bytes)}'" + ("..." if len(raw) > max_bytes else "")
 
 
 def readable(value: bytes) -> str:

@@ -9,7 +9,7 @@ from resplock.resp.command import Command
 REDACTED: Final = b"(redacted)"
 
 
-def redacted(command: Command, argv: list[bytes]) -> list[bytes]:
+def redact(command: Command, argv: list[bytes]) -> list[bytes]:
     """Return a copy of `argv` with passwords, and the user names of AUTH and HELLO, redacted."""
     shown = list(argv)
     match command.name:

@@ -23,26 +23,26 @@ from resplock.resp.arguments import (
     Pattern,
     PureToken,
     Text,
-    syntax,
-    words,
+    format_syntax,
+    join_alternatives,
 )
-from resplock.resp.binder import default_of
+from resplock.resp.binder import field_default
 from resplock.resp.command import ERRORS_BY_ROUTE, Command, Group, Route
 from resplock.resp.commands import COMMANDS
-from resplock.resp.events import EVENT_KINDS
-from resplock.resp.failures import ERRORS
-from resplock.resp.shapes import Field, Reply, RespType
+from resplock.resp.error_codes import ERROR_CODES
+from resplock.resp.events import EVENT_TYPES
+from resplock.resp.reply_schemas import Field, Reply, RespType
 
 _UNSUPPORTED = "Unsupported Redis commands"
 
 DEFAULT_PATH = Path("docs/reference.md")
 
-_FIRST = "0.1.0"
+_FIRST_RELEASE = "0.1.0"
 _SHARED_FIELDS_MIN = 3
 """The minimum number of identical fields for which a reply links to an earlier one instead of repeating
 them."""
 
-_TITLES = {
+_SECTIONS = {
     Group.LOCK: ("Locks", "The native lock API. Locks are replicated to every node."),
     Group.STRING: (
         "Strings",
@@ -122,13 +122,14 @@ and {limits.COMMAND_BYTES_MAX} bytes in total.
 are sent as bulk strings, sets and pushes as arrays, and maps as flat arrays of fields and values.
 
 **Footer.** The last line of each section gives the command's execution path, time complexity and ACL
-categories, the release that introduced it (if later than {_FIRST}), and its specific [errors](#errors). Any
-command can also return ERR, NOAUTH if authentication is required, and NOPERM if the user's ACL rules deny it.
+categories, the release that introduced it (if later than {_FIRST_RELEASE}), and its specific
+[errors](#errors). Any command can also return ERR, NOAUTH if authentication is required, and
+NOPERM if the user's ACL rules deny it.
 The execution paths are:
 """
 
 
-def page() -> str:
+def render() -> str:
     """Return the complete reference as Markdown."""
     return "\n".join(_lines()).rstrip() + "\n"
 
@@ -144,13 +145,13 @@ def _lines() -> Iterator[str]:
     ]
     yield from _table(("Path", "Description", "Additional errors"), rows)
     yield from _contents()
-    described: dict[tuple[Field, ...], str] = {}
-    for group, (title, about) in _TITLES.items():
+    linked_fields: dict[tuple[Field, ...], str] = {}
+    for group, (title, about) in _SECTIONS.items():
         yield from ("", f"## {title}", "", about)
-        for command in _in(group):
+        for command in _commands_in(group):
             for each in command.walk():
                 if not _is_help(each):
-                    yield from _command(each, described)
+                    yield from _command(each, linked_fields)
     yield from _events()
     yield from _errors()
     yield from _unsupported()
@@ -158,13 +159,15 @@ def _lines() -> Iterator[str]:
 
 def _contents() -> Iterator[str]:
     yield from ("", "## Contents", "")
-    for group, (title, _) in _TITLES.items():
-        yield f"- {_link(title)}: " + ", ".join(_link(command.name) for command in _in(group))
+    for group, (title, _) in _SECTIONS.items():
+        yield f"- {_link(title)}: " + ", ".join(
+            _link(command.name) for command in _commands_in(group)
+        )
     for title in ("Events", "Errors", _UNSUPPORTED):
         yield f"- {_link(title)}"
 
 
-def _in(group: Group) -> list[Command]:
+def _commands_in(group: Group) -> list[Command]:
     return [command for command in COMMANDS.values() if command.group is group]
 
 
@@ -186,9 +189,9 @@ def anchor(heading: str) -> str:
 # --- a command -----------------------------------------------------------------------------------
 
 
-def _command(command: Command, described: dict[tuple[Field, ...], str]) -> Iterator[str]:
-    """Yield the lines of a command's section. `described` maps the fields of replies in earlier sections to
-    links to those replies.
+def _command(command: Command, linked_fields: dict[tuple[Field, ...], str]) -> Iterator[str]:
+    """Yield the lines of a command's section. `linked_fields` maps the fields of replies in earlier sections
+    to links to those replies.
     """
     yield from ("", f"### {command.name}", "")
     if command.subcommands and not command.bare:
@@ -201,17 +204,17 @@ def _command(command: Command, described: dict[tuple[Field, ...], str]) -> Itera
     for paragraph in command.details:
         yield from ("", paragraph)
     yield from _arguments(command)
-    yield from _replies(command, described)
-    yield from ("", _facts(command))
+    yield from _replies(command, linked_fields)
+    yield from ("", _footer(command))
 
 
-def _facts(command: Command) -> str:
+def _footer(command: Command) -> str:
     """Return a section's last line: the route, complexity, ACL categories, release and errors."""
     implied = ("ERR", "NOAUTH", *ERRORS_BY_ROUTE[command.route])
     errors = ", ".join(code for code in command.all_errors if code not in implied)
     categories = " ".join(f"@{category}" for category in command.acl_categories)
     facts = [f"*{_ROUTES[command.route]}*", command.complexity, categories]
-    facts += [f"since {command.since}"] if command.since != _FIRST else []
+    facts += [f"since {command.since}"] if command.since != _FIRST_RELEASE else []
     facts += [f"errors: {errors}"] if errors else []
     return " · ".join(facts)
 
@@ -220,7 +223,7 @@ def _wrapped_syntax(command: Command) -> list[str]:
     """Wrap the syntax line between arguments."""
     lines = [command.name]
     for argument in command.arguments:
-        part = syntax(argument)
+        part = format_syntax(argument)
         if len(lines[-1]) + len(part) > 95:
             lines.append(" ")
         lines[-1] += f" {part}"
@@ -232,23 +235,23 @@ def _wrapped_syntax(command: Command) -> list[str]:
 
 def _arguments(command: Command) -> Iterator[str]:
     rows = [row for argument in command.arguments for row in _rows(command, argument)]
-    rows = [row for row in rows if row != _A_KEY]
+    rows = [row for row in rows if row != _PLAIN_KEY_ROW]
     if rows:
         yield from _table(("Argument", "Description", "Range", "Default"), rows)
     if command.conflicts:
         yield from ("", "These options cannot be used together:", "")
     for conflict in command.conflicts:
-        yield f"- `{conflict.one}` with `{conflict.other}`: {conflict.why}"
+        yield f"- `{conflict.first}` with `{conflict.second}`: {conflict.reason}"
 
 
-_A_KEY = ("`key`", "The lock.", f"1 to {limits.KEY_BYTES_MAX} bytes", "")
+_PLAIN_KEY_ROW = ("`key`", "The lock.", f"1 to {limits.KEY_BYTES_MAX} bytes", "")
 """The table row of a plain key argument, which is omitted because the preface describes keys."""
 
 
 def _rows(command: Command, argument: Argument, prefix: str = "") -> Iterator[tuple[str, ...]]:
     """Yield table rows for the argument and for each nested argument that has its own value."""
-    of_words = isinstance(argument, OneOf) and argument.of_words
-    if not argument.parts or argument.token or argument.summary or of_words:
+    is_keyword_choice = isinstance(argument, OneOf) and argument.is_keyword_choice
+    if not argument.parts or argument.token or argument.summary or is_keyword_choice:
         yield (
             f"{prefix}`{_name(argument)}`",
             argument.summary,
@@ -256,7 +259,7 @@ def _rows(command: Command, argument: Argument, prefix: str = "") -> Iterator[tu
             _default(command, argument),
         )
         prefix += "... "
-    if not of_words:
+    if not is_keyword_choice:
         for part in argument.parts:
             yield from _rows(command, part, prefix)
 
@@ -273,55 +276,55 @@ def _name(argument: Argument) -> str:
 
 def _range(argument: Argument) -> str:
     if argument.counted:
-        return f"{argument.counted.least} to {argument.counted.most} items"
+        return f"{argument.counted.minimum} to {argument.counted.maximum} items"
     match argument:
         case PureToken() | Block():
             return ""
         case OneOf():
-            return words(*(f"`{part.label}`" for part in argument.arguments))
+            return join_alternatives(*(f"`{part.label}`" for part in argument.arguments))
         case Pattern():
-            return f"a glob pattern of {argument.expects}"
-        case Text() if (argument.least, argument.most) == (0, limits.ARGUMENT_BYTES_MAX):
+            return f"a glob pattern of {argument.allowed_values}"
+        case Text() if (argument.minimum, argument.maximum) == (0, limits.ARGUMENT_BYTES_MAX):
             return "any bytes"
         case Integer():
-            return argument.expects.removeprefix("an integer from ")
+            return argument.allowed_values.removeprefix("an integer from ")
         case _:
-            return argument.expects
+            return argument.allowed_values
 
 
 def _default(command: Command, argument: Argument) -> str:
-    """Return the default to show: the documented text, or else the field's default in `builds`."""
+    """Return the default to show: the documented text, or else the field's default in `binds_to`."""
     if argument.absent:
         return argument.absent
-    if argument.optional and isinstance(argument, Integer) and command.builds:
-        return str(default_of(command.builds, argument))
+    if argument.optional and isinstance(argument, Integer) and command.binds_to:
+        return str(field_default(command.binds_to, argument))
     return ""
 
 
 # --- replies and errors --------------------------------------------------------------------------
 
 
-def _replies(command: Command, described: dict[tuple[Field, ...], str]) -> Iterator[str]:
+def _replies(command: Command, linked_fields: dict[tuple[Field, ...], str]) -> Iterator[str]:
     if len(command.replies) == 1 and not command.replies[0].fields:
-        yield from ("", f"Reply: {_kind(command.replies[0])}. {command.replies[0].when}")
+        yield from ("", f"Reply: {_kind(command.replies[0])}. {command.replies[0].description}")
         return
     yield from ("", "Replies:", "") if command.replies else ()
     for reply in command.replies:
-        yield f"- {_kind(reply)}: {reply.when}"
+        yield f"- {_kind(reply)}: {reply.description}"
         own = tuple(field for field in reply.fields if field.constant is not None)
         others = tuple(field for field in reply.fields if field.constant is None)
-        if others in described:
+        if others in linked_fields:
             yield from _fields(own, "    ")
-            yield f"    - the other fields as in {described[others]}"
+            yield f"    - the other fields as in {linked_fields[others]}"
             continue
-        if others[:-1] in described:
+        if others[:-1] in linked_fields:
             yield from _fields(own, "    ")
-            yield f"    - the other fields as in {described[others[:-1]]}, followed by:"
+            yield f"    - the other fields as in {linked_fields[others[:-1]]}, followed by:"
             yield from _fields(others[-1:], "    ")
             continue
         yield from _fields(reply.fields, "    ")
         if len(others) >= _SHARED_FIELDS_MIN:
-            described[others] = f"the `{reply.name}` reply of {_link(command.name)}"
+            linked_fields[others] = f"the `{reply.name}` reply of {_link(command.name)}"
 
 
 def _fields(fields: tuple[Field, ...], indent: str) -> Iterator[str]:
@@ -374,7 +377,7 @@ def _events() -> Iterator[str]:
     for paragraph in _EVENTS.strip().split("\n\n"):
         yield ""
         yield from [paragraph] if paragraph.startswith("|") else wrap(paragraph, 99)
-    rows = ((f"`{kind.name}`", kind.meaning, kind.reasons) for kind in EVENT_KINDS.values())
+    rows = ((f"`{kind.name}`", kind.description, kind.reasons) for kind in EVENT_TYPES.values())
     yield from _table(("Event", "Description", "Reason"), list(rows))
 
 
@@ -384,7 +387,7 @@ def _errors() -> Iterator[str]:
         "The first word of an error is its code. The message that follows is meant for humans, and may "
         "change between releases."
     )
-    rows = [(f"`{error.code}`", error.meaning, error.remedy) for error in ERRORS.values()]
+    rows = [(f"`{error.code}`", error.meaning, error.remedy) for error in ERROR_CODES.values()]
     yield from _table(("Code", "Meaning", "What to do"), rows)
 
 
@@ -393,16 +396,18 @@ def _unsupported() -> Iterator[str]:
     yield (
         "These commands return `-ERR unknown command` or `-ERR unknown subcommand`, followed by the reason."
     )
-    rows = [(f"resplock {kind.why}.", ", ".join(kind.names)) for kind in unsupported.KINDS]
+    rows = [
+        (f"resplock {kind.why}.", ", ".join(kind.names)) for kind in unsupported.UNSUPPORTED_GROUPS
+    ]
     yield from _table(("Reason", "Commands"), rows)
 
 
-def _table(head: tuple[str, ...], rows: Sequence[tuple[str, ...]]) -> Iterator[str]:
+def _table(header: tuple[str, ...], rows: Sequence[tuple[str, ...]]) -> Iterator[str]:
     """Yield the lines of a Markdown table, omitting empty columns."""
-    used = [place for place in range(len(head)) if any(row[place] for row in rows)]
+    used = [column for column in range(len(header)) if any(row[column] for row in rows)]
     yield ""
-    for row in (head, ("---",) * len(head), *rows):
-        cells = (row[place].replace("|", "\\|") for place in used)
+    for row in (header, ("---",) * len(header), *rows):
+        cells = (row[column].replace("|", "\\|") for column in used)
         yield f"| {' | '.join(cells)} |"
 
 
@@ -412,12 +417,12 @@ def main(arguments: list[str]) -> int:
     paths = [Path(each) for each in arguments if each != "--check"]
     if not check:
         if not paths:
-            sys.stdout.write(page())
+            sys.stdout.write(render())
             return 0
-        paths[0].write_text(page(), encoding="utf-8")
+        paths[0].write_text(render(), encoding="utf-8")
         return 0
     path = paths[0] if paths else DEFAULT_PATH
-    if path.is_file() and path.read_text(encoding="utf-8") == page():
+    if path.is_file() and path.read_text(encoding="utf-8") == render():
         return 0
     print(f"{path} is stale: python -m resplock.resp.reference {path}", file=sys.stderr)
     return 1

@@ -28,7 +28,7 @@ from typing import Any, Final, cast, final
 from msgspec.structs import astuple
 
 from resplock.limits import ARGUMENT_BYTES_MAX, KEY_BYTES_MAX, PIPELINE_DEPTH_MAX
-from resplock.operations import Acquire, AcquireAll, AcquireHold, Operation, Options
+from resplock.operations import Acquire, AcquireAll, AcquireExtended, AcquireOptions, Operation
 from resplock.resp.parser import CRLF
 from resplock.types import DB_PREFIXES
 
@@ -39,20 +39,20 @@ commands in a chunk (the shortest command with a key has 17 bytes).
 assert CHUNK_BYTES_MAX < 17 * PIPELINE_DEPTH_MAX
 assert CHUNK_BYTES_MAX < ARGUMENT_BYTES_MAX
 
-COMMON_BYTES_MAX = 512
+TEMPLATE_BYTES_MAX = 512
 """The size of the largest command that is cached, excluding its key."""
-COMMANDS_KEPT_MAX = 8
+TEMPLATES_MAX = 8
 """The maximum number of cached commands per client."""
 PREFIX_BYTES = 16
 """The length of the prefix that serves as the cache key. It is long enough to tell `LOCK.A` from `LOCK.R`."""
 
-_NONE = bytes(CHUNK_BYTES_MAX + 1)
+_NO_MATCH = bytes(CHUNK_BYTES_MAX + 1)
 """A sentinel that is too long to be a prefix of any chunk."""
 
 
 def _length_lines() -> list[bytes]:
     """Return a table that maps `len(line) + len(key)` to `line`, the key's length followed by CRLF."""
-    by_size = [_NONE] * (CHUNK_BYTES_MAX + 1)
+    by_size = [_NO_MATCH] * (CHUNK_BYTES_MAX + 1)
     for length in range(1, KEY_BYTES_MAX + 1):
         line = b"%d\r\n" % length
         by_size[len(line) + length] = line
@@ -66,7 +66,7 @@ _LENGTH_LINES: Final = _length_lines()
 class RepeatedCommand:
     """A template for commands that differ only in their first argument, the key."""
 
-    __slots__ = ("_between", "_common", "_kind", "_tail", "head", "name")
+    __slots__ = ("_fixed_fields", "_operation_type", "_separator", "_tail", "head", "name")
 
     def __init__(self, arguments: list[bytes], operation: Operation) -> None:
         """Build the template from one command and its bound `operation`, whose first field is `name`."""
@@ -75,11 +75,11 @@ class RepeatedCommand:
         self.head = b"*%d\r\n$%d\r\n%b\r\n$" % (len(arguments), len(self.name), self.name)
         bulks = [b"$%d\r\n%b\r\n" % (len(argument), argument) for argument in arguments[2:]]
         self._tail = CRLF + b"".join(bulks)
-        self._between = self._tail + self.head
-        self._kind = cast("type[Any]", type(operation))
-        self._common = astuple(operation)[1:]
+        self._separator = self._tail + self.head
+        self._operation_type = cast("type[Any]", type(operation))
+        self._fixed_fields = astuple(operation)[1:]
 
-    def take(self, data: bytes, db: int) -> Operation | list[Operation] | None:
+    def match(self, data: bytes, db: int) -> Operation | list[Operation] | None:
         """Return the operation if `data` is one matching command, a list if it is a pipeline of matching
         commands, or else None.
         """
@@ -89,46 +89,50 @@ class RepeatedCommand:
         # In an incomplete command, the head and the tail can overlap.
         if not len(head) + len(tail) <= len(data) <= CHUNK_BYTES_MAX:
             return None
-        kind = self._kind
+        kind = self._operation_type
         bulk = data[len(head) : -len(tail)]
         line = _LENGTH_LINES[len(bulk)]
         if bulk.startswith(line):
-            return cast("Operation", kind(DB_PREFIXES[db] + bulk[len(line) :], *self._common))
-        bulks = bulk.split(self._between)
+            return cast("Operation", kind(DB_PREFIXES[db] + bulk[len(line) :], *self._fixed_fields))
+        bulks = bulk.split(self._separator)
         lines = [_LENGTH_LINES[len(each)] for each in bulks]
         if not all(map(bytes.startswith, bulks, lines)):
             return None
         keys = map(bytes.removeprefix, bulks, lines)
         names = map(DB_PREFIXES[db].__add__, keys)
-        return list(map(kind, names, *map(repeat, self._common)))
+        return list(map(kind, names, *map(repeat, self._fixed_fields)))
 
 
-def attaches(operation: Operation) -> bool:
+def is_connection_bound(operation: Operation) -> bool:
     """Return whether the operation ties a hold or a queue entry to its connection, in which case
     `options.client` must identify the connection.
     """
-    return type(operation) in _WITH_OPTIONS and _ties(cast("Acquire", operation).options)
+    return type(operation) in _WITH_OPTIONS and _options_are_connection_bound(
+        cast("Acquire", operation).options
+    )
 
 
-def _ties(options: Options | None) -> bool:
+def _options_are_connection_bound(options: AcquireOptions | None) -> bool:
     return options is not None and (options.on_close or (options.blocking and options.wait_ms > 0))
 
 
-_WITH_OPTIONS: Final = frozenset({Acquire, AcquireHold, AcquireAll})
+_WITH_OPTIONS: Final = frozenset({Acquire, AcquireExtended, AcquireAll})
 
 
-def learn(kept: dict[bytes, RepeatedCommand], arguments: list[bytes], operation: Operation) -> None:
+def cache_template(
+    templates: dict[bytes, RepeatedCommand], arguments: list[bytes], operation: Operation
+) -> None:
     """Cache a command and its bound operation as a template for later commands.
 
-    `kept` maps the first PREFIX_BYTES bytes of each cached command to its template. The command's first
+    `templates` maps the first PREFIX_BYTES bytes of each cached command to its template. The command's first
     argument must be a `Key`. A command is not cached if its operation does not start with `name` (such as a
     multi-key DEL), or if it is tied to its connection: it may block, and then later commands must not run.
     """
-    if sum(map(len, arguments)) - len(arguments[1]) > COMMON_BYTES_MAX:
+    if sum(map(len, arguments)) - len(arguments[1]) > TEMPLATE_BYTES_MAX:
         return
-    if operation.__struct_fields__[0] != "name" or attaches(operation):
+    if operation.__struct_fields__[0] != "name" or is_connection_bound(operation):
         return
-    if len(kept) >= COMMANDS_KEPT_MAX:
-        kept.clear()
+    if len(templates) >= TEMPLATES_MAX:
+        templates.clear()
     repeated = RepeatedCommand(arguments, operation)
-    kept[repeated.head[:PREFIX_BYTES]] = repeated
+    templates[repeated.head[:PREFIX_BYTES]] = repeated

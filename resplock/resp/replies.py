@@ -3,9 +3,9 @@
 Pure. `encode` takes Python values, for node-local commands. `encode_result` takes the results of operations
 and queries. Hot paths index the encoder tables (such as `ENCODERS`) by type directly.
 
-Map encoders are generated from the declarations in `shapes.py`: one template per protocol, filled by `%` with
-the values from an `attrgetter`. This is faster than joining pieces, and encoding `Granted`, the most frequent
-reply, takes little more than one call into C.
+Map encoders are generated from the declarations in `reply_schemas.py`: one template per protocol, filled by
+`%` with the values from an `attrgetter`. This is faster than joining pieces, and encoding `Granted`, the most
+frequent reply, takes little more than one call into C.
 
 Invariant: an error message never contains CR, LF or NUL, so client input cannot end the line early.
 
@@ -22,22 +22,22 @@ import msgspec
 
 from resplock import operations as ops
 from resplock.errors import CommandError
-from resplock.resp import shapes
+from resplock.resp import reply_schemas
 from resplock.resp.error_texts import reword
 from resplock.resp.quoting import quote
-from resplock.resp.shapes import Field, Reply, RespType
-from resplock.resp.values import Constant, ErrorValue, Members, Push, Simple, Verbatim
-from resplock.script.values import shortest_number
+from resplock.resp.reply_schemas import Field, Reply, RespType
+from resplock.resp.values import Constant, ErrorValue, Push, RespSet, SimpleString, VerbatimString
+from resplock.script.values import format_shortest
 from resplock.types import key_of
 
 ERROR_BYTES_MAX: Final = 1024
 """The maximum size of an error reply, including its code."""
-INTEGERS_PREBUILT: Final = 1024
+PRECOMPUTED_INTEGERS: Final = 1024
 """The number of precomputed integer replies (:0, :1, ...)."""
 DEADLOCK_STEPS_SHOWN_MAX: Final = 8
 """The maximum number of steps of the cycle that a DEADLOCK error shows."""
 _STEP_BYTES_MAX: Final = 24
-HUNDREDTHS_PREBUILT: Final = 512
+PRECOMPUTED_HUNDREDTHS: Final = 512
 """The number of precomputed double replies (0.0, 0.01, ...)."""
 
 Encoder: TypeAlias = Callable[[Any], bytes]
@@ -60,10 +60,10 @@ def encode(value: object, protocol: int) -> bytes:
 
 def encode_error(error: CommandError) -> bytes:
     """Encode a CommandError as an error reply."""
-    return encode_failure(error.code, reword(error.text))
+    return encode_error_line(error.code, reword(error.text))
 
 
-def encode_failure(code: str, text: str) -> bytes:
+def encode_error_line(code: str, text: str) -> bytes:
     """Encode an error reply as one line, truncated to ERROR_BYTES_MAX bytes.
 
     Surrogates from `quoting.verbatim` are converted back to the client's original bytes.
@@ -79,12 +79,12 @@ def encode_failure(code: str, text: str) -> bytes:
 _LINE_SAFE = bytes.maketrans(b"\r\n\0", b"   ")
 
 
-def _simple(value: Simple) -> bytes:
+def _simple(value: SimpleString) -> bytes:
     return b"+%b\r\n" % value.text.encode().translate(_LINE_SAFE)
 
 
-def _failure(value: ErrorValue) -> bytes:
-    return encode_failure(value.code, value.text)
+def _error_value(value: ErrorValue) -> bytes:
+    return encode_error_line(value.code, value.text)
 
 
 def _bulk(value: bytes) -> bytes:
@@ -100,16 +100,16 @@ def _bulk_or_text(value: bytes | str) -> bytes:
 
 
 def _integer(value: int) -> bytes:
-    if 0 <= value < INTEGERS_PREBUILT:
+    if 0 <= value < PRECOMPUTED_INTEGERS:
         return _INTEGERS[value]
     assert -(2**63) <= value < 2**63, "RESP integers have 64 bits"
     return b":%d\r\n" % value
 
 
-_INTEGERS = [b":%d\r\n" % number for number in range(INTEGERS_PREBUILT)]
+_INTEGERS = [b":%d\r\n" % number for number in range(PRECOMPUTED_INTEGERS)]
 
 
-def decimal_digits(value: float) -> bytes:
+def format_double(value: float) -> bytes:
     """Format a double with the fewest digits that round-trip, or as `inf`, `-inf` or `nan` like Redis."""
     return repr(value).removesuffix(".0").encode()
 
@@ -123,18 +123,18 @@ def _boolean_3(value: bool) -> bytes:
 
 
 def _double_2(value: float) -> bytes:
-    return _bulk(decimal_digits(value))
+    return _bulk(format_double(value))
 
 
 def _double_3(value: float) -> bytes:
-    return b",%b\r\n" % decimal_digits(value)
+    return b",%b\r\n" % format_double(value)
 
 
-def _verbatim_2(value: Verbatim) -> bytes:
+def _verbatim_2(value: VerbatimString) -> bytes:
     return _text(value.text)
 
 
-def _verbatim_3(value: Verbatim) -> bytes:
+def _verbatim_3(value: VerbatimString) -> bytes:
     text = value.text.encode()
     return b"=%d\r\ntxt:%b\r\n" % (len(text) + 4, text)
 
@@ -142,7 +142,7 @@ def _verbatim_3(value: Verbatim) -> bytes:
 def _value_encoders(protocol: int) -> Encoders:
     """Return the encoders of Python values, by type."""
     encoders: Encoders = {}
-    in_three = protocol == 3
+    is_resp3 = protocol == 3
 
     def each(values: Iterable[Any]) -> list[bytes]:
         return [encoders[type(value)](value) for value in values]
@@ -154,35 +154,35 @@ def _value_encoders(protocol: int) -> Encoders:
     def constant(value: Constant) -> bytes:
         return encoders[type(value.value)](value.value)
 
-    def items(value: Members | Push, mark: bytes) -> bytes:
+    def items(value: RespSet | Push, mark: bytes) -> bytes:
         return b"%b%d\r\n%b" % (mark, len(value.items), b"".join(each(value.items)))
 
     def mapping(value: dict[Any, Any]) -> bytes:
         flat = each(chain.from_iterable(value.items()))
-        head = b"%%%d\r\n" % len(value) if in_three else b"*%d\r\n" % len(flat)
+        head = b"%%%d\r\n" % len(value) if is_resp3 else b"*%d\r\n" % len(flat)
         return head + b"".join(flat)
 
     def unordered(value: set[Any] | frozenset[Any]) -> bytes:
         # Sort the items so that equal sets always encode to the same bytes.
         return b"%b%d\r\n%b" % (set_mark, len(value), b"".join(sorted(each(value))))
 
-    set_mark, push_mark = (b"~", b">") if in_three else (b"*", b"*")
+    set_mark, push_mark = (b"~", b">") if is_resp3 else (b"*", b"*")
     encoders |= {
         type(None): lambda _: NIL[protocol],
-        bool: _boolean_3 if in_three else _boolean_2,
+        bool: _boolean_3 if is_resp3 else _boolean_2,
         int: _integer,
-        float: _double_3 if in_three else _double_2,
+        float: _double_3 if is_resp3 else _double_2,
         bytes: _bulk,
         str: _text,
-        Simple: _simple,
-        ErrorValue: _failure,
-        Verbatim: _verbatim_3 if in_three else _verbatim_2,
+        SimpleString: _simple,
+        ErrorValue: _error_value,
+        VerbatimString: _verbatim_3 if is_resp3 else _verbatim_2,
         list: array,
         tuple: array,
         dict: mapping,
         set: unordered,
         frozenset: unordered,
-        Members: lambda value: items(value, set_mark),
+        RespSet: lambda value: items(value, set_mark),
         Push: lambda value: items(value, push_mark),
         Constant: constant,
     }
@@ -190,7 +190,7 @@ def _value_encoders(protocol: int) -> Encoders:
 
 
 NIL: Final = {2: b"$-1\r\n", 3: b"_\r\n"}
-NO_ARRAY: Final = {2: b"*-1\r\n", 3: b"_\r\n"}
+NIL_ARRAY: Final = {2: b"*-1\r\n", 3: b"_\r\n"}
 VALUE_ENCODERS: Final[dict[int, Encoders]] = {
     protocol: _value_encoders(protocol) for protocol in (2, 3)
 }
@@ -205,17 +205,17 @@ def _hundredths(protocol: int) -> Encoder:
     Small values are precomputed, which covers most backoff multipliers and jitters.
     """
     double = VALUE_ENCODERS[protocol][float]
-    prebuilt = [double(hundredths / 100) for hundredths in range(HUNDREDTHS_PREBUILT)]
+    prebuilt = [double(hundredths / 100) for hundredths in range(PRECOMPUTED_HUNDREDTHS)]
 
     def encode_hundredths(value: int) -> bytes:
-        if 0 <= value < HUNDREDTHS_PREBUILT:
+        if 0 <= value < PRECOMPUTED_HUNDREDTHS:
             return prebuilt[value]
         return double(value / 100)
 
     return encode_hundredths
 
 
-def _convert(field: Field, protocol: int) -> Encoder | None:
+def _field_encoder(field: Field, protocol: int) -> Encoder | None:
     """Return the encoder of a field's value, or None for an integer, which the template formats itself."""
     values = VALUE_ENCODERS[protocol]
     if field.name == "key":
@@ -250,14 +250,14 @@ def _maps_encoder(fields: tuple[Field, ...], protocol: int) -> Encoder:
     if optional := [field for field in fields if field.optional]:
         [one] = optional
         others = tuple([field for field in fields if field is not one])
-        encode_map = _either_encoder(one, encode_map, _map_encoder(others, protocol))
+        encode_map = _omit_if_none_encoder(one, encode_map, _map_encoder(others, protocol))
     return lambda items: b"*%d\r\n%b" % (len(items), b"".join(map(encode_map, items)))
 
 
-def _either_encoder(field: Field, with_it: Encoder, without: Encoder) -> Encoder:
+def _omit_if_none_encoder(field: Field, with_field: Encoder, without_field: Encoder) -> Encoder:
     """Return a map encoder that omits `field` if its value is None."""
     read = attrgetter(field.attribute)
-    return lambda item: without(item) if read(item) is None else with_it(item)
+    return lambda item: without_field(item) if read(item) is None else with_field(item)
 
 
 def _map_template(fields: tuple[Field, ...], protocol: int) -> tuple[bytes, list[Field]]:
@@ -272,7 +272,7 @@ def _map_template(fields: tuple[Field, ...], protocol: int) -> tuple[bytes, list
         if field.constant is not None:
             template += value[type(field.constant)](field.constant).replace(b"%", b"%%")
             continue
-        template += b":%d\r\n" if _convert(field, protocol) is None else b"%b"
+        template += b":%d\r\n" if _field_encoder(field, protocol) is None else b"%b"
         varying.append(field)
     return template, varying
 
@@ -281,9 +281,9 @@ def _map_encoder(fields: tuple[Field, ...], protocol: int) -> Encoder:
     """Return the encoder of a declared map."""
     template, varying = _map_template(fields, protocol)
     conversions = [
-        (place, convert)
-        for place, field in enumerate(varying)
-        if (convert := _convert(field, protocol)) is not None
+        (position, convert)
+        for position, field in enumerate(varying)
+        if (convert := _field_encoder(field, protocol)) is not None
     ]
     read: Callable[[Any], Any] = attrgetter(*[field.attribute for field in varying])
     if len(varying) == 1:
@@ -294,8 +294,8 @@ def _map_encoder(fields: tuple[Field, ...], protocol: int) -> Encoder:
 
     def encode_map(outcome: Any) -> bytes:
         values = list(read(outcome))
-        for place, convert in conversions:
-            values[place] = convert(values[place])
+        for position, convert in conversions:
+            values[position] = convert(values[position])
         return template % tuple(values)
 
     return encode_map
@@ -306,8 +306,8 @@ def _optional_map_encoder(reply: Reply, protocol: int) -> Encoder:
 
     The encoder builds a template for each combination of present fields on first use.
     """
-    assert reply.of is not None
-    defaults = {each.name: each.default for each in msgspec.structs.fields(reply.of)}
+    assert reply.result_type is not None
+    defaults = {each.name: each.default for each in msgspec.structs.fields(reply.result_type)}
     optional = [field for field in reply.fields if field.optional]
     absent = tuple(defaults[field.attribute] for field in optional)
     read = attrgetter(*[field.attribute for field in optional])
@@ -318,8 +318,8 @@ def _optional_map_encoder(reply: Reply, protocol: int) -> Encoder:
         present = tuple(map(ne, read(answer), absent))
         encoder = encoders.get(present)
         if encoder is None:
-            left_out = {field for field, there in zip(optional, present, strict=True) if not there}
-            fields = tuple([field for field in reply.fields if field not in left_out])
+            omitted = {field for field, there in zip(optional, present, strict=True) if not there}
+            fields = tuple([field for field in reply.fields if field not in omitted])
             encoder = encoders[present] = _map_encoder(fields, protocol)
         return encoder(answer)
 
@@ -330,19 +330,19 @@ def _optional_map_encoder(reply: Reply, protocol: int) -> Encoder:
 
 
 def _not_held(outcome: ops.NotHeld) -> bytes:
-    return encode_failure("NOTHELD", f"the lock {quote(key_of(outcome.name))} is not held")
+    return encode_error_line("NOTHELD", f"the lock {quote(key_of(outcome.name))} is not held")
 
 
 def _not_owner(outcome: ops.NotOwner) -> bytes:
     key, holder = quote(key_of(outcome.name)), quote(outcome.holder)
     text = f"the lock {key} is held by {holder} with version {outcome.version}"
-    return encode_failure("NOTOWNER", text)
+    return encode_error_line("NOTOWNER", text)
 
 
 def _stale(outcome: ops.Stale) -> bytes:
     key = quote(key_of(outcome.name))
     text = f"the lock {key} is held with version {outcome.current}, not {outcome.given}"
-    return encode_failure("STALE", text)
+    return encode_error_line("STALE", text)
 
 
 def _unblocked(outcome: ops.Unblocked) -> bytes:
@@ -352,37 +352,37 @@ def _unblocked(outcome: ops.Unblocked) -> bytes:
     gets INDOUBT.
     """
     if outcome.reason == "disconnected":
-        return _TAKEN_FOR_CLOSED
-    return encode_failure("UNBLOCKED", _WHY_UNBLOCKED[outcome.reason])
+        return _PRESUMED_DISCONNECTED
+    return encode_error_line("UNBLOCKED", _UNBLOCKED_MESSAGES[outcome.reason])
 
 
 def _not_waiting(outcome: ops.NotWaiting) -> bytes:
     text = f"the owner is not waiting for the lock {quote(key_of(outcome.name))}"
-    return encode_failure("NOTWAITING", text)
+    return encode_error_line("NOTWAITING", text)
 
 
 def _queue_full(outcome: ops.QueueFull) -> bytes:
     key = quote(key_of(outcome.name))
-    return encode_failure("QUEUEFULL", f"the lock {key} already has {outcome.waiters} waiters")
+    return encode_error_line("QUEUEFULL", f"the lock {key} already has {outcome.waiters} waiters")
 
 
 def _deadlock(outcome: ops.Deadlock) -> bytes:
     """Encode the DEADLOCK error with the cycle, starting at the requester. A long cycle is elided."""
     cycle = outcome.cycle
-    left_out = max(len(cycle) - DEADLOCK_STEPS_SHOWN_MAX, 0)
-    shown = cycle[: DEADLOCK_STEPS_SHOWN_MAX - 1] + cycle[-1:] if left_out else cycle
+    omitted = max(len(cycle) - DEADLOCK_STEPS_SHOWN_MAX, 0)
+    shown = cycle[: DEADLOCK_STEPS_SHOWN_MAX - 1] + cycle[-1:] if omitted else cycle
     steps = [
         f"waits for {quote(owner, _STEP_BYTES_MAX)} (lock {quote(key_of(name), _STEP_BYTES_MAX)})"
         for name, owner in shown
     ]
-    if left_out:
-        steps.insert(-1, f"... {left_out} more ...")
+    if omitted:
+        steps.insert(-1, f"... {omitted} more ...")
     text = "waiting would create a cycle: the owner " + ", who ".join(steps)
-    return encode_failure("DEADLOCK", text)
+    return encode_error_line("DEADLOCK", text)
 
 
-def _refused(outcome: ops.Refused) -> bytes:
-    return encode_failure(outcome.code, reword(outcome.text))
+def _rejected(outcome: ops.Rejected) -> bytes:
+    return encode_error_line(outcome.code, reword(outcome.text))
 
 
 def _cancelled(outcome: ops.Cancelled) -> bytes:
@@ -394,17 +394,17 @@ def _in_doubt(_outcome: ops.InDoubt) -> bytes:
 
 
 def _no_leader(outcome: ops.NoLeader) -> bytes:
-    return encode_failure("CLUSTERDOWN", f"{outcome.why}; the command was not proposed")
+    return encode_error_line("CLUSTERDOWN", f"{outcome.reason}; the command was not proposed")
 
 
 def _busy(outcome: ops.Busy) -> bytes:
-    return encode_failure("BUSY", f"{reword(outcome.what)}; nothing was done, try again later")
+    return encode_error_line("BUSY", f"{reword(outcome.reason)}; nothing was done, try again later")
 
 
 def _moved(outcome: ops.Moved) -> bytes:
     """Encode a MOVED error. As in Redis, an IPv6 host has no brackets: clients split at the last colon."""
-    place = outcome.address.replace("[", "").replace("]", "")
-    return encode_failure("MOVED", f"{outcome.slot} {place}")
+    address = outcome.address.replace("[", "").replace("]", "")
+    return encode_error_line("MOVED", f"{outcome.slot} {address}")
 
 
 def _loading(_outcome: ops.Loading) -> bytes:
@@ -421,10 +421,10 @@ def _values_reply(protocol: int) -> Encoder:
     return lambda outcome: values(outcome.values)
 
 
-def _taken_encoder(protocol: int) -> Encoder:
-    """Return the encoder of `Taken`, the result of a blocking pop."""
+def _blocking_pop_encoder(protocol: int) -> Encoder:
+    """Return the encoder of `BlockingPopResult`, the result of a blocking pop."""
 
-    def taken(outcome: ops.Taken) -> bytes:
+    def taken(outcome: ops.BlockingPopResult) -> bytes:
         if outcome.popped is not None:
             return ENCODERS[protocol][type(outcome.popped)](outcome.popped)
         return b"*2\r\n%b%b" % (_bulk(key_of(outcome.name)), _bulk(outcome.item))
@@ -440,11 +440,11 @@ def _status(outcome: ops.Status) -> bytes:
     return b"+%b\r\n" % outcome.text.encode()
 
 
-def _scripted_2(outcome: ops.Scripted) -> bytes:
+def _scripted_2(outcome: ops.ScriptReply) -> bytes:
     return outcome.resp2
 
 
-def _scripted_3(outcome: ops.Scripted) -> bytes:
+def _scripted_3(outcome: ops.ScriptReply) -> bytes:
     return outcome.resp3 or outcome.resp2
 
 
@@ -460,33 +460,35 @@ def _done(_outcome: ops.Done) -> bytes:
     return b"+OK\r\n"
 
 
-def _kept(outcome: ops.Kept) -> bytes:
+def _keepalive(outcome: ops.KeepAliveResult) -> bytes:
     if outcome.lost is None:
         return _integer(outcome.renewed)
     keys = b"".join([_bulk(key_of(name)) for name in outcome.lost])
     return b"*%d\r\n%b" % (len(outcome.lost), keys)
 
 
-_WHY_UNBLOCKED = {
+_UNBLOCKED_MESSAGES = {
     "unblocked": "client unblocked via CLIENT UNBLOCK",
     "cancelled": "the wait was canceled by LOCK.CANCEL",
     "replaced": "a second request from the same owner took over the queue position",
 }
-_TAKEN_FOR_CLOSED = encode_failure(
+_PRESUMED_DISCONNECTED = encode_error_line(
     "INDOUBT",
     "the connection was considered closed: retry with the same REQUEST to keep your queue position",
 )
-_IN_DOUBT = encode_failure(
+_IN_DOUBT = encode_error_line(
     "INDOUBT",
     "the outcome of the command is unknown: repeat it with the same REQUEST",
 )
-_WRONG_TYPE = encode_failure("WRONGTYPE", "Operation against a key holding the wrong kind of value")
-_LOADING = encode_failure(
+_WRONG_TYPE = encode_error_line(
+    "WRONGTYPE", "Operation against a key holding the wrong kind of value"
+)
+_LOADING = encode_error_line(
     "LOADING", "the node is still applying its log; nothing was done, try again later"
 )
 
 
-_UNAPPLIED: Encoders = {
+_NOT_APPLIED_ENCODERS: Encoders = {
     ops.InDoubt: _in_doubt,
     ops.NoLeader: _no_leader,
     ops.Busy: _busy,
@@ -500,15 +502,15 @@ def _array(encoded: list[bytes]) -> bytes:
     return b"*%d\r\n%b" % (len(encoded), b"".join(encoded))
 
 
-def _scored_in_2(answer: ops.Scored) -> bytes:
+def _scored_2(answer: ops.ScoredMembers) -> bytes:
     return _array(
-        [_bulk(word) for name, score in answer.pairs for word in (name, shortest_number(score))]
+        [_bulk(word) for name, score in answer.pairs for word in (name, format_shortest(score))]
     )
 
 
-def _scored_in_3(answer: ops.Scored) -> bytes:
+def _scored_3(answer: ops.ScoredMembers) -> bytes:
     return _array(
-        [b"*2\r\n%b,%b\r\n" % (_bulk(name), shortest_number(score)) for name, score in answer.pairs]
+        [b"*2\r\n%b,%b\r\n" % (_bulk(name), format_shortest(score)) for name, score in answer.pairs]
     )
 
 
@@ -543,7 +545,7 @@ def _members_3(answer: ops.Members) -> bytes:
     return b"~%d\r\n%b" % (len(answer.members), b"".join(map(_bulk, answer.members)))
 
 
-def _string_encoders(protocol: int) -> Encoders:
+def _redis_encoders(protocol: int) -> Encoders:
     """Return the encoders for the results of Redis string, collection and script commands."""
     array = VALUE_ENCODERS[protocol][tuple]
 
@@ -551,7 +553,7 @@ def _string_encoders(protocol: int) -> Encoders:
         if score is None:
             return NIL[protocol]
         return (
-            _bulk(shortest_number(score)) if protocol == 2 else b",%b\r\n" % shortest_number(score)
+            _bulk(format_shortest(score)) if protocol == 2 else b",%b\r\n" % format_shortest(score)
         )
 
     def popped_scores(answer: ops.PoppedScores) -> bytes:
@@ -566,12 +568,12 @@ def _string_encoders(protocol: int) -> Encoders:
         ops.Numbers: lambda answer: array(answer.values),
         ops.Score: lambda answer: scores(answer.value),
         ops.Scores: lambda answer: _array([scores(each) for each in answer.values]),
-        ops.Scored: _scored_in_2 if protocol == 2 else _scored_in_3,
+        ops.ScoredMembers: _scored_2 if protocol == 2 else _scored_3,
         ops.Pairs: _pairs_2 if protocol == 2 else _pairs_3,
         ops.Members: _members_2 if protocol == 2 else _members_3,
         ops.FieldValues: _pairs_2 if protocol == 2 else _field_values_3,
         ops.ElementPage: _element_page,
-        ops.RankedScore: lambda each: _array([_integer(each.rank), scores(each.score)]),
+        ops.RankAndScore: lambda each: _array([_integer(each.rank), scores(each.score)]),
         ops.ScoredMember: lambda each: _array([_bulk(each.member), scores(each.score)]),
         ops.PoppedItems: _popped_items,
         ops.PoppedScores: popped_scores,
@@ -579,7 +581,7 @@ def _string_encoders(protocol: int) -> Encoders:
             [_bulk(key_of(each.name)), _bulk(each.member), scores(each.score)]
         ),
         ops.WrongType: _wrong_type,
-        ops.Scripted: _scripted_2 if protocol == 2 else _scripted_3,
+        ops.ScriptReply: _scripted_2 if protocol == 2 else _scripted_3,
     }
 
 
@@ -588,7 +590,7 @@ def _released_encoder(protocol: int) -> Encoder:
 
     The usual reply (no reentrant holds left, no waiter promoted) is precomputed.
     """
-    encode_map = _map_encoder(shapes.RELEASED.fields, protocol)
+    encode_map = _map_encoder(reply_schemas.RELEASED.fields, protocol)
     usual = encode_map(ops.Released())
 
     def released(outcome: ops.Released) -> bytes:
@@ -599,20 +601,22 @@ def _released_encoder(protocol: int) -> Encoder:
     return released
 
 
-def _outcome_encoders(protocol: int) -> Encoders:
+def _operation_encoders(protocol: int) -> Encoders:
     """Return the encoders for the results of operations. `Blocked` has none because it is never sent."""
     return {
-        ops.Granted: _map_encoder(shapes.GRANTED.fields, protocol),
-        ops.GrantedNumber: _map_encoder(shapes.GRANTED_SLOT.fields, protocol),
-        ops.Held: _map_encoder(shapes.HELD.fields, protocol),
-        ops.TimedOut: _map_encoder(shapes.TIMEOUT.fields, protocol),
-        ops.HeldAtHolderLimit: _map_encoder(shapes.HELD_AT_HOLDER_LIMIT.fields, protocol),
-        ops.TimedOutAtHolderLimit: _map_encoder(shapes.TIMEOUT_AT_HOLDER_LIMIT.fields, protocol),
-        ops.Queued: _map_encoder(shapes.QUEUED.fields, protocol),
-        ops.Lost: _map_encoder(shapes.LOST.fields, protocol),
+        ops.Granted: _map_encoder(reply_schemas.GRANTED.fields, protocol),
+        ops.GrantedWithSlot: _map_encoder(reply_schemas.GRANTED_SLOT.fields, protocol),
+        ops.Held: _map_encoder(reply_schemas.HELD.fields, protocol),
+        ops.TimedOut: _map_encoder(reply_schemas.TIMEOUT.fields, protocol),
+        ops.HeldAtHolderLimit: _map_encoder(reply_schemas.HELD_AT_HOLDER_LIMIT.fields, protocol),
+        ops.TimedOutAtHolderLimit: _map_encoder(
+            reply_schemas.TIMEOUT_AT_HOLDER_LIMIT.fields, protocol
+        ),
+        ops.Queued: _map_encoder(reply_schemas.QUEUED.fields, protocol),
+        ops.Lost: _map_encoder(reply_schemas.LOST.fields, protocol),
         ops.Released: _released_encoder(protocol),
-        ops.Renewed: _map_encoder(shapes.RENEWED.fields, protocol),
-        ops.Kept: _kept,
+        ops.Renewed: _map_encoder(reply_schemas.RENEWED.fields, protocol),
+        ops.KeepAliveResult: _keepalive,
         ops.Broken: _broken,
         ops.NotHeld: _not_held,
         ops.NotOwner: _not_owner,
@@ -622,22 +626,22 @@ def _outcome_encoders(protocol: int) -> Encoders:
         ops.QueueFull: _queue_full,
         ops.Deadlock: _deadlock,
         ops.Cancelled: _cancelled,
-        ops.Refused: _refused,
+        ops.Rejected: _rejected,
         ops.Done: _done,
         ops.Watched: _done,
-        ops.Executed: _executed_encoder(protocol),
-        ops.Taken: _taken_encoder(protocol),
-        ops.NoItem: lambda _: NO_ARRAY[protocol],
-        **_string_encoders(protocol),
-        **_UNAPPLIED,
+        ops.ExecResult: _executed_encoder(protocol),
+        ops.BlockingPopResult: _blocking_pop_encoder(protocol),
+        ops.NullArray: lambda _: NIL_ARRAY[protocol],
+        **_redis_encoders(protocol),
+        **_NOT_APPLIED_ENCODERS,
     }
 
 
 def _executed_encoder(protocol: int) -> Encoder:
     """Return the encoder of EXEC's result: an array of the results, or a null array."""
-    nil = NO_ARRAY[protocol]
+    nil = NIL_ARRAY[protocol]
 
-    def executed(outcome: ops.Executed) -> bytes:
+    def executed(outcome: ops.ExecResult) -> bytes:
         if outcome.results is None:
             return nil
         encoders = ENCODERS[protocol]
@@ -650,19 +654,23 @@ def _executed_encoder(protocol: int) -> Encoder:
 # --- results of a pipeline -----------------------------------------------------------------------
 
 
-def encode_results(results: Sequence[Any], encoders: Encoders, alike: PipelineEncoders) -> bytes:
-    """Encode the replies to a pipeline. `alike` has faster encoders for results that all have one type."""
+def encode_results(
+    results: Sequence[Any], encoders: Encoders, pipeline_encoders: PipelineEncoders
+) -> bytes:
+    """Encode the replies to a pipeline. `pipeline_encoders` has faster encoders for results that all have one
+    type.
+    """
     kind = type(results[0])
-    encode_alike = alike.get(kind)
-    if encode_alike is not None and list(map(type, results)).count(kind) == len(results):
-        return encode_alike(results)
+    encode_uniform = pipeline_encoders.get(kind)
+    if encode_uniform is not None and list(map(type, results)).count(kind) == len(results):
+        return encode_uniform(results)
     return b"".join([encoders[type(result)](result) for result in results])
 
 
 def _grants_encoder(protocol: int) -> PipelineEncoder:
     """Return the encoder of several `Granted` results. One combined template takes 20% less time."""
-    template, varying = _map_template(shapes.GRANTED.fields, protocol)
-    assert all(_convert(field, protocol) is None for field in varying), "integers only"
+    template, varying = _map_template(reply_schemas.GRANTED.fields, protocol)
+    assert all(_field_encoder(field, protocol) is None for field in varying), "integers only"
     read: Callable[[Any], Any] = attrgetter(*[field.attribute for field in varying])
 
     def grants(outcomes: Sequence[ops.Granted]) -> bytes:
@@ -697,7 +705,7 @@ PIPELINE_ENCODERS: Final[dict[int, PipelineEncoders]] = {
 # --- results of queries --------------------------------------------------------------------------
 
 
-def encode_result(result: ops.Answer | ops.NotDone, protocol: int) -> bytes:
+def encode_result(result: ops.Answer | ops.NodeFailure, protocol: int) -> bytes:
     """Encode the result of an operation or a query as a reply."""
     return ENCODERS[protocol][type(result)](result)
 
@@ -707,12 +715,12 @@ def _library(info: ops.LibraryInfo) -> dict[str, Any]:
         {
             "name": each.name,
             "description": each.description,
-            "flags": Members(tuple([Simple(flag) for flag in each.flags])),
+            "flags": RespSet(tuple([SimpleString(flag) for flag in each.flags])),
         }
         for each in info.functions
     ]
-    told = {"library_name": info.name, "engine": "LUA", "functions": functions}
-    return told if info.code is None else told | {"library_code": info.code}
+    entry = {"library_name": info.name, "engine": "LUA", "functions": functions}
+    return entry if info.code is None else entry | {"library_code": info.code}
 
 
 def _library_counts(counts: ops.LibraryCounts) -> dict[str, Any]:
@@ -721,9 +729,9 @@ def _library_counts(counts: ops.LibraryCounts) -> dict[str, Any]:
     return {"running_script": None, "engines": {"LUA": lua}}
 
 
-def _answer_encoders(protocol: int) -> Encoders:
+def _query_encoders(protocol: int) -> Encoders:
     """Return the encoders for the results of queries."""
-    lock_info = _optional_map_encoder(shapes.LOCK_INFO, protocol)
+    lock_info = _optional_map_encoder(reply_schemas.LOCK_INFO, protocol)
 
     def lock_page(page: ops.LockPage) -> bytes:
         locks = b"".join([lock_info(lock) for lock in page.locks])
@@ -734,7 +742,7 @@ def _answer_encoders(protocol: int) -> Encoders:
         cursor = _bulk(b"%d" % page.cursor)
         return b"*2\r\n%b*%d\r\n%b" % (cursor, len(page.names), keys)
 
-    def matches(found: ops.Matches) -> bytes:
+    def matches(found: ops.LcsMatches) -> bytes:
         ranges = [
             [[i, last_i], [j, last_j], *([last_i - i + 1] if found.with_lengths else ())]
             for i, last_i, j, last_j in found.ranges
@@ -742,27 +750,27 @@ def _answer_encoders(protocol: int) -> Encoders:
         return encode({"matches": ranges, "len": found.length}, protocol)
 
     return {
-        ops.LibraryPage: lambda page: encode([*map(_library, page.libraries)], protocol),
+        ops.LibraryList: lambda page: encode([*map(_library, page.libraries)], protocol),
         ops.LibraryCounts: lambda counts: encode(_library_counts(counts), protocol),
         ops.LockInfo: lock_info,
-        ops.Matches: matches,
+        ops.LcsMatches: matches,
         ops.KeyPage: key_page,
         type(None): VALUE_ENCODERS[protocol][type(None)],
         ops.LockPage: lock_page,
         int: _integer,
         bool: _boolean_2,  # sent as an integer in RESP3 too
-        ops.Stats: _map_encoder(shapes.STATS.fields, protocol),
-        ops.Advised: _map_encoder(shapes.ADVICE.fields, protocol),
-        **_string_encoders(protocol),
-        **_UNAPPLIED,
+        ops.Stats: _map_encoder(reply_schemas.STATS.fields, protocol),
+        ops.BackoffResult: _map_encoder(reply_schemas.BACKOFF_ADVICE.fields, protocol),
+        **_redis_encoders(protocol),
+        **_NOT_APPLIED_ENCODERS,
     }
 
 
 ENCODERS: Final[dict[int, Encoders]] = {
-    protocol: _outcome_encoders(protocol) | _answer_encoders(protocol) for protocol in (2, 3)
+    protocol: _operation_encoders(protocol) | _query_encoders(protocol) for protocol in (2, 3)
 }
 """The encoders of results, by protocol and type: `ENCODERS[protocol][type(result)](result)`."""
-MAY_BE_ERRORS: Final[tuple[type[Any], ...]] = (
+ERROR_RESULT_TYPES: Final[tuple[type[Any], ...]] = (
     ops.NotHeld,
     ops.NotOwner,
     ops.Stale,
@@ -770,9 +778,9 @@ MAY_BE_ERRORS: Final[tuple[type[Any], ...]] = (
     ops.NotWaiting,
     ops.QueueFull,
     ops.Deadlock,
-    ops.Refused,
+    ops.Rejected,
     ops.WrongType,
-    ops.Scripted,
-    *_UNAPPLIED,
+    ops.ScriptReply,
+    *_NOT_APPLIED_ENCODERS,
 )
 """The result types that can encode to an error reply."""

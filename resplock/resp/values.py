@@ -7,7 +7,7 @@ from typing import Any
 import msgspec
 
 
-class Simple(msgspec.Struct, frozen=True):
+class SimpleString(msgspec.Struct, frozen=True):
     """A simple string, such as OK."""
 
     text: str
@@ -20,13 +20,13 @@ class ErrorValue(msgspec.Struct, frozen=True):
     text: str
 
 
-class Verbatim(msgspec.Struct, frozen=True):
+class VerbatimString(msgspec.Struct, frozen=True):
     """A RESP3 verbatim string, such as the reply to INFO. A bulk string in RESP2."""
 
     text: str
 
 
-class Members(msgspec.Struct, frozen=True):
+class RespSet(msgspec.Struct, frozen=True):
     """A RESP3 set with a fixed order, whose items need not be hashable. An array in RESP2."""
 
     items: tuple[Any, ...]

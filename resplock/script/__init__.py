@@ -22,7 +22,7 @@ Pure. The package is independent of commands and locks: `redis.call` is a callba
 """
 
 from resplock.script.dialects import Dialect
-from resplock.script.failures import UnsupportedScript
+from resplock.script.errors import CompileError
 from resplock.script.functions import Library
 from resplock.script.program import Program, script_sha1
 from resplock.script.replies import ErrorReply, Reply, StatusReply, encode
@@ -33,7 +33,7 @@ __all__ = [
     "ErrorReply",
     "Library",
     "Program",
-    "UnsupportedScript",
+    "CompileError",
     "Reply",
     "Run",
     "StatusReply",

@@ -15,9 +15,9 @@ from typing import Any, Final, TypeAlias, assert_never
 
 from resplock import limits
 from resplock.script import syntax
-from resplock.script.failures import LibraryError, LuaError, located_error
-from resplock.script.library import GLOBALS, STRING
+from resplock.script.errors import BuiltinError, LuaError, located_error
 from resplock.script.run import Run
+from resplock.script.stdlib import GLOBALS, STRING
 from resplock.script.values import (
     Body,
     Function,
@@ -117,9 +117,9 @@ def _declare(node: syntax.Declare) -> Execute:
 
 def _store_all(stores: list[Store], values: EvaluateAll) -> Execute:
     def execute(frame: Frame) -> None:
-        given = values(frame)
+        results = values(frame)
         for at, store in enumerate(stores):
-            store(frame, given[at] if at < len(given) else None)
+            store(frame, results[at] if at < len(results) else None)
 
     return execute
 
@@ -147,7 +147,7 @@ def _declare_function(node: syntax.DeclareFunction) -> Execute:
         cell: list[Value] = [None]
         frame[slot] = cell
         cell[0] = function = make(frame)
-        frame[0].refer(cell, function)
+        frame[0].track_reference(cell, function)
 
     return execute_in_cell if node.local.captured else execute
 
@@ -155,28 +155,28 @@ def _declare_function(node: syntax.DeclareFunction) -> Execute:
 def _assign(node: syntax.Assign) -> Execute:
     if len(node.targets) == 1 and len(node.values) == 1:
         return _assign_one(node.targets[0], node.values[0])
-    places = [_place(target) for target in node.targets]
+    targets = [_assignment_target(target) for target in node.targets]
     values = _values(node.values)
 
     def execute(frame: Frame) -> None:
-        stores = [place(frame) for place in places]
-        given = values(frame)
+        stores = [resolve(frame) for resolve in targets]
+        results = values(frame)
         for at in reversed(range(len(stores))):  # so that the first one wins, as in Lua
-            stores[at](frame, given[at] if at < len(given) else None)
+            stores[at](frame, results[at] if at < len(results) else None)
 
     return execute
 
 
 def _assign_one(target: syntax.ReadLocal | syntax.Field, value: syntax.Expression) -> Execute:
-    place, evaluate = _place(target), _expression(value)
+    resolve, evaluate = _assignment_target(target), _expression(value)
 
     def execute(frame: Frame) -> None:
-        place(frame)(frame, evaluate(frame))
+        resolve(frame)(frame, evaluate(frame))
 
     return execute
 
 
-def _place(target: syntax.ReadLocal | syntax.Field) -> Callable[[Frame], Store]:
+def _assignment_target(target: syntax.ReadLocal | syntax.Field) -> Callable[[Frame], Store]:
     """Compile an assignment target. The result evaluates the target's operands and returns its setter."""
     if isinstance(target, syntax.ReadLocal):
         store = _reassign(target.local)
@@ -188,7 +188,9 @@ def _place(target: syntax.ReadLocal | syntax.Field) -> Callable[[Frame], Store]:
 
         def store(frame: Frame, value: Value) -> None:
             if type(table) is not Table:
-                raise located_error(line, b"attempt to index %b" % _described(target.of, table))
+                raise located_error(
+                    line, b"attempt to index %b" % _describe_operand(target.of, table)
+                )
             _set_field(frame[0], table, at, value, line)
 
         return store
@@ -205,7 +207,7 @@ def _reassign(local: syntax.Local) -> Store:
     def store_in_cell(frame: Frame, value: Value) -> None:
         frame[slot][0] = value
         if not isinstance(value, (float, bytes)):
-            frame[0].refer(frame[slot], value)
+            frame[0].track_reference(frame[slot], value)
 
     return store_in_cell if local.captured else store
 
@@ -214,11 +216,11 @@ def _set_field(run: Run, table: Table, key: Value, value: Value, line: int) -> N
     if table.frozen:
         raise located_error(line, b"Attempt to modify a readonly table")
     _check_key(key, line)
-    run.allot(limits.SCRIPT_ELEMENT_BYTES)
+    run.charge_memory(limits.SCRIPT_ELEMENT_BYTES)
     if not isinstance(value, (float, bytes)):
-        run.refer(table, value)
+        run.track_reference(table, value)
     if not isinstance(key, (float, bytes)):
-        run.refer(table, key)
+        run.track_reference(table, key)
     table.set(key, value)
 
 
@@ -292,8 +294,11 @@ def _numeric_for(node: syntax.NumericFor) -> Execute:
 
     def execute(frame: Frame) -> list[Value] | None:
         first, last, stride = start(frame), stop(frame), step(frame)
-        number, end = _bound(first, b"initial value", line), _bound(last, b"limit", line)
-        by = _bound(stride, b"step", line)
+        number, end = (
+            _for_operand(first, b"initial value", line),
+            _for_operand(last, b"limit", line),
+        )
+        by = _for_operand(stride, b"step", line)
         while number <= end if by > 0 else number >= end:
             store(frame, number)
             result = body(frame)
@@ -305,7 +310,7 @@ def _numeric_for(node: syntax.NumericFor) -> Execute:
     return execute
 
 
-def _bound(value: Value, name: bytes, line: int) -> float:
+def _for_operand(value: Value, name: bytes, line: int) -> float:
     number = to_number(value)
     if number is None:
         raise located_error(line, b"'for' %b must be a number" % name)
@@ -322,12 +327,12 @@ def _generic_for(node: syntax.GenericFor) -> Execute:
         while True:
             if type(iterator) is not Function:
                 raise located_error(line, f"attempt to call a {type_name(iterator)} value".encode())
-            given = _called(iterator, frame[0], [state, control], line)
-            control = given[0] if given else None
+            results = _invoke(iterator, frame[0], [state, control], line)
+            control = results[0] if results else None
             if control is None:
                 return None
             for at, store in enumerate(stores):
-                store(frame, given[at] if at < len(given) else None)
+                store(frame, results[at] if at < len(results) else None)
             result = body(frame)
             if result is not None:
                 return None if result is BREAK else result
@@ -350,7 +355,7 @@ def _values(nodes: list[syntax.Expression]) -> EvaluateAll:
         return lambda frame: [*[evaluate(frame) for evaluate in first], *call(frame)]
     evaluates = [_expression(node) for node in nodes]
     if len(evaluates) == 1:
-        return _one(evaluates[0])
+        return _as_list(evaluates[0])
     return lambda frame: [evaluate(frame) for evaluate in evaluates]
 
 
@@ -365,7 +370,7 @@ def _expression(node: syntax.Expression) -> Evaluate:
         case syntax.Field():
             return _field(node)
         case syntax.Call():
-            return _first(_call(node))
+            return _first_result(_call(node))
         case syntax.Parenthesized():
             return _expression(node.inner)
         case syntax.Unary():
@@ -401,7 +406,7 @@ def _read_global(name: str) -> Evaluate:
     return _constant(GLOBALS[name])
 
 
-def _library_field(node: syntax.Field) -> Evaluate | None:
+def _builtin_field(node: syntax.Field) -> Evaluate | None:
     """Resolve a field of a read-only built-in table, such as `redis.call`, at compile time; else None."""
     if not (isinstance(node.of, syntax.ReadGlobal) and isinstance(node.key, syntax.Constant)):
         return None
@@ -410,9 +415,9 @@ def _library_field(node: syntax.Field) -> Evaluate | None:
 
 
 def _field(node: syntax.Field) -> Evaluate:
-    known = _library_field(node)
-    if known is not None:
-        return known
+    builtin = _builtin_field(node)
+    if builtin is not None:
+        return builtin
     of, key, line = _expression(node.of), _expression(node.key), node.line
 
     def evaluate(frame: Frame) -> Value:
@@ -421,12 +426,12 @@ def _field(node: syntax.Field) -> Evaluate:
             return table.get(at)
         if type(table) is bytes:
             return STRING.get(at)
-        raise located_error(line, b"attempt to index %b" % _described(node.of, table))
+        raise located_error(line, b"attempt to index %b" % _describe_operand(node.of, table))
 
     return evaluate
 
 
-def _first(call: EvaluateAll) -> Evaluate:
+def _first_result(call: EvaluateAll) -> Evaluate:
     def evaluate(frame: Frame) -> Value:
         values = call(frame)
         return values[0] if values else None
@@ -441,15 +446,17 @@ def _call(node: syntax.Call) -> EvaluateAll:
 
     def call(frame: Frame) -> list[Value]:
         callee = function(frame)
-        given = arguments(frame)
+        results = arguments(frame)
         if type(callee) is not Function:
-            raise located_error(line, b"attempt to call %b" % _described(node.function, callee))
+            raise located_error(
+                line, b"attempt to call %b" % _describe_operand(node.function, callee)
+            )
         try:
-            return callee.call(frame[0], given)
+            return callee.call(frame[0], results)
         except LuaError as error:
             error.line = error.line or line
             raise
-        except LibraryError as error:
+        except BuiltinError as error:
             raise located_error(line, error.text) from None
 
     return call
@@ -462,28 +469,30 @@ def _method_call(node: syntax.Call, method: bytes) -> EvaluateAll:
         subject = of(frame)
         table = STRING if type(subject) is bytes else subject
         if type(table) is not Table:
-            raise located_error(line, b"attempt to index %b" % _described(node.function, subject))
+            raise located_error(
+                line, b"attempt to index %b" % _describe_operand(node.function, subject)
+            )
         callee = table.get(method)
-        given = arguments(frame)
+        results = arguments(frame)
         if type(callee) is not Function:
             kind = type_name(callee).encode()
             raise located_error(line, b"attempt to call method '%b' (a %b value)" % (method, kind))
-        return _called(callee, frame[0], [subject, *given], line)
+        return _invoke(callee, frame[0], [subject, *results], line)
 
     return call
 
 
-def _called(function: Function, run: Run, arguments: list[Value], line: int) -> list[Value]:
+def _invoke(function: Function, run: Run, arguments: list[Value], line: int) -> list[Value]:
     try:
         return function.call(run, arguments)
     except LuaError as error:
         error.line = error.line or line
         raise
-    except LibraryError as error:
+    except BuiltinError as error:
         raise located_error(line, error.text) from None
 
 
-def _described(node: syntax.Expression, value: Value) -> bytes:
+def _describe_operand(node: syntax.Expression, value: Value) -> bytes:
     """Describe an operand for an error message, in the wording of Lua 5.1."""
     kind = type_name(value)
     match node:
@@ -520,7 +529,7 @@ def _unary(node: syntax.Unary) -> Evaluate:
         frame[0].spend(_COERCION_STEPS)
         number = to_number(value)
         if number is None:
-            text = b"attempt to perform arithmetic on %b" % _described(node.operand, value)
+            text = b"attempt to perform arithmetic on %b" % _describe_operand(node.operand, value)
             raise located_error(line, text)
         return -number
 
@@ -530,7 +539,9 @@ def _unary(node: syntax.Unary) -> Evaluate:
             return float(len(value))
         if type(value) is Table:
             return float(len(value.items))
-        raise located_error(line, b"attempt to get length of %b" % _described(node.operand, value))
+        raise located_error(
+            line, b"attempt to get length of %b" % _describe_operand(node.operand, value)
+        )
 
     return minus if node.operator == "-" else length
 
@@ -579,7 +590,7 @@ def _equality(node: syntax.Binary) -> Evaluate:
         if type(one) is not type(other):
             return False
         if type(one) is bytes:
-            _look_through(frame[0], one)
+            _charge_comparison(frame[0], one)
         return one == other
 
     return evaluate
@@ -597,18 +608,18 @@ def _comparison(node: syntax.Binary) -> Evaluate:
         one, other = left(frame), right(frame)
         if type(one) is type(other):
             if type(one) is bytes:
-                _look_through(frame[0], one)
+                _charge_comparison(frame[0], one)
                 return compare(one, other)
             if type(one) is float:
                 return compare(one, other)
         raise located_error(
-            line, _not_comparable(other, one) if is_swapped else _not_comparable(one, other)
+            line, _comparison_error(other, one) if is_swapped else _comparison_error(one, other)
         )
 
     return evaluate
 
 
-def _look_through(run: Run, text: bytes) -> None:
+def _charge_comparison(run: Run, text: bytes) -> None:
     """Charge the steps for comparing a long string."""
     if len(text) > limits.SCRIPT_BYTES_COMPARED_PER_STEP:
         run.spend(len(text) // limits.SCRIPT_BYTES_COMPARED_PER_STEP)
@@ -622,7 +633,7 @@ _COMPARISONS: Final[dict[str, Callable[[Any, Any], bool]]] = {
 }
 
 
-def _not_comparable(left: Value, right: Value) -> bytes:
+def _comparison_error(left: Value, right: Value) -> bytes:
     one, other = type_name(left), type_name(right)
     if one == other:
         return f"attempt to compare two {one} values".encode()
@@ -649,9 +660,9 @@ def _arithmetic(node: syntax.Binary) -> Evaluate:
         frame[0].spend(_COERCION_STEPS)
         first, second = to_number(one), to_number(other)
         if first is None:
-            wrong = _described(node.left, one)
+            wrong = _describe_operand(node.left, one)
         elif second is None:
-            wrong = _described(node.right, other)
+            wrong = _describe_operand(node.right, other)
         else:
             return compute(first, second)
         raise located_error(line, b"attempt to perform arithmetic on %b" % wrong)
@@ -670,12 +681,12 @@ def _concatenation(node: syntax.Concatenation) -> Evaluate:
             piece = value if type(value) is bytes else to_text(value)
             if piece is None:
                 raise located_error(
-                    line, b"attempt to concatenate %b" % _described(node.operands[at], value)
+                    line, b"attempt to concatenate %b" % _describe_operand(node.operands[at], value)
                 )
             pieces.append(piece)
             total += len(piece)
         run: Run = frame[0]
-        run.make(total)
+        run.charge_string(total)
         return b"".join(pieces)
 
     return evaluate
@@ -691,7 +702,7 @@ def _constructor(node: syntax.Constructor) -> Evaluate:
 
     def evaluate(frame: Frame) -> Value:
         values = items(frame)
-        frame[0].allot(_TABLE_BYTES + limits.SCRIPT_ELEMENT_BYTES * len(values))
+        frame[0].charge_memory(_TABLE_BYTES + limits.SCRIPT_ELEMENT_BYTES * len(values))
         return Table(list(values))
 
     return evaluate
@@ -703,7 +714,7 @@ def _constructor_with_fields(node: syntax.Constructor) -> Evaluate:
     parts = [
         (
             None if key is None else _expression(key),
-            _values([value]) if value is last else _one(_expression(value)),
+            _values([value]) if value is last else _as_list(_expression(value)),
         )
         for key, value in node.parts
     ]
@@ -715,21 +726,23 @@ def _constructor_with_fields(node: syntax.Constructor) -> Evaluate:
             if key is None:
                 items += values(frame)
                 continue
-            at, given = key(frame), values(frame)
+            at, results = key(frame), values(frame)
             _check_key(at, line)
-            fields.append((at, given[0] if given else None))
-        frame[0].allot(_TABLE_BYTES + limits.SCRIPT_ELEMENT_BYTES * (len(items) + len(fields)))
-        places = len(items)
+            fields.append((at, results[0] if results else None))
+        frame[0].charge_memory(
+            _TABLE_BYTES + limits.SCRIPT_ELEMENT_BYTES * (len(items) + len(fields))
+        )
+        item_count = len(items)
         table = Table(items)
         for at, value in fields:
-            if not (type(at) is float and 1 <= at <= places and at.is_integer()):
+            if not (type(at) is float and 1 <= at <= item_count and at.is_integer()):
                 table.set(at, value)
         return table
 
     return evaluate
 
 
-def _one(evaluate: Evaluate) -> EvaluateAll:
+def _as_list(evaluate: Evaluate) -> EvaluateAll:
     return lambda frame: [evaluate(frame)]
 
 
@@ -737,7 +750,7 @@ def _function(node: syntax.FunctionBody) -> Evaluate:
     body = _block(node.body)
 
     def make(frame: Frame) -> Value:
-        frame[0].allot(_FUNCTION_BYTES)
+        frame[0].charge_memory(_FUNCTION_BYTES)
         cells = [(own, frame[outer]) for outer, own in node.upvalues]
         return Function(node.name, _instantiate(node, body, cells))
 

@@ -11,7 +11,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Final, NamedTuple
 
-from resplock.script.values import number_in_17_digits, shortest_number
+from resplock.script.values import format_17_digits, format_shortest
 
 
 class Dialect(NamedTuple):
@@ -19,9 +19,9 @@ class Dialect(NamedTuple):
 
     number_to_argument: Callable[[float], bytes]
     """Formats a number as an argument of `redis.call`."""
-    has_server: bool
+    has_server_alias: bool
     """Whether `server` is an alias of `redis`, as in Valkey."""
-    takes_quotes: bool
+    allows_quotes: bool
     """Whether shebang options may be quoted, as in Redis."""
     checks_flags: bool
     """Whether `redis.register_function` rejects a `flags` argument that is not a table, as in Redis."""
@@ -29,13 +29,13 @@ class Dialect(NamedTuple):
     """Whether the `struct` library is available."""
 
 
-OF_0_1: Final = Dialect(
-    number_in_17_digits,
-    has_server=False,
-    takes_quotes=False,
+RELEASE_0_1: Final = Dialect(
+    format_17_digits,
+    has_server_alias=False,
+    allows_quotes=False,
     checks_flags=False,
     has_struct=False,
 )
 NEWEST: Final = Dialect(
-    shortest_number, has_server=True, takes_quotes=True, checks_flags=True, has_struct=True
+    format_shortest, has_server_alias=True, allows_quotes=True, checks_flags=True, has_struct=True
 )

@@ -16,46 +16,46 @@ from resplock import limits
 from resplock.script import shebang
 from resplock.script.compiler import compile_function
 from resplock.script.dialects import NEWEST, Dialect
-from resplock.script.failures import BadShebang, BudgetExceeded, LuaError
+from resplock.script.errors import BadShebang, BudgetExceeded, LuaError
 from resplock.script.parser import parse
-from resplock.script.program import check_length, reply_of, text_of
+from resplock.script.program import check_length, error_text, run_to_reply
 from resplock.script.replies import ErrorReply, Reply
-from resplock.script.run import CallRedis, Registered, Run
+from resplock.script.run import CallRedis, RegisteredFunction, Run
 from resplock.script.values import Table, Value
 
-_RELOADING: Final = NEWEST._replace(checks_flags=False)
+_RELOAD_DIALECT: Final = NEWEST._replace(checks_flags=False)
 
 
 class Library:
     """A compiled library."""
 
-    __slots__ = ("_body", "functions", "name", "source", "steps", "told_bytes")
+    __slots__ = ("_body", "functions", "metadata_bytes", "name", "source", "steps")
 
-    def __init__(self, source: bytes, dialect: Dialect = _RELOADING) -> None:
+    def __init__(self, source: bytes, dialect: Dialect = _RELOAD_DIALECT) -> None:
         """Compile a library. Raises UnsupportedScript if it cannot be loaded or registers no functions.
 
         dialect: the default accepts any library that was previously loaded, in any dialect.
         """
         check_length(source)
         self.source: Final = source
-        self.name, code = shebang.split_library(source, dialect.takes_quotes)
+        self.name, code = shebang.split_library(source, dialect.allows_quotes)
         tree, tokens = parse(code, dialect)
         self._body: Final = compile_function(tree)
-        run = Run([], [], _no_command, dialect)
+        run = Run([], [], _reject_command, dialect)
         try:
-            self.functions: Final = self._registered(run)
+            self.functions: Final = self._register_functions(run)
         except LuaError as raised:
-            text = text_of(raised.value).decode(errors="replace")
+            text = error_text(raised.value).decode(errors="replace")
             raise BadShebang(f"Error registering functions: {text}") from None
         except BudgetExceeded as exceeded:
             raise BadShebang(f"Error registering functions: {exceeded.text}") from None
         finally:
-            run.end()  # every FCALL registers the functions again
+            run.break_cycles()  # every FCALL registers the functions again
         if not self.functions:
             raise BadShebang("No functions registered")
-        self.told_bytes: Final = sum(map(_told_bytes, self.functions.items()))
+        self.metadata_bytes: Final = sum(map(_metadata_bytes, self.functions.items()))
         """The approximate size of the library's function names and descriptions in FUNCTION LIST."""
-        if self.told_bytes > limits.LIBRARY_TOLD_BYTES_MAX:
+        if self.metadata_bytes > limits.LIBRARY_METADATA_BYTES_MAX:
             raise BadShebang(
                 "the library registers too many functions, or their names are too long"
             )
@@ -69,31 +69,33 @@ class Library:
         argv: list[bytes],
         call_redis: CallRedis,
         dialect: Dialect = NEWEST,
-        begin: Callable[[Run], None] | None = None,
+        on_start: Callable[[Run], None] | None = None,
     ) -> tuple[Reply, int]:
         """Call a registered function. Like `Program.run`, return the reply and the number of steps used."""
-        run = Run([], [], _no_command, _RELOADING)
+        run = Run([], [], _reject_command, _RELOAD_DIALECT)
         try:
-            function = self._registered(run)[name].callback
+            function = self._register_functions(run)[name].callback
             run.call_redis, run.dialect = call_redis, dialect
-            run.allow_for(len(keys))
-            if begin is not None:
-                begin(run)
+            run.add_key_allowance(len(keys))
+            if on_start is not None:
+                on_start(run)
             arguments: list[Value] = [Table(list[Value](keys)), Table(list[Value](argv))]
-            reply = reply_of(run, partial(function.call, run, arguments), name, b"user_function")
+            reply = run_to_reply(
+                run, partial(function.call, run, arguments), name, b"user_function"
+            )
         finally:
-            run.end()
+            run.break_cycles()
         return reply, run.steps
 
-    def _registered(self, run: Run) -> dict[bytes, Registered]:
-        functions: dict[bytes, Registered] = {}
+    def _register_functions(self, run: Run) -> dict[bytes, RegisteredFunction]:
+        functions: dict[bytes, RegisteredFunction] = {}
         run.functions = functions
         self._body(run, [])
         run.functions = None
         return functions
 
 
-def _told_bytes(function: tuple[bytes, Registered]) -> int:
+def _metadata_bytes(function: tuple[bytes, RegisteredFunction]) -> int:
     name, registered = function
     return _FUNCTION_BYTES + len(name) + len(registered.description or b"")
 
@@ -101,5 +103,5 @@ def _told_bytes(function: tuple[bytes, Registered]) -> int:
 _FUNCTION_BYTES = 64
 
 
-def _no_command(words: list[bytes]) -> Reply:
+def _reject_command(words: list[bytes]) -> Reply:
     return ErrorReply(b"ERR commands are for functions, not for the library that registers them")

@@ -11,7 +11,7 @@ from itertools import islice
 from typing import Final, NamedTuple
 
 from resplock import limits
-from resplock.script.failures import UnsupportedScript
+from resplock.script.errors import CompileError
 from resplock.script.values import Scalar, to_number
 
 NAME: Final = "name"
@@ -32,11 +32,11 @@ class Token(NamedTuple):
     value: Scalar = None
 
 
-_WORDS = """
+_KEYWORD_LIST = """
     and break do else elseif end false for function if in local nil not or repeat return then true
     until while
 """
-KEYWORDS: Final = frozenset(_WORDS.split())
+KEYWORDS: Final = frozenset(_KEYWORD_LIST.split())
 
 _TOKEN = re.compile(
     rb"""
@@ -50,8 +50,8 @@ _TOKEN = re.compile(
     """,
     re.VERBOSE,
 )
-_PLAIN = {quote: re.compile(rb"[^\\\n" + quote + rb"]*") for quote in (b'"', b"'")}
-_LONG = re.compile(rb"\[(=*)\[")
+_UNESCAPED = {quote: re.compile(rb"[^\\\n" + quote + rb"]*") for quote in (b'"', b"'")}
+_LONG_BRACKET = re.compile(rb"\[(=*)\[")
 _DECIMAL = re.compile(rb"[0-9]{1,3}")
 _ESCAPES: Final = {
     b"a": b"\a",
@@ -69,112 +69,112 @@ def tokens(source: bytes) -> list[Token]:
     found = list(islice(_tokens(source), limits.SCRIPT_TOKENS_MAX + 1))
     if found[-1].kind != END:
         text = f"the script has more than {limits.SCRIPT_TOKENS_MAX} tokens"
-        raise UnsupportedScript(found[-1].line, text)
+        raise CompileError(found[-1].line, text)
     return found
 
 
 def _tokens(source: bytes) -> Iterator[Token]:
-    at, line = 0, 1
-    while at < len(source):
-        found = _TOKEN.match(source, at)
+    pos, line = 0, 1
+    while pos < len(source):
+        found = _TOKEN.match(source, pos)
         if found is None:
-            raise UnsupportedScript(line, f"unexpected symbol near {_shown(source[at : at + 1])}")
-        kind, raw, at = found.lastgroup, found.group(), found.end()
+            raise CompileError(line, f"unexpected symbol near {_quote(source[pos : pos + 1])}")
+        kind, raw, pos = found.lastgroup, found.group(), found.end()
         match kind:
             case "space":
                 line += raw.count(b"\n")
             case "comment":
-                end = _end_of_comment(source, at, line)
-                line += source.count(b"\n", at, end)
-                at = end
+                end = _end_of_comment(source, pos, line)
+                line += source.count(b"\n", pos, end)
+                pos = end
             case "name":
                 text = raw.decode()
                 yield Token(text if text in KEYWORDS else NAME, text, line)
             case "number":
-                yield _number(source, raw, at, line)
+                yield _scan_number(source, raw, pos, line)
             case "long":
-                end = _end_of_long(source, found.start(), line)
-                value = _inside(source[found.start() : end])
+                end = _end_of_long_bracket(source, found.start(), line)
+                value = _long_string_value(source[found.start() : end])
                 yield Token(STRING, "string", line, value)
-                line += source.count(b"\n", at, end)
-                at = end
+                line += source.count(b"\n", pos, end)
+                pos = end
             case "quote":
-                value, at = _quoted(source, raw, at, line)
+                value, pos = _scan_quoted(source, raw, pos, line)
                 yield Token(STRING, "string", line, value)
-                line += source.count(b"\n", found.end(), at)
+                line += source.count(b"\n", found.end(), pos)
             case _:
                 yield Token(SYMBOL, raw.decode(), line)
     yield Token(END, END, line)
 
 
-def _shown(raw: bytes) -> str:
+def _quote(raw: bytes) -> str:
     return repr(raw)[1:]
 
 
-def _number(source: bytes, raw: bytes, at: int, line: int) -> Token:
-    follows = source[at : at + 1]
+def _scan_number(source: bytes, raw: bytes, pos: int, line: int) -> Token:
+    next_byte = source[pos : pos + 1]
     value = to_number(raw)
     has_exponent = b"e" in raw.lower()  # after an exponent, a dot is not part of the number
     if (
         value is None
-        or follows == b"_"
-        or follows.isalnum()
-        or (follows == b"." and not has_exponent)
+        or next_byte == b"_"
+        or next_byte.isalnum()
+        or (next_byte == b"." and not has_exponent)
     ):
-        raise UnsupportedScript(line, f"malformed number near {_shown(raw + follows)}")
+        raise CompileError(line, f"malformed number near {_quote(raw + next_byte)}")
     return Token(NUMBER, raw.decode(), line, value)
 
 
-def _end_of_comment(source: bytes, at: int, line: int) -> int:
-    """Return the end position of the comment whose `--` ends at `at`."""
-    if _LONG.match(source, at):
-        return _end_of_long(source, at, line)
-    end = source.find(b"\n", at)
+def _end_of_comment(source: bytes, pos: int, line: int) -> int:
+    """Return the end position of the comment whose `--` ends at `pos`."""
+    if _LONG_BRACKET.match(source, pos):
+        return _end_of_long_bracket(source, pos, line)
+    end = source.find(b"\n", pos)
     return len(source) if end < 0 else end
 
 
-def _end_of_long(source: bytes, start: int, line: int) -> int:
+def _end_of_long_bracket(source: bytes, start: int, line: int) -> int:
     """Return the position after the long string or comment that begins at `start`."""
-    opened = _LONG.match(source, start)
+    opened = _LONG_BRACKET.match(source, start)
     assert opened is not None
     closing = b"]" + opened.group(1) + b"]"
     end = source.find(closing, opened.end())
     if end < 0:
-        raise UnsupportedScript(line, "unfinished long string/comment near '<eof>'")
+        raise CompileError(line, "unfinished long string/comment near '<eof>'")
     return end + len(closing)
 
 
-def _inside(raw: bytes) -> bytes:
+def _long_string_value(raw: bytes) -> bytes:
     """Return the text between long brackets, without a newline directly after the opening one."""
     level = raw.index(b"[", 1) + 1
     return raw[level:-level].removeprefix(b"\r").removeprefix(b"\n")
 
 
-def _quoted(source: bytes, quote: bytes, at: int, line: int) -> tuple[bytes, int]:
-    """Scan a quoted string from `at`, just after the opening quote. Return its value and end position."""
+def _scan_quoted(source: bytes, quote: bytes, pos: int, line: int) -> tuple[bytes, int]:
+    """Scan a quoted string from `pos`, just after the opening quote. Return its value and end position."""
     pieces: list[bytes] = []
     while True:
-        plain = _PLAIN[quote].match(source, at)
+        plain = _UNESCAPED[quote].match(source, pos)
         assert plain is not None
         pieces.append(plain.group())
-        at = plain.end()
-        stop = source[at : at + 1]
+        pos = plain.end()
+        stop = source[pos : pos + 1]
         if stop == quote:
-            return b"".join(pieces), at + 1
-        if stop != b"\\" or at + 1 >= len(source):
-            near = END if at >= len(source) or stop == b"\\" else "string"
-            raise UnsupportedScript(line, f"unfinished string near '{near}'")
-        piece, at = _escaped(source, at + 1, line)
+            return b"".join(pieces), pos + 1
+        if stop != b"\\" or pos + 1 >= len(source):
+            near = END if pos >= len(source) or stop == b"\\" else "string"
+            raise CompileError(line, f"unfinished string near '{near}'")
+        piece, pos = _scan_escape(source, pos + 1, line)
         pieces.append(piece)
 
 
-def _escaped(source: bytes, at: int, line: int) -> tuple[bytes, int]:
-    """Decode the escape sequence at `at`, just after the backslash. Return its bytes and end position."""
-    decimal = _DECIMAL.match(source, at)
+def _scan_escape(source: bytes, pos: int, line: int) -> tuple[bytes, int]:
+    """Decode the escape sequence at `pos`, just after the backslash. Return its bytes and end position."""
+    decimal = _DECIMAL.match(source, pos)
     if decimal is None:
-        letter = source[at : at + 1]
-        return _ESCAPES.get(letter, letter), at + 1
+        letter = source[pos : pos + 1]
+        return _ESCAPES.get(letter, letter), pos + 1
     code = int(decimal.group())
     if code > 255:
-        raise UnsupportedScript(line, "escape sequence too large")
+        raise CompileError(line, "escape sequence too large")
     return bytes([code]), decimal.end()

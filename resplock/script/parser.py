@@ -14,9 +14,9 @@ from typing import Final, NoReturn, TypeAlias
 from resplock import limits
 from resplock.script import lexer, syntax
 from resplock.script.dialects import Dialect
-from resplock.script.failures import UnsupportedScript
-from resplock.script.library import GLOBALS, REFUSED_FIELDS, REFUSED_GLOBALS
+from resplock.script.errors import CompileError
 from resplock.script.scopes import FunctionScope, TooManyLocals
+from resplock.script.stdlib import GLOBALS, UNSUPPORTED_FIELDS, UNSUPPORTED_GLOBALS
 from resplock.script.values import Scalar
 
 _PRECEDENCES: Final = {
@@ -34,7 +34,7 @@ _FUNCTION_COST: Final = 4
 _INDEX_COST: Final = 2
 """Node costs, in steps. All other nodes cost one step."""
 ExpressionParser: TypeAlias = Callable[[], syntax.Expression]
-_ENDS_OF_BLOCKS: Final = frozenset({"end", "else", "elseif", "until", lexer.END})
+_BLOCK_TERMINATORS: Final = frozenset({"end", "else", "elseif", "until", lexer.END})
 
 
 def parse(source: bytes, dialect: Dialect) -> tuple[syntax.FunctionBody, int]:
@@ -48,10 +48,10 @@ class _Parser:
         """Create a parser for `tokens`, which must end with END."""
         self._dialect = dialect
         self._tokens = tokens
-        self._at = 0
+        self._pos = 0
         self._token = tokens[0]
         self._scope = FunctionScope(None)
-        self._loops = 0
+        self._loop_depth = 0
         self._nesting = 0
         self._cost = 0
 
@@ -59,9 +59,9 @@ class _Parser:
         try:
             body = self._block()
             if self._token.kind != lexer.END:
-                self._unexpected(lexer.END)
+                self._fail_expected(lexer.END)
         except TooManyLocals:
-            self._refuse("a function has too many local variables")
+            self._fail("a function has too many local variables")
         height = body.height + 1
         return syntax.FunctionBody("script", [], body, self._scope.size, [], 0, height)
 
@@ -71,78 +71,78 @@ class _Parser:
         """Consume the current token and return it."""
         token = self._token
         if token.kind != lexer.END:
-            self._at += 1
-            self._token = self._tokens[self._at]
+            self._pos += 1
+            self._token = self._tokens[self._pos]
         return token
 
     def _peek(self) -> lexer.Token:
         """Return the next token without consuming anything. The current token must not be END."""
-        return self._tokens[self._at + 1]
+        return self._tokens[self._pos + 1]
 
-    def _is(self, text: str) -> bool:
+    def _check(self, text: str) -> bool:
         token = self._token
         return token.text == text and token.kind != lexer.STRING
 
-    def _take(self, text: str) -> bool:
+    def _accept(self, text: str) -> bool:
         """Consume the current token if it has this text, and return whether it did."""
-        if not self._is(text):
+        if not self._check(text):
             return False
         self._next()
         return True
 
     def _expect(self, text: str) -> None:
-        if not self._take(text):
-            self._unexpected(text)
+        if not self._accept(text):
+            self._fail_expected(text)
 
     def _name(self) -> str:
         if self._token.kind != lexer.NAME:
-            self._unexpected("<name>")
+            self._fail_expected("<name>")
         return self._next().text
 
-    def _refuse(self, text: str, line: int = 0) -> NoReturn:
-        raise UnsupportedScript(line or self._token.line, text)
+    def _fail(self, text: str, line: int = 0) -> NoReturn:
+        raise CompileError(line or self._token.line, text)
 
-    def _unexpected(self, wanted: str) -> NoReturn:
-        self._refuse(f"'{wanted}' expected near '{self._token.text}'")
+    def _fail_expected(self, expected: str) -> NoReturn:
+        self._fail(f"'{expected}' expected near '{self._token.text}'")
 
     # --- heights and costs -----------------------------------------------------------------------
 
-    def _above(
+    def _node_height(
         self, parts: Iterable[syntax.Expression | syntax.Block | syntax.Statement], cost: int = 1
     ) -> int:
         """Return the height of a node with these children, and add `cost` to the current block's cost."""
         self._cost += cost
         height = 1 + max((part.height for part in parts), default=-1)
         if height > limits.SCRIPT_NESTING_MAX:
-            self._too_deep()
+            self._fail_too_deep()
         return height
 
-    def _too_deep(self) -> NoReturn:
-        self._refuse(f"the script nests deeper than {limits.SCRIPT_NESTING_MAX} levels")
+    def _fail_too_deep(self) -> NoReturn:
+        self._fail(f"the script nests deeper than {limits.SCRIPT_NESTING_MAX} levels")
 
-    def _deeper(self) -> None:
+    def _enter_level(self) -> None:
         self._nesting += 1
         if self._nesting > limits.SCRIPT_NESTING_MAX:
-            self._too_deep()
+            self._fail_too_deep()
 
     # --- statements ------------------------------------------------------------------------------
 
     def _block(self, scoped: bool = True) -> syntax.Block:
         """Parse a block. If `scoped` is False, the caller opens and closes its scope."""
-        self._deeper()
+        self._enter_level()
         if scoped:
             self._scope.open_block()
         cost, self._cost = self._cost, 1
         statements: list[syntax.Statement] = []
-        while self._token.kind not in _ENDS_OF_BLOCKS:
+        while self._token.kind not in _BLOCK_TERMINATORS:
             statement = self._statement()
             statements.append(statement)
-            self._take(";")
+            self._accept(";")
             if isinstance(statement, syntax.Return | syntax.Break):
-                if self._token.kind not in _ENDS_OF_BLOCKS:
-                    self._unexpected("end" if self._nesting > 1 else lexer.END)
+                if self._token.kind not in _BLOCK_TERMINATORS:
+                    self._fail_expected("end" if self._nesting > 1 else lexer.END)
                 break
-        height = self._above(statements)
+        height = self._node_height(statements)
         block = syntax.Block(statements, self._cost, height)
         self._cost = cost
         if scoped:
@@ -166,30 +166,30 @@ class _Parser:
                 self._next()
                 body = self._block()
                 self._expect("end")
-                return syntax.Do(body, self._above([body]))
+                return syntax.Do(body, self._node_height([body]))
             case "return":
                 return self._return()
             case "break":
                 return self._break()
             case "function":
-                self._refuse("a global function is not supported: write `local function`")
+                self._fail("a global function is not supported: write `local function`")
             case _:
                 return self._call_or_assignment()
 
     def _local(self) -> syntax.Statement:
         line = self._next().line
-        if self._take("function"):
+        if self._accept("function"):
             local = self._scope.declare(self._name())
             function = self._function(local.name)
-            return syntax.DeclareFunction(local, function, self._above([function]))
+            return syntax.DeclareFunction(local, function, self._node_height([function]))
         names = self._names(self._name())
-        values = self._expressions() if self._take("=") else []
+        values = self._expressions() if self._accept("=") else []
         locals_ = [self._scope.declare(name) for name in names]
-        return syntax.Declare(locals_, values, line, self._above(values))
+        return syntax.Declare(locals_, values, line, self._node_height(values))
 
     def _names(self, first: str) -> list[str]:
         names = [first]
-        while self._take(","):
+        while self._accept(","):
             names.append(self._name())
         return names
 
@@ -200,33 +200,33 @@ class _Parser:
             condition = self._expression()
             self._expect("then")
             arms.append((condition, self._block()))
-            if not self._is("elseif"):
+            if not self._check("elseif"):
                 break
-        otherwise = self._block() if self._take("else") else None
+        otherwise = self._block() if self._accept("else") else None
         self._expect("end")
         parts = [part for arm in arms for part in arm] + ([otherwise] if otherwise else [])
-        return syntax.If(arms, otherwise, self._above(parts))
+        return syntax.If(arms, otherwise, self._node_height(parts))
 
     def _while(self) -> syntax.While:
         self._next()
-        condition, cost = self._costed(self._expression)
+        condition, cost = self._parse_with_cost(self._expression)
         self._expect("do")
         body = self._loop_body()
         body.cost += cost
         self._expect("end")
-        return syntax.While(condition, body, False, self._above([condition, body]))
+        return syntax.While(condition, body, False, self._node_height([condition, body]))
 
     def _repeat(self) -> syntax.While:
         self._next()
         self._scope.open_block()
         body = self._loop_body(scoped=False)
         self._expect("until")
-        condition, cost = self._costed(self._expression)  # can use the body's variables
+        condition, cost = self._parse_with_cost(self._expression)  # can use the body's variables
         self._scope.close_block()
         body.cost += cost
-        return syntax.While(condition, body, True, self._above([condition, body]))
+        return syntax.While(condition, body, True, self._node_height([condition, body]))
 
-    def _costed(self, part: ExpressionParser) -> tuple[syntax.Expression, int]:
+    def _parse_with_cost(self, part: ExpressionParser) -> tuple[syntax.Expression, int]:
         """Parse an expression without charging the current block. Return the expression and its cost."""
         before, self._cost = self._cost, 0
         parsed = part()
@@ -234,15 +234,15 @@ class _Parser:
         return parsed, cost
 
     def _loop_body(self, scoped: bool = True) -> syntax.Block:
-        self._loops += 1
+        self._loop_depth += 1
         body = self._block(scoped)
-        self._loops -= 1
+        self._loop_depth -= 1
         return body
 
     def _for(self) -> syntax.Statement:
         line = self._next().line
         first = self._name()
-        if self._take("="):
+        if self._accept("="):
             return self._numeric_for(first, line)
         names = self._names(first)
         self._expect("in")
@@ -254,13 +254,13 @@ class _Parser:
         body.cost += _CALL_COST  # for calling the iterator
         self._scope.close_block()
         self._expect("end")
-        return syntax.GenericFor(locals_, values, body, line, self._above([*values, body]))
+        return syntax.GenericFor(locals_, values, body, line, self._node_height([*values, body]))
 
     def _numeric_for(self, name: str, line: int) -> syntax.NumericFor:
         start = self._expression()
         self._expect(",")
         stop = self._expression()
-        step = self._expression() if self._take(",") else None
+        step = self._expression() if self._accept(",") else None
         self._expect("do")
         self._scope.open_block()
         local = self._scope.declare(name)
@@ -268,18 +268,18 @@ class _Parser:
         self._scope.close_block()
         self._expect("end")
         parts = [start, stop, body] if step is None else [start, stop, step, body]
-        return syntax.NumericFor(local, start, stop, step, body, line, self._above(parts))
+        return syntax.NumericFor(local, start, stop, step, body, line, self._node_height(parts))
 
     def _return(self) -> syntax.Return:
         self._next()
-        is_empty = self._token.kind in _ENDS_OF_BLOCKS or self._is(";")
+        is_empty = self._token.kind in _BLOCK_TERMINATORS or self._check(";")
         values = [] if is_empty else self._expressions()
-        return syntax.Return(values, self._above(values))
+        return syntax.Return(values, self._node_height(values))
 
     def _break(self) -> syntax.Break:
         line = self._next().line
-        if not self._loops:
-            self._refuse(f"no loop to break near '{self._token.text}'", line)
+        if not self._loop_depth:
+            self._fail(f"no loop to break near '{self._token.text}'", line)
         return syntax.Break()
 
     def _call_or_assignment(self) -> syntax.Statement:
@@ -287,44 +287,44 @@ class _Parser:
         if self._token.kind == lexer.NAME and self._scope.find(self._token.text) is None:
             self._check_global_target(self._token.text)
         first = self._suffixed()
-        if self._is("=") or self._is(","):
+        if self._check("=") or self._check(","):
             targets = [self._target(first, line)]
-            while self._take(","):
+            while self._accept(","):
                 targets.append(self._target(self._suffixed(), line))
             self._expect("=")
             values = self._expressions()
-            return syntax.Assign(targets, values, line, self._above([*targets, *values]))
+            return syntax.Assign(targets, values, line, self._node_height([*targets, *values]))
         if not isinstance(first, syntax.Call):
-            self._refuse(f"syntax error near '{self._token.text}'")
-        return syntax.CallStatement(first, self._above([first]))
+            self._fail(f"syntax error near '{self._token.text}'")
+        return syntax.CallStatement(first, self._node_height([first]))
 
     def _check_global_target(self, name: str) -> None:
         """Reject an assignment to a global here, so that it is not reported as an undefined variable."""
         if self._peek().kind == lexer.SYMBOL and self._peek().text in ("=", ","):
-            self._refuse(f"an assignment to the global variable '{name}': write `local {name}`")
+            self._fail(f"an assignment to the global variable '{name}': write `local {name}`")
 
     def _target(self, target: syntax.Expression, line: int) -> syntax.ReadLocal | syntax.Field:
         if isinstance(target, syntax.ReadLocal | syntax.Field):
             return target
         if isinstance(target, syntax.ReadGlobal):
-            self._refuse(f"an assignment to the global variable '{target.name}'", line)
-        self._refuse(f"syntax error near '{self._token.text}'")
+            self._fail(f"an assignment to the global variable '{target.name}'", line)
+        self._fail(f"syntax error near '{self._token.text}'")
 
     # --- expressions -----------------------------------------------------------------------------
 
     def _expressions(self) -> list[syntax.Expression]:
         expressions = [self._expression()]
-        while self._take(","):
+        while self._accept(","):
             expressions.append(self._expression())
         return expressions
 
     def _expression(self, limit: int = 0) -> syntax.Expression:
         """Parse an expression whose operators have a higher precedence than `limit`."""
-        self._deeper()
+        self._enter_level()
         left = self._unary()
         while self._token.kind != lexer.STRING:
-            if self._is("^"):
-                self._refuse("the operator '^' is not supported")
+            if self._check("^"):
+                self._fail("the operator '^' is not supported")
             precedence = _PRECEDENCES.get(self._token.text)
             if precedence is None or precedence[0] <= limit:
                 break
@@ -339,11 +339,11 @@ class _Parser:
     ) -> syntax.Expression:
         line = operator.line
         if operator.text != "..":
-            height = self._above([left, right])
+            height = self._node_height([left, right])
             return syntax.Binary(operator.text, left, right, line, height)
         operands = [left]
         operands.extend(right.operands if isinstance(right, syntax.Concatenation) else [right])
-        return syntax.Concatenation(operands, line, self._above(operands))
+        return syntax.Concatenation(operands, line, self._node_height(operands))
 
     def _unary(self) -> syntax.Expression:
         token = self._token
@@ -354,7 +354,7 @@ class _Parser:
         if token.text == "-" and isinstance(operand, syntax.Constant):
             if type(operand.value) is float:
                 return syntax.Constant(-operand.value)
-        return syntax.Unary(token.text, operand, token.line, self._above([operand]))
+        return syntax.Unary(token.text, operand, token.line, self._node_height([operand]))
 
     def _simple(self) -> syntax.Expression:
         token = self._token
@@ -368,14 +368,14 @@ class _Parser:
             case "function":
                 self._next()
                 return self._function("anonymous")
-        if self._is("..."):
-            self._refuse("'...' is not supported")
-        if self._is("{"):
+        if self._check("..."):
+            self._fail("'...' is not supported")
+        if self._check("{"):
             return self._constructor()
         return self._suffixed()
 
     def _constant(self, value: Scalar) -> syntax.Constant:
-        return syntax.Constant(value, self._above([]))
+        return syntax.Constant(value, self._node_height([]))
 
     def _suffixed(self) -> syntax.Expression:
         """Parse a variable or a parenthesized expression, with the indexes and calls that follow it."""
@@ -389,71 +389,71 @@ class _Parser:
                 name = self._name()
                 self._check_field(left, name)
                 key = self._constant(name.encode())
-                left = syntax.Field(left, key, token.line, self._above([left, key]))
+                left = syntax.Field(left, key, token.line, self._node_height([left, key]))
             elif token.text == "[":
                 self._next()
                 key_expression = self._expression()
                 self._expect("]")
-                height = self._above([left, key_expression], _INDEX_COST)
+                height = self._node_height([left, key_expression], _INDEX_COST)
                 left = syntax.Field(left, key_expression, token.line, height)
             elif token.text == ":":
                 self._next()
                 method = self._name()
-                if f"string.{method}" in REFUSED_FIELDS:
-                    self._refuse(f"string.{method} is not supported")
+                if f"string.{method}" in UNSUPPORTED_FIELDS:
+                    self._fail(f"string.{method} is not supported")
                 left = self._call(left, method.encode())
             else:
                 return left
 
     def _check_field(self, left: syntax.Expression, name: str) -> None:
-        if isinstance(left, syntax.ReadGlobal) and f"{left.name}.{name}" in REFUSED_FIELDS:
-            self._refuse(f"{left.name}.{name} is not supported")
+        if isinstance(left, syntax.ReadGlobal) and f"{left.name}.{name}" in UNSUPPORTED_FIELDS:
+            self._fail(f"{left.name}.{name} is not supported")
 
     def _primary(self) -> syntax.Expression:
         token = self._token
         if token.kind == lexer.NAME:
             self._next()
             return self._variable(token)
-        if not self._take("("):
-            self._refuse(f"unexpected symbol near '{token.text}'")
+        if not self._accept("("):
+            self._fail(f"unexpected symbol near '{token.text}'")
         inner = self._expression()
         self._expect(")")
-        return syntax.Parenthesized(inner, self._above([inner]))
+        return syntax.Parenthesized(inner, self._node_height([inner]))
 
     def _variable(self, token: lexer.Token) -> syntax.Expression:
         name = token.text
         local = self._scope.find(name)
         if local is not None:
-            return syntax.ReadLocal(local, self._above([]))
-        if name == "server" and self._dialect.has_server:
+            return syntax.ReadLocal(local, self._node_height([]))
+        if name == "server" and self._dialect.has_server_alias:
             name = "redis"
-        if name in REFUSED_GLOBALS or (name == "struct" and not self._dialect.has_struct):
-            self._refuse(f"'{name}' is not supported", token.line)
+        if name in UNSUPPORTED_GLOBALS or (name == "struct" and not self._dialect.has_struct):
+            self._fail(f"'{name}' is not supported", token.line)
         if name not in GLOBALS:
-            self._refuse(f"there is no variable '{name}'", token.line)
-        return syntax.ReadGlobal(name, token.line, self._above([]))
+            self._fail(f"there is no variable '{name}'", token.line)
+        return syntax.ReadGlobal(name, token.line, self._node_height([]))
 
     def _call(self, function: syntax.Expression, method: bytes | None) -> syntax.Call:
         token = self._token
         if token.kind == lexer.STRING:
             self._next()
             arguments: list[syntax.Expression] = [self._constant(token.value)]
-        elif self._is("{"):
+        elif self._check("{"):
             arguments = [self._constructor()]
         else:
             self._expect("(")
-            arguments = [] if self._is(")") else self._expressions()
+            arguments = [] if self._check(")") else self._expressions()
             self._expect(")")
-        height = self._above([function, *arguments], _CALL_COST)
+        height = self._node_height([function, *arguments], _CALL_COST)
         return syntax.Call(function, method, arguments, token.line, height)
 
     def _constructor(self) -> syntax.Constructor:
         line = self._next().line
-        self._deeper()
+        self._enter_level()
         parts: list[tuple[syntax.Expression | None, syntax.Expression]] = []
-        while not self._is("}"):
+        while not self._check("}"):
             key: syntax.Expression | None = None
-            if self._take("["):
+            if self._accept("["):
                 key = self._expression()
                 self._expect("]")
                 self._expect("=")
@@ -461,12 +461,12 @@ class _Parser:
                 key = self._constant(self._name().encode())
                 self._expect("=")
             parts.append((key, self._expression()))
-            if not (self._take(",") or self._take(";")):
+            if not (self._accept(",") or self._accept(";")):
                 break
         self._expect("}")
         self._nesting -= 1
         nodes = [node for part in parts for node in part if node is not None]
-        return syntax.Constructor(parts, line, self._above(nodes))
+        return syntax.Constructor(parts, line, self._node_height(nodes))
 
     def _is_named_field(self) -> bool:
         ahead = self._peek()
@@ -476,26 +476,26 @@ class _Parser:
         """Parse a function, starting at its parameters."""
         line = self._token.line
         scope = self._scope = FunctionScope(self._scope)
-        loops, self._loops = self._loops, 0
+        loops, self._loop_depth = self._loop_depth, 0
         scope.open_block()
         parameters = [scope.declare(each) for each in self._parameters()]
         body = self._block()
         self._expect("end")
         assert scope.outer is not None
-        self._scope, self._loops = scope.outer, loops
-        height = self._above([body], _FUNCTION_COST)
+        self._scope, self._loop_depth = scope.outer, loops
+        height = self._node_height([body], _FUNCTION_COST)
         return syntax.FunctionBody(name, parameters, body, scope.size, scope.upvalues, line, height)
 
     def _parameters(self) -> list[str]:
         self._expect("(")
-        if self._take(")"):
+        if self._accept(")"):
             return []
         names: list[str] = []
         while True:
-            if self._is("..."):
-                self._refuse("'...' is not supported")
+            if self._check("..."):
+                self._fail("'...' is not supported")
             names.append(self._name())
-            if not self._take(","):
+            if not self._accept(","):
                 break
         self._expect(")")
         return names

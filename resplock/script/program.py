@@ -14,14 +14,14 @@ from resplock import limits
 from resplock.script import shebang
 from resplock.script.compiler import compile_function
 from resplock.script.dialects import NEWEST, Dialect
-from resplock.script.failures import BudgetExceeded, LibraryError, LuaError, UnsupportedScript
+from resplock.script.errors import BudgetExceeded, BuiltinError, CompileError, LuaError
+from resplock.script.fingerprint import fingerprint_of
 from resplock.script.parser import parse
 from resplock.script.replies import ErrorReply, Reply, from_lua
 from resplock.script.run import CallRedis, Run
-from resplock.script.shape import shape_of
-from resplock.script.values import Table, Value, shown
+from resplock.script.values import Table, Value, to_display_string
 
-_SHAPE_TOKENS_MAX: Final = 480
+_FINGERPRINT_TOKENS_MAX: Final = 480
 
 
 def script_sha1(source: bytes) -> bytes:
@@ -32,27 +32,27 @@ def script_sha1(source: bytes) -> bytes:
 def check_length(source: bytes) -> None:
     """Raise UnsupportedScript if a source is too long."""
     if len(source) > limits.SCRIPT_SOURCE_BYTES_MAX:
-        raise UnsupportedScript(
-            1, f"the script is longer than {limits.SCRIPT_SOURCE_BYTES_MAX} bytes"
-        )
+        raise CompileError(1, f"the script is longer than {limits.SCRIPT_SOURCE_BYTES_MAX} bytes")
 
 
 class Program:
     """A compiled script."""
 
-    __slots__ = ("_body", "flags", "sha", "shape", "tokens")
+    __slots__ = ("_body", "fingerprint", "flags", "sha", "tokens")
 
     def __init__(self, source: bytes, dialect: Dialect = NEWEST) -> None:
         """Compile a script. Raises UnsupportedScript for invalid Lua, or a feature that the dialect lacks."""
         check_length(source)
         self.sha: Final = script_sha1(source)
-        flags, code = shebang.split(source, dialect.takes_quotes)
+        flags, code = shebang.split(source, dialect.allows_quotes)
         self.flags: Final = flags
         """The shebang flags, or None if the script has no shebang line."""
         tree, tokens = parse(code, dialect)
         self.tokens: Final = tokens
-        self.shape: Final = shape_of(tree) if tokens <= _SHAPE_TOKENS_MAX else b""
-        """A fingerprint of the syntax tree (see `shape_of`); empty if the script has too many tokens."""
+        self.fingerprint: Final = fingerprint_of(tree) if tokens <= _FINGERPRINT_TOKENS_MAX else b""
+        """A fingerprint of the syntax tree (see `fingerprint_of`); empty if the script has too many
+        tokens.
+        """
         self._body: Final = compile_function(tree)
 
     def run(
@@ -61,7 +61,7 @@ class Program:
         argv: list[bytes],
         call_redis: CallRedis,
         dialect: Dialect = NEWEST,
-        begin: Callable[[Run], None] | None = None,
+        on_start: Callable[[Run], None] | None = None,
     ) -> tuple[Reply, int]:
         """Run the script. Return its reply and the number of steps used.
 
@@ -70,16 +70,16 @@ class Program:
         Every script error becomes an ErrorReply. As in Redis, this method does not roll back earlier writes.
         """
         run = Run(keys, argv, call_redis, dialect)
-        if begin is not None:
-            begin(run)
+        if on_start is not None:
+            on_start(run)
         try:
-            reply = reply_of(run, partial(self._body, run, []), self.sha, b"user_script")
+            reply = run_to_reply(run, partial(self._body, run, []), self.sha, b"user_script")
         finally:
-            run.end()
+            run.break_cycles()
         return reply, run.steps
 
 
-def reply_of(run: Run, call: Callable[[], list[Value]], name: bytes, source: bytes) -> Reply:
+def run_to_reply(run: Run, call: Callable[[], list[Value]], name: bytes, source: bytes) -> Reply:
     """Run `call` and convert its result or error to a reply. `name` and `source` appear in error replies."""
     try:
         values = call()
@@ -87,17 +87,17 @@ def reply_of(run: Run, call: Callable[[], list[Value]], name: bytes, source: byt
     except BudgetExceeded as exceeded:
         run.is_exceeded = True
         return ErrorReply(b"ERR %b script: %b" % (exceeded.text.encode(), name))
-    except LibraryError as error:  # the callback is itself a built-in function
+    except BuiltinError as error:  # the callback is itself a built-in function
         text, line = b"ERR " + error.text, 0
     except LuaError as raised:
-        text, line = text_of(raised.value), raised.line
+        text, line = error_text(raised.value), raised.line
     text = text.replace(b"\r", b" ").replace(b"\n", b" ")
     return ErrorReply(b"%b script: %b, on @%b:%d." % (text, name, source, line) if line else text)
 
 
-def text_of(error: Value) -> bytes:
+def error_text(error: Value) -> bytes:
     """Return the error reply text for a raised value: an `err` table from `redis.call`, or anything else."""
     if isinstance(error, Table):
         text = error.get(b"err")
         return text if type(text) is bytes else b"ERR unknown error"
-    return b"ERR " + shown(error)
+    return b"ERR " + to_display_string(error)

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Final, TypeAlias
 import msgspec
 
 from resplock import limits
-from resplock.script.failures import LuaError
+from resplock.script.errors import LuaError
 from resplock.script.values import Table, Value, table_of, to_integer
 
 if TYPE_CHECKING:
@@ -35,8 +35,8 @@ Reply: TypeAlias = "None | int | bytes | StatusReply | ErrorReply | list[Reply]"
 
 _TABLE_BYTES = 64
 _ELEMENT_BYTES = 16
-_ONLY_RESP3: Final = (b"double", b"map", b"set", b"big_number", b"verbatim_string")
-_ONE_LINE = bytes.maketrans(b"\r\n", b"  ")
+_RESP3_ONLY_TYPES: Final = (b"double", b"map", b"set", b"big_number", b"verbatim_string")
+_NEWLINES_TO_SPACES = bytes.maketrans(b"\r\n", b"  ")
 
 
 def to_lua(run: Run, reply: Reply) -> Value:
@@ -45,7 +45,7 @@ def to_lua(run: Run, reply: Reply) -> Value:
         case None:
             return False
         case bytes():
-            run.make(len(reply))
+            run.charge_string(len(reply))
             return reply
         case int():
             return float(reply)
@@ -54,14 +54,14 @@ def to_lua(run: Run, reply: Reply) -> Value:
         case ErrorReply():
             return table_of(err=reply.text)
         case _:
-            run.allot(_TABLE_BYTES + _ELEMENT_BYTES * len(reply))
+            run.charge_memory(_TABLE_BYTES + _ELEMENT_BYTES * len(reply))
             return Table([to_lua(run, each) for each in reply])
 
 
 def from_lua(run: Run, value: Value, depth: int = 0) -> Reply:
     """Convert the value that a script returns to a reply. An array ends at its first nil."""
     run.spend(1)
-    run.reply(_ELEMENT_BYTES + (len(value) if type(value) is bytes else 0))
+    run.charge_reply(_ELEMENT_BYTES + (len(value) if type(value) is bytes else 0))
     match value:
         case bool():
             return 1 if value else None
@@ -80,13 +80,13 @@ def _from_table(run: Run, table: Table, depth: int) -> Reply:
         raise LuaError(table_of(err=b"ERR reached lua stack limit"))
     error = table.get(b"err")
     if type(error) is bytes:
-        run.reply(len(error))
-        return ErrorReply(error.translate(_ONE_LINE))
+        run.charge_reply(len(error))
+        return ErrorReply(error.translate(_NEWLINES_TO_SPACES))
     status = table.get(b"ok")
     if type(status) is bytes:
-        run.reply(len(status))
-        return StatusReply(status.translate(_ONE_LINE))
-    for kind in _ONLY_RESP3 if table.others else ():
+        run.charge_reply(len(status))
+        return StatusReply(status.translate(_NEWLINES_TO_SPACES))
+    for kind in _RESP3_ONLY_TYPES if table.hash_part else ():
         if table.get(kind) is not None:
             raise LuaError(table_of(err=b"ERR a reply of the type '%b' is not supported" % kind))
     elements: list[Reply] = []

@@ -12,7 +12,7 @@ from typing import NamedTuple, TypeAlias
 
 from resplock import limits
 from resplock.script.dialects import Dialect
-from resplock.script.failures import BudgetExceeded, LibraryError
+from resplock.script.errors import BudgetExceeded, BuiltinError
 from resplock.script.replies import Reply
 from resplock.script.values import Function, Table, Value
 
@@ -23,7 +23,7 @@ CallRedis: TypeAlias = Callable[[list[bytes]], Reply]
 """Executes a command, given its name and arguments. Errors are returned as an ErrorReply, not raised."""
 
 
-class Registered(NamedTuple):
+class RegisteredFunction(NamedTuple):
     """A function that a library has registered for FCALL."""
 
     callback: Function
@@ -38,13 +38,13 @@ class Run:
         "argv",
         "bytes_left",
         "call_redis",
+        "cycle_candidates",
         "dialect",
         "frames_left",
         "functions",
         "is_exceeded",
         "keys",
-        "may_loop",
-        "reply_left",
+        "reply_bytes_left",
         "steps_left",
         "steps_max",
     )
@@ -57,15 +57,15 @@ class Run:
         self.call_redis = call_redis
         self.dialect = dialect
         self.steps_left = self.steps_max = limits.SCRIPT_STEPS_MAX
-        self.allow_for(len(keys))
+        self.add_key_allowance(len(keys))
         self.bytes_left = limits.SCRIPT_BYTES_MAX
-        self.reply_left = limits.SCRIPT_REPLY_BYTES_MAX
+        self.reply_bytes_left = limits.SCRIPT_REPLY_BYTES_MAX
         self.frames_left = limits.SCRIPT_FRAMES_MAX
         self.is_exceeded = False
         """Whether the script was aborted because it exceeded a budget."""
-        self.may_loop: list[list[Value] | Table] = []
+        self.cycle_candidates: list[list[Value] | Table] = []
         """Cells and tables that were assigned a function or table, and so may be in a reference cycle."""
-        self.functions: dict[bytes, Registered] | None = None
+        self.functions: dict[bytes, RegisteredFunction] | None = None
         """The functions that a library has registered so far, or None if no library is registering."""
 
     @property
@@ -73,20 +73,20 @@ class Run:
         """The number of steps taken so far."""
         return self.steps_max - max(self.steps_left, 0)
 
-    def allow_for(self, keys: int) -> None:
+    def add_key_allowance(self, keys: int) -> None:
         """Raise the step limit by the allowance for `keys` keys."""
         self.steps_max += limits.SCRIPT_KEY_STEPS * keys
         self.steps_left += limits.SCRIPT_KEY_STEPS * keys
 
-    def set_steps(self, most: int) -> None:
-        """Reset the step budget to `most`."""
-        self.steps_left = self.steps_max = most
+    def set_step_limit(self, limit: int) -> None:
+        """Reset the step budget to `limit`."""
+        self.steps_left = self.steps_max = limit
 
-    def allow_steps(self, more: int, most: int) -> None:
-        """Raise the step limit by `more`, but not above `most`."""
-        more = max(min(more, most - self.steps_max), 0)
-        self.steps_max += more
-        self.steps_left += more
+    def raise_step_limit(self, extra: int, limit: int) -> None:
+        """Raise the step limit by `extra`, but not above `limit`."""
+        extra = max(min(extra, limit - self.steps_max), 0)
+        self.steps_max += extra
+        self.steps_left += extra
 
     def spend(self, steps: int) -> None:
         """Charge steps to the budget. Raises BudgetExceeded."""
@@ -94,39 +94,39 @@ class Run:
         if self.steps_left < 0:
             raise BudgetExceeded(f"the script takes more than {self.steps_max} steps")
 
-    def refer(self, holder: list[Value] | Table, value: Value) -> None:
+    def track_reference(self, container: list[Value] | Table, value: Value) -> None:
         """Record that a cell or table now refers to `value`, which may create a reference cycle."""
         if type(value) is Function or type(value) is Table:
-            if not self.may_loop or self.may_loop[-1] is not holder:
-                self.may_loop.append(holder)
+            if not self.cycle_candidates or self.cycle_candidates[-1] is not container:
+                self.cycle_candidates.append(container)
 
-    def end(self) -> None:
+    def break_cycles(self) -> None:
         """Break possible reference cycles, which only the rarely run garbage collector could free.
 
         The functions and tables of this run are unusable afterward.
         """
-        for holder in self.may_loop:
-            holder.clear()
-        self.may_loop.clear()
+        for container in self.cycle_candidates:
+            container.clear()
+        self.cycle_candidates.clear()
 
-    def allot(self, count: int) -> None:
+    def charge_memory(self, count: int) -> None:
         """Charge `count` bytes to the memory budget; they are never refunded. Raises BudgetExceeded."""
         self.bytes_left -= count
         if self.bytes_left < 0:
             raise BudgetExceeded(f"the script makes more than {limits.SCRIPT_BYTES_MAX} bytes")
 
-    def make(self, count: int) -> None:
+    def charge_string(self, count: int) -> None:
         """Check and charge the size of a new string. Raises BudgetExceeded."""
         if count > limits.SCRIPT_STRING_BYTES_MAX:
             raise BudgetExceeded(
                 f"the script makes a string of more than {limits.SCRIPT_STRING_BYTES_MAX} bytes"
             )
-        self.allot(count)
+        self.charge_memory(count)
 
-    def reply(self, count: int) -> None:
+    def charge_reply(self, count: int) -> None:
         """Charge `count` bytes to the reply size budget. Raises BudgetExceeded."""
-        self.reply_left -= count
-        if self.reply_left < 0:
+        self.reply_bytes_left -= count
+        if self.reply_bytes_left < 0:
             raise BudgetExceeded(
                 f"the script returns more than {limits.SCRIPT_REPLY_BYTES_MAX} bytes"
             )
@@ -134,7 +134,7 @@ class Run:
     def enter(self, frames: int) -> None:
         """Reserve stack frames until `leave` is called. Raises LibraryError on stack overflow."""
         if self.frames_left < frames:
-            raise LibraryError(b"stack overflow")
+            raise BuiltinError(b"stack overflow")
         self.frames_left -= frames
 
     def leave(self, frames: int) -> None:

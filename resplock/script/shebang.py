@@ -8,20 +8,20 @@ from __future__ import annotations
 import re
 from typing import Final
 
-from resplock.script.failures import BadShebang
+from resplock.script.errors import BadShebang
 
 NO_WRITES: Final = "no-writes"
 FLAGS: Final = (NO_WRITES, "allow-oom", "allow-stale", "no-cluster", "allow-cross-slot-keys")
 """The flags that Redis accepts. Only `no-writes` has an effect here."""
 NAME: Final = re.compile(rb"[A-Za-z0-9_]+")
 """Matches a valid library or function name."""
-BAD_NAME: Final = (
+INVALID_NAME_ERROR: Final = (
     "Library names can only contain letters, numbers, or underscores(_) and must be at least one "
     "character long"
 )
 
 
-def split_library(source: bytes, takes_quotes: bool) -> tuple[bytes, bytes]:
+def split_library(source: bytes, allows_quotes: bool) -> tuple[bytes, bytes]:
     """Return a library's name, and its source with the shebang line left blank. Raises BadShebang."""
     if not source.startswith(b"#!"):
         raise BadShebang("Missing library metadata")
@@ -31,8 +31,8 @@ def split_library(source: bytes, takes_quotes: bool) -> tuple[bytes, bytes]:
     engine, *options = line.removeprefix(b"#!").split() or [b""]
     if engine.lower() != b"lua":
         raise BadShebang(f"Engine '{engine.decode(errors='replace')}' not found")
-    if takes_quotes:
-        options = [_unquoted(option) for option in options]
+    if allows_quotes:
+        options = [_unquote(option) for option in options]
     names = [option.removeprefix(b"name=") for option in options if option.startswith(b"name=")]
     if len(names) < len(options):
         other = next(option for option in options if not option.startswith(b"name="))
@@ -40,11 +40,11 @@ def split_library(source: bytes, takes_quotes: bool) -> tuple[bytes, bytes]:
     if len(names) != 1:
         raise BadShebang("Library name was not given")
     if not NAME.fullmatch(names[0]):
-        raise BadShebang(BAD_NAME)
+        raise BadShebang(INVALID_NAME_ERROR)
     return names[0], newline + rest
 
 
-def split(source: bytes, takes_quotes: bool) -> tuple[frozenset[str] | None, bytes]:
+def split(source: bytes, allows_quotes: bool) -> tuple[frozenset[str] | None, bytes]:
     """Return a script's flags, and its source with the shebang line left blank. Raises BadShebang.
 
     The flags are None if the script has no shebang line.
@@ -55,16 +55,16 @@ def split(source: bytes, takes_quotes: bool) -> tuple[frozenset[str] | None, byt
     if not newline:
         raise BadShebang("Invalid script shebang")
     words = line.split()
-    if takes_quotes:
-        words = [_unquoted(word) for word in words]
+    if allows_quotes:
+        words = [_unquote(word) for word in words]
     engine, *options = [word.decode(errors="replace") for word in words] or [""]
     if engine != "#!lua":
         raise BadShebang(f"Unexpected engine in script shebang: {engine}")
-    flags = frozenset(flag for option in options for flag in _flags_of(option))
+    flags = frozenset(flag for option in options for flag in _parse_flags(option))
     return flags, newline + rest
 
 
-def _unquoted(word: bytes) -> bytes:
+def _unquote(word: bytes) -> bytes:
     """Strip the quotes around an option's value, or around a word without `=`."""
     name, equals, value = word.rpartition(b"=")
     if len(value) >= 2 and value[:1] == value[-1:] and value[:1] in (b"'", b'"'):
@@ -72,7 +72,7 @@ def _unquoted(word: bytes) -> bytes:
     return name + equals + value
 
 
-def _flags_of(option: str) -> list[str]:
+def _parse_flags(option: str) -> list[str]:
     name, equals, value = option.partition("=")
     if name != "flags" or not equals:
         raise BadShebang(f"Unknown lua shebang option: {option}")

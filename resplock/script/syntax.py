@@ -1,7 +1,7 @@
 """The syntax tree of a script.
 
 Pure. A node's `height` is the number of levels below it, which is also the call depth of the compiled node.
-`shape.py` computes its digests from the names of these classes and from their fields.
+`fingerprint.py` computes its digests from the names of these classes and from their fields.
 """
 
 from __future__ import annotations

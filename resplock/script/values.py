@@ -31,15 +31,15 @@ class Function:
 
 
 class Table:
-    """A Lua table. `items` is the array part (keys 1, 2, 3, ...), and never ends with nil. `others` is the
+    """A Lua table. `items` is the array part (keys 1, 2, 3, ...), and never ends with nil. `hash_part` is the
     hash part. A `frozen` table is read-only for scripts.
     """
 
-    __slots__ = ("frozen", "items", "others")
+    __slots__ = ("frozen", "hash_part", "items")
 
     def __init__(self, items: list[Value] | None = None) -> None:
         self.items: list[Value] = [] if items is None else items
-        self.others: dict[Any, Value] = {}
+        self.hash_part: dict[Any, Value] = {}
         self.frozen = False
         self._trim()
 
@@ -49,10 +49,10 @@ class Table:
             items = self.items
             if 1 <= key <= len(items) and key.is_integer():
                 return items[int(key) - 1]
-            return self.others.get(key)
+            return self.hash_part.get(key)
         if type(key) is bool:
-            return self.others.get(_BOOLEANS[key])
-        return self.others.get(key)
+            return self.hash_part.get(_BOOLEANS[key])
+        return self.hash_part.get(key)
 
     def set(self, key: Value, value: Value) -> None:
         """Set the value at `key`, or delete it if the value is nil. `key` must be neither nil nor NaN."""
@@ -61,40 +61,40 @@ class Table:
             if 1 <= key <= len(items) + 1 and key.is_integer():
                 self._set_item(int(key) - 1, value)
                 return
-        own: Any = _BOOLEANS[key] if type(key) is bool else key
+        dict_key: Any = _BOOLEANS[key] if type(key) is bool else key
         if value is None:
-            self.others.pop(own, None)
+            self.hash_part.pop(dict_key, None)
         else:
-            self.others[own] = value
+            self.hash_part[dict_key] = value
 
-    def _set_item(self, at: int, value: Value) -> None:
+    def _set_item(self, index: int, value: Value) -> None:
         items = self.items
-        if at < len(items):
-            items[at] = value
+        if index < len(items):
+            items[index] = value
             if value is None:
                 self._trim()
             return
         if value is None:
-            self.others.pop(float(at + 1), None)
+            self.hash_part.pop(float(index + 1), None)
             return
         items.append(value)
-        self._take_over()
+        self._migrate_to_array()
 
     def clear(self) -> None:
         self.items.clear()
-        self.others.clear()
+        self.hash_part.clear()
 
-    def insert(self, at: int, value: Value) -> None:
-        """Insert a value before the existing item at the 1-based position `at`."""
-        self.items.insert(at - 1, value)
-        self._take_over()
+    def insert(self, index: int, value: Value) -> None:
+        """Insert a value before the existing item at the 1-based position `index`."""
+        self.items.insert(index - 1, value)
+        self._migrate_to_array()
 
-    def _take_over(self) -> None:
-        """Move the values that directly follow the last item from `others` to `items`."""
-        if self.others:
-            self.others.pop(float(len(self.items)), None)
-            while (follows := self.others.pop(float(len(self.items) + 1), None)) is not None:
-                self.items.append(follows)
+    def _migrate_to_array(self) -> None:
+        """Move the values that directly follow the last item from `hash_part` to `items`."""
+        if self.hash_part:
+            self.hash_part.pop(float(len(self.items)), None)
+            while (value := self.hash_part.pop(float(len(self.items) + 1), None)) is not None:
+                self.items.append(value)
 
     def _trim(self) -> None:
         items = self.items
@@ -103,12 +103,12 @@ class Table:
 
     def pairs(self) -> list[tuple[Value, Value]]:
         """Return the (key, value) pairs: the array part in order, then the hash part in insertion order."""
-        held: list[tuple[Value, Value]] = [
-            (float(at), value) for at, value in enumerate(self.items, 1) if value is not None
+        entries: list[tuple[Value, Value]] = [
+            (float(index), value) for index, value in enumerate(self.items, 1) if value is not None
         ]
-        for key, value in self.others.items():
-            held.append((key.value if type(key) is _Boolean else key, value))
-        return held
+        for key, value in self.hash_part.items():
+            entries.append((key.value if type(key) is _Boolean else key, value))
+        return entries
 
 
 class _Boolean:
@@ -127,7 +127,7 @@ def table_of(**fields: Value) -> Table:
     """Return a table with these fields."""
     table = Table()
     for name, value in fields.items():
-        table.others[name.encode()] = value
+        table.hash_part[name.encode()] = value
     return table
 
 
@@ -188,7 +188,7 @@ def to_number(value: Value) -> float | None:
         return -math.inf if numeral.startswith(b"-") else math.inf
 
 
-def to_number_in(numeral: bytes, base: int) -> float | None:
+def to_number_in_base(numeral: bytes, base: int) -> float | None:
     """Parse an integer in a base from 2 to 36. Return None if it is invalid."""
     digits = numeral.strip(_SPACE).lower()
     negative = digits.startswith(b"-")
@@ -213,23 +213,23 @@ def number_to_bytes(number: float) -> bytes:
     return b"%.14g" % number
 
 
-def number_in_17_digits(number: float) -> bytes:
+def format_17_digits(number: float) -> bytes:
     """Format a number as Redis 7.0 passes it to a command, with 17 digits, so that 0.1 becomes
     0.10000000000000001.
     """
     return b"%.17g" % number
 
 
-def shortest_number(number: float) -> bytes:
+def format_shortest(number: float) -> bytes:
     """Format a number as Redis 7.2 and Valkey pass it to a command.
 
     Integers up to 2^62 are written in full. Other numbers use the shortest representation that round-trips.
     """
     if not math.isfinite(number):
         return b"%.17g" % number
-    if abs(number) <= _WHOLE_MAX and number == int(number):
+    if abs(number) <= _EXACT_INTEGER_MAX and number == int(number):
         return b"%d" % int(number)
-    sign, digits, exponent = _digits_of(abs(number), number < 0)
+    sign, digits, exponent = _decompose(abs(number), number < 0)
     point = len(digits) + exponent
     if exponent >= 0 and point < len(digits) + 8:
         return sign + digits + b"0" * exponent
@@ -241,7 +241,7 @@ def shortest_number(number: float) -> bytes:
     return b"%b%b%be%+d" % (sign, digits[:1], fraction, point - 1)
 
 
-def _digits_of(number: float, is_negative: bool) -> tuple[bytes, bytes, int]:
+def _decompose(number: float, is_negative: bool) -> tuple[bytes, bytes, int]:
     """Return the sign, the digits without leading and trailing zeros, and the exponent of the last digit."""
     mantissa, _, exponent = repr(number).partition("e")
     whole, _, fraction = mantissa.partition(".")
@@ -252,7 +252,7 @@ def _digits_of(number: float, is_negative: bool) -> tuple[bytes, bytes, int]:
     return b"-" if is_negative else b"", kept.encode(), last
 
 
-_WHOLE_MAX: Final = float(2**62)
+_EXACT_INTEGER_MAX: Final = float(2**62)
 
 
 def to_text(value: Value) -> bytes | None:
@@ -262,7 +262,7 @@ def to_text(value: Value) -> bytes | None:
     return number_to_bytes(value) if type(value) is float else None
 
 
-def shown(value: Value) -> bytes:
+def to_display_string(value: Value) -> bytes:
     """Format a value as `tostring` does, but without the addresses of tables and functions,
     which differ between replicas.
     """

@@ -3,30 +3,28 @@
 I/O layer; `resplock.node` makes all decisions. A command passes from `clients` to `engine`, which persists it
 with `disk`. The reply returns through `clients`.
 
-    app            starts the server from its data directory, and shuts it down gracefully
-    bootstrap      determines which cluster a node belongs to
-    engine         runs each turn (event loop iteration): collect, write, sync, apply, reply
-    clients/       client connections: parsing, replies, transactions, subscriptions
-    answers/       handlers of node-local commands, which bypass the log
-    disk/          the Raft log, snapshots and the data directory
-    peers/         connections to the other nodes
-    tls/           TLS for client and peer connections
-    monitoring/    metrics and health checks over HTTP
-    reporting/     logging, the slow log, latencies and error counts
+    app          starts the server from its data directory, and shuts it down gracefully
+    bootstrap    determines which cluster a node belongs to
+    engine       runs each turn (event loop iteration): collect, write, sync, apply, reply
+    clients/     client connections: parsing, replies, transactions, subscriptions
+    answers/     handlers of node-local commands, which bypass the log
+    disk/        the Raft log, snapshots and the data directory
+    peers/       connections to the other nodes
+    tls/         TLS for client and peer connections
+    monitoring/  metrics and health checks over HTTP
+    reporting/   logging, the slow log, latencies and error counts
 
-    client_ports   the plaintext and TLS client ports
-    topology       the cluster as clients see it: its leader and members
-    digesting      hashes the state machine incrementally for the consistency check
-    replacement    resyncs an unusable state machine from the leader's snapshot
-    rebuilding     rebuilds the state machine from local data after an apply error
-    health         whether the node can serve, and advice for the operator
-    claims         detects that another cluster lists this node as a member
-    self_check     preflight checks for `serve --check`
-    recollection   persists what peers have acknowledged, to detect stale disks
-    lease_promise  persists the duration of the node's leader lease promise
-    withdrawal     takes a node out of service after its data directory was deleted
-    restore        creates a data directory from another one, or from a snapshot
-    reload         reloads settings on SIGHUP
-    clocks         monotonic and wall-clock time
-    watchdog       exits the process if the event loop hangs
+    client_ports         the plaintext and TLS client ports
+    topology             the cluster as clients see it: its leader and members
+    recovery/            hashes, resyncs and rebuilds the state machine
+    health               whether the node can serve, and advice for the operator
+    membership_conflict  detects that another cluster lists this node as a member
+    preflight            preflight checks for `serve --check`
+    ack_watermarks       persists what peers have acknowledged, to detect stale disks
+    lease_promise        persists the duration of the node's leader lease promise
+    datadir_watcher      takes a node out of service after its data directory was deleted
+    restore              creates a data directory from another one, or from a snapshot
+    reload               reloads settings on SIGHUP
+    clocks               monotonic and wall-clock time
+    watchdog             exits the process if the event loop hangs
 """

@@ -23,40 +23,40 @@ from msgspec.structs import replace
 from resplock import __version__, build, limits
 from resplock.addresses import Address, join_host, split_host
 from resplock.config import Settings
-from resplock.errors import ConfigError, NewerFormat, StorageError
-from resplock.node import Hindrance, Node, NodeSettings
+from resplock.errors import ConfigError, StorageError, UnsupportedFormat
+from resplock.node import Node, NodeSettings, NotReadyReason
 from resplock.node.messages import decode, encode
 from resplock.raft.config import RaftConfig
 from resplock.raft.core import RaftCore
 from resplock.raft.entries import Configuration, HardState, Member
 from resplock.server import bootstrap
-from resplock.server.answers import Answers, ServerContext
-from resplock.server.answers.memory import resident_bytes
+from resplock.server.ack_watermarks import AckWatermarkStore
 from resplock.server.bootstrap import ClusterFile
-from resplock.server.claims import Claims
 from resplock.server.client_ports import ClientPorts, bind_ports
-from resplock.server.clients import user_changes
+from resplock.server.clients import acl_changes
 from resplock.server.clients.leader_events import LeaderEvents
 from resplock.server.clients.registry import Clients
+from resplock.server.datadir_watcher import DataDirectoryWatcher
 from resplock.server.disk import snapshot_files
 from resplock.server.disk.datadir import DataDirectory
 from resplock.server.disk.log import Log
 from resplock.server.engine import Engine
+from resplock.server.handlers import LocalHandlers, ServerContext
+from resplock.server.handlers.memory import resident_bytes
 from resplock.server.health import DataPaths
 from resplock.server.lease_promise import LeasePromise
+from resplock.server.membership_conflict import MembershipConflictDetector
 from resplock.server.peers import Identity, Peers
-from resplock.server.recollection import Recollection
 from resplock.server.reload import Reloader
 from resplock.server.reporting import logs
-from resplock.server.tls import TlsKeeper
+from resplock.server.tls import TlsReloader
 from resplock.server.watchdog import Watchdog
-from resplock.server.withdrawal import Withdrawal
 from resplock.state.snapshots import restore
 from resplock.state.table import LockTable
 from resplock.types import Index, NodeId
 
 if TYPE_CHECKING:
-    from resplock.server.monitoring import Monitor
+    from resplock.server.monitoring import MonitoringServer
 
 logger = structlog.get_logger()
 T = TypeVar("T")
@@ -67,7 +67,7 @@ _DEFAULT_HOSTS = ("127.0.0.1", "0.0.0.0")
 """Values of --host with which redis-cli can connect without -h."""
 
 
-def run(settings: Settings, read_again: Callable[[], Settings] | None = None) -> None:
+def run(settings: Settings, reread: Callable[[], Settings] | None = None) -> None:
     """Run a server until SIGTERM, SIGINT or SHUTDOWN.
 
     read_again: rereads the settings on SIGHUP. Raises StorageError if the data directory is unusable, and
@@ -81,7 +81,7 @@ def run(settings: Settings, read_again: Callable[[], Settings] | None = None) ->
         known = bootstrap.read_cluster(directory.path)
         log, _ = bootstrap.open_log(directory, known)
         try:
-            reloader = Reloader(settings, read_again or (lambda: settings))
+            reloader = Reloader(settings, reread or (lambda: settings))
             uvloop.run(Server(settings, directory, log, known, reloader).serve())
         finally:
             log.close()
@@ -108,8 +108,8 @@ class Server:
         self._cluster = known or ClusterFile("")
         self._stopping: asyncio.Event | None = None
         self._reloader = reloader
-        self._tls = TlsKeeper(settings)
-        self._monitor: Monitor | None = None
+        self._tls = TlsReloader(settings)
+        self._monitor: MonitoringServer | None = None
         self._promise: LeasePromise | None = None
 
     async def serve(self) -> None:
@@ -131,10 +131,10 @@ class Server:
         )
         try:
             await self._open_monitor()
-            await self._listen_to_peers(peers)
+            await self._open_peer_port(peers)
             cluster: ClusterFile | None = None
-            if not bootstrap.has_to_form(self._directory.path, self._settings):
-                cluster = await self._unless_stopped(self._find_cluster(peers, _ignore))
+            if not bootstrap.needs_formation(self._directory.path, self._settings):
+                cluster = await self._unless_stopped(self._find_cluster(peers, _ignore_progress))
             if not self._stopping.is_set():
                 await self._serve(ports, peers, cluster)
         finally:
@@ -149,9 +149,9 @@ class Server:
         """Open the metrics port, if one is configured. Raises ConfigError."""
         if self._settings.metrics_port:
             # Imported lazily, to save memory on nodes without a metrics port.
-            from resplock.server.monitoring import Monitor
+            from resplock.server.monitoring import MonitoringServer
 
-            self._monitor = await Monitor.listen(self._settings)
+            self._monitor = await MonitoringServer.listen(self._settings)
 
     async def _serve(self, ports: ClientPorts, peers: Peers, cluster: ClusterFile | None) -> None:
         """Run the node. cluster: None if the cluster has not formed yet."""
@@ -159,20 +159,20 @@ class Server:
         watchdog = Watchdog()
         gc.disable()  # until `_freeze_long_lived_objects`: recovery creates no garbage
         engine = Engine(
-            self._recover(cluster or ClusterFile("")),
+            self._load_node(cluster or ClusterFile("")),
             self._log,
             peers,
-            self._adopt,
+            self._adopt_cluster,
             self._allow_level,
             watchdog,
             self._fail,
         )
-        engine.replacement.recall(self._directory.path)
-        engine.rebuild.recall(self._directory.path)
+        engine.resync.load(self._directory.path)
+        engine.rebuild.load(self._directory.path)
         node = engine.node
-        recollection = Recollection(self._directory.path, node.core, peers, self._fail)
-        recollection.recall()
-        if node.core.is_sole_voter and node.core.has_forgotten:
+        watermark_store = AckWatermarkStore(self._directory.path, node.core, peers, self._fail)
+        watermark_store.load()
+        if node.core.is_sole_voter and node.core.has_stale_log:
             # A stale sole voter elects itself before it hears from a peer. Its entries can then have the same
             # terms and indexes as different entries in the cluster, which log matching cannot detect.
             raise StorageError(
@@ -180,16 +180,16 @@ class Server:
                 "voter, so it cannot rejoin the cluster. Start the node with an empty directory and --join, "
                 "or run `resplock restore` if the other nodes are lost."
             )
-        engine.on_log_report = recollection.store_staleness
+        engine.on_log_report = watermark_store.store_staleness
         if cluster is not None:
             self._check_settings(cluster, node.core.configuration)
             if self._is_new(cluster):
-                node.upgrade.hurry()
+                node.upgrade.skip_delay()
             peers.open(self._identity, engine)
         if node.core.is_sole_voter:
             node.member_seen(self._identity.member)
-            await engine.lead()
-            await self._check_claims(node, peers)
+            await engine.elect_self()
+            await self._check_membership_conflict(node, peers)
         _freeze_long_lived_objects()
 
         clients = Clients(self._settings, engine)
@@ -199,29 +199,29 @@ class Server:
             engine=engine,
             shut_down=self._stopping.set,
             run_id=secrets.token_hex(20),
-            start_bytes=resident_bytes(),
+            startup_memory_bytes=resident_bytes(),
             port=ports.port,
             peers=peers,
             tls=self._tls,
-            paths=DataPaths(self._directory.path, bootstrap.find_set_aside(self._directory.path)),
+            paths=DataPaths(self._directory.path, bootstrap.find_quarantine(self._directory.path)),
         )
-        answers = Answers(context)
-        clients.dispatcher.answer_locally = answers.answer
-        clients.dispatcher.answer_in_transaction = answers.answer_in_transaction
-        engine.on_survey = answers.surveys.receive
-        engine.on_users_changed = partial(self._follow_users, clients, node)
+        handlers = LocalHandlers(context)
+        clients.dispatcher.handle_local = handlers.handle
+        clients.dispatcher.handle_in_transaction = handlers.handle_in_transaction
+        engine.on_fanout = handlers.fanout.receive
+        engine.on_users_changed = partial(self._on_users_changed, clients, node)
         has_users = bootstrap.has_users(self._directory.path)
         if has_users or not node.core.is_sole_voter:
-            clients.starting.begin(has_users=has_users)
+            clients.startup_gate.start(has_users=has_users)
         if node.table.users.changed_at:
-            self._follow_users(clients, node)
+            self._on_users_changed(clients, node)
         self._reloader.context = context
         clients.tls_address = context.tls_address
         self._tls.watch()
         await ports.open(clients)
         if self._monitor is not None:
-            self._monitor.serving(context)
-        engine.on_events, engine.on_skipped = (
+            self._monitor.mark_serving(context)
+        engine.on_events, engine.on_events_lost = (
             clients.lock_events.publish,
             clients.lock_events.disconnect_subscribers,
         )
@@ -229,44 +229,44 @@ class Server:
         if self._settings.tls_port:
             leader_events.append(LeaderEvents(context.tls_view, clients.pubsub, is_tls=True))
 
-        withdrawal = Withdrawal(engine)
+        datadir_watcher = DataDirectoryWatcher(engine)
 
-        def look() -> None:
-            withdrawal.look()
-            recollection.store_staleness()
+        def poll() -> None:
+            datadir_watcher.poll()
+            watermark_store.store_staleness()
             for each in leader_events:
                 each.publish_changes()
-            self._follow_start(clients, node)
-            context.condition.look()
+            self._refresh_permissions(clients, node)
+            context.condition.poll()
             known = (node.applied_configuration, node.core.configuration)
-            self._note_voters(max(len(each.voters) for each in known))
-            if node.core.now >= node.core.config.kept_promise_ticks:
-                self._forget_promise()
+            self._persist_voter_count(max(len(each.voters) for each in known))
+            if node.core.now >= node.core.config.previous_promise_ticks:
+                self._expire_promise()
 
-        engine.on_tick = look
+        engine.on_tick = poll
         engine.start()
         clients.start()
         watchdog.start()
-        recollection.start()
+        watermark_store.start()
         try:
             if cluster is None:
-                await self._unless_stopped(self._form(engine, peers))
+                await self._unless_stopped(self._form_cluster(engine, peers))
             if not self._stopping.is_set():
-                self._print_start_line(context)
+                self._print_ready_message(context)
             await self._stopping.wait()
             logger.info("stopping")
             if self._monitor is not None:
-                self._monitor.stopping()
+                self._monitor.mark_stopping()
             await engine.transfer_leadership()
             ports.close()
-            await clients.leave(2 * node.settings.election_timeout_ms / 1000)
-            await engine.await_departures()
+            await clients.drain(2 * node.settings.election_timeout_ms / 1000)
+            await engine.wait_for_disconnects()
         finally:
             engine.stop()
             clients.stop()
             watchdog.stop()
             await engine.transfers.close()
-            await recollection.close()
+            await watermark_store.close()
 
     async def _unless_stopped(self, work: Coroutine[Any, Any, T]) -> T | None:
         """Return the result of `work`, or cancel it and return None if shutdown is requested first."""
@@ -281,50 +281,52 @@ class Server:
 
     def _check_settings(self, cluster: ClusterFile, configuration: Configuration) -> None:
         """Raise ConfigError or log a warning if the settings contradict the existing cluster."""
-        bootstrap.check_alone(self._directory.path, cluster, self._settings, configuration)
+        bootstrap.check_standalone(self._directory.path, cluster, self._settings, configuration)
         members = configuration.voters + configuration.learners
-        bootstrap.check_list(cluster, self._settings.cluster, members)
-        bootstrap.check_way_back(self._settings, self._identity.member, members)
+        bootstrap.check_cluster_option(cluster, self._settings.cluster, members)
+        bootstrap.check_rejoin_options(self._settings, self._identity.member, members)
 
-    async def _form(self, engine: Engine, peers: Peers) -> None:
+    async def _form_cluster(self, engine: Engine, peers: Peers) -> None:
         """Form a cluster with the other nodes in --cluster, once all of them respond.
 
         Until then, clients get an error that names the missing nodes.
         """
 
-        def tell(missing: str) -> None:
-            engine.node.hindrance = Hindrance(
+        def report_waiting(missing: str) -> None:
+            engine.node.not_ready_reason = NotReadyReason(
                 "forming",
                 f"the cluster has not formed yet: {missing}",
                 "start all nodes in the --cluster list: a new cluster forms once all of them respond",
             )
 
-        tell("contacting the other nodes")
-        cluster = await self._find_cluster(peers, tell)
+        report_waiting("contacting the other nodes")
+        cluster = await self._find_cluster(peers, report_waiting)
         if cluster.initial:
-            engine.node.begin(Configuration(voters=cluster.initial))
+            engine.node.bootstrap(Configuration(voters=cluster.initial))
         peers.open(self._identity, engine)
-        engine.node.hindrance = None
+        engine.node.not_ready_reason = None
         engine.schedule()
 
-    async def _check_claims(self, node: Node, peers: Peers) -> None:
-        """Check whether another cluster lists this node as a member; see `claims`.
+    async def _check_membership_conflict(self, node: Node, peers: Peers) -> None:
+        """Check whether another cluster lists this node as a member; see `conflicts`.
 
         A new data directory may be the replacement for a lost one. In that case, if other machines can reach
         this node, give them time to connect before any lock is granted.
         """
-        claims = Claims(self._directory.path, node, peers, self._fail)
+        conflicts = MembershipConflictDetector(self._directory.path, node, peers, self._fail)
         if self._settings.alone:
-            claims.forget()
+            conflicts.clear()
             return
-        peers.on_claim = claims.heard
-        claims.recall()
+        peers.on_foreign_cluster = conflicts.on_handshake
+        conflicts.load()
         if self._directory.created and self._settings.host not in _LOOPBACK_HOSTS:
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(limits.PEER_BACKOFF_MS_MAX / 1000):
-                    await claims.settled.wait()
+                    await conflicts.confirmed.wait()
 
-    async def _find_cluster(self, peers: Peers, tell: Callable[[str], None]) -> ClusterFile:
+    async def _find_cluster(
+        self, peers: Peers, report_waiting: Callable[[str], None]
+    ) -> ClusterFile:
         """Determine which cluster this node belongs to, and its initial members."""
         cluster = await bootstrap.find_cluster(
             self._directory.path,
@@ -332,7 +334,7 @@ class Server:
             self._identity.member,
             peers,
             self._identity.empty,
-            tell,
+            report_waiting,
         )
         self._cluster = cluster
         self._identity = replace(
@@ -340,41 +342,41 @@ class Server:
         )
         return cluster
 
-    def _adopt(self, cluster_id: str) -> None:
+    def _adopt_cluster(self, cluster_id: str) -> None:
         """Persist the ID of the cluster that has added this node."""
-        self._remember(ClusterFile(cluster_id, (), self._identity.member))
+        self._persist_cluster(ClusterFile(cluster_id, (), self._identity.member))
         self._identity = replace(self._identity, cluster_id=cluster_id)
 
-    def _note_voters(self, voters: int) -> None:
+    def _persist_voter_count(self, voters: int) -> None:
         """Persist the number of voters, so that the next start knows whether the data is replicated."""
         cluster = self._cluster
         if cluster.cluster_id and voters and voters != cluster.size:
-            self._remember(replace(cluster, voters=voters))
+            self._persist_cluster(replace(cluster, voters=voters))
 
-    def _forget_promise(self) -> None:
+    def _expire_promise(self) -> None:
         """Discard the expired lease promise of the previous run. A write error is fatal."""
         assert self._promise is not None
         try:
-            self._promise.over()
+            self._promise.expire_previous()
         except StorageError as error:
             self._fail(error)
 
-    def _follow_start(self, clients: Clients, node: Node) -> None:
+    def _refresh_permissions(self, clients: Clients, node: Node) -> None:
         """Update client permissions once the ACL users are known, and when the feature level changes."""
-        if clients.starting.look():
-            self._follow_users(clients, node)
-        if clients.logins.level != node.table.feature_level:
-            user_changes.follow(clients, node)
+        if clients.startup_gate.poll():
+            self._on_users_changed(clients, node)
+        if clients.auth.level != node.table.feature_level:
+            acl_changes.apply_acl_changes(clients, node)
 
-    def _follow_users(self, clients: Clients, node: Node) -> None:
-        """Enforce the current ACL rules, and persist that the cluster has users; see `Node.is_abreast`."""
-        user_changes.follow(clients, node)
+    def _on_users_changed(self, clients: Clients, node: Node) -> None:
+        """Enforce the current ACL rules, and persist that the cluster has users; see `Node.is_caught_up`."""
+        acl_changes.apply_acl_changes(clients, node)
         try:
-            bootstrap.note_users(self._directory.path)
+            bootstrap.persist_has_users(self._directory.path)
         except StorageError as error:
             self._fail(error)
 
-    def _remember(self, cluster: ClusterFile) -> None:
+    def _persist_cluster(self, cluster: ClusterFile) -> None:
         """Persist the cluster file. A write error is fatal."""
         try:
             bootstrap.write_cluster(self._directory.path, cluster)
@@ -386,30 +388,32 @@ class Server:
         """Persist that the directory may contain data of this feature level. Raises NewerFormat."""
         try:
             self._directory.allow_level(level)
-        except NewerFormat:
+        except UnsupportedFormat:
             raise
         except StorageError as error:
             self._fail(error)
 
     def _fail(self, error: Exception) -> None:
-        """Exit the process, unless the error is due to a deleted data directory; see `Withdrawal`."""
+        """Exit the process, unless the error is due to a deleted data directory; see
+        `DataDirectoryWatcher`.
+        """
         if isinstance(error, StorageError) and self._log.abandon_lost_files():
             logger.error("failed to write a file", reason=str(error))
         else:
-            end_process(error)
+            exit_process(error)
 
-    async def _listen_to_peers(self, peers: Peers) -> None:
+    async def _open_peer_port(self, peers: Peers) -> None:
         """Open the peer port.
 
         The port requires no password, so it accepts peers on other machines only if the settings or the
-        cluster file call for peers. A standalone node still inspects incoming handshakes; see `claims`.
+        cluster file call for peers. A standalone node still inspects incoming handshakes; see `conflicts`.
         """
         settings = self._settings
-        has_peers = self._cluster.cluster_id and not self._cluster.is_alone
+        has_peers = self._cluster.cluster_id and not self._cluster.is_standalone
         wants_peers = has_peers or settings.cluster or settings.join or settings.peer_port
         peers.is_local_only = not wants_peers
-        known_port = self._port_known_to_others()
-        port = settings.peer_port_beside(known_port)
+        known_port = self._advertised_port()
+        port = settings.peer_port_for(known_port)
         try:
             port = await peers.listen(settings.host, port)
         except ConfigError as error:
@@ -430,7 +434,7 @@ class Server:
         reached_at = settings.announce_port or known_port
         own = settings.own_address or Address(announced, reached_at, port)
         member = Member(
-            NodeId(settings.node_id), self._directory.uuid, own.for_clients, own.for_peers
+            NodeId(settings.node_id), self._directory.uuid, own.client_address, own.peer_address
         )
         self._identity = Identity(
             member,
@@ -440,16 +444,16 @@ class Server:
         )
         peers.identity = self._identity
 
-    def _port_known_to_others(self) -> int:
+    def _advertised_port(self) -> int:
         """Return this node's client port in the cluster's configuration, even if that port is now closed."""
         settings, known = self._settings, self._cluster.me
         if not settings.is_plain_port_closed:
             return settings.port
-        if known is None or self._cluster.is_alone:
+        if known is None or self._cluster.is_standalone:
             return settings.tls_port
         return split_host(known.client_address)[1]
 
-    def _recover(self, cluster: ClusterFile) -> Node:
+    def _load_node(self, cluster: ClusterFile) -> Node:
         """Recover the node from its data directory: the current snapshot, followed by the log."""
         log, settings = self._log, self._settings
         meta = log.snapshot
@@ -475,7 +479,7 @@ class Server:
         promise_ms = config.promise_ms if config.lease else 0
         self._promise = LeasePromise(self._directory.path, promise_ms)
         core = RaftCore(
-            replace(config, kept_promise_ms=self._promise.kept_ms),
+            replace(config, previous_promise_ms=self._promise.previous_ms),
             log,
             random.Random(),
             applied=Index(meta.index),
@@ -485,10 +489,10 @@ class Server:
 
     def _is_new(self, cluster: ClusterFile) -> bool:
         """Return whether this node has just formed the cluster, so that there is no upgrade to roll back."""
-        has_begun = self._log.last_index > 0 or self._log.hard_state != HardState()
-        return bool(cluster.initial) and not has_begun
+        has_started = self._log.last_index > 0 or self._log.hard_state != HardState()
+        return bool(cluster.initial) and not has_started
 
-    def _print_start_line(self, context: ServerContext) -> None:
+    def _print_ready_message(self, context: ServerContext) -> None:
         """Print the ready message, with the server's address and an example command."""
         host = self._settings.host
         where = "" if host in _DEFAULT_HOSTS else f"-h {host} "
@@ -497,7 +501,7 @@ class Server:
             password += " --tls"
         elif self._settings.tls_port:
             logger.info("clients can connect with TLS", port=self._settings.tls_port)
-        logs.say(
+        logs.print_line(
             f"resplock {__version__} ready on {join_host(host, context.port)} "
             f"(data {self._directory.path}, pid {os.getpid()}); "
             f"try: redis-cli {where}-p {context.port}{password} "
@@ -505,13 +509,13 @@ class Server:
         )
 
 
-def _ignore(_: str) -> None:
+def _ignore_progress(_: str) -> None:
     pass
 
 
-def end_process(error: Exception) -> None:
+def exit_process(error: Exception) -> None:
     """Log the error and exit immediately. A failed write or sync is never retried."""
-    logs.end_process(error)
+    logs.exit_with_error(error)
 
 
 def _freeze_long_lived_objects() -> None:

@@ -37,11 +37,11 @@ from resplock.addresses import Address, ClusterNode, is_loopback, split_host
 from resplock.config import Settings
 from resplock.errors import (
     ConfigError,
-    DamagedLog,
-    DamagedSnapshot,
+    CorruptLog,
+    CorruptSnapshot,
     LostEntries,
-    NewerFormat,
     StorageError,
+    UnsupportedFormat,
 )
 from resplock.raft.entries import Configuration, Member
 from resplock.server.disk.datadir import DataDirectory, create_log
@@ -51,8 +51,8 @@ from resplock.server.disk.files import (
     storage_errors,
     sync_directory,
 )
-from resplock.server.disk.log import Log, forget_damage, read_damage
-from resplock.server.disk.recovery import REJOIN
+from resplock.server.disk.log import Log, clear_corruption, read_corruption
+from resplock.server.disk.log_verification import REJOIN_ADVICE
 from resplock.server.peers import Hello, Peers, Unreachable
 from resplock.types import NodeId
 
@@ -61,7 +61,7 @@ logger = structlog.get_logger()
 FORMAT = 1
 _FILE = "cluster"
 _USERS_FILE = "users"
-_DAMAGED_DIRECTORIES_MAX = 3
+_QUARANTINE_DIRECTORIES_MAX = 3
 _PROBE_EVERY_S = 0.1
 
 
@@ -85,7 +85,7 @@ class ClusterFile(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
         return self.voters or len(self.initial)
 
     @property
-    def is_alone(self) -> bool:
+    def is_standalone(self) -> bool:
         """Whether this is a single-node cluster, so that no other node has the data."""
         return self.size == 1
 
@@ -123,7 +123,7 @@ def read_cluster(directory: Path) -> ClusterFile | None:
     except msgspec.MsgspecError:
         version = 0
     if version > FORMAT:
-        raise NewerFormat(
+        raise UnsupportedFormat(
             f"{path}: has format {version}, but this release supports only formats up to {FORMAT}. Start "
             "the release that wrote it, or a later one."
         )
@@ -148,7 +148,7 @@ def has_users(directory: Path) -> bool:
     return (directory / _USERS_FILE).exists()
 
 
-def note_users(directory: Path) -> None:
+def persist_has_users(directory: Path) -> None:
     """Persist that the cluster has ACL users. Raises StorageError."""
     path = directory / _USERS_FILE
     if not path.exists():
@@ -160,7 +160,7 @@ def _crc(cluster: ClusterFile) -> int:
     return zlib.crc32(msgspec.json.encode(msgspec.structs.replace(cluster, crc32=0)))
 
 
-def cluster_of(members: tuple[Member, ...], me: Member) -> ClusterFile:
+def new_cluster(members: tuple[Member, ...], me: Member) -> ClusterFile:
     """Return the cluster file for a new cluster. Every member computes the same ID and member list."""
     initial = tuple(sorted(members, key=lambda member: member.id))
     names = "\n".join(f"{member.id}/{member.uuid}" for member in initial)
@@ -170,7 +170,7 @@ def cluster_of(members: tuple[Member, ...], me: Member) -> ClusterFile:
 # --- startup -------------------------------------------------------------------------------------
 
 
-def has_to_form(directory: Path, settings: Settings) -> bool:
+def needs_formation(directory: Path, settings: Settings) -> bool:
     """Return whether `find_cluster` must wait for other nodes. Raises StorageError or NewerFormat."""
     return len(settings.cluster) > 1 and read_cluster(directory) is None
 
@@ -181,7 +181,7 @@ async def find_cluster(
     me: Member,
     peers: Peers,
     is_empty: bool,
-    tell: Callable[[str], None] = _ignore,
+    report_waiting: Callable[[str], None] = _ignore,
 ) -> ClusterFile:
     """Return the cluster that this node belongs to, waiting for other nodes to start if necessary.
 
@@ -194,56 +194,63 @@ async def find_cluster(
     """
     found = read_cluster(directory)
     if found is not None:
-        check_restart(found, me)
-        if found.is_alone and found.me != me:
+        check_address_unchanged(found, me)
+        if found.is_standalone and found.me != me:
             found = msgspec.structs.replace(found, me=me)
             write_cluster(directory, found)
         return found
     if not is_empty:
         raise StorageError(
             f"{directory}: has data, but no `cluster` file, which lists the other members. Restore it "
-            f"from a backup. {REJOIN}"
+            f"from a backup. {REJOIN_ADVICE}"
         )
     if settings.cluster:
-        found = await form(settings.cluster, me, peers, tell)
+        found = await form(settings.cluster, me, peers, report_waiting)
     elif settings.join is not None:
         found = await join(settings.join, me, peers)
     else:
-        found = cluster_of((me,), me)
+        found = new_cluster((me,), me)
     if found.cluster_id:
         write_cluster(directory, found)
     return found
 
 
-def check_list(found: ClusterFile, told: tuple[ClusterNode, ...], now: tuple[Member, ...]) -> None:
-    """Log a warning if --cluster (`told`) matches neither the initial nor the current members (`now`).
+def check_cluster_option(
+    found: ClusterFile, configured: tuple[ClusterNode, ...], current: tuple[Member, ...]
+) -> None:
+    """Log a warning if --cluster (`configured`) matches neither the initial nor the current members
+    (`current`).
 
     A server that has just lost its data, or has not been added yet, knows no members and does not warn.
     """
-    listed = set(map(_place, told))
-    if told and now and listed not in [set(map(_place_of, one)) for one in (found.initial, now)]:
+    listed = set(map(_node_endpoint, configured))
+    if (
+        configured
+        and current
+        and listed not in [set(map(_member_endpoint, one)) for one in (found.initial, current)]
+    ):
         logger.warning(
             "--cluster differs from the cluster's members and is ignored",
-            given=",".join(map(str, told)),
-            members=_places(set(map(_place_of, now))),
+            given=",".join(map(str, configured)),
+            members=_format_endpoints(set(map(_member_endpoint, current))),
         )
 
 
-def check_way_back(settings: Settings, me: Member, members: tuple[Member, ...]) -> None:
+def check_rejoin_options(settings: Settings, me: Member, members: tuple[Member, ...]) -> None:
     """Log a warning if, with these settings, the node could not find its peers after losing its disk.
 
     It would then form its own cluster, and grant locks that the real cluster has already granted.
     """
     others = [member for member in members if member.id != me.id]
-    is_told = settings.join is not None or any(node.id != me.id for node in settings.cluster)
-    if others and not is_told:
+    knows_peers = settings.join is not None or any(node.id != me.id for node in settings.cluster)
+    if others and not knows_peers:
         logger.warning(
             "with an empty data directory, this command line would form a new cluster: add --join",
             join=_address_of(others[0]),
         )
 
 
-def check_alone(
+def check_standalone(
     directory: Path, found: ClusterFile, settings: Settings, configuration: Configuration
 ) -> None:
     """Raise ConfigError if --cluster or --join is given to a node that has only ever been alone.
@@ -259,37 +266,37 @@ def check_alone(
     if len(found.initial) != 1 or servers > 1 or not (others or settings.join):
         return
     flag = "--cluster" if others else "--join"
-    asked = f"also names {', '.join(others)}" if others else f"names another node, {settings.join}"
+    detail = f"also names {', '.join(others)}" if others else f"names another node, {settings.join}"
     raise ConfigError(
         f"{directory}: contains a single-node cluster, which {settings.node_id} formed alone, but {flag} "
-        f"{asked}. To keep its locks, omit {flag}; other nodes join it when they are started with --join "
+        f"{detail}. To keep its locks, omit {flag}; other nodes join it when they are started with --join "
         "and added with RAFT.ADD. To start over, use an empty data directory."
     )
 
 
-def check_restart(found: ClusterFile, me: Member) -> None:
+def check_address_unchanged(found: ClusterFile, me: Member) -> None:
     """Raise ConfigError if this node's address has changed, because its peers could not reach it."""
     known = found.me
-    if known is None or found.is_alone:
+    if known is None or found.is_standalone:
         return
     if (known.client_address, known.peer_address) != (me.client_address, me.peer_address):
         raise ConfigError(
             f"the cluster knows {me.id} at {known.client_address} (peer address {known.peer_address}), "
             f"but it was started at {me.client_address} (peer address {me.peer_address}). Start it at "
             "the address that its peers know. To move it, start it at the new address with an empty "
-            f"directory and --join, then call {_command_to_add(me)}."
+            f"directory and --join, then call {_add_command(me)}."
         )
 
 
 async def join(seed: Address, me: Member, peers: Peers) -> ClusterFile:
     """Ask the seed node for its cluster ID. The ID stays empty if the seed is down or has no cluster."""
-    cluster_id, trouble = "", ""
+    cluster_id, problem = "", ""
     try:
         cluster_id = (await peers.probe(seed.host, seed.peer_port)).cluster_id
         if not cluster_id:
-            trouble = "it does not belong to a cluster yet"
+            problem = "it does not belong to a cluster yet"
     except Unreachable as error:
-        trouble = str(error)
+        problem = str(error)
     if is_loopback(split_host(me.client_address)[0]) and not is_loopback(seed.host):
         logger.warning(
             f"{seed.host} cannot reach this node, which listens only on {me.client_address}: set --host, and "
@@ -297,41 +304,43 @@ async def join(seed: Address, me: Member, peers: Peers) -> ClusterFile:
         )
     logger.info(
         "waiting to be added to a cluster",
-        command=_command_to_add(me),
-        cluster=cluster_id or f"unknown: {seed.for_peers}: {trouble}",
+        command=_add_command(me),
+        cluster=cluster_id or f"unknown: {seed.peer_address}: {problem}",
     )
     return ClusterFile(cluster_id, me=me)
 
 
 async def form(
-    told: tuple[ClusterNode, ...],
+    configured: tuple[ClusterNode, ...],
     me: Member,
     peers: Peers,
-    tell: Callable[[str], None] = _ignore,
+    report_waiting: Callable[[str], None] = _ignore,
 ) -> ClusterFile:
-    """Form a cluster with all members in `told` (the --cluster list), or discover their existing cluster."""
-    listed = tuple(map(listed_member, told))
+    """Form a cluster with all members in `configured` (the --cluster list), or discover their existing
+    cluster.
+    """
+    listed = tuple(map(listed_member, configured))
     peers.identity = msgspec.structs.replace(peers.identity, initial=listed)
-    others = [node for node in told if node.id != me.id]
+    others = [node for node in configured if node.id != me.id]
     reported, report_due = "", 0.0
     while True:
-        answers = dict(
+        replies = dict(
             zip(
                 [node.id for node in others],
                 await asyncio.gather(*(_probe(peers, node) for node in others)),
                 strict=True,
             )
         )
-        found = decide(told, me, answers)
+        found = decide(configured, me, replies)
         if isinstance(found, ClusterFile):
-            _log_found(found, me)
+            _log_formation(found, me)
             return found
         if found != reported:
-            tell(found)
+            report_waiting(found)
         if found != reported or time.monotonic() >= report_due:
             logger.info("waiting for the cluster to form", reason=found)
             reported = found
-            report_due = time.monotonic() + limits.COMPLAINT_EVERY_MS / 1000
+            report_due = time.monotonic() + limits.WARNING_INTERVAL_MS / 1000
         await asyncio.sleep(_PROBE_EVERY_S * peers.rng.uniform(0.5, 1.0))
 
 
@@ -343,7 +352,7 @@ async def _probe(peers: Peers, node: ClusterNode) -> Hello | str:
         return str(error)
 
 
-def _log_found(found: ClusterFile, me: Member) -> None:
+def _log_formation(found: ClusterFile, me: Member) -> None:
     if found.initial:
         logger.info(
             "cluster formed",
@@ -355,13 +364,13 @@ def _log_found(found: ClusterFile, me: Member) -> None:
             f"the cluster already exists, but without this data directory (was it deleted?): {me.id} "
             "joins as a new server once the leader has added it, which happens automatically if the "
             f"leader knows {me.id}",
-            command_if_not=_command_to_add(me),
+            command_if_not=_add_command(me),
             cluster=found.cluster_id,
             uuid=me.uuid,
         )
 
 
-def _command_to_add(me: Member) -> str:
+def _add_command(me: Member) -> str:
     return f"RAFT.ADD {me.id} {_address_of(me)}"
 
 
@@ -374,7 +383,7 @@ def _address_of(member: Member) -> str:
 
 
 def decide(
-    told: tuple[ClusterNode, ...], me: Member, answers: Mapping[str, Hello | str]
+    configured: tuple[ClusterNode, ...], me: Member, replies: Mapping[str, Hello | str]
 ) -> ClusterFile | str:
     """Return the cluster that one round of probes establishes, or the reason to keep waiting.
 
@@ -385,25 +394,25 @@ def decide(
     clusters: dict[str, tuple[Member, ...]] = {}
     members = [
         msgspec.structs.replace(listed_member(node), uuid=me.uuid)
-        for node in told
+        for node in configured
         if node.id == me.id
     ]
-    for node in told:
-        answer = answers.get(node.id)
-        if node.id == me.id or answer is None:
+    for node in configured:
+        reply = replies.get(node.id)
+        if node.id == me.id or reply is None:
             continue
-        if isinstance(answer, str):
-            problems.append(f"{node.id} at {node.address.for_peers}: {answer}")
-        elif answer.server.id != node.id:
+        if isinstance(reply, str):
+            problems.append(f"{node.id} at {node.address.peer_address}: {reply}")
+        elif reply.server.id != node.id:
             problems.append(
-                f"{answer.server.id} is at {node.address.for_peers} instead of {node.id}"
+                f"{reply.server.id} is at {node.address.peer_address} instead of {node.id}"
             )
-        elif answer.cluster_id:
-            clusters[answer.cluster_id] = clusters.get(answer.cluster_id) or answer.initial_members
-        elif problem := _mismatch(node, told, answer):
+        elif reply.cluster_id:
+            clusters[reply.cluster_id] = clusters.get(reply.cluster_id) or reply.initial_members
+        elif problem := _mismatch(node, configured, reply):
             problems.append(problem)
         else:
-            members.append(msgspec.structs.replace(listed_member(node), uuid=answer.server.uuid))
+            members.append(msgspec.structs.replace(listed_member(node), uuid=reply.server.uuid))
     if len(clusters) > 1:
         names = " and ".join(sorted(clusters))
         return f"the members belong to different clusters, {names}: only one of them can be correct"
@@ -414,22 +423,24 @@ def decide(
         if initial or not problems:
             return ClusterFile(cluster_id, (), me)
         problems.append(f"cluster {cluster_id} exists, but none of its initial members responds")
-    if problems or len(members) < len(told):
+    if problems or len(members) < len(configured):
         return "; ".join(problems)
-    return cluster_of(tuple(members), me)
+    return new_cluster(tuple(members), me)
 
 
-def _mismatch(node: ClusterNode, told: tuple[ClusterNode, ...], answer: Hello) -> str:
+def _mismatch(node: ClusterNode, configured: tuple[ClusterNode, ...], reply: Hello) -> str:
     """Return why a server without a cluster cannot be the listed member, or an empty string if it can."""
-    if not answer.empty:
+    if not reply.empty:
         return f"{node.id} has data, but does not belong to a cluster"
-    theirs = {_place_of(member) for member in answer.initial_members}
-    mine = {_place(each) for each in told}
+    theirs = {_member_endpoint(member) for member in reply.initial_members}
+    mine = {_node_endpoint(each) for each in configured}
     if theirs == mine:
         return ""
     if not theirs:
         return f"{node.id} was started without --cluster"
-    only_mine, only_theirs = (_places(places) for places in (mine - theirs, theirs - mine))
+    only_mine, only_theirs = (
+        _format_endpoints(endpoints) for endpoints in (mine - theirs, theirs - mine)
+    )
     return (
         f"{node.id} was started with a different --cluster: this node lists {only_mine or 'nothing'} "
         f"where it lists {only_theirs or 'nothing'}"
@@ -438,20 +449,20 @@ def _mismatch(node: ClusterNode, told: tuple[ClusterNode, ...], answer: Hello) -
 
 def listed_member(node: ClusterNode) -> Member:
     """Convert an item of the --cluster list to a `Member` without a UUID."""
-    return Member(NodeId(node.id), "", node.address.for_clients, node.address.for_peers)
+    return Member(NodeId(node.id), "", node.address.client_address, node.address.peer_address)
 
 
-def _place(node: ClusterNode) -> tuple[str, str, str]:
-    return _place_of(listed_member(node))
+def _node_endpoint(node: ClusterNode) -> tuple[str, str, str]:
+    return _member_endpoint(listed_member(node))
 
 
-def _place_of(member: Member) -> tuple[str, str, str]:
+def _member_endpoint(member: Member) -> tuple[str, str, str]:
     return member.id, member.client_address, member.peer_address
 
 
-def _places(places: set[tuple[str, str, str]]) -> str:
+def _format_endpoints(endpoints: set[tuple[str, str, str]]) -> str:
     return ",".join(
-        f"{id}={clients}@{peers.rpartition(':')[2]}" for id, clients, peers in sorted(places)
+        f"{id}={clients}@{peers.rpartition(':')[2]}" for id, clients, peers in sorted(endpoints)
     )
 
 
@@ -467,15 +478,15 @@ def open_log(
     and resyncs from the leader. In a single-node or unknown cluster, there may be no other copy of the data,
     so DamagedLog, DamagedSnapshot or LostEntries is raised instead. Other failures raise StorageError.
     """
-    has_copies = cluster is not None and not cluster.is_alone
+    has_copies = cluster is not None and not cluster.is_standalone
     try:
-        if has_copies and (damage := read_damage(directory.path)):
-            raise DamagedLog(damage)
+        if has_copies and (corruption := read_corruption(directory.path)):
+            raise CorruptLog(corruption)
         return _open_log(directory), cluster
-    except (DamagedLog, DamagedSnapshot, LostEntries) as error:
+    except (CorruptLog, CorruptSnapshot, LostEntries) as error:
         if cluster is None or not has_copies:
             raise
-        cluster = _begin_anew(directory, cluster, error)
+        cluster = _reset_as_new_server(directory, cluster, error)
         return _open_log(directory), cluster
 
 
@@ -483,47 +494,49 @@ def _open_log(directory: DataDirectory) -> Log:
     log = Log.open(directory.path)
     try:
         log.prepare_files()
-        forget_damage(directory.path)
+        clear_corruption(directory.path)
     except BaseException:
         log.close()
         raise
     return log
 
 
-def _begin_anew(directory: DataDirectory, cluster: ClusterFile, error: StorageError) -> ClusterFile:
+def _reset_as_new_server(
+    directory: DataDirectory, cluster: ClusterFile, error: StorageError
+) -> ClusterFile:
     """Move corrupt data aside, and start over as a new server.
 
     The new UUID is persisted first, because under the old UUID this server has voted and has acknowledged
     entries that it no longer has.
     """
-    aside = _next_damaged(directory.path)
+    quarantine = _next_quarantine_path(directory.path)
     old = directory.uuid
     directory.replace_uuid()
     me = cluster.me and msgspec.structs.replace(cluster.me, uuid=directory.uuid)
     cluster = ClusterFile(cluster.cluster_id, (), me)
     write_cluster(directory.path, cluster)
-    with storage_errors(aside, "move the corrupt data aside"):
-        make_directory(aside)
+    with storage_errors(quarantine, "move the corrupt data aside"):
+        make_directory(quarantine)
         for name in ("log", "snapshots"):
             if (directory.path / name).exists():
-                os.rename(directory.path / name, aside / name)
-        sync_directory(aside)
+                os.rename(directory.path / name, quarantine / name)
+        sync_directory(quarantine)
         sync_directory(directory.path)
     create_log(directory.path)
     logger.error(
         f"{directory.node_id} has lost acknowledged data: it joins as a new server once the leader has "
         "added it, and then resyncs from the leader",
-        if_majority_lost_data=f"resplock restore {shlex.quote(str(aside))} --accept-data-loss "
+        if_majority_lost_data=f"resplock restore {shlex.quote(str(quarantine))} --accept-data-loss "
         f"--data-dir NEW_DIR --node-id {directory.node_id}",
         reason=str(error),
-        set_aside=str(aside),
+        set_aside=str(quarantine),
         old_uuid=old,
         uuid=directory.uuid,
     )
     return cluster
 
 
-def find_set_aside(path: Path) -> Path | None:
+def find_quarantine(path: Path) -> Path | None:
     """Return the directory in which this node last set corrupt data aside, if any. Raises StorageError."""
     with storage_errors(path, "look for data that was set aside"):
         logs = [log for log in path.glob("damaged-*/log") if log.is_dir()]
@@ -531,12 +544,12 @@ def find_set_aside(path: Path) -> Path | None:
         return max(logs, key=lambda log: (log.stat().st_mtime_ns, log)).parent if logs else None
 
 
-def _next_damaged(path: Path) -> Path:
-    for number in range(1, _DAMAGED_DIRECTORIES_MAX + 1):
-        aside = path / f"damaged-{number}"
-        if not aside.exists():
-            return aside
+def _next_quarantine_path(path: Path) -> Path:
+    for number in range(1, _QUARANTINE_DIRECTORIES_MAX + 1):
+        quarantine = path / f"damaged-{number}"
+        if not quarantine.exists():
+            return quarantine
     raise StorageError(
-        f"{path}: its data has been corrupted {_DAMAGED_DIRECTORIES_MAX} times, so the disk is failing. "
-        f"Check the kernel log, then move damaged-1 to {aside.name} away and start again."
+        f"{path}: its data has been corrupted {_QUARANTINE_DIRECTORIES_MAX} times, so the disk is failing. "
+        f"Check the kernel log, then move damaged-1 to {quarantine.name} away and start again."
     )

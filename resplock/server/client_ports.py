@@ -8,18 +8,18 @@ from __future__ import annotations
 from resplock.config import Settings
 from resplock.server.clients.listener import Listener, bind
 from resplock.server.clients.registry import Clients
-from resplock.server.tls import Handshakes, TlsKeeper, TlsLayer
+from resplock.server.tls import HandshakeThrottle, TlsLayer, TlsReloader
 
 
 class ClientPorts:
     """The bound client ports. They accept connections after `open`."""
 
-    def __init__(self, plain: Listener | None, for_tls: Listener | None, tls: TlsKeeper) -> None:
+    def __init__(self, plain: Listener | None, for_tls: Listener | None, tls: TlsReloader) -> None:
         """At least one of `plain` and `for_tls` is required. `tls` provides the certificates."""
         self._plain = plain
         self._for_tls = for_tls
         self._tls = tls
-        self._handshakes: Handshakes | None = None
+        self._handshakes: HandshakeThrottle | None = None
         first = plain or for_tls
         assert first is not None
         self.port = first.port
@@ -30,7 +30,7 @@ class ClientPorts:
         if self._plain is not None:
             await self._plain.open(clients.connect)
         if self._for_tls is not None:
-            handshakes = Handshakes(lambda: clients.room, clients.handshake_failed)
+            handshakes = HandshakeThrottle(lambda: clients.free_capacity, clients.handshake_failed)
             self._handshakes = handshakes
             await self._for_tls.open(
                 lambda: TlsLayer(self._tls.current.clients, clients.connect(), handshakes)
@@ -45,7 +45,7 @@ class ClientPorts:
             self._handshakes.close()
 
 
-async def bind_ports(settings: Settings, tls: TlsKeeper) -> ClientPorts:
+async def bind_ports(settings: Settings, tls: TlsReloader) -> ClientPorts:
     """Bind the configured client ports. Raises ConfigError."""
     host, plain, for_tls = settings.host, None, None
     if not settings.is_plain_port_closed:

@@ -32,17 +32,17 @@ import structlog
 from resplock import levels, limits
 from resplock.errors import StorageError
 from resplock.node import Client, Node
-from resplock.node.administration import Request, Transfer
-from resplock.node.batches import Answers
-from resplock.node.messages import AskClients, ClientsAnswer, NodeMessage, SurveyMessage
+from resplock.node.admin_requests import AdminRequest, TransferLeadership
+from resplock.node.batches import Replies
+from resplock.node.messages import FanoutMessage, FanoutReply, FanoutRequest, NodeMessage
 from resplock.operations import (
     Acquire,
     AcquireAll,
     ClientId,
-    Event,
     Granted,
+    LockEvent,
     Operation,
-    Published,
+    PublishedMessage,
     Query,
     Result,
 )
@@ -51,18 +51,18 @@ from resplock.raft.log_reports import LogReport
 from resplock.raft.messages import Message
 from resplock.raft.ready import Ready
 from resplock.server.clocks import now_ms, unix_ms
-from resplock.server.digesting import Digesting
 from resplock.server.disk.log import Log
 from resplock.server.disk.snapshot_job import SnapshotJob
 from resplock.server.peers import Peers
 from resplock.server.peers.snapshots import SnapshotTransfers
-from resplock.server.rebuilding import Rebuild
-from resplock.server.replacement import Replacement
+from resplock.server.recovery.hashing import HashingJob
+from resplock.server.recovery.rebuild import RebuildJob
+from resplock.server.recovery.resync import ResyncJob
 from resplock.server.reporting.cluster_log import ClusterLog
-from resplock.server.reporting.durations import Durations
-from resplock.server.reporting.latencies import Latencies
+from resplock.server.reporting.commit_latency import CommitLatency
+from resplock.server.reporting.consistency_log import ConsistencyLog
+from resplock.server.reporting.histogram import DurationHistogram
 from resplock.server.reporting.observer import Observer
-from resplock.server.reporting.table_log import TableLog
 from resplock.server.watchdog import Watchdog
 from resplock.state.table import LockTable
 from resplock.types import Index, NodeId
@@ -71,22 +71,22 @@ logger = structlog.get_logger()
 
 _TICK_S = 0.01
 """The tick interval while the node is busy. A tick checks for expired locks and due Raft timers."""
-_SOON_MS = 10
+_IDLE_THRESHOLD_MS = 10
 """The engine keeps its normal tick interval if the next deadline is within this time."""
-_LOOK_EVERY_MS = 50
-"""The interval of `_look`, which polls for background work."""
-_GATHERING_S = 0.001
-"""How long commands are batched while commits are slow; see `Node.gathers_briefly`."""
-_LOOKS_MAX = 4
+_POLL_INTERVAL_MS = 50
+"""The interval of `_poll`, which polls for background work."""
+_BATCH_DELAY_S = 0.001
+"""How long commands are batched while commits are slow; see `Node.is_batching`."""
+_POSTPONEMENTS_MAX = 4
 """How many times one turn may be postponed to read more from the sockets."""
-_ALONE_AFTER: Final = 16
+_SOLE_CLIENT_STREAK: Final = 16
 """After this many consecutive unpipelined commands from one client, its turns run immediately."""
 _UNKNOWN = -1
-_LOOK_CLIENTS_MAX = 32
+_POSTPONE_CLIENTS_MAX = 32
 """With more clients than this, the sync is a small part of a turn's cost, so postponing does not help."""
 
 
-class _Promise:
+class _FutureClient:
     """An internal `Client` that delivers its result to a future."""
 
     sender: Final = b""
@@ -130,14 +130,14 @@ class Engine:
         self._applied_configuration = Configuration()
         self._was_removed = False
         self.snapshots = SnapshotJob(node, log, fatal)
-        self.replacement = Replacement(node, log, self.snapshots, self.schedule)
-        self.rebuild = Rebuild(node, log, self.schedule, fatal)
-        self._digesting = Digesting(node.digester, self.schedule)
+        self.resync = ResyncJob(node, log, self.snapshots, self.schedule)
+        self.rebuild = RebuildJob(node, log, self.schedule, fatal)
+        self._hashing = HashingJob(node.state_hasher, self.schedule)
         self.cluster_log = ClusterLog(node.core)
-        self._table_log = TableLog(node.comparison, node.fitness)
+        self._table_log = ConsistencyLog(node.consistency_checker, node.state_health)
         self.transfers = SnapshotTransfers(peers, log.snapshot_directory, self, fatal)
-        self.latencies = Latencies()
-        self.syncs = Durations()
+        self.latencies = CommitLatency()
+        self.syncs = DurationHistogram()
         """The durations of synced log writes."""
         self.observer = Observer()
         self._watchdog = watchdog
@@ -147,64 +147,64 @@ class Engine:
         self._losses = 0
         self._users_changed_at = node.table.users.changed_at
         self._unapplied_from = 0
-        """The value of `Fitness.unapplied_from` at the last call of `rebuild.note`."""
-        self._gathered = 0
-        self._looks = 0
+        """The value of `StateHealth.unapplied_from` at the last call of `rebuild.note`."""
+        self._batched = 0
+        self._postponements = 0
         self._next_turn: Callable[[], None] = self._turn
-        self._checks_late: Callable[[], bool] = self._is_late
+        self._is_late_callback: Callable[[], bool] = self._is_late
         self._last_client: Client | None = None
-        self._singles = 0
+        self._streak = 0
         """The number of consecutive commands that `submit_one` has received from `_last_client`."""
-        self._late_ns = 0
+        self._apply_deadline_ns = 0
         self._applied_ns = 0
-        """The time spent applying entries since the last `_look`."""
+        """The time spent applying entries since the last `_poll`."""
         self._will_propose = False
-        self._ticking: asyncio.TimerHandle | None = None
-        self._rests = False
+        self._tick_timer: asyncio.TimerHandle | None = None
+        self._is_idle = False
         """Whether the engine is idle, so that the next tick is more than `_TICK_S` away."""
-        self._wakes_ms = 0
-        self._looks_ms = 0
+        self._wake_at_ms = 0
+        self._next_poll_ms = 0
         self._view: tuple[NodeId | None, int] = (None, 0)
-        self._departures_done: asyncio.Future[None] | None = None
-        self.on_tick: Callable[[], None] = _nothing
-        """Called by `_look`, every `_LOOK_EVERY_MS` while the node is busy, to poll for changes."""
-        self.on_events: Callable[[list[Event | Published]], None] = _drop
+        self._disconnects_done: asyncio.Future[None] | None = None
+        self.on_tick: Callable[[], None] = _no_op
+        """Called by `_poll`, every `_POLL_INTERVAL_MS` while the node is busy, to poll for changes."""
+        self.on_events: Callable[[list[LockEvent | PublishedMessage]], None] = _drop
         """Called with a turn's events after the replies are sent, while `node.keeps_events` is set.
 
         If the events include a PUBLISH, the call precedes the replies. As in Redis, subscribers then receive
         a script's message before any client reads the script's writes.
         """
-        self.on_survey: Callable[[NodeId, SurveyMessage], None] = _ignore
+        self.on_fanout: Callable[[NodeId, FanoutMessage], None] = _ignore
         """Called with another node's request for information about clients, or with its reply."""
-        self.on_users_changed: Callable[[], None] = _nothing
+        self.on_users_changed: Callable[[], None] = _no_op
         """Called when the ACL users or their rules have changed, before any further reply is sent."""
-        self.on_log_report: Callable[[], None] = _nothing
+        self.on_log_report: Callable[[], None] = _no_op
         """Called after a peer's `LogReport` is received, before any message from that peer is processed."""
-        self.on_skipped: Callable[[], None] = _nothing
+        self.on_events_lost: Callable[[], None] = _no_op
         """Called when events were lost: a snapshot has replaced entries, or publishing has failed."""
 
     # --- for connections -------------------------------------------------------------------------
 
     def submit(self, client: Client, operations: Sequence[Operation]) -> None:
         """Propose operations in this turn. Their results are delivered to the client."""
-        self._singles = 0
+        self._streak = 0
         self.node.submit(client, operations)
         self.schedule()
 
-    def submit_one(self, alone: tuple[Client | None, int], operation: Operation) -> None:
-        """Propose one operation. This is the fast path of `submit`; `alone` is (client, 1).
+    def submit_one(self, client_share: tuple[Client | None, int], operation: Operation) -> None:
+        """Propose one operation. This is the fast path of `submit`; `client_share` is (client, 1).
 
         If no other client is active, there is nothing to batch, so the turn runs immediately.
         """
-        self.node.submit_one(alone, operation)
-        client = alone[0]
+        self.node.submit_one(client_share, operation)
+        client = client_share[0]
         if client is self._last_client:
-            self._singles += 1
+            self._streak += 1
         else:
-            self._last_client, self._singles = client, 0
+            self._last_client, self._streak = client, 0
         if self._scheduled:
             return
-        if self._singles > _ALONE_AFTER:
+        if self._streak > _SOLE_CLIENT_STREAK:
             self._turn()
             return
         self._scheduled = True
@@ -212,7 +212,7 @@ class Engine:
 
     def submit_waiting(self, client: Client, operation: Operation) -> None:
         """Propose an operation that may have to wait in a queue. See `Node.submit_waiting`."""
-        self._singles = 0
+        self._streak = 0
         self.node.submit_waiting(client, operation)
         self.schedule()
 
@@ -221,9 +221,9 @@ class Engine:
         self.node.disconnect(id)
         self.schedule()
 
-    def give_back(self, wanted: Acquire | AcquireAll, granted: Granted) -> None:
+    def release_undelivered(self, acquire: Acquire | AcquireAll, granted: Granted) -> None:
         """Release locks that were granted to a waiter whose client disconnected before the reply."""
-        self.node.give_back(wanted, granted)
+        self.node.release_undelivered(acquire, granted)
         self.schedule()
 
     def return_item(self, ticket: int) -> None:
@@ -231,14 +231,14 @@ class Engine:
         self.node.return_item(ticket)
         self.schedule()
 
-    def ask(self, client: Client, query: Query) -> None:
+    def submit_query(self, client: Client, query: Query) -> None:
         """Submit a query in this turn. Its result is delivered to the client."""
-        self.node.ask(client, query)
+        self.node.submit_query(client, query)
         self.schedule()
 
-    def administer(self, client: Client, request: Request) -> None:
+    def submit_admin(self, client: Client, request: AdminRequest) -> None:
         """Execute an operator's request. Its result is delivered to the client."""
-        self.node.administer(client, request)
+        self.node.submit_admin(client, request)
         self.schedule()
 
     def schedule(self) -> None:
@@ -266,9 +266,9 @@ class Engine:
         if self.node.has_ready():
             self.schedule()
 
-    def node_message(self, peer_id: NodeId, message: NodeMessage | SurveyMessage) -> None:
-        if isinstance(message, AskClients | ClientsAnswer):
-            self.on_survey(peer_id, message)
+    def node_message(self, peer_id: NodeId, message: NodeMessage | FanoutMessage) -> None:
+        if isinstance(message, FanoutRequest | FanoutReply):
+            self.on_fanout(peer_id, message)
             return
         self.node.receive(peer_id, message)
         self.schedule()
@@ -277,14 +277,14 @@ class Engine:
         self.node.member_seen(member)
         self.schedule()
 
-    def report_log(self) -> LogReport:
-        return self.node.core.report_log()
+    def log_report(self) -> LogReport:
+        return self.node.core.log_report()
 
     def log_reported(self, uuid: str, report: LogReport) -> None:
         core = self.node.core
-        core.take_log_report(uuid, report)
+        core.on_log_report(uuid, report)
         self.on_log_report()
-        if core.has_gone_back:
+        if core.was_rolled_back:
             self._fatal(
                 StorageError(
                     f"{core.id} was resumed from an old memory image: it lacks commands that it has "
@@ -304,12 +304,12 @@ class Engine:
         return self.node.wants_snapshot(meta)
 
     def snapshot_complete(self, meta: SnapshotMeta) -> None:
-        self._allow(meta.configuration)
-        self.replacement.note_copy()
+        self._persist_level(meta.configuration)
+        self.resync.mark_unverified_copy()
 
     def snapshot_arrived(self, meta: SnapshotMeta, table: LockTable) -> None:
-        if self.node.fitness.wants(meta):
-            self.replacement.begin(meta, table)
+        if self.node.state_health.needs_snapshot(meta):
+            self.resync.start(meta, table)
             return
         self.node.snapshot_received(meta, table)
         self.schedule()
@@ -318,17 +318,17 @@ class Engine:
         self.node.snapshot_sent(peer_id, Index(index), ok)
         self.schedule()
 
-    def snapshot_damaged(self, meta: SnapshotMeta) -> None:
+    def snapshot_corrupt(self, meta: SnapshotMeta) -> None:
         self.snapshots.start()
 
     # --- running ---------------------------------------------------------------------------------
 
     def start(self) -> None:
         """Start ticking."""
-        self.cluster_log.look()
-        self._ticking = self._loop.call_later(_TICK_S, self._tick)
+        self.cluster_log.poll()
+        self._tick_timer = self._loop.call_later(_TICK_S, self._tick)
 
-    async def lead(self) -> None:
+    async def elect_self(self) -> None:
         """Elect this node, which must be the only voter, and apply its whole log."""
         self.node.core.campaign()
         self._turn()
@@ -344,34 +344,34 @@ class Engine:
         if not self.node.core.is_leader or len(self._configuration.voters) < 2:
             return
         done = self._loop.create_future()
-        self.administer(_Promise(done), Transfer())
+        self.submit_admin(_FutureClient(done), TransferLeadership())
         await asyncio.wait([done], timeout=2 * self.node.settings.election_timeout_ms / 1000)
 
-    async def await_departures(self) -> None:
+    async def wait_for_disconnects(self) -> None:
         """Wait up to two election timeouts until the disconnects of this node's clients are logged.
 
         Otherwise, the leader logs them later; see `limits.NODE_GONE_MS`.
         """
-        self._departures_done = self._loop.create_future()
+        self._disconnects_done = self._loop.create_future()
         self._tick_soon()
         await asyncio.wait(
-            [self._departures_done], timeout=2 * self.node.settings.election_timeout_ms / 1000
+            [self._disconnects_done], timeout=2 * self.node.settings.election_timeout_ms / 1000
         )
 
     def stop(self) -> None:
         """Stop ticking, finish the pending turns, and sync the log."""
-        if self._ticking is not None:
-            self._ticking.cancel()
+        if self._tick_timer is not None:
+            self._tick_timer.cancel()
         self._last_turn()
-        while self.node.has_applied_enough and not self.node.is_loading:
+        while self.node.is_apply_budget_spent and not self.node.is_loading:
             self._last_turn()
         self._sync()
-        self.cluster_log.look()
-        self._table_log.look()
+        self.cluster_log.poll()
+        self._table_log.poll()
 
     def _last_turn(self) -> None:
         """Run a turn without postponing it."""
-        self._looks = _LOOKS_MAX
+        self._postponements = _POSTPONEMENTS_MAX
         self._turn()
 
     def _tick(self) -> None:
@@ -384,30 +384,30 @@ class Engine:
         except Exception as error:
             self._fatal(error)
             raise
-        rest_ms = self.node.rest_ms(stamp_ms)
-        self._rests = rest_ms > _SOON_MS
-        if self._rests:
+        idle_ms = self.node.max_idle_ms(stamp_ms)
+        self._is_idle = idle_ms > _IDLE_THRESHOLD_MS
+        if self._is_idle:
             self._last_client = None  # the client may have disconnected
-        self._wakes_ms = stamp_ms + rest_ms
-        pause_s = rest_ms / 1000 if self._rests else _TICK_S
-        self._ticking = self._loop.call_later(pause_s, self._tick)
-        if self._rests or stamp_ms >= self._looks_ms:
-            self._looks_ms = stamp_ms + _LOOK_EVERY_MS
-            self._look()
+        self._wake_at_ms = stamp_ms + idle_ms
+        pause_s = idle_ms / 1000 if self._is_idle else _TICK_S
+        self._tick_timer = self._loop.call_later(pause_s, self._tick)
+        if self._is_idle or stamp_ms >= self._next_poll_ms:
+            self._next_poll_ms = stamp_ms + _POLL_INTERVAL_MS
+            self._poll()
         if (
-            self._departures_done is not None
-            and not self.node.departing
-            and not self._departures_done.done()
+            self._disconnects_done is not None
+            and not self.node.pending_disconnects
+            and not self._disconnects_done.done()
         ):
-            self._departures_done.set_result(None)
+            self._disconnects_done.set_result(None)
         self.schedule()
 
-    def _look(self) -> None:
+    def _poll(self) -> None:
         """Poll for background work: log state changes, maintain recovery state, and start due snapshots."""
-        self.cluster_log.look()
-        self._table_log.look()
-        self.replacement.look()
-        self.rebuild.look()
+        self.cluster_log.poll()
+        self._table_log.poll()
+        self.resync.poll()
+        self.rebuild.poll()
         self.on_tick()
         self.snapshots.applied_ns += self._applied_ns
         self._applied_ns = 0
@@ -423,8 +423,8 @@ class Engine:
             except StorageError as error:
                 self._fatal(error)
                 raise
-            self.syncs.note(monotonic_ns() - start_ns)
-            self.node.core.synced()
+            self.syncs.record(monotonic_ns() - start_ns)
+            self.node.core.mark_synced()
 
     def _turn(self) -> None:
         self._scheduled = False
@@ -434,33 +434,34 @@ class Engine:
             return
         start_ns, stamp_ms = monotonic_ns(), now_ms()
         try:
-            node.gather(stamp_ms, unix_ms())
-            if (replaced := node.take_replaced()) is not None:
-                self.replacement.done(replaced)
+            node.start_turn(stamp_ms, unix_ms())
+            if (resynced := node.take_resynced_snapshot()) is not None:
+                self.resync.finish(resynced)
                 self._users_changed_at = _UNKNOWN
-                self.on_skipped()
-            self.latencies.began(node.proposals.added, start_ns)
-            self._do_what_is_ready()
+                self.on_events_lost()
+            self.latencies.record_started(node.proposals.added, start_ns)
+            self._drain_ready()
             self._announce_losses()
-            self._tell_of_changes()
+            self._report_changes()
         except Exception as error:
             self._fatal(error)
             raise
-        answers = node.take_answers()
-        for fault in node.take_faults():
+        replies = node.take_replies()
+        for query_error in node.take_query_errors():
             logger.error(
-                "query failed: internal error (this is a bug, please report it)", exc_info=fault
+                "query failed: internal error (this is a bug, please report it)",
+                exc_info=query_error,
             )
         events = node.take_events() if node.keeps_events else []
-        has_message = bool(events) and any(type(event) is Published for event in events)
+        has_message = bool(events) and any(type(event) is PublishedMessage for event in events)
         if has_message:
             self._publish(events)
-        self._deliver(answers)
+        self._deliver(replies)
         end_ns = monotonic_ns()
         turn_ns = end_ns - start_ns
-        commit_ns = self.latencies.ended(node.proposals.added - node.unresolved, end_ns)
+        commit_ns = self.latencies.record_completed(node.proposals.added - node.unresolved, end_ns)
         if turn_ns > self.observer.slow_ns or commit_ns > self.observer.slow_ns:
-            self.observer.turned(turn_ns, commit_ns, answers)
+            self.observer.record_turn(turn_ns, commit_ns, replies)
         if events and not has_message:
             self._publish(events)
         for peer_id, message in node.take_messages():
@@ -473,35 +474,37 @@ class Engine:
             node.core.configuration is not self._configuration
             or node.applied_configuration is not self._applied_configuration
         ):
-            self._meet_members()
+            self._update_members()
         if node.snapshot_due and not self.snapshots.running:
             self.snapshots.start()
-        for id in node.take_recipients():
+        for id in node.take_resync_recipients():
             self._send_snapshot(id)
-        if node.digester.is_working:
-            self._digesting.look()
-        self._plan_next_turn(stamp_ms)
+        if node.state_hasher.is_working:
+            self._hashing.poll()
+        self._schedule_next_turn(stamp_ms)
 
-    def _tell_of_changes(self) -> None:
-        """Persist a changed `Fitness.unapplied_from`, and report ACL changes. Both must precede replies."""
+    def _report_changes(self) -> None:
+        """Persist a changed `StateHealth.unapplied_from`, and report ACL changes. Both must precede
+        replies.
+        """
         node = self.node
-        if node.fitness.unapplied_from != self._unapplied_from:
-            self._unapplied_from = node.fitness.unapplied_from
-            self.rebuild.note()
+        if node.state_health.unapplied_from != self._unapplied_from:
+            self._unapplied_from = node.state_health.unapplied_from
+            self.rebuild.persist()
         if node.table.users.changed_at != self._users_changed_at:
             self._users_changed_at = node.table.users.changed_at
             self.on_users_changed()
 
-    def _publish(self, events: list[Event | Published]) -> None:
+    def _publish(self, events: list[LockEvent | PublishedMessage]) -> None:
         """Publish events. On failure, disconnect the subscribers, so that they know they missed events."""
         try:
             self.on_events(events)
         except Exception:
             logger.exception("failed to publish lock events")
-            self.on_skipped()
+            self.on_events_lost()
 
-    def _deliver(self, answers: Answers) -> None:
-        for client, results in answers:
+    def _deliver(self, replies: Replies) -> None:
+        for client, results in replies:
             if client is not None:
                 try:
                     client.deliver(results)
@@ -509,37 +512,37 @@ class Engine:
                     logger.exception("failed to deliver a reply")
                     client.abort()
 
-    def _plan_next_turn(self, stamp_ms: int) -> None:
+    def _schedule_next_turn(self, stamp_ms: int) -> None:
         """Schedule another turn if work remains, regardless of new input.
 
         stamp_ms: the start time of the current turn.
         """
-        if self.node.busy:
+        if self.node.has_pending_work:
             self.schedule()
-        elif self.node.gathers_briefly and not self._will_propose:
+        elif self.node.is_batching and not self._will_propose:
             self._will_propose = True
-            self._loop.call_later(_GATHERING_S, self._propose_gathered)
-        if self._rests:
-            self._shorten_rest(stamp_ms)
+            self._loop.call_later(_BATCH_DELAY_S, self._propose_batched)
+        if self._is_idle:
+            self._shorten_idle(stamp_ms)
 
-    def _propose_gathered(self) -> None:
+    def _propose_batched(self) -> None:
         self._will_propose = False
         self.schedule()
 
-    def _shorten_rest(self, stamp_ms: int) -> None:
+    def _shorten_idle(self, stamp_ms: int) -> None:
         """Bring the next tick forward if this turn created an earlier deadline, or the leader changed."""
         view = self.node.core.leader_id, self.node.core.term
-        if view == self._view and self.node.rest_ms(stamp_ms) >= self._wakes_ms - stamp_ms:
+        if view == self._view and self.node.max_idle_ms(stamp_ms) >= self._wake_at_ms - stamp_ms:
             return
         self._view = view
         self._tick_soon()
 
     def _tick_soon(self) -> None:
         """Leave idle mode: schedule the next tick at the normal interval."""
-        if self._rests and self._ticking is not None:
-            self._rests = False
-            self._ticking.cancel()
-            self._ticking = self._loop.call_later(_TICK_S, self._tick)
+        if self._is_idle and self._tick_timer is not None:
+            self._is_idle = False
+            self._tick_timer.cancel()
+            self._tick_timer = self._loop.call_later(_TICK_S, self._tick)
 
     def _announce_losses(self) -> None:
         """Send the commit index to the followers immediately after a lock has expired or was broken.
@@ -553,15 +556,15 @@ class Engine:
             return
         self._losses = losses
         node.core.announce_commit()
-        self._do_what_is_ready()
+        self._drain_ready()
 
-    def _do_what_is_ready(self) -> None:
+    def _drain_ready(self) -> None:
         """Process each `Ready` until the turn's apply budget is used up. The next turn continues."""
         node = self.node
-        while node.has_ready() and not node.has_applied_enough:
-            self._work(node.ready())
+        while node.has_ready() and not node.is_apply_budget_spent:
+            self._process_ready(node.ready())
 
-    def _work(self, ready: Ready) -> None:
+    def _process_ready(self, ready: Ready) -> None:
         """Process one `Ready` in the order that it prescribes."""
         node, peers = self.node, self.peers
         if ready.send_now:
@@ -571,12 +574,12 @@ class Engine:
         if ready.installed is not None:
             self.log.install(ready.installed)
         if ready.entries and node.core.configuration.level > self._allowed_level:
-            self._allow(node.core.configuration)
+            self._persist_level(node.core.configuration)
         if ready.entries or ready.sync:
             start_ns = monotonic_ns()
             self.log.save(ready.hard_state, ready.entries, sync=ready.sync)
             if ready.sync:
-                self.syncs.note(monotonic_ns() - start_ns)
+                self.syncs.record(monotonic_ns() - start_ns)
         if ready.send_after_persist and self.log.missing is None:
             for message in ready.send_after_persist:
                 peers.send(message)
@@ -586,26 +589,26 @@ class Engine:
         else:
             node.advance(ready)
         if ready.installed is not None:
-            self.on_skipped()
-        for id in ready.snapshots_wanted:
+            self.on_events_lost()
+        for id in ready.snapshot_requests:
             self._send_snapshot(id)
 
     def _apply(self, ready: Ready) -> None:
         """Apply committed entries, within the time limit of one turn."""
         in_pieces = self.node.has_long_entry
-        most_ms = limits.APPLYING_PIECES_MS_MAX if in_pieces else limits.APPLYING_MS_MAX
+        budget_ms = limits.INCREMENTAL_APPLY_MS_PER_TURN if in_pieces else limits.APPLY_MS_PER_TURN
         start_ns = monotonic_ns()
-        self._late_ns = start_ns + most_ms * 1_000_000
-        self.node.advance(ready, self._checks_late)
+        self._apply_deadline_ns = start_ns + budget_ms * 1_000_000
+        self.node.advance(ready, self._is_late_callback)
         self._applied_ns += monotonic_ns() - start_ns
 
-    def _allow(self, configuration: Configuration) -> None:
+    def _persist_level(self, configuration: Configuration) -> None:
         """Record the feature level in the data directory before data that needs it is written."""
         self._allow_level(configuration.level)
         self._allowed_level = configuration.level
 
     def _is_late(self) -> bool:
-        return monotonic_ns() >= self._late_ns
+        return monotonic_ns() >= self._apply_deadline_ns
 
     def _send_snapshot(self, id: NodeId) -> None:
         if not self.node.may_send_snapshot:
@@ -614,13 +617,13 @@ class Engine:
         members = self._configuration.voters + self._configuration.learners
         for member in members:
             if member.id == id:
-                self.transfers.send(member, self.node.sends_snapshot(id))
+                self.transfers.send(member, self.node.start_snapshot_send(id))
 
     def _campaign(self) -> None:
         self.node.core.campaign_early()
         self.schedule()
 
-    def _meet_members(self) -> None:
+    def _update_members(self) -> None:
         """Connect to the current members, and disconnect from servers whose removal has been applied."""
         self._configuration = configuration = self.node.core.configuration
         self._applied_configuration = self.node.applied_configuration
@@ -638,22 +641,25 @@ class Engine:
         share an entry: throughput rises by 6% with 16 connections, and by 9% with 16 connections at pipeline
         depth 16. A single client is never delayed.
         """
-        gathered = self.node.submitted
-        if max(self._gathered, 1) < gathered <= _LOOK_CLIENTS_MAX and self._looks < _LOOKS_MAX:
-            self._gathered = gathered
-            self._looks += 1
+        batched = self.node.submitted
+        if (
+            max(self._batched, 1) < batched <= _POSTPONE_CLIENTS_MAX
+            and self._postponements < _POSTPONEMENTS_MAX
+        ):
+            self._batched = batched
+            self._postponements += 1
             return True
-        self._gathered = self._looks = 0
+        self._batched = self._postponements = 0
         return False
 
 
-def _nothing() -> None:
+def _no_op() -> None:
     pass
 
 
-def _ignore(_: NodeId, __: SurveyMessage) -> None:
+def _ignore(_: NodeId, __: FanoutMessage) -> None:
     pass
 
 
-def _drop(_: list[Event | Published]) -> None:
+def _drop(_: list[LockEvent | PublishedMessage]) -> None:
     pass

@@ -17,11 +17,11 @@ from resplock.node import Node
 from resplock.raft.core import RaftCore
 from resplock.server.clocks import now_ms
 from resplock.server.peers.peers import LinkStatus
-from resplock.server.topology import View
+from resplock.server.topology import ClusterView
 from resplock.types import NodeId
 
 
-class Condition(msgspec.Struct, frozen=True):
+class Health(msgspec.Struct, frozen=True):
     """A node's health state, with an explanation."""
 
     state: str
@@ -41,12 +41,12 @@ class DataPaths(NamedTuple):
     """The directories that `resplock restore` can read on this node."""
 
     directory: Path
-    set_aside: Path | None = None
+    quarantine: Path | None = None
     """Where the node last moved a corrupt or truncated log, if it ever did."""
 
 
 _RUNBOOK = "docs/runbooks.md#a-majority-has-lost-data"
-_MEANS_DOWN = (
+_PEER_DOWN_ERRORS = (
     *("not connected yet", "connect call failed", "connection refused", "no route to host"),
     *("the peer closed the connection", "connection reset", "unreachable"),
     "connect or handshake timed out",
@@ -54,49 +54,49 @@ _MEANS_DOWN = (
 """Connection errors that mean only that the peer is down or unreachable, not that it rejects this node."""
 
 
-class Links(Protocol):
+class LinkLookup(Protocol):
     """Returns the state of the link to a node, or None if there is no transport."""
 
     def __call__(self, id: NodeId, /) -> LinkStatus | None: ...
 
 
-class ConditionLog:
+class HealthTracker:
     """Tracks how long the node has been in its current state."""
 
-    def __init__(self, judge: Callable[[], Condition]) -> None:
-        self._judge = judge
+    def __init__(self, assess_health: Callable[[], Health]) -> None:
+        self._assess = assess_health
         self._state = ""
         self._since_ms = now_ms()
 
-    def look(self) -> tuple[Condition, int]:
+    def poll(self) -> tuple[Health, int]:
         """Return the current condition, and how long the node has been in that state, in milliseconds."""
-        condition, stamp_ms = self._judge(), now_ms()
-        if condition.state != self._state:
-            self._state, self._since_ms = condition.state, stamp_ms
-        return condition, stamp_ms - self._since_ms
+        health, stamp_ms = self._assess(), now_ms()
+        if health.state != self._state:
+            self._state, self._since_ms = health.state, stamp_ms
+        return health, stamp_ms - self._since_ms
 
 
-def judge(
-    node: Node, view: View, link: Links, paths: DataPaths, awaits_users: bool = False
-) -> Condition:
+def assess(
+    node: Node, view: ClusterView, link: LinkLookup, paths: DataPaths, awaits_users: bool = False
+) -> Health:
     """Return a node's condition. awaits_users: whether it rejects clients until it knows the ACL users."""
-    if node.hindrance is not None:
-        return Condition(*node.hindrance)
-    if node.core.is_unfit and not node.fitness.wrong:
+    if node.not_ready_reason is not None:
+        return Health(*node.not_ready_reason)
+    if node.core.is_degraded and not node.state_health.divergence_reason:
         return _stuck(node)
-    if node.core.is_unfit:
-        return Condition(
+    if node.core.is_degraded:
+        return Health(
             "differing",
-            f"this node serves nothing from its own state: {node.fitness.why}",
+            f"this node serves nothing from its own state: {node.state_health.reason}",
             "wait until it has resynced from the leader. If that takes longer than a few minutes, see "
             "ResplockTablesDiffer in docs/runbooks.md",
         )
-    if view.leads:
+    if view.is_leader:
         if node.is_loading or awaits_users:
-            return Condition("loading", "this node is the leader, but is still applying its log")
-        return Condition("leading", "this node is the leader")
+            return Health("loading", "this node is the leader, but is still applying its log")
+        return Health("leading", "this node is the leader")
     if node.core.is_removed:
-        return Condition(
+        return Health(
             "removed",
             "this node was removed from the cluster",
             "stop it; to add it again, start it with --join and an empty data directory, then call "
@@ -110,55 +110,55 @@ def judge(
     follows = f"following {view.leader.id}"
     if status is not None and not status.connected:
         reason = status.last_error or "not connected yet"
-        return Condition(
+        return Health(
             "unlinked",
             f"{follows}, but not connected to it: {reason}",
             f"check that this machine can reach {view.leader.address} and its peer port",
         )
     if awaits_users:
-        return Condition("loading", f"{follows}, but does not know the current ACL users yet")
-    return Condition("following", follows)
+        return Health("loading", f"{follows}, but does not know the current ACL users yet")
+    return Health("following", follows)
 
 
-def _stuck(node: Node) -> Condition:
-    message = f"this node has stopped applying entries: {node.fitness.why}"
-    failure, skipping = node.fitness.failure, node.skipping
-    if node.fitness.tainted:
-        return Condition(
+def _stuck(node: Node) -> Health:
+    message = f"this node has stopped applying entries: {node.state_health.reason}"
+    failure, skipper = node.state_health.failure, node.skipper
+    if node.state_health.taint_reason:
+        return Health(
             "stuck",
             message,
             "start the nodes that skipped the command: this node resyncs from one of them. If their data "
             "is lost, create a new cluster with `resplock restore`",
         )
     if not node.core.is_leader:
-        return Condition("stuck", message, "`resplock status` shows what the leader is waiting for")
-    obstacle = skipping.obstacle()
-    if not obstacle:
-        return Condition("stuck", message, "wait: no node can apply it, so it will be skipped")
-    advice = f"it is not skipped, because {obstacle}"
-    if skipping.awaits_operator and failure is not None and failure.skipped is not None:
+        return Health("stuck", message, "`resplock status` shows what the leader is waiting for")
+    blocked_reason = skipper.blocked_reason()
+    if not blocked_reason:
+        return Health("stuck", message, "wait: no node can apply it, so it will be skipped")
+    advice = f"it is not skipped, because {blocked_reason}"
+    if skipper.awaits_operator and failure is not None and failure.skipped is not None:
         advice += (
             ". Start the missing nodes, or install a release that fixes this bug. If no client can have "
             f"relied on the command, call RAFT.SKIP {failure.skipped[0]}"
         )
-    return Condition("stuck", message, advice)
+    return Health("stuck", message, advice)
 
 
-def _joining(view: View, paths: DataPaths) -> Condition:
+def _joining(view: ClusterView, paths: DataPaths) -> Health:
     me = view.me
-    if paths.set_aside is None:
-        return Condition(
+    if paths.quarantine is None:
+        return Health(
             "joining",
             "waiting to be added with RAFT.ADD",
             f"call RAFT.ADD {me.id} {me.address}@{me.peer_port} on a node of the cluster. This needs a "
             f"leader: if a majority of the nodes has lost its data, see {_RUNBOOK}",
         )
-    return Condition(
+    return Health(
         "joining",
-        f"{me.id} lost acknowledged log entries, moved its data to {paths.set_aside}, and is waiting for a "
+        f"{me.id} lost acknowledged log entries, moved its data to {paths.quarantine}, and is waiting for a "
         "leader to add it again",
         "start the other nodes: their leader adds it automatically. If a majority of the nodes has lost "
-        f"data, no leader can be elected: {_restore_advice(me.id, paths.set_aside, accepts_loss=True)}",
+        f"data, no leader can be elected: {_restore_advice(me.id, paths.quarantine, accepts_loss=True)}",
     )
 
 
@@ -171,7 +171,7 @@ def _restore_advice(id: NodeId, source: Path, accepts_loss: bool = False) -> str
     )
 
 
-def _voters_with_data_loss(core: RaftCore, link: Links) -> list[NodeId]:
+def _voters_with_data_loss(core: RaftCore, link: LinkLookup) -> list[NodeId]:
     """Return the voters that run with a stale log, or with a new data directory, and so cannot vote."""
     lost = set(core.stale_voters())
     for voter in core.configuration.voters:
@@ -181,11 +181,11 @@ def _voters_with_data_loss(core: RaftCore, link: Links) -> list[NodeId]:
     return sorted(lost)
 
 
-def _leaderless(core: RaftCore, view: View, link: Links, paths: DataPaths) -> Condition:
+def _leaderless(core: RaftCore, view: ClusterView, link: LinkLookup, paths: DataPaths) -> Health:
     unreachable = _unreachable(view, link)
     lost = _voters_with_data_loss(core, link)
     if not lost:
-        return unreachable or Condition("leaderless", "no leader is known")
+        return unreachable or Health("leaderless", "no leader is known")
     cause = (
         f"{lost[0]} does not vote, because it has"
         if len(lost) == 1
@@ -194,8 +194,8 @@ def _leaderless(core: RaftCore, view: View, link: Links, paths: DataPaths) -> Co
     restore = _restore_advice(view.me.id, paths.directory)
     # An unreachable node may be a leader that has already brought the stale nodes up to date.
     if unreachable is None and len(core.configuration.voters) - len(lost) < view.quorum:
-        return Condition("leaderless", f"no leader can be elected: {cause}", restore)
-    return Condition(
+        return Health("leaderless", f"no leader can be elected: {cause}", restore)
+    return Health(
         "leaderless",
         f"{unreachable.message if unreachable else 'no leader is known'}; {cause}",
         f"start and connect all other nodes: {view.quorum} nodes with intact data are needed to elect a "
@@ -203,20 +203,22 @@ def _leaderless(core: RaftCore, view: View, link: Links, paths: DataPaths) -> Co
     )
 
 
-def _unreachable(view: View, link: Links) -> Condition | None:
+def _unreachable(view: ClusterView, link: LinkLookup) -> Health | None:
     """Return the condition of a leaderless node that cannot reach some peers; None if it reaches all."""
-    missing, is_refused = [], False
+    missing, is_rejected = [], False
     for other in view.others:
         status = link(other.id)
         if status is not None and not status.connected:
             reason = status.last_error or "not connected yet"
-            is_refused = is_refused or not any(each in reason.lower() for each in _MEANS_DOWN)
+            is_rejected = is_rejected or not any(
+                each in reason.lower() for each in _PEER_DOWN_ERRORS
+            )
             missing.append(f"{other.id} at {other.address} ({reason})")
     if not missing:
         return None
-    return Condition(
+    return Health(
         "leaderless",
         f"no leader is known, and there is no connection to {' and '.join(missing)}",
-        ("restore connectivity between the nodes" if is_refused else "start the missing nodes")
+        ("restore connectivity between the nodes" if is_rejected else "start the missing nodes")
         + f": {view.quorum} of {len(view.nodes)} nodes are needed to elect a leader",
     )

@@ -24,15 +24,15 @@ class LeasePromise:
         """promise_ms: the promise duration from now on, or 0 without leases. Raises StorageError."""
         self._path = directory / _FILE
         self._promise_ms = promise_ms
-        self.kept_ms = self._read()
+        self.previous_ms = self._read()
         """The promise duration of the previous run, which the node must still honor."""
-        if promise_ms > self.kept_ms:
+        if promise_ms > self.previous_ms:
             self._write()
 
-    def over(self) -> None:
+    def expire_previous(self) -> None:
         """Discard the previous run's promise, which has expired. Raises StorageError."""
-        if self._promise_ms < self.kept_ms:
-            self.kept_ms = self._promise_ms
+        if self._promise_ms < self.previous_ms:
+            self.previous_ms = self._promise_ms
             self._write()
 
     def _read(self) -> int:

@@ -13,17 +13,17 @@ from msgspec.structs import asdict, replace
 
 from resplock.config import Settings
 from resplock.errors import ConfigError
-from resplock.server.answers import ServerContext, tls_settings
+from resplock.server.handlers import ServerContext, tls_settings
 from resplock.server.reporting import logs
 
 logger = structlog.get_logger()
 
 _ADJUSTABLE = ("log_level", "maxclients", "timeout")
 """Settings that CONFIG SET can also change. A reload overrides them only if the configured value changed."""
-RELOADED = (
+RELOADABLE = (
     *_ADJUSTABLE,
     "requirepass",
-    *(name.replace("-", "_") for name in tls_settings.CHANGEABLE),
+    *(name.replace("-", "_") for name in tls_settings.MUTABLE),
 )
 """The settings that a reload applies. All others require a restart."""
 
@@ -31,10 +31,10 @@ RELOADED = (
 class Reloader:
     """The SIGHUP handler, which applies changed settings."""
 
-    def __init__(self, settings: Settings, read_again: Callable[[], Settings]) -> None:
+    def __init__(self, settings: Settings, reread: Callable[[], Settings]) -> None:
         """settings: the current settings. read_again: rereads them, and can raise ConfigError."""
         self._settings = settings
-        self._read_again = read_again
+        self._reread = reread
         self.context: ServerContext | None = None
         """The running server. Until it is set, SIGHUP is ignored."""
 
@@ -44,7 +44,7 @@ class Reloader:
             logger.warning("SIGHUP ignored, because the server is starting")
             return
         try:
-            settings = self._read_again()
+            settings = self._reread()
         except ConfigError as error:
             logger.error(
                 "settings not reloaded, the current ones stay in effect", reason=str(error)
@@ -53,7 +53,7 @@ class Reloader:
         found, known = asdict(settings), asdict(self._settings)
         changed = {name for name, value in found.items() if value != known[name]}
         values = {
-            name: found[name] for name in RELOADED if name in changed or name not in _ADJUSTABLE
+            name: found[name] for name in RELOADABLE if name in changed or name not in _ADJUSTABLE
         }
         if self.context.tls is not None:
             try:
@@ -64,22 +64,22 @@ class Reloader:
                     reason=str(error),
                 )
                 return
-        self._take_over(values)
+        self._apply(values)
         logger.warning(
             "settings reloaded",
-            changed=sorted(changed.intersection(RELOADED)),
-            need_a_restart=sorted(changed.difference(RELOADED)),
+            changed=sorted(changed.intersection(RELOADABLE)),
+            need_a_restart=sorted(changed.difference(RELOADABLE)),
         )
 
-    def _take_over(self, values: dict[str, Any]) -> None:
+    def _apply(self, values: dict[str, Any]) -> None:
         context = self.context
         assert context is not None
         self._settings = replace(self._settings, **values)
         context.change_settings(values)
-        context.clients.logins.set_password(context.settings.requirepass)
+        context.clients.auth.set_password(context.settings.requirepass)
         if "log_level" in values:
             logs.set_level(values["log_level"])
         if "maxclients" in values:
-            context.clients.maxclients = context.clients.possible(values["maxclients"])
+            context.clients.maxclients = context.clients.cap_maxclients(values["maxclients"])
         if "timeout" in values:
             context.clients.timeout_s = values["timeout"]

@@ -5,7 +5,7 @@ becomes a single-node cluster, which other nodes then join.
 
 Changes that are missing from the source are lost, so locks that were granted later become free again. Their
 fencing tokens are not reused, so a resource that checks tokens still rejects the earlier holders. Nor are the
-tokens of a cluster that was restored earlier, perhaps from the same backup; see `_last_version_before`.
+tokens of a cluster that was restored earlier, perhaps from the same backup; see `_fencing_token_floor`.
 
 Invariants:
 
@@ -29,24 +29,24 @@ import msgspec
 import structlog
 
 from resplock import levels
-from resplock.errors import DamagedSnapshot, StorageError
-from resplock.limits import RESTORE_CLOCK_BEHIND_MS_MAX, VERSION_MAX, VERSIONS_SKIPPED
-from resplock.node.replaying import blamed_for, replay
-from resplock.node.taint import find_taint
+from resplock.errors import CorruptSnapshot, StorageError
+from resplock.limits import RESTORE_CLOCK_SKEW_MS_MAX, RESTORE_VERSION_GAP, VERSION_MAX
+from resplock.node.recovery.replay import failing_commands, replay
+from resplock.node.recovery.taint import find_taint
 from resplock.raft.entries import (
     Configuration,
     Entry,
     EntryKind,
     HardState,
     Member,
-    Skipped,
+    SkippedRange,
     SnapshotMeta,
 )
-from resplock.raft.skips import Skips
-from resplock.server.bootstrap import cluster_of, write_cluster
+from resplock.raft.skips import SkipTracker
+from resplock.server.bootstrap import new_cluster, write_cluster
 from resplock.server.clocks import unix_ms
 from resplock.server.disk import snapshot_files
-from resplock.server.disk.datadir import NOT_DATA, DataDirectory, locked
+from resplock.server.disk.datadir import IGNORED_NAMES, DataDirectory, locked
 from resplock.server.disk.files import make_directory, storage_errors, sync_directory
 from resplock.server.disk.log import Log, snapshots_directory
 from resplock.server.disk.snapshot_files import SnapshotWriter
@@ -65,7 +65,7 @@ built under another name and renamed, because it may be a mount point.
 """
 
 
-class Restored(msgspec.Struct, frozen=True):
+class RestoreSummary(msgspec.Struct, frozen=True):
     """A summary of the new directory."""
 
     locks: int
@@ -83,7 +83,7 @@ def restore_into(
     accept_loss: bool = False,
     accept_clock: bool = False,
     reset_users: bool = False,
-) -> Restored:
+) -> RestoreSummary:
     """Create the data directory `target` for a new single-node cluster.
 
     source: a data directory that is not in use, or a snapshot file. None creates an empty cluster, whose
@@ -95,10 +95,12 @@ def restore_into(
     Raises StorageError, including when `target` is not empty.
     """
     source, target = source and source.absolute(), target.absolute()
-    _check_free(target)
+    _check_target_empty(target)
     owner = _owner(target, source)
-    with _workplace(target) as place:
-        table, meta = _new() if source is None else _read(source, place / "source", accept_loss)
+    with _staging_directory(target) as staging:
+        table, meta = (
+            _empty_state() if source is None else _read(source, staging / "source", accept_loss)
+        )
         if meta.index == 0:
             raise StorageError(
                 f"{source}: contains no commands, because its node has received none from a leader. Use "
@@ -109,21 +111,21 @@ def restore_into(
         if source is not None and not accept_clock:
             _check_clock(source, now_ms, table.now.unix_ms)
             now_ms = max(now_ms, table.now.unix_ms)
-        table.last_version = _last_version_before(table.last_version, now_ms * 1000)
+        table.last_version = _fencing_token_floor(table.last_version, now_ms * 1000)
         table.skipped.clear()  # their SKIP entries belong to the old log
         if reset_users:
             table.users = Users()
-        made = place / "made"
-        _write(made, node_id, table, meta)
+        staged = staging / "made"
+        _write(staged, node_id, table, meta)
         with storage_errors(target, "create it"):
-            _give_to(owner, target, *made.rglob("*"))
+            _chown(owner, target, *staged.rglob("*"))
             for name in _PARTS:
-                os.rename(made / name, target / name)
+                os.rename(staged / name, target / name)
                 sync_directory(target)
-    return Restored(sum(table.locks_by_db), meta.index, table.last_version)
+    return RestoreSummary(sum(table.locks_by_db), meta.index, table.last_version)
 
 
-def _new() -> tuple[LockTable, SnapshotMeta]:
+def _empty_state() -> tuple[LockTable, SnapshotMeta]:
     """Return an empty state machine, and a log position to continue from."""
     table = LockTable()
     table.raise_level(levels.NEWEST)
@@ -136,21 +138,21 @@ def _owner(target: Path, source: Path | None) -> tuple[int, int] | None:
     A directory that root restores must be usable by a server that runs as another user. It therefore gets the
     owner of `target` if that exists, and otherwise the owner of the source directory.
     """
-    place = target if target.exists() else source
-    if os.geteuid() != 0 or place is None or not place.is_dir():
+    reference = target if target.exists() else source
+    if os.geteuid() != 0 or reference is None or not reference.is_dir():
         return None
-    found = place.stat()
+    found = reference.stat()
     return found.st_uid, found.st_gid
 
 
-def _give_to(owner: tuple[int, int] | None, *paths: Path) -> None:
+def _chown(owner: tuple[int, int] | None, *paths: Path) -> None:
     if owner is not None:
         for path in paths:
             os.chown(path, *owner)
 
 
 @contextlib.contextmanager
-def _workplace(target: Path) -> Iterator[Path]:
+def _staging_directory(target: Path) -> Iterator[Path]:
     """Provide a temporary directory inside `target`. No server starts from `target` while it exists.
 
     The directory is deleted on exit. If the restore fails, a newly created `target` is deleted too.
@@ -158,24 +160,24 @@ def _workplace(target: Path) -> Iterator[Path]:
     with storage_errors(target, "create it"):
         is_new = not target.exists()
         make_directory(target)
-        place = Path(tempfile.mkdtemp(prefix="unfinished-", dir=target))
+        staging = Path(tempfile.mkdtemp(prefix="unfinished-", dir=target))
     try:
-        yield place
+        yield staging
     finally:
-        shutil.rmtree(place, ignore_errors=True)
+        shutil.rmtree(staging, ignore_errors=True)
         if is_new:
             with contextlib.suppress(OSError):  # not empty if the restore succeeded
                 target.rmdir()
 
 
-def _last_version_before(known: int, unix_us: int) -> int:
+def _fencing_token_floor(known: int, unix_us: int) -> int:
     """Return the lower bound for the new cluster's fencing tokens.
 
     The bound is the Unix time in microseconds. A cluster issues less than one token per microsecond, so a
     later restore starts above all of its tokens. In case the clock is wrong, the bound is at least
-    `VERSIONS_SKIPPED` above `known`, the highest token in the source.
+    `RESTORE_VERSION_GAP` above `known`, the highest token in the source.
     """
-    return min(max(known + VERSIONS_SKIPPED, unix_us), VERSION_MAX)
+    return min(max(known + RESTORE_VERSION_GAP, unix_us), VERSION_MAX)
 
 
 def _check_clock(source: Path, now_ms: int, newest_ms: int) -> None:
@@ -183,7 +185,7 @@ def _check_clock(source: Path, now_ms: int, newest_ms: int) -> None:
 
     A cluster that was restored earlier, with a correct clock, could have issued higher fencing tokens.
     """
-    if newest_ms - now_ms > RESTORE_CLOCK_BEHIND_MS_MAX:
+    if newest_ms - now_ms > RESTORE_CLOCK_SKEW_MS_MAX:
         newest, now = (
             datetime.fromtimestamp(ms / 1000, UTC).isoformat(" ", "seconds")
             for ms in (newest_ms, now_ms)
@@ -196,10 +198,10 @@ def _check_clock(source: Path, now_ms: int, newest_ms: int) -> None:
         )
 
 
-def _check_free(target: Path) -> None:
+def _check_target_empty(target: Path) -> None:
     """Raise StorageError if the target could contain data."""
     with storage_errors(target, "create it"):
-        if target.exists() and (not target.is_dir() or set(os.listdir(target)) - NOT_DATA):
+        if target.exists() and (not target.is_dir() or set(os.listdir(target)) - IGNORED_NAMES):
             raise StorageError(
                 f"{target}: already exists. Specify a path that does not exist, or an empty directory."
             )
@@ -242,15 +244,15 @@ def _replay(log: Log, accept_loss: bool) -> tuple[LockTable, SnapshotMeta]:
 
     accept_loss: continue even if every usable snapshot contains a command that the cluster has skipped.
     """
-    skips, failed = Skips(), Skips()
+    skips, failed = SkipTracker(), SkipTracker()
     for entry in _entries_after(log, log.first_index - 1):
         if entry.kind is EntryKind.SKIP:
-            skips.put(entry)
+            skips.add_entry(entry)
     while True:
         table, index = _untainted_table(log, skips, accept_loss)
         try:
             return table, _apply_all(log, table, index, skips, failed)
-        except _Failed as error:
+        except _ApplyError as error:
             logger.error(
                 "skipped a command that cannot be applied",
                 index=error.skipped.first,
@@ -259,20 +261,20 @@ def _replay(log: Log, accept_loss: bool) -> tuple[LockTable, SnapshotMeta]:
             failed.add(Index(log.last_index), error.skipped)
 
 
-class _Failed(Exception):
+class _ApplyError(Exception):
     """Applying the commands in `skipped` raised an internal error."""
 
-    def __init__(self, skipped: Skipped) -> None:
+    def __init__(self, skipped: SkippedRange) -> None:
         super().__init__(skipped)
         self.skipped = skipped
 
 
-def _untainted_table(log: Log, skips: Skips, accept_loss: bool) -> tuple[LockTable, int]:
+def _untainted_table(log: Log, skips: SkipTracker, accept_loss: bool) -> tuple[LockTable, int]:
     """Return the state and index of the newest snapshot that contains no skipped command.
 
     If there is none, raise StorageError, or fall back to the newest snapshot if `accept_loss` is set.
     """
-    taint: Skipped | None = None
+    taint: SkippedRange | None = None
     for meta in _snapshots_of(log):
         table = _table_at(log, meta)
         taint = find_taint(table, meta.index, skips, log.last_index)
@@ -293,11 +295,11 @@ def _untainted_table(log: Log, skips: Skips, accept_loss: bool) -> tuple[LockTab
 def _snapshots_of(log: Log) -> Iterator[SnapshotMeta]:
     """Yield the intact snapshots that the log continues, newest first. Index 0 is the empty state."""
     yield log.snapshot
-    for file in reversed(snapshot_files.listing(log.snapshot_directory)):
+    for file in reversed(snapshot_files.list_snapshots(log.snapshot_directory)):
         if log.first_index - 1 <= file.index < log.snapshot.index:
             try:
                 meta = snapshot_files.verify(file.path)
-            except DamagedSnapshot:
+            except CorruptSnapshot:
                 continue
             yield meta
     if log.first_index == 1:
@@ -315,21 +317,26 @@ def _entries_after(log: Log, index: int) -> Iterator[Entry]:
             index = entry.last
 
 
-def _apply_all(log: Log, table: LockTable, index: int, skips: Skips, failed: Skips) -> SnapshotMeta:
+def _apply_all(
+    log: Log, table: LockTable, index: int, skips: SkipTracker, failed: SkipTracker
+) -> SnapshotMeta:
     """Apply all entries after `index`, except skipped commands, and return the final log position.
 
-    Raises `_Failed`.
+    Raises `_ApplyError`.
     """
     for entry in _entries_after(log, index):
-        left_out = {*skips.within(entry, log.last_index), *failed.within(entry, log.last_index)}
+        omitted = {
+            *skips.offsets_in(entry, log.last_index),
+            *failed.offsets_in(entry, log.last_index),
+        }
         try:
-            for _ in replay(table, entry, sorted(left_out)):
+            for _ in replay(table, entry, sorted(omitted)):
                 pass
         except Exception as error:
-            skipped = blamed_for(error, entry, table)
+            skipped = failing_commands(error, entry, table)
             if skipped is None:
                 raise
-            raise _Failed(skipped) from error
+            raise _ApplyError(skipped) from error
     return SnapshotMeta(log.last_index, max(log.snapshot.term, log.hard_state.term), table.clock_ms)
 
 
@@ -339,7 +346,7 @@ def _write(path: Path, node_id: NodeId, table: LockTable, meta: SnapshotMeta) ->
     try:
         directory.allow_level(table.feature_level)
         me = Member(node_id, directory.uuid)
-        write_cluster(path, cluster_of((me,), me))
+        write_cluster(path, new_cluster((me,), me))
         writer = SnapshotWriter(
             snapshots_directory(path),
             msgspec.structs.replace(

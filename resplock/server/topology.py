@@ -15,7 +15,7 @@ from typing import Protocol
 
 import msgspec
 
-from resplock.addresses import EVERY_ADDRESS, join_host, split_host
+from resplock.addresses import WILDCARD_HOSTS, join_host, split_host
 from resplock.config import Settings
 from resplock.raft.entries import Configuration, Member
 from resplock.types import NodeId, Term
@@ -42,7 +42,7 @@ class NodeView(msgspec.Struct, frozen=True):
         return join_host(self.host, self.port)
 
 
-class View(msgspec.Struct, frozen=True):
+class ClusterView(msgspec.Struct, frozen=True):
     """The cluster as one node knows it."""
 
     term: Term
@@ -54,7 +54,7 @@ class View(msgspec.Struct, frozen=True):
     """The leader, or the last known one if it is still a member. None if there has been no leader."""
 
     @property
-    def leads(self) -> bool:
+    def is_leader(self) -> bool:
         """Whether this node is the leader."""
         return self.leader is self.me
 
@@ -91,10 +91,10 @@ class Topology:
     def __init__(self, settings: Settings) -> None:
         self._settings = settings
         self._owner_id: NodeId | None = None
-        self._made_from: tuple[object, ...] = ()
-        self._view: View | None = None
+        self._inputs: tuple[object, ...] = ()
+        self._view: ClusterView | None = None
 
-    def host_for(self, asked_at: str) -> str:
+    def host_for(self, local_address: str) -> str:
         """Return the host that this node advertises in a single-node cluster.
 
         asked_at: the `host:port` that the client connected to. Its host is used if the node listens on all
@@ -103,17 +103,17 @@ class Topology:
         settings = self._settings
         if settings.announce_host:
             return settings.announce_host
-        if settings.host not in EVERY_ADDRESS:
+        if settings.host not in WILDCARD_HOSTS:
             return settings.host
-        return split_host(asked_at)[0]
+        return split_host(local_address)[0]
 
     def view(
         self,
         core: Core,
         port: int,
-        asked_at: str = "",
+        local_address: str = "",
         tls_ports: Mapping[NodeId, int] | None = None,
-    ) -> View:
+    ) -> ClusterView:
         """Return the current view.
 
         port: this node's client port.
@@ -121,14 +121,14 @@ class Topology:
         mapping keeps its port from the cluster's configuration.
         """
         ports = dict(tls_ports or {})
-        host = self.host_for(asked_at)
-        made_from = (core.term, core.leader_id, core.configuration, port, host, ports)
-        if self._view is None or made_from != self._made_from:
-            self._made_from = made_from
-            self._view = self._make(core, port, host, ports)
+        host = self.host_for(local_address)
+        inputs = (core.term, core.leader_id, core.configuration, port, host, ports)
+        if self._view is None or inputs != self._inputs:
+            self._inputs = inputs
+            self._view = self._build(core, port, host, ports)
         return self._view
 
-    def _make(self, core: Core, port: int, host: str, tls_ports: dict[NodeId, int]) -> View:
+    def _build(self, core: Core, port: int, host: str, tls_ports: dict[NodeId, int]) -> ClusterView:
         configuration, settings = core.configuration, self._settings
         members = {member.id: (member, True) for member in configuration.voters}
         members |= {member.id: (member, False) for member in configuration.learners}
@@ -144,7 +144,7 @@ class Topology:
                     node,
                     host=host,
                     port=settings.announce_port or port,
-                    peer_port=settings.peer_port_beside(port),
+                    peer_port=settings.peer_port_for(port),
                 )
             if tls_ports.get(id):
                 node = msgspec.structs.replace(node, port=tls_ports[id])
@@ -152,7 +152,7 @@ class Topology:
         leader = nodes.get(core.leader_id) if core.leader_id is not None else None
         if leader is not None:
             self._owner_id = leader.id
-        return View(
+        return ClusterView(
             term=core.term,
             me=nodes[my_id],
             nodes=tuple(nodes.values()),

@@ -40,19 +40,19 @@ class Watchdog:
         self._stopped.set()
 
     def _watch(self) -> None:
-        seen, silent = -1, 0
+        seen, missed = -1, 0
         while not self._stopped.wait(_CHECK_EVERY_S):
-            silent = silent + 1 if self._beats == seen else 0
+            missed = missed + 1 if self._beats == seen else 0
             seen = self._beats
-            if silent * _CHECK_EVERY_S * 1000 >= STALL_FATAL_MS:
-                _end(round(silent * _CHECK_EVERY_S))
+            if missed * _CHECK_EVERY_S * 1000 >= STALL_FATAL_MS:
+                _exit_stalled(round(missed * _CHECK_EVERY_S))
 
 
-def _end(silent_s: int) -> None:
+def _exit_stalled(stalled_s: int) -> None:
     """Log the reason and exit. Logging never blocks, wherever the event loop hangs."""
     try:
-        logs.last_words(
-            f"the event loop has been blocked for {silent_s} s (is the disk hanging?): exiting"
+        logs.log_fatal(
+            f"the event loop has been blocked for {stalled_s} s (is the disk hanging?): exiting"
         )
     finally:
         os._exit(EXIT_STALLED)

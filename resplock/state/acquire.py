@@ -1,7 +1,7 @@
 """Acquiring a lock: granting it immediately, joining its wait queue, and canceling a wait.
 
-Pure. An owner has at most one waiter (`Place`) per lock. A second waiting acquire takes over that waiter, and
-the previously blocked command is unblocked.
+Pure. An owner has at most one waiter (`QueueEntry`) per lock. A second waiting acquire takes over that
+waiter, and the previously blocked command is unblocked.
 
 A wait that would close a cycle of blocked owners is rejected as a deadlock, and its waiter is removed. This
 includes an existing non-blocking waiter: an owner that was told it is not waiting would never learn of the
@@ -20,94 +20,98 @@ from resplock.state import deadlocks, releases
 from resplock.state.grants import (
     NO_OPTIONS,
     Acquisition,
-    contradiction,
+    conflicting_options_error,
+    count_waiters,
     extend,
     grant,
+    held_reply,
     is_free_for,
     names_of,
-    obstacle,
-    waiters_of,
 )
 from resplock.state.handover import (
-    end_by_time,
-    leave,
+    cache_reply,
+    expire_waiter,
     promote,
-    refuse,
-    remember,
+    reject_waiter,
     time_out,
+    unqueue_and_promote,
 )
-from resplock.state.ledger import Ledger
-from resplock.state.records import Hold, Lock, Place, mode_of
+from resplock.state.records import Hold, Lock, QueueEntry, mode_of
+from resplock.state.store import Store
 from resplock.types import LockName
 
 # --- acquiring ------------------------------------------------------------------------------------
 
 
-def acquire_or_queue(ledger: Ledger, operation: Acquisition, index: int) -> ops.Answer:
+def acquire_or_queue(store: Store, operation: Acquisition, index: int) -> ops.Answer:
     """Apply LOCK.ACQUIRE, LOCK.MACQUIRE or LOCK.ENQUEUE. `LockTable` has fast paths for simple cases."""
     names, options = names_of(operation), operation.options or NO_OPTIONS
-    place = settled_place(ledger, names, operation.owner, index)
-    if place is not None:
-        return _acquire_again(ledger, place, operation, index)
+    waiter = expire_and_find_waiter(store, names, operation.owner, index)
+    if waiter is not None:
+        return _acquire_while_queued(store, waiter, operation, index)
     held: list[tuple[LockName, Lock, Hold]] = []
     for name in names:
-        lock = ledger.locks.get(name)
-        hold = _hold_of(ledger, name, lock, operation.owner)
-        refusal = contradiction(lock, hold, options)
-        if refusal is not None:
-            return refusal
+        lock = store.locks.get(name)
+        hold = _hold_of(store, name, lock, operation.owner)
+        rejection = conflicting_options_error(lock, hold, options)
+        if rejection is not None:
+            return rejection
         if lock is not None and hold is not None:
             held.append((name, lock, hold))
     if options.on_close and options.client is not None:
-        ties = ledger.tied.count(options.client) + ledger.queues.by_client.count(options.client)
-        if ties + len(names) > limits.HOLDS_TIED_PER_CLIENT:
-            return ops.Busy(f"the connection has {ties} holds or places ONCLOSE already")
+        tied_count = store.on_close_holds.count(options.client) + store.queues.by_client.count(
+            options.client
+        )
+        if tied_count + len(names) > limits.ONCLOSE_HOLDS_PER_CLIENT:
+            return ops.Busy(f"the connection has {tied_count} holds or places ONCLOSE already")
     if held:
-        return _extend_all(ledger, names, held, operation)
-    if all(is_free_for(ledger, name, options) for name in names):
-        return grant(ledger, names, operation, index, ticket=index if _may_block(options) else 0)
-    if not _waits(options):
-        return _refuse(ledger, names, options)
-    return _enqueue(ledger, names, operation, index)
+        return _extend_all(store, names, held, operation)
+    if all(is_free_for(store, name, options) for name in names):
+        return grant(store, names, operation, index, ticket=index if _may_block(options) else 0)
+    if not _may_queue(options):
+        return _reject(store, names, options)
+    return _enqueue(store, names, operation, index)
 
 
-def settled_place(
-    ledger: Ledger, names: Sequence[LockName], owner: bytes, index: int
-) -> Place | None:
+def expire_and_find_waiter(
+    store: Store, names: Sequence[LockName], owner: bytes, index: int
+) -> QueueEntry | None:
     """Process overdue expiries on these locks, then return the owner's waiter for any of them, or None."""
     for name in names:
-        releases.settle(ledger, name, index)
-    return _place_of(ledger, names, owner, index)
+        releases.expire_overdue(store, name, index)
+    return _find_waiter(store, names, owner, index)
 
 
-def _place_of(ledger: Ledger, names: Sequence[LockName], owner: bytes, index: int) -> Place | None:
+def _find_waiter(
+    store: Store, names: Sequence[LockName], owner: bytes, index: int
+) -> QueueEntry | None:
     """Return the owner's waiter for any of these locks, or None. Overdue waiters are ended first."""
-    place = ledger.queues.place_of(names, owner)
-    if place is None or place.ends_ms > ledger.clock_ms:
-        return place
-    end_by_time(ledger, place, index)
-    promote(ledger, place.names, index, ledger.clock_ms + 1)
-    return _place_of(ledger, names, owner, index)
+    waiter = store.queues.find_waiter(names, owner)
+    if waiter is None or waiter.ends_ms > store.clock_ms:
+        return waiter
+    expire_waiter(store, waiter, index)
+    promote(store, waiter.names, index, store.clock_ms + 1)
+    return _find_waiter(store, names, owner, index)
 
 
-def _hold_of(ledger: Ledger, name: LockName, lock: Lock | None, owner: bytes) -> Hold | None:
+def _hold_of(store: Store, name: LockName, lock: Lock | None, owner: bytes) -> Hold | None:
     """Return the owner's hold, or None. The owner index avoids a search if the owner has no hold."""
-    if lock is None or not ledger.owners.has(owner, name):
+    if lock is None or not store.owners.has(owner, name):
         return None
     return lock.hold_of(owner)
 
 
-def _may_block(options: ops.Options) -> bool:
+def _may_block(options: ops.AcquireOptions) -> bool:
     """Return whether the command may block, so that its client may disconnect before the reply."""
     return options.blocking and options.wait_ms > 0
 
 
-def _waits(options: ops.Options) -> bool:
+def _may_queue(options: ops.AcquireOptions) -> bool:
     return options.wait_ms > 0 or not options.blocking
 
 
 def _extend_all(
-    ledger: Ledger,
+    store: Store,
     names: Sequence[LockName],
     held: list[tuple[LockName, Lock, Hold]],
     operation: Acquisition,
@@ -118,154 +122,156 @@ def _extend_all(
     """
     versions = {hold.version for _, _, hold in held}
     if len(held) < len(names) or len(versions) > 1:
-        return ops.Refused("the owner holds some of these locks already, not all by one grant")
-    outcomes = [extend(ledger, *each, operation, counts=True) for each in held]
+        return ops.Rejected("the owner holds some of these locks already, not all by one grant")
+    outcomes = [extend(store, *each, operation, counts_reentry=True) for each in held]
     ttl_ms = min((outcome.ttl_ms for outcome in outcomes if outcome.ttl_ms), default=0)
-    return replace(outcomes[0], ttl_ms=ttl_ms, waiters=waiters_of(ledger, names))
+    return replace(outcomes[0], ttl_ms=ttl_ms, waiters=count_waiters(store, names))
 
 
-def _refuse(ledger: Ledger, names: Sequence[LockName], options: ops.Options) -> ops.Held:
-    ledger.totals.refusals += 1
-    return obstacle(ledger, names, options)
+def _reject(store: Store, names: Sequence[LockName], options: ops.AcquireOptions) -> ops.Held:
+    store.totals.refusals += 1
+    return held_reply(store, names, options)
 
 
 # --- joining a queue ------------------------------------------------------------------------------
 
 
 def _enqueue(
-    ledger: Ledger, names: tuple[LockName, ...], operation: Acquisition, index: int
+    store: Store, names: tuple[LockName, ...], operation: Acquisition, index: int
 ) -> ops.Answer:
-    if len(ledger.queues) >= limits.WAITERS_MAX:
+    if len(store.queues) >= limits.WAITERS_MAX:
         return ops.Busy(f"{limits.WAITERS_MAX} places are taken in all queues together")
     for name in names:
-        waiters = ledger.queues.count(name)
+        waiters = store.queues.count(name)
         if waiters >= limits.WAITERS_PER_LOCK:
             return ops.QueueFull(name, waiters)
-    place = _place(ledger, names, operation, index)
-    ledger.add_place(place)
-    if (cycle := deadlocks.cycle(ledger, place)) is not None:
-        ledger.remove_place(place)
+    waiter = _new_waiter(store, names, operation, index)
+    store.add_waiter(waiter)
+    if (cycle := deadlocks.find_cycle(store, waiter)) is not None:
+        store.remove_waiter(waiter)
         return ops.Deadlock(cycle)
     for name in names:
-        ledger.add_event("queued", name, place.owner, 0)
-    return _answer(ledger, place)
+        store.add_event("queued", name, waiter.owner, 0)
+    return _queued_reply(store, waiter)
 
 
-def _place(
-    ledger: Ledger, names: tuple[LockName, ...], operation: Acquisition, index: int
-) -> Place:
+def _new_waiter(
+    store: Store, names: tuple[LockName, ...], operation: Acquisition, index: int
+) -> QueueEntry:
     """Build the waiter record for an acquire."""
     options = operation.options or NO_OPTIONS
-    return Place(
+    return QueueEntry(
         index=index,
         names=names,
         owner=operation.owner,
-        deadline_ms=ledger.clock_ms + (options.wait_ms or limits.WAIT_MS_MAX),
+        deadline_ms=store.clock_ms + (options.wait_ms or limits.WAIT_MS_MAX),
         ticket=index if options.blocking else 0,
         ttl_ms=operation.ttl_ms,
         request=operation.request,
         metadata=operation.metadata,
         options=options,
-        enqueued_at=ledger.now.unix_ms,
-        by=ledger.by,
+        enqueued_at=store.now.unix_ms,
+        sender=store.sender,
     )
 
 
-def _answer(ledger: Ledger, place: Place) -> ops.Blocked | ops.Queued:
+def _queued_reply(store: Store, waiter: QueueEntry) -> ops.Blocked | ops.Queued:
     """Return the initial reply for a new waiter: `Blocked`, or `Queued` if it does not block."""
-    if place.ticket:
-        return ops.Blocked(place.ticket)
-    position = max(ledger.queues.position(name, place) for name in place.names)
-    return ops.Queued(position, _estimated_wait_ms(ledger, place))
+    if waiter.ticket:
+        return ops.Blocked(waiter.ticket)
+    position = max(store.queues.position(name, waiter) for name in waiter.names)
+    return ops.Queued(position, _estimated_wait_ms(store, waiter))
 
 
-def _estimated_wait_ms(ledger: Ledger, place: Place) -> int:
+def _estimated_wait_ms(store: Store, waiter: QueueEntry) -> int:
     """Estimate the wait from mean hold times, as the maximum over the waiter's locks."""
     waits: list[int] = []
-    for name in place.names:
-        lock = ledger.locks.get(name)
+    for name in waiter.names:
+        lock = store.locks.get(name)
         assert lock is not None, "lock has a queue but is missing from the table"
-        ahead = ledger.queues.position(name, place)
-        waits.append(ledger.means.wait_ms(name, lock, ahead, ledger.clock_ms))
+        ahead = store.queues.position(name, waiter)
+        waits.append(store.hold_times.expected_wait_ms(name, lock, ahead, store.clock_ms))
     return max(waits)
 
 
-def _acquire_again(ledger: Ledger, place: Place, operation: Acquisition, index: int) -> ops.Answer:
+def _acquire_while_queued(
+    store: Store, waiter: QueueEntry, operation: Acquisition, index: int
+) -> ops.Answer:
     """Handle an acquire by an owner that is already in the queue.
 
     A waiting acquire takes over the existing waiter. A non-waiting acquire leaves it unchanged.
     """
     options = operation.options or NO_OPTIONS
-    if names_of(operation) != place.names:
-        return ops.Refused("the owner waits for this lock already, together with other locks")
-    if not _waits(options):
-        ledger.totals.refusals += 1
-        return obstacle(ledger, place.names, place.options, place)
-    if _differs(options, place.options):
-        return ops.Refused("the owner waits for this lock already, in another mode")
+    if names_of(operation) != waiter.names:
+        return ops.Rejected("the owner waits for this lock already, together with other locks")
+    if not _may_queue(options):
+        store.totals.refusals += 1
+        return held_reply(store, waiter.names, waiter.options, waiter)
+    if _modes_differ(options, waiter.options):
+        return ops.Rejected("the owner waits for this lock already, in another mode")
     newer = replace(
-        _place(ledger, place.names, operation, index),
-        index=place.index,
-        metadata=operation.metadata or place.metadata,
-        options=replace(options, priority=place.options.priority),
-        enqueued_at=place.enqueued_at,
+        _new_waiter(store, waiter.names, operation, index),
+        index=waiter.index,
+        metadata=operation.metadata or waiter.metadata,
+        options=replace(options, priority=waiter.options.priority),
+        enqueued_at=waiter.enqueued_at,
     )
-    ledger.replace_place(place, newer)
-    answer_former(ledger, place, newer, index)
-    if not place.ticket and (cycle := deadlocks.cycle(ledger, newer)) is not None:
-        refuse(ledger, newer, b"deadlock", index)
+    store.replace_waiter(waiter, newer)
+    unblock_superseded(store, waiter, newer, index)
+    if not waiter.ticket and (cycle := deadlocks.find_cycle(store, newer)) is not None:
+        reject_waiter(store, newer, b"deadlock", index)
         return ops.Deadlock(cycle)
-    answer = _answer(ledger, newer)
-    if newer.options.limit > place.options.limit:  # a slot may be free now
-        promote(ledger, newer.names, index, ledger.clock_ms + 1)
+    answer = _queued_reply(store, newer)
+    if newer.options.limit > waiter.options.limit:  # a slot may be free now
+        promote(store, newer.names, index, store.clock_ms + 1)
     return answer
 
 
-def _differs(options: ops.Options, others: ops.Options) -> bool:
+def _modes_differ(options: ops.AcquireOptions, others: ops.AcquireOptions) -> bool:
     """Return whether two sets of options request different kinds of hold. With SLOT, LIMIT may differ."""
-    if mode_of(options) is not mode_of(others) or options.numbered is not others.numbered:
+    if mode_of(options) is not mode_of(others) or options.wants_slot is not others.wants_slot:
         return True
-    if options.numbered or not options.limit:
+    if options.wants_slot or not options.limit:
         return False
     return (options.limit, options.permits) != (others.limit, others.permits)
 
 
-def answer_former(ledger: Ledger, place: Place, newer: Place, index: int) -> None:
-    """Unblock the command that was blocked on `place`, because a newer command has taken over the waiter.
+def unblock_superseded(store: Store, waiter: QueueEntry, newer: QueueEntry, index: int) -> None:
+    """Unblock the command that was blocked on `waiter`, because a newer command has taken over the waiter.
 
     Commands with the same REQUEST ID are the same attempt: either the client has reconnected, or the newer
     command is a delayed duplicate from its old connection. A client that is still blocked is told to retry.
     """
-    if place.request and place.request == newer.request:
-        ledger.end_ticket(place, ops.Unblocked("disconnected"))
+    if waiter.request and waiter.request == newer.request:
+        store.unblock_with(waiter, ops.Unblocked("disconnected"))
         return
     outcome = ops.Unblocked("replaced")
-    ledger.end_ticket(place, outcome)
-    remember(ledger, place, outcome, index)
+    store.unblock_with(waiter, outcome)
+    cache_reply(store, waiter, outcome, index)
 
 
 # --- operations on waiters ------------------------------------------------------------------------
 
 
-def cancel(ledger: Ledger, operation: ops.Cancel, index: int) -> ops.Cancelled | ops.NotWaiting:
+def cancel(store: Store, operation: ops.Cancel, index: int) -> ops.Cancelled | ops.NotWaiting:
     """Apply LOCK.CANCEL: remove the owner's waiter from all of its queues."""
-    place = settled_place(ledger, (operation.name,), operation.owner, index)
-    if place is None:
+    waiter = expire_and_find_waiter(store, (operation.name,), operation.owner, index)
+    if waiter is None:
         return ops.NotWaiting(operation.name)
-    leave(ledger, place, "cancelled", index)
+    unqueue_and_promote(store, waiter, "cancelled", index)
     return ops.Cancelled(1)
 
 
-def unblock(ledger: Ledger, operation: ops.Unblock, index: int) -> ops.Cancelled:
+def unblock(store: Store, operation: ops.Unblock, index: int) -> ops.Cancelled:
     """Apply CLIENT UNBLOCK: end the lock wait that a connection is blocked on."""
-    for number in ledger.queues.by_client.members_of(operation.client):
-        place = ledger.queues.places[number]
-        if not place.ticket:
+    for waiter_index in store.queues.by_client.sorted_members(operation.client):
+        waiter = store.queues.entries[waiter_index]
+        if not waiter.ticket:
             continue
         if operation.error:
-            leave(ledger, place, "unblocked", index)
+            unqueue_and_promote(store, waiter, "unblocked", index)
         else:
-            time_out(ledger, place, index)
-            promote(ledger, place.names, index, ledger.clock_ms + 1)
+            time_out(store, waiter, index)
+            promote(store, waiter.names, index, store.clock_ms + 1)
         return ops.Cancelled(1)
     return ops.Cancelled(0)

@@ -11,9 +11,9 @@ from typing import Final, TypeAlias
 import msgspec
 from msgspec.structs import astuple
 
-from resplock.operations import ClientId, HoldOptions, Options, User
-from resplock.state.item_waits import Delivery, ItemWait
-from resplock.state.records import CollectionRecord, Head, Lock, Place, Remembered
+from resplock.operations import AcquireOptions, ClientId, ExtendedOptions, User
+from resplock.state.blocked_pops import BlockedPop, Delivery
+from resplock.state.records import CachedReply, CollectionRecord, Lock, QueueEntry, SnapshotHeader
 from resplock.state.script_clock import ScriptClock
 from resplock.types import LockName, Natural
 
@@ -24,36 +24,37 @@ class LocksChunk(msgspec.Struct, frozen=True, array_like=True, tag=1):
     items: list[tuple[LockName, Lock]]
 
 
-class AnswersChunk(msgspec.Struct, frozen=True, array_like=True, tag=2):
+class CachedRepliesChunk(msgspec.Struct, frozen=True, array_like=True, tag=2):
     """A batch of cached replies to REQUEST IDs."""
 
-    items: list[tuple[LockName, Remembered]]
+    items: list[tuple[LockName, CachedReply]]
 
 
-class StoredPlace(Place, frozen=True, gc=False, array_like=True):
-    """The decoding schema for a `Place`.
+class StoredQueueEntry(QueueEntry, frozen=True, gc=False, array_like=True):
+    """The decoding schema for a `QueueEntry`.
 
-    Waiters created by `AcquireHold` have `HoldOptions`. All others have `Options`, a prefix of those fields.
+    Waiters created by `AcquireExtended` have `ExtendedOptions`. All others have `AcquireOptions`, a prefix of
+    those fields.
     """
 
-    options: HoldOptions
+    options: ExtendedOptions
 
-    def as_made(self) -> Place:
-        """Return the original `Place`, with the original type of its options."""
-        options: Options = self.options
-        if not options.at_least_ms and not options.numbered:
-            options = Options(*astuple(options)[: len(Options.__struct_fields__)])
-        fields = {name: getattr(self, name) for name in Place.__struct_fields__}
-        return Place(**fields | {"options": options})
+    def to_entry(self) -> QueueEntry:
+        """Return the original `QueueEntry`, with the original type of its options."""
+        options: AcquireOptions = self.options
+        if not options.at_least_ms and not options.wants_slot:
+            options = AcquireOptions(*astuple(options)[: len(AcquireOptions.__struct_fields__)])
+        fields = {name: getattr(self, name) for name in QueueEntry.__struct_fields__}
+        return QueueEntry(**fields | {"options": options})
 
 
-class PlacesChunk(msgspec.Struct, frozen=True, array_like=True, tag=4):
+class WaitersChunk(msgspec.Struct, frozen=True, array_like=True, tag=4):
     """A batch of lock waiters, in log index order."""
 
-    items: list[StoredPlace]
+    items: list[StoredQueueEntry]
 
 
-class DepartingChunk(msgspec.Struct, frozen=True, array_like=True, tag=5):
+class DisconnectedChunk(msgspec.Struct, frozen=True, array_like=True, tag=5):
     """Disconnected clients that still have waiters or holds."""
 
     items: list[ClientId]
@@ -97,10 +98,10 @@ class CollectionsChunk(msgspec.Struct, frozen=True, array_like=True, tag=9):
     items: list[CollectionRecord]
 
 
-class ItemWaitsChunk(msgspec.Struct, frozen=True, array_like=True, tag=11):
+class BlockedPopsChunk(msgspec.Struct, frozen=True, array_like=True, tag=11):
     """A batch of clients that are blocked on lists or sorted sets, in log order."""
 
-    items: list[ItemWait]
+    items: list[BlockedPop]
 
 
 class DeliveriesChunk(msgspec.Struct, frozen=True, array_like=True, tag=12):
@@ -109,7 +110,7 @@ class DeliveriesChunk(msgspec.Struct, frozen=True, array_like=True, tag=12):
     items: list[Delivery]
 
 
-class MeansChunk(msgspec.Struct, frozen=True, array_like=True, tag=3):
+class MeanHoldTimesChunk(msgspec.Struct, frozen=True, array_like=True, tag=3):
     """Per-lock mean hold times in microseconds, in insertion order."""
 
     items: list[tuple[LockName, int]]
@@ -124,15 +125,15 @@ class SkippedChunk(msgspec.Struct, frozen=True, array_like=True, tag=21):
 Chunk: TypeAlias = (
     ScriptsChunk
     | LocksChunk
-    | AnswersChunk
-    | MeansChunk
-    | PlacesChunk
-    | DepartingChunk
+    | CachedRepliesChunk
+    | MeanHoldTimesChunk
+    | WaitersChunk
+    | DisconnectedChunk
     | WatchedChunk
     | LibrariesChunk
     | CollectionsChunk
     | ScriptClockChunk
-    | ItemWaitsChunk
+    | BlockedPopsChunk
     | DeliveriesChunk
     | UsersChunk
     | SkippedChunk
@@ -143,18 +144,18 @@ TITLES: Final[dict[type[Chunk], str]] = {
     LibrariesChunk: "functions",
     ScriptsChunk: "scripts",
     ScriptClockChunk: "the clock of scripts",
-    PlacesChunk: "clients that wait for locks",
-    ItemWaitsChunk: "clients that wait for items",
+    WaitersChunk: "clients that wait for locks",
+    BlockedPopsChunk: "clients that wait for items",
     DeliveriesChunk: "items on their way to clients",
-    DepartingChunk: "clients that have disconnected",
-    AnswersChunk: "remembered answers",
+    DisconnectedChunk: "clients that have disconnected",
+    CachedRepliesChunk: "remembered answers",
     WatchedChunk: "watched keys",
-    MeansChunk: "mean hold times",
+    MeanHoldTimesChunk: "mean hold times",
 }
 """Display names for the parts of the state other than keys.
 
 Nodes exchange digests under these names, so renaming one would make nodes of two releases appear diverged.
 """
 
-head_decoder = msgspec.msgpack.Decoder(Head)
+header_decoder = msgspec.msgpack.Decoder(SnapshotHeader)
 chunk_decoder = msgspec.msgpack.Decoder(Chunk)

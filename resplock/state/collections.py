@@ -1,6 +1,6 @@
 """Storage for the elements of hashes, sets, sorted sets and lists.
 
-Pure and deterministic. The key itself is stored as a lock in `ledger.locks`, with a collection mode and a
+Pure and deterministic. The key itself is stored as a lock in `store.locks`, with a collection mode and a
 single hold. That hold carries the key's expiry, and the name and fencing token of the oldest element.
 
 Invariants:
@@ -19,11 +19,11 @@ from typing import Final, TypeAlias
 
 from resplock import limits
 from resplock.errors import CommandError
-from resplock.operations import CollectionType, Refused
-from resplock.redis.strings import integer
-from resplock.redis.values import dump_scores, dump_words
+from resplock.operations import CollectionType, Rejected
+from resplock.redis.rdb_values import dump_sorted_set, dump_words
+from resplock.redis.strings import parse_int64
 from resplock.state.records import CollectionRecord, Element, Mode
-from resplock.state.slotmap import Frozen, SlotMap
+from resplock.state.slotmap import FrozenView, SlotMap
 from resplock.types import LockName
 
 MODES: Final[dict[CollectionType, Mode]] = {
@@ -40,28 +40,32 @@ Elements: TypeAlias = dict[bytes, Element]
 ElementValues: TypeAlias = dict[bytes, bytes | float]
 """The value or score of each element, in element order. Set members have the value b""."""
 
-_TOO_MANY: Final = Refused(f"a key has at most {limits.ELEMENTS_MAX} elements")
-_TOO_LONG: Final = Refused(
+_TOO_MANY_ELEMENTS: Final = Rejected(f"a key has at most {limits.ELEMENTS_MAX} elements")
+_TOO_MANY_BYTES: Final = Rejected(
     f"the elements of a key have at most {limits.COLLECTION_BYTES_MAX} bytes"
 )
 
-LIMITS: Final[tuple[Refused, ...]] = (_TOO_MANY, _TOO_LONG)
+LIMIT_ERRORS: Final[tuple[Rejected, ...]] = (_TOO_MANY_ELEMENTS, _TOO_MANY_BYTES)
 """The size-limit errors, which reject writes that Redis would accept."""
 
 
-def refusal_of_size(elements: int, size: int) -> Refused | None:
+def size_error(elements: int, size: int) -> Rejected | None:
     """Return the error for a collection with this element count and byte size, or None if it is allowed."""
     if elements > limits.ELEMENTS_MAX:
-        return _TOO_MANY
-    return _TOO_LONG if size > limits.COLLECTION_BYTES_MAX else None
+        return _TOO_MANY_ELEMENTS
+    return _TOO_MANY_BYTES if size > limits.COLLECTION_BYTES_MAX else None
 
 
 def size_of(values: ElementValues) -> int:
     """Return the approximate size of these elements in bytes."""
-    return sum(map(len, values)) + sum(map(_length, values.values())) + ELEMENT_BYTES * len(values)
+    return (
+        sum(map(len, values))
+        + sum(map(_value_bytes, values.values()))
+        + ELEMENT_BYTES * len(values)
+    )
 
 
-class Changes:
+class CollectionUndoLog:
     """The undo log for collections; see `resplock.state.undo`."""
 
     __slots__ = ("elements", "items", "keys", "steps")
@@ -89,29 +93,29 @@ class Collection:
     __slots__ = (
         "_names",
         "_removals_left",
-        "changes",
+        "by_score",
         "elements",
-        "era",
+        "generation",
         "items",
         "mode",
-        "order",
-        "shrunk_in",
-        "size",
+        "removal_charged_to",
+        "size_bytes",
+        "undo_log",
     )
 
     def __init__(self, mode: Mode) -> None:
         self.mode = mode
         self.elements: Elements = {}
         self.items: list[bytes] = []
-        self.order: list[tuple[float, bytes]] = []
+        self.by_score: list[tuple[float, bytes]] = []
         """The (score, member) pairs of a sorted set, ascending."""
-        self.size = 0
+        self.size_bytes = 0
         """The approximate size of the contents in bytes."""
-        self.era = 0
+        self.generation = 0
         """The copy-on-write generation: the count of `Collections.freeze` calls when this was stored."""
-        self.changes: Changes | None = None
+        self.undo_log: CollectionUndoLog | None = None
         """The undo log that records changes, or None."""
-        self.shrunk_in: Changes | None = None
+        self.removal_charged_to: CollectionUndoLog | None = None
         """The last undo log that was charged for a removal, so that each log is charged only once."""
         self._names: list[bytes] | None = None
         """The cache of `names`. It is local to this node, and no result depends on whether it exists."""
@@ -122,19 +126,21 @@ class Collection:
         return len(self.items) or len(self.elements)
 
     @classmethod
-    def of(cls, mode: Mode, elements: Elements, items: list[bytes]) -> Collection:
+    def from_contents(cls, mode: Mode, elements: Elements, items: list[bytes]) -> Collection:
         """Return a collection that takes ownership of `elements` and `items`, without copying them."""
-        made = cls(mode)
-        made.elements, made.items = elements, items
-        made._derive()
-        return made
+        created = cls(mode)
+        created.elements, created.items = elements, items
+        created._rebuild_derived()
+        return created
 
-    def _derive(self) -> None:
+    def _rebuild_derived(self) -> None:
         """Compute the size, and the order of a sorted set, from the elements or items."""
         values = {name: each.value for name, each in self.elements.items()}
-        self.size = size_of(values) + sum(map(len, self.items)) + ELEMENT_BYTES * len(self.items)
+        self.size_bytes = (
+            size_of(values) + sum(map(len, self.items)) + ELEMENT_BYTES * len(self.items)
+        )
         if self.mode is Mode.SORTED_SET:
-            self.order = sorted(
+            self.by_score = sorted(
                 [(score, name) for name, score in values.items() if isinstance(score, float)]
             )
 
@@ -142,7 +148,7 @@ class Collection:
         """Return an independent copy."""
         copy = Collection(self.mode)
         copy.elements, copy.items = self.elements.copy(), self.items.copy()
-        copy.order, copy.size = self.order.copy(), self.size
+        copy.by_score, copy.size_bytes = self.by_score.copy(), self.size_bytes
         return copy
 
     def names(self) -> list[bytes]:
@@ -191,71 +197,73 @@ class Collection:
     def put(self, name: bytes, element: Element) -> None:
         """Add an element, or replace an existing one without changing its position."""
         before = self.elements.get(name)
-        if self.changes is not None:
-            self.changes.elements.append((self, name, before))
+        if self.undo_log is not None:
+            self.undo_log.elements.append((self, name, before))
         if before is None:
-            self.size += len(name) + ELEMENT_BYTES
+            self.size_bytes += len(name) + ELEMENT_BYTES
             if self._names is not None:
                 self._names.append(name)
         else:
-            self.size -= _length(before.value)
-            self._leave_order(name, before)
+            self.size_bytes -= _value_bytes(before.value)
+            self._remove_from_score_order(name, before)
         self.elements[name] = element
-        self.size += _length(element.value)
+        self.size_bytes += _value_bytes(element.value)
         if isinstance(element.value, float):
-            insort(self.order, (element.value, name))
+            insort(self.by_score, (element.value, name))
 
     def remove(self, name: bytes) -> Element | None:
         """Remove and return an element, or return None if it is absent."""
         if name not in self.elements:
             return None
         element = self._pop(name)
-        if self.changes is not None:
-            self._note_removal(self.changes)
-            self.changes.elements.append((self, name, element))
-        self.size -= len(name) + ELEMENT_BYTES + _length(element.value)
-        self._leave_order(name, element)
+        if self.undo_log is not None:
+            self._charge_removal(self.undo_log)
+            self.undo_log.elements.append((self, name, element))
+        self.size_bytes -= len(name) + ELEMENT_BYTES + _value_bytes(element.value)
+        self._remove_from_score_order(name, element)
         return element
 
-    def remove_ranked(self, begin: int, end: int) -> list[tuple[bytes, Element]]:
+    def remove_ranked(self, start: int, end: int) -> list[tuple[bytes, Element]]:
         """Remove and return the sorted set members with ranks in [begin, end), in rank order."""
-        gone = [(name, self._pop(name)) for _, name in self.order[begin:end]]
-        if self.changes is not None:
-            self._note_removal(self.changes)
-            self.changes.elements += [(self, name, element) for name, element in gone]
-        del self.order[begin:end]
-        self.size -= sum([len(name) for name, _ in gone]) + (8 + ELEMENT_BYTES) * len(gone)
-        return gone
+        removed = [(name, self._pop(name)) for _, name in self.by_score[start:end]]
+        if self.undo_log is not None:
+            self._charge_removal(self.undo_log)
+            self.undo_log.elements += [(self, name, element) for name, element in removed]
+        del self.by_score[start:end]
+        self.size_bytes -= sum([len(name) for name, _ in removed]) + (8 + ELEMENT_BYTES) * len(
+            removed
+        )
+        return removed
 
-    def _note_removal(self, changes: Changes) -> None:
-        if self.shrunk_in is not changes:
-            self.shrunk_in = changes
+    def _charge_removal(self, changes: CollectionUndoLog) -> None:
+        if self.removal_charged_to is not changes:
+            self.removal_charged_to = changes
             changes.steps += len(self.elements) // limits.SCRIPT_SEARCHED_PER_STEP
 
     def insert(self, position: int, item: bytes) -> None:
         """Insert an item into a list. `position` must not exceed the list's length."""
-        if self.changes is not None:
-            self.changes.items.append((self, position, 1, []))
+        if self.undo_log is not None:
+            self.undo_log.items.append((self, position, 1, []))
         self.items.insert(position, item)
-        self.size += len(item) + ELEMENT_BYTES
+        self.size_bytes += len(item) + ELEMENT_BYTES
 
-    def take(self, position: int) -> bytes:
+    def pop_at(self, position: int) -> bytes:
         """Remove and return the list item at `position`."""
         item = self.items.pop(position)
-        if self.changes is not None:
+        if self.undo_log is not None:
             at = position if position >= 0 else len(self.items) + 1 + position
-            self.changes.items.append((self, at, 0, [item]))
-        self.size -= len(item) + ELEMENT_BYTES
+            self.undo_log.items.append((self, at, 0, [item]))
+        self.size_bytes -= len(item) + ELEMENT_BYTES
         return item
 
-    def take_many(self, count: int, *, from_front: bool) -> list[bytes]:
+    def pop_many(self, count: int, *, from_front: bool) -> list[bytes]:
         """Pop up to `count` items from one end of a list, and return them in pop order."""
-        begin = 0 if from_front else max(len(self.items) - count, 0)
-        taken = self.items[begin : begin + count]
-        if self.changes is not None:
-            self.changes.items.append((self, begin, 0, taken))
-        del self.items[begin : begin + count]
-        self.size -= sum(map(len, taken)) + ELEMENT_BYTES * len(taken)
+        start = 0 if from_front else max(len(self.items) - count, 0)
+        taken = self.items[start : start + count]
+        if self.undo_log is not None:
+            self.undo_log.items.append((self, start, 0, taken))
+        del self.items[start : start + count]
+        self.size_bytes -= sum(map(len, taken)) + ELEMENT_BYTES * len(taken)
         return taken if from_front else taken[::-1]
 
     def push(self, items: Sequence[bytes], *, to_front: bool) -> None:
@@ -267,38 +275,40 @@ class Collection:
 
     def splice(self, position: int, count: int, items: list[bytes]) -> None:
         """Replace `count` items of a list, starting at `position`, with these items."""
-        gone = self._splice(position, count, items)
-        if self.changes is not None:
-            self.changes.items.append((self, position, len(items), gone))
+        removed = self._splice(position, count, items)
+        if self.undo_log is not None:
+            self.undo_log.items.append((self, position, len(items), removed))
 
     def _splice(self, position: int, count: int, items: list[bytes]) -> list[bytes]:
-        gone = self.items[position : position + count]
+        removed = self.items[position : position + count]
         self.items[position : position + count] = items
-        self.size += sum(map(len, items)) - sum(map(len, gone))
-        self.size += ELEMENT_BYTES * (len(items) - count)
-        return gone
+        self.size_bytes += sum(map(len, items)) - sum(map(len, removed))
+        self.size_bytes += ELEMENT_BYTES * (len(items) - count)
+        return removed
 
     def undo_elements(self, before: dict[bytes, Element | None]) -> None:
         """Restore each name to its element in `before`. None means that the name was absent."""
-        self.changes = None
+        self.undo_log = None
         self._names = None
-        is_moved, are_many = False, _MANY * len(before) > len(self.elements)
+        needs_reorder, is_bulk = False, _BULK_UNDO_DIVISOR * len(before) > len(self.elements)
         for name, element in before.items():
-            now = self.elements.get(name)
+            current = self.elements.get(name)
             if element is not None:
-                is_moved = is_moved or now is None or now.version != element.version
-            if are_many and element is None:
+                needs_reorder = (
+                    needs_reorder or current is None or current.version != element.version
+                )
+            if is_bulk and element is None:
                 self.elements.pop(name, None)
-            elif are_many and element is not None:
+            elif is_bulk and element is not None:
                 self.elements[name] = element
             elif element is None:
                 self.remove(name)
             else:
                 self.put(name, element)
-        if is_moved:
+        if needs_reorder:
             self.elements = dict(sorted(self.elements.items(), key=_by_version))
-        if are_many:
-            self._derive()
+        if is_bulk:
+            self._rebuild_derived()
 
     def undo_items(self, position: int, count: int, before: list[bytes]) -> None:
         """Undo a list splice: replace the `count` items at `position` with `before`."""
@@ -311,9 +321,9 @@ class Collection:
             return name, element.version
         return b"", 0
 
-    def _leave_order(self, name: bytes, element: Element) -> None:
+    def _remove_from_score_order(self, name: bytes, element: Element) -> None:
         if isinstance(element.value, float):
-            del self.order[bisect_left(self.order, (element.value, name))]
+            del self.by_score[bisect_left(self.by_score, (element.value, name))]
 
     @property
     def encoding(self) -> bytes:
@@ -324,7 +334,9 @@ class Collection:
         if self.mode is Mode.SET and count <= _INTSET_MAX and all(map(_is_integer, self.elements)):
             return b"intset"
         if count <= (_LISTPACK_FIELDS_MAX if self.mode is Mode.HASH else _LISTPACK_MAX):
-            lengths = [max(len(name), _length(each.value)) for name, each in self.elements.items()]
+            lengths = [
+                max(len(name), _value_bytes(each.value)) for name, each in self.elements.items()
+            ]
             if max(lengths) <= _LISTPACK_ELEMENT_BYTES_MAX:
                 return b"listpack"
         return b"skiplist" if self.mode is Mode.SORTED_SET else b"hashtable"
@@ -335,15 +347,17 @@ class Collection:
         assert len(self) <= limits.ELEMENTS_MAX, "too many elements"
         assert not (self.items and self.elements), "list has named elements"
         assert self._names in (None, list(self.elements)), "cached names are stale"
-        named = sum(len(name) + _length(each.value) for name, each in self.elements.items())
+        named = sum(len(name) + _value_bytes(each.value) for name, each in self.elements.items())
         listed = sum(map(len, self.items))
-        assert self.size == named + listed + ELEMENT_BYTES * len(self), "cached size is incorrect"
+        assert self.size_bytes == named + listed + ELEMENT_BYTES * len(self), (
+            "cached size is incorrect"
+        )
         scored = [(each.value, name) for name, each in self.elements.items()]
         if self.mode is Mode.SORTED_SET:
-            assert self.order == sorted(scored), "scores are out of order"
+            assert self.by_score == sorted(scored), "scores are out of order"
 
 
-_MANY: Final = 8
+_BULK_UNDO_DIVISOR: Final = 8
 """If an undo restores more than 1/8 of the elements, the size and order are recomputed from scratch."""
 _CACHED_REMOVALS_MAX: Final = 32
 """The cache of `Collection.names` is dropped after this many removals without a read. That many updates cost
@@ -355,13 +369,13 @@ def _by_version(pair: tuple[bytes, Element]) -> int:
     return pair[1].version
 
 
-def _length(value: bytes | float) -> int:
+def _value_bytes(value: bytes | float) -> int:
     return len(value) if isinstance(value, bytes) else 8
 
 
 def _is_integer(member: bytes) -> bool:
     try:
-        integer(member)
+        parse_int64(member)
     except CommandError:
         return False
     return True
@@ -369,12 +383,12 @@ def _is_integer(member: bytes) -> bool:
 
 def _fits_listpack(items: list[bytes]) -> bool:
     """Return whether Redis would store a list in one listpack."""
-    room = _LISTPACK_BYTES_MAX - _LISTPACK_HEAD_BYTES
-    if len(items) * _PACKED_BYTES_MIN > room:
+    bytes_left = _LISTPACK_BYTES_MAX - _LISTPACK_HEADER_BYTES
+    if len(items) * _LISTPACK_ENTRY_BYTES_MIN > bytes_left:
         return False
     for item in items:
-        room -= _packed_length(item)
-        if room < 0:
+        bytes_left -= _packed_length(item)
+        if bytes_left < 0:
             return False
     return True
 
@@ -388,8 +402,8 @@ def _packed_length(item: bytes) -> int:
 
 
 _BITS_BY_SIZE: Final = {0: 8, 1: 13, 2: 16, 3: 24, 4: 32, 8: 64}
-_PACKED_BYTES_MIN: Final = 2
-_LISTPACK_HEAD_BYTES: Final = 7
+_LISTPACK_ENTRY_BYTES_MIN: Final = 2
+_LISTPACK_HEADER_BYTES: Final = 7
 _LISTPACK_MAX: Final = 128
 _LISTPACK_FIELDS_MAX: Final = 512
 _LISTPACK_ELEMENT_BYTES_MAX: Final = 64
@@ -401,50 +415,50 @@ class Collections:
     """All collections, by key name."""
 
     def __init__(self) -> None:
-        self._all: SlotMap[Collection] = SlotMap()
-        self._era = 0
-        self.changes: Changes | None = None
+        self._by_name: SlotMap[Collection] = SlotMap()
+        self._generation = 0
+        self.undo_log: CollectionUndoLog | None = None
         """The undo log of the running script or transaction, or None."""
 
     def __len__(self) -> int:
-        return len(self._all)
+        return len(self._by_name)
 
     def get(self, name: LockName) -> Collection | None:
         """Return a collection for reading only, or None."""
-        return self._all.get(name)
+        return self._by_name.get(name)
 
     def writable(self, name: LockName) -> Collection:
         """Return an existing collection for immediate modification. The caller must not keep it."""
-        slot = self._all.writable(name)
+        slot = self._by_name.writable(name)
         collection = slot[name]
-        if self._all.is_frozen and collection.era < self._era:
+        if self._by_name.is_frozen and collection.generation < self._generation:
             collection = slot[name] = collection.copy()
-            collection.era = self._era
-        collection.changes = self.changes
+            collection.generation = self._generation
+        collection.undo_log = self.undo_log
         return collection
 
     def add(self, name: LockName, collection: Collection) -> None:
         """Store a collection under a name that is not in use."""
-        slot = self._all.writable(name)
+        slot = self._by_name.writable(name)
         assert name not in slot, "key already has a collection"
-        collection.era = self._era
+        collection.generation = self._generation
         slot[name] = collection
-        if self.changes is not None:
-            self.changes.keys.append((name, None))
+        if self.undo_log is not None:
+            self.undo_log.keys.append((name, None))
 
     def remove(self, name: LockName) -> Collection:
         """Remove and return a collection. The caller must not modify it."""
-        collection = self._all.writable(name).pop(name)
-        if self.changes is not None:
-            self.changes.keys.append((name, collection))
+        collection = self._by_name.writable(name).pop(name)
+        if self.undo_log is not None:
+            self.undo_log.keys.append((name, collection))
         return collection
 
     def undo(self, keys: int, elements: int, items: int) -> None:
         """Roll back the undo log until only `keys`, `elements` and `items` records of each kind remain."""
-        changes = self.changes
+        changes = self.undo_log
         assert changes is not None, "changes are not being recorded"
         for name, collection in reversed(changes.keys[keys:]):
-            slot = self._all.writable(name)
+            slot = self._by_name.writable(name)
             if collection is None:
                 del slot[name]
             else:
@@ -454,21 +468,21 @@ class Collections:
             before.setdefault(changed, {})[element] = earlier
         for changed, earlier_elements in before.items():
             changed.undo_elements(earlier_elements)
-        for changed, position, count, gone in reversed(changes.items[items:]):
-            changed.undo_items(position, count, gone)
+        for changed, position, count, removed in reversed(changes.items[items:]):
+            changed.undo_items(position, count, removed)
         del changes.keys[keys:], changes.elements[elements:], changes.items[items:]
 
-    def freeze(self) -> Frozen[Collection]:
+    def freeze(self) -> FrozenView[Collection]:
         """Return a point-in-time view of all collections; see `SlotMap.freeze`."""
-        self._era += 1
-        return self._all.freeze()
+        self._generation += 1
+        return self._by_name.freeze()
 
     def names(self) -> set[LockName]:
         """Return the names of all keys that are collections; for tests."""
-        return {name for name, _ in self._all}
+        return {name for name, _ in self._by_name}
 
 
-def dump_elements(collection: Collection) -> bytes:
+def dump_collection(collection: Collection) -> bytes:
     """Serialize a collection in the format of DUMP."""
     count, elements = len(collection), collection.elements
     if collection.mode is Mode.LIST:
@@ -476,19 +490,19 @@ def dump_elements(collection: Collection) -> bytes:
     if collection.mode is Mode.SET:
         return dump_words("set", elements, count)
     if collection.mode is Mode.SORTED_SET:
-        return dump_scores([(member, score) for score, member in collection.order], count)
+        return dump_sorted_set([(member, score) for score, member in collection.by_score], count)
     values = [(name, each.value) for name, each in elements.items()]
     words = [word for name, value in values if isinstance(value, bytes) for word in (name, value)]
     return dump_words("hash", words, count)
 
 
-def record_of(name: LockName, collection: Collection) -> CollectionRecord:
+def to_record(name: LockName, collection: Collection) -> CollectionRecord:
     """Convert a collection to its snapshot record."""
     elements = list(collection.elements.items())
     return CollectionRecord(name, collection.mode, elements, collection.items)
 
 
-def restored(record: CollectionRecord) -> Collection:
+def from_record(record: CollectionRecord) -> Collection:
     """Rebuild a collection from its snapshot record."""
     collection = Collection(record.mode)
     for name, element in record.elements:

@@ -16,85 +16,87 @@ from collections import deque
 from collections.abc import Iterator
 
 from resplock import limits
-from resplock.state.ledger import Ledger
-from resplock.state.records import Place
+from resplock.state.records import QueueEntry
+from resplock.state.store import Store
 from resplock.types import LockName
 
-Step = tuple[LockName, bytes]
+WaitEdge = tuple[LockName, bytes]
 """An edge of the wait-for graph: the awaited lock, and the owner that blocks it."""
 
 
-def cycle(ledger: Ledger, place: Place) -> tuple[Step, ...] | None:
+def find_cycle(store: Store, waiter: QueueEntry) -> tuple[WaitEdge, ...] | None:
     """Return the cycle that a blocked waiter closes, from its owner back to its owner, or None.
 
     The waiter must already be in its queues. The search gives up after limits.DEADLOCK_STEPS_MAX steps; the
     wait is then allowed, and any deadlock ends with its timeout.
     """
-    origin = place.owner
-    if not place.ticket or not may_be_waited_for(ledger, place):
+    origin = waiter.owner
+    if not waiter.ticket or not may_be_waited_for(store, waiter):
         return None
-    reached_by: dict[bytes, tuple[bytes, LockName]] = {}
+    predecessors: dict[bytes, tuple[bytes, LockName]] = {}
     frontier = deque([origin])
     steps = 0
     while frontier:
         waiting = frontier.popleft()
-        if ledger.queues.by_owner.count(waiting) > limits.DEADLOCK_STEPS_MAX:
+        if store.queues.by_owner.count(waiting) > limits.DEADLOCK_STEPS_MAX:
             return None
-        for name, other in waits_for(ledger, waiting):
+        for name, other in outgoing_edges(store, waiting):
             steps += 1
             if steps > limits.DEADLOCK_STEPS_MAX:
                 return None
-            if other == waiting or other in reached_by:
+            if other == waiting or other in predecessors:
                 continue
-            reached_by[other] = (waiting, name)
+            predecessors[other] = (waiting, name)
             if other == origin:
-                return path_of(reached_by, origin)
+                return reconstruct_cycle(predecessors, origin)
             frontier.append(other)
     return None
 
 
-def may_be_waited_for(ledger: Ledger, place: Place) -> bool:
+def may_be_waited_for(store: Store, waiter: QueueEntry) -> bool:
     """Return whether another owner may be waiting for this waiter's owner. Fast, and almost always False.
 
     Waiters behind a single-lock waiter can be ignored: they wait for the same holders, so their cycle would
     have existed before. Waiters behind a multi-lock waiter now also wait for its other locks.
     """
-    queues = ledger.queues
-    if queues.by_owner.count(place.owner) > 1:
+    queues = store.queues
+    if queues.by_owner.count(waiter.owner) > 1:
         return True
-    if len(place.names) > 1 and any(
-        queues.position(name, place) + 1 < queues.count(name) for name in place.names
+    if len(waiter.names) > 1 and any(
+        queues.position(name, waiter) + 1 < queues.count(name) for name in waiter.names
     ):
         return True
-    if ledger.owners.count(place.owner) > limits.DEADLOCK_STEPS_MAX:
+    if store.owners.count(waiter.owner) > limits.DEADLOCK_STEPS_MAX:
         return True
-    return any(queues.count(name) for name in ledger.owners.any_of(place.owner))
+    return any(queues.count(name) for name in store.owners.unordered_members(waiter.owner))
 
 
-def waits_for(ledger: Ledger, owner: bytes) -> Iterator[Step]:
+def outgoing_edges(store: Store, owner: bytes) -> Iterator[WaitEdge]:
     """Yield the owner's outgoing edges in the wait-for graph."""
-    queues = ledger.queues
-    for index in queues.by_owner.members_of(owner):
-        place = queues.places[index]
-        if not place.ticket or place.options.limit > 1:
+    queues = store.queues
+    for index in queues.by_owner.sorted_members(owner):
+        waiter = queues.entries[index]
+        if not waiter.ticket or waiter.options.limit > 1:
             continue
-        for name in place.names:
-            lock = ledger.locks.get(name)
+        for name in waiter.names:
+            lock = store.locks.get(name)
             if lock is not None and lock.limit <= 1:
                 for hold in lock.holds:
                     yield name, hold.owner
-            for ahead in queues.waiters_ahead(name, place):
+            for ahead in queues.waiters_ahead(name, waiter):
                 yield name, ahead.owner
                 if ahead.ticket and ahead.options.limit <= 1:
                     break  # that waiter has edges to the rest of the queue
 
 
-def path_of(reached_by: dict[bytes, tuple[bytes, LockName]], origin: bytes) -> tuple[Step, ...]:
+def reconstruct_cycle(
+    predecessors: dict[bytes, tuple[bytes, LockName]], origin: bytes
+) -> tuple[WaitEdge, ...]:
     """Reconstruct the cycle from the search's predecessor map."""
-    steps: list[Step] = []
+    steps: list[WaitEdge] = []
     owner = origin
     while True:
-        waiting, name = reached_by[owner]
+        waiting, name = predecessors[owner]
         steps.append((name, owner))
         owner = waiting
         if owner == origin:

@@ -13,29 +13,29 @@ from collections.abc import Iterable
 from msgspec.structs import replace
 
 from resplock import limits
-from resplock.operations import ClientId, Granted, NodeGone, Unblocked, Undelivered
+from resplock.operations import ClientId, Granted, NodeGone, RevokeUndelivered, Unblocked
 from resplock.state import releases
-from resplock.state.handover import leave, promote
-from resplock.state.ledger import Ledger
-from resplock.state.queues import index_in, sort_key
-from resplock.state.records import Hold, Lock, Place
+from resplock.state.handover import promote, unqueue_and_promote
+from resplock.state.queues import log_index_of, sort_key
+from resplock.state.records import Hold, Lock, QueueEntry
+from resplock.state.store import Store
 from resplock.types import LockName
 
 
-def disconnect(ledger: Ledger, clients: Iterable[ClientId], index: int) -> None:
+def disconnect(store: Store, clients: Iterable[ClientId], index: int) -> None:
     """End these clients' waits and tied holds. Work beyond the entry's budget continues in later entries."""
-    waiting, tied = ledger.queues.by_client, ledger.tied
-    ledger.add_departing([each for each in clients if waiting.count(each) or tied.count(each)])
-    end_departing(ledger, index)
+    waiting, tied = store.queues.by_client, store.on_close_holds
+    store.mark_disconnected([each for each in clients if waiting.count(each) or tied.count(each)])
+    clean_up_disconnected(store, index)
 
 
-def node_gone(ledger: Ledger, operation: NodeGone, index: int) -> None:
+def node_gone(store: Store, operation: NodeGone, index: int) -> None:
     """Disconnect all clients of a node, except those of its current incarnation."""
-    attached = {*ledger.queues.by_client.keyed, *ledger.tied.keyed}
-    disconnect(ledger, gone_of(attached, operation), index)
+    attached = {*store.queues.by_client.keys, *store.on_close_holds.keys}
+    disconnect(store, clients_of_gone_node(attached, operation), index)
 
 
-def gone_of(clients: Iterable[ClientId], operation: NodeGone) -> list[ClientId]:
+def clients_of_gone_node(clients: Iterable[ClientId], operation: NodeGone) -> list[ClientId]:
     """Return the subset of `clients` that a `NodeGone` disconnects, sorted."""
     return sorted(
         client
@@ -45,66 +45,66 @@ def gone_of(clients: Iterable[ClientId], operation: NodeGone) -> list[ClientId]:
     )
 
 
-def end_departing(ledger: Ledger, index: int) -> None:
-    """End the waits and tied holds of disconnected clients, within the `ledger.ends_left` budget.
+def clean_up_disconnected(store: Store, index: int) -> None:
+    """End the waits and tied holds of disconnected clients, within the `store.expiries_left` budget.
 
     A lock that one disconnected client frees must not be granted to another. All of their waits therefore end
     first, starting from the tail of the queues, and their holds end afterward.
     """
-    keys = ledger.departing_places
+    keys = store.disconnected_waiters
     # Stale keys differ between replicas, so they must not affect whether the budget suffices.
     stale = 0
-    while stale < len(keys) and departing_place(ledger, keys[stale]) is None:
+    while stale < len(keys) and disconnected_waiter(store, keys[stale]) is None:
         stale += 1
     del keys[:stale]
     while keys:
-        if ledger.ends_left <= 0:
+        if store.expiries_left <= 0:
             return
-        if (place := departing_place(ledger, keys.pop())) is not None:
-            ledger.ends_left -= limits.PLACE_END_COST
-            lose_client(ledger, place, index)
-    for client in list(ledger.departing):
-        for name, owner in ledger.tied.members_of(client):
-            if ledger.ends_left <= 0:
+        if (waiter := disconnected_waiter(store, keys.pop())) is not None:
+            store.expiries_left -= limits.WAITER_REMOVAL_COST
+            detach_waiter(store, waiter, index)
+    for client in list(store.disconnected):
+        for name, owner in store.on_close_holds.sorted_members(client):
+            if store.expiries_left <= 0:
                 return
-            releases.settle(ledger, name, index)
-            if ledger.tied.has(client, (name, owner)):
-                ledger.ends_left -= limits.PLACE_END_COST
-                releases.end_tied(ledger, name, owner, index)
-        del ledger.departing[client]
+            releases.expire_overdue(store, name, index)
+            if store.on_close_holds.has(client, (name, owner)):
+                store.expiries_left -= limits.WAITER_REMOVAL_COST
+                releases.release_on_close(store, name, owner, index)
+        del store.disconnected[client]
 
 
-def departing_place(ledger: Ledger, key: int) -> Place | None:
-    """Return the waiter for a key in `ledger.departing_places`, or None if the key is stale."""
-    place = ledger.queues.places.get(index_in(key))
-    if place is None or place.client not in ledger.departing:
+def disconnected_waiter(store: Store, key: int) -> QueueEntry | None:
+    """Return the waiter for a key in `store.disconnected_waiters`, or None if the key is stale."""
+    waiter = store.queues.entries.get(log_index_of(key))
+    if waiter is None or waiter.client not in store.disconnected:
         return None
-    return place if sort_key(place.options.priority, place.index) == key else None
+    return waiter if sort_key(waiter.options.priority, waiter.index) == key else None
 
 
-def lose_client(ledger: Ledger, place: Place, index: int) -> None:
+def detach_waiter(store: Store, waiter: QueueEntry, index: int) -> None:
     """Remove a disconnected client's waiter, or start its grace period if it has a REQUEST ID."""
-    if not place.request:
-        leave(ledger, place, "disconnected", index)
+    if not waiter.request:
+        unqueue_and_promote(store, waiter, "disconnected", index)
         return
-    ledger.end_ticket(place, Unblocked("disconnected"))
-    alone = replace(
-        place,
+    store.unblock_with(waiter, Unblocked("disconnected"))
+    detached = replace(
+        waiter,
         ticket=0,
-        options=replace(place.options, client=None),
-        grace_ms=ledger.clock_ms + limits.WAITER_GRACE_MS,
+        options=replace(waiter.options, client=None),
+        grace_deadline_ms=store.clock_ms + limits.WAITER_GRACE_MS,
     )
-    ledger.replace_place(place, alone)
+    store.replace_waiter(waiter, detached)
 
 
-def undelivered(ledger: Ledger, operation: Undelivered, index: int) -> None:
+def revoke_undelivered(store: Store, operation: RevokeUndelivered, index: int) -> None:
     """Revoke a grant to a waiter whose client disconnected before it received the reply."""
     for name in operation.names:
-        releases.settle(ledger, name, index)
-        lock = ledger.locks.get(name)
+        releases.expire_overdue(store, name, index)
+        lock = store.locks.get(name)
         hold = lock.hold_of(operation.owner) if lock is not None else None
         if lock is not None and hold is not None and is_unconfirmed(hold, operation.version):
-            take_back(ledger, name, lock, hold, operation, index)
+            revoke_grant(store, name, lock, hold, operation, index)
 
 
 def is_unconfirmed(hold: Hold, version: int) -> bool:
@@ -112,16 +112,20 @@ def is_unconfirmed(hold: Hold, version: int) -> bool:
     return hold.version == version and hold.terms is not None and hold.terms.is_unconfirmed
 
 
-def take_back(
-    ledger: Ledger, name: LockName, lock: Lock, hold: Hold, operation: Undelivered, index: int
+def revoke_grant(
+    store: Store, name: LockName, lock: Lock, hold: Hold, operation: RevokeUndelivered, index: int
 ) -> None:
     """Release an undelivered grant, or give it a claim deadline if a REQUEST retry can still claim it."""
-    answer = ledger.requests.get(operation.owner, operation.request) if operation.request else None
-    if answer is not None and isinstance(answer.outcome, Granted):
+    cached = (
+        store.reply_cache.get(operation.owner, operation.request) if operation.request else None
+    )
+    if cached is not None and isinstance(cached.outcome, Granted):
         assert hold.terms is not None, "unconfirmed hold is missing its terms"
-        claim_ms = ledger.clock_ms + limits.WAITER_GRACE_MS
-        terms = replace(hold.terms, is_unconfirmed=False, claim_ms=claim_ms, ticket=0)
-        ledger.put_hold(name, lock, hold, replace(hold, terms=terms))
+        claim_deadline_ms = store.clock_ms + limits.WAITER_GRACE_MS
+        terms = replace(
+            hold.terms, is_unconfirmed=False, claim_deadline_ms=claim_deadline_ms, ticket=0
+        )
+        store.put_hold(name, lock, hold, replace(hold, terms=terms))
         return
-    releases.give_up(ledger, name, lock, hold, b"unclaimed")
-    promote(ledger, (name,), index, ledger.clock_ms + 1)
+    releases.end_as_released(store, name, lock, hold, b"unclaimed")
+    promote(store, (name,), index, store.clock_ms + 1)

@@ -18,30 +18,30 @@ from resplock import limits
 from resplock.operations import (
     Acquire,
     AcquireAll,
-    AcquireHold,
-    Advice,
+    AcquireExtended,
     Answer,
+    BackoffAdvice,
     ClientId,
-    Evaluate,
+    Eval,
     Operation,
-    Published,
+    PublishedMessage,
     SetString,
 )
 from resplock.script import Dialect, Program
-from resplock.state.backoff import HoldMeans
+from resplock.state.backoff import MeanHoldTimes
 from resplock.state.collections import Collection, Collections
-from resplock.state.groups import ClientGroups, Groups
-from resplock.state.ledger import Slot
-from resplock.state.queues import Queues
-from resplock.state.records import Hold, Lock, Place, SpentHold, Totals
+from resplock.state.multimap import ClientMultiMap, MultiMap
+from resplock.state.queues import WaitQueues
+from resplock.state.records import CooldownHold, Hold, Lock, QueueEntry, Totals
 from resplock.state.redis import scripts
 from resplock.state.script_cache import ScriptCache
 from resplock.state.slotmap import SlotMap
+from resplock.state.store import Slot
 from resplock.state.table import LockTable
 from resplock.state.undo import Savepoint
-from resplock.types import LockName, StampMs
+from resplock.types import LockName, TimestampMs
 
-TRIES: Final = frozenset({Acquire, AcquireHold, SetString, AcquireAll, Evaluate})
+DRY_RUN_OPERATIONS: Final = frozenset({Acquire, AcquireExtended, SetString, AcquireAll, Eval})
 """The operation types that may have no effect because a lock is held."""
 
 
@@ -49,10 +49,10 @@ class WouldChange(Exception):
     """Raised to abort an operation that is about to modify the state."""
 
 
-def looks_refused(table: LockTable, operation: Operation) -> bool:
+def is_likely_rejected(table: LockTable, operation: Operation) -> bool:
     """Return whether a `DryRun` is likely to reject the operation. Fast, and False for most that succeed."""
     kind = type(operation)
-    if kind is Acquire or kind is AcquireHold:
+    if kind is Acquire or kind is AcquireExtended:
         operation = cast(Acquire, operation)
         lock = table.locks.get(operation.name)
         if lock is None:
@@ -64,12 +64,12 @@ def looks_refused(table: LockTable, operation: Operation) -> bool:
     if kind is AcquireAll:
         operation = cast(AcquireAll, operation)
         return any(table.locks.get(name) is not None for name in operation.names)
-    if kind is Evaluate:
-        return _looks_idle(table, cast(Evaluate, operation))
+    if kind is Eval:
+        return _is_likely_read_only(table, cast(Eval, operation))
     return False
 
 
-def _looks_idle(table: LockTable, script: Evaluate) -> bool:
+def _is_likely_read_only(table: LockTable, script: Eval) -> bool:
     """Return whether a script is read-only, or names a held lock whose owner is not among its arguments."""
     if script.read_only:
         return True
@@ -80,7 +80,7 @@ def _looks_idle(table: LockTable, script: Evaluate) -> bool:
     return False
 
 
-def is_try(operation: Operation) -> bool:
+def is_dry_run_candidate(operation: Operation) -> bool:
     """Return whether an operation is eligible for a dry run: it neither queues nor has a REQUEST ID."""
     if isinstance(operation, Acquire | AcquireAll):
         options = operation.options
@@ -89,21 +89,21 @@ def is_try(operation: Operation) -> bool:
         return not operation.request
     if isinstance(operation, SetString):
         return operation.condition == "NX"
-    return isinstance(operation, Evaluate)
+    return isinstance(operation, Eval)
 
 
-class CopiedLocks(SlotMap[Lock]):
+class ScratchLocks(SlotMap[Lock]):
     """A view of the locks whose `writable` returns a scratch slot that contains only the requested lock."""
 
     def __init__(self, locks: SlotMap[Lock]) -> None:
-        self._all = locks
+        self._inner = locks
         self._copies: list[tuple[Slot, LockName, Lock | None]] = []
 
     def get(self, name: LockName) -> Lock | None:
-        return self._all.get(name)
+        return self._inner.get(name)
 
     def writable(self, name: LockName) -> Slot:
-        lock = self._all.get(name)
+        lock = self._inner.get(name)
         slot = {} if lock is None else {name: lock}
         self._copies.append((slot, name, lock))
         return slot
@@ -121,10 +121,10 @@ class ReadOnlyCollections(Collections):
     """A read-only view of the collections."""
 
     def __init__(self, collections: Collections) -> None:
-        self._known = collections
+        self._inner = collections
 
     def get(self, name: LockName) -> Collection | None:
-        return self._known.get(name)
+        return self._inner.get(name)
 
     def writable(self, name: LockName) -> Collection:
         raise WouldChange
@@ -136,75 +136,75 @@ class ReadOnlyCollections(Collections):
         raise WouldChange
 
 
-class ReadOnlyMeans(HoldMeans):
+class ReadOnlyHoldTimes(MeanHoldTimes):
     """A read-only view of the mean hold times."""
 
-    def __init__(self, means: HoldMeans) -> None:
-        self._all = means
+    def __init__(self, hold_times: MeanHoldTimes) -> None:
+        self._inner = hold_times
 
     def advice(
-        self, name: LockName, lock: Lock, ahead: int, stamp_ms: int, left_ms: int = 0
-    ) -> Advice:
-        return self._all.advice(name, lock, ahead, stamp_ms, left_ms)
+        self, name: LockName, lock: Lock, ahead: int, timestamp_ms: int, left_ms: int = 0
+    ) -> BackoffAdvice:
+        return self._inner.advice(name, lock, ahead, timestamp_ms, left_ms)
 
     def observe(self, name: LockName, held_ms: int) -> None:
         raise WouldChange
 
 
-class ReadOnlyOwners(Groups[bytes, LockName]):
+class ReadOnlyOwners(MultiMap[bytes, LockName]):
     """A read-only view of the index of locks by owner."""
 
-    def __init__(self, owners: Groups[bytes, LockName]) -> None:
-        self._all = owners
+    def __init__(self, owners: MultiMap[bytes, LockName]) -> None:
+        self._inner = owners
 
     def has(self, key: bytes, member: LockName) -> bool:
-        return self._all.has(key, member)
+        return self._inner.has(key, member)
 
 
-class ReadOnlyClients(ClientGroups[Any]):
+class ReadOnlyClients(ClientMultiMap[Any]):
     """A read-only view of an index of holds or waiters by client."""
 
-    def __init__(self, clients: ClientGroups[Any]) -> None:
-        self._all = clients
+    def __init__(self, clients: ClientMultiMap[Any]) -> None:
+        self._inner = clients
 
     def count(self, key: ClientId) -> int:
-        return self._all.count(key)
+        return self._inner.count(key)
 
 
 class ReadOnlyScripts(ScriptCache):
     """A read-only view of the script cache. Lookups do not update the LRU order."""
 
-    def __init__(self, known: ScriptCache) -> None:
-        self._all = known
+    def __init__(self, scripts: ScriptCache) -> None:
+        self._inner = scripts
 
-    def use(self, sha: bytes) -> Program | None:
-        return self._all.look(sha)
+    def get(self, sha: bytes) -> Program | None:
+        return self._inner.peek(sha)
 
-    def learn(self, sha: bytes, source: bytes, dialect: Dialect) -> Program:
+    def add(self, sha: bytes, source: bytes, dialect: Dialect) -> Program:
         raise WouldChange
 
 
-class ReadOnlyQueues(Queues):
+class ReadOnlyQueues(WaitQueues):
     """A read-only view of the wait queues."""
 
-    def __init__(self, queues: Queues) -> None:
-        self._all = queues
+    def __init__(self, queues: WaitQueues) -> None:
+        self._inner = queues
         self.by_client = ReadOnlyClients(queues.by_client)
 
-    def ahead_of(self, name: LockName, priority: int) -> int:
-        return self._all.ahead_of(name, priority)
+    def count_ahead(self, name: LockName, priority: int) -> int:
+        return self._inner.count_ahead(name, priority)
 
     def count(self, name: LockName) -> int:
-        return self._all.count(name)
+        return self._inner.count(name)
 
-    def front(self, name: LockName) -> Place | None:
-        return self._all.front(name)
+    def front(self, name: LockName) -> QueueEntry | None:
+        return self._inner.front(name)
 
-    def place_of(self, names: Sequence[LockName], owner: bytes) -> Place | None:
-        return self._all.place_of(names, owner)
+    def find_waiter(self, names: Sequence[LockName], owner: bytes) -> QueueEntry | None:
+        return self._inner.find_waiter(names, owner)
 
-    def position(self, name: LockName, place: Place) -> int:
-        return self._all.position(name, place)
+    def position(self, name: LockName, waiter: QueueEntry) -> int:
+        return self._inner.position(name, waiter)
 
 
 class DryRun(LockTable):
@@ -212,62 +212,64 @@ class DryRun(LockTable):
 
     def __init__(self, table: LockTable) -> None:
         self._table = table
-        self._locks = self.locks = CopiedLocks(table.locks)
+        self._locks = self.locks = ScratchLocks(table.locks)
         self.collections = ReadOnlyCollections(table.collections)
-        self.means = ReadOnlyMeans(table.means)
+        self.hold_times = ReadOnlyHoldTimes(table.hold_times)
         self.owners = ReadOnlyOwners(table.owners)
-        self.tied = ReadOnlyClients(table.tied)
+        self.on_close_holds = ReadOnlyClients(table.on_close_holds)
         self.scripts = ReadOnlyScripts(table.scripts)
         self.queues = ReadOnlyQueues(table.queues)
-        self.drawn = 0
-        self.by = b""
+        self.entry_random_count = 0
+        self.sender = b""
         self.undo = None
         self.watched = table.watched
         self.users = table.users
-        self.shared = table.shared
-        self.begin(StampMs(0))
-        self._answers: dict[type, Callable[[Any, int], Answer]] = {
+        self.interner = table.interner
+        self.start_entry(TimestampMs(0))
+        self._handlers: dict[type, Callable[[Any, int], Answer]] = {
             Acquire: self.acquire,
-            AcquireHold: self.acquire,
+            AcquireExtended: self.acquire,
             AcquireAll: self.acquire_all,
             SetString: self.set_string,
-            Evaluate: partial(self.answer_long, scripts.evaluate),
+            Eval: partial(self.apply_with_reply_budget, scripts.eval_script),
         }
 
-    def begin(self, stamp_ms: StampMs) -> None:
-        """Start a simulated entry at `stamp_ms`. Reset the budgets, and reset `totals` to collect deltas."""
+    def start_entry(self, timestamp_ms: TimestampMs) -> None:
+        """Start a simulated entry at `timestamp_ms`. Reset the budgets, and reset `totals` to
+        collect deltas.
+        """
         self.feature_level = self._table.feature_level
         self.last_version = self._table.last_version
         self.unix_offset_ms = self._table.unix_offset_ms
         self.script_clock = self._table.script_clock
-        self.set_clock(stamp_ms)
-        self.script_steps_left = limits.SCRIPT_STEPS_TRIED
-        self.answer_bytes_left = limits.ANSWER_BYTES_PER_ENTRY
+        self.set_clock(timestamp_ms)
+        self.script_steps_left = limits.SCRIPT_DRY_RUN_STEPS_PER_TURN
+        self.reply_bytes_left = limits.ANSWER_BYTES_PER_ENTRY
         self.keys_left = limits.KEYS_PER_ENTRY
-        self.change_steps = 0
+        self.uncharged_steps = 0
         self.totals = Totals()
 
-    def answer(self, operation: Operation) -> Answer | None:
+    def try_apply(self, operation: Operation) -> Answer | None:
         """Return the reply that `apply` would give, or None if the operation might modify the state.
 
         Also return None once the entry has exhausted its budget of script steps (limits.SCRIPT_STEPS_TRIED),
         reply bytes or keys.
         """
-        if not is_try(operation) or self.script_steps_left <= 0:
+        if not is_dry_run_candidate(operation) or self.script_steps_left <= 0:
             return None
-        if self.answer_bytes_left <= 0 or self.keys_left <= 0:
+        if self.reply_bytes_left <= 0 or self.keys_left <= 0:
             return None
-        refusals = self.totals.refusals
-        outcome = self._outcome(operation)
+        rejections = self.totals.refusals
+        outcome = self._run_handler(operation)
         if not self._locks.were_unchanged():
             outcome = None
         if outcome is None:
-            self.totals.refusals = refusals
+            self.totals.refusals = rejections
         return outcome
 
-    def _outcome(self, operation: Operation) -> Answer | None:
+    def _run_handler(self, operation: Operation) -> Answer | None:
         try:
-            return self._answers[type(operation)](operation, 0)
+            return self._handlers[type(operation)](operation, 0)
         except WouldChange:
             return None
 
@@ -293,31 +295,31 @@ class DryRun(LockTable):
     def add_hold(self, name: LockName, before: Lock | None, after: Lock, hold: Hold) -> None:
         raise WouldChange
 
-    def take_holds(
-        self, name: LockName, lock: Lock, gone: list[Hold], spent: Sequence[SpentHold] = ()
+    def remove_holds(
+        self, name: LockName, lock: Lock, gone: list[Hold], cooldowns: Sequence[CooldownHold] = ()
     ) -> Lock:
         raise WouldChange
 
     def add_plain(self, slot: Slot, name: LockName, lock: Lock) -> None:
         raise WouldChange
 
-    def drop_plain(self, slot: Slot, name: LockName, lock: Lock) -> None:
+    def remove_plain(self, slot: Slot, name: LockName, lock: Lock) -> None:
         raise WouldChange
 
-    def add_place(self, place: Place) -> None:
+    def add_waiter(self, waiter: QueueEntry) -> None:
         raise WouldChange
 
-    def remove_place(self, place: Place) -> None:
+    def remove_waiter(self, waiter: QueueEntry) -> None:
         raise WouldChange
 
-    def replace_place(self, old: Place, new: Place) -> None:
+    def replace_waiter(self, old: QueueEntry, new: QueueEntry) -> None:
         raise WouldChange
 
-    def put_back(self, name: LockName, before: Lock | None) -> None:
+    def roll_back_lock(self, name: LockName, before: Lock | None) -> None:
         raise WouldChange
 
-    def changed(self, name: LockName) -> None:
+    def touch_watched(self, name: LockName) -> None:
         raise WouldChange
 
-    def publish(self, message: Published) -> None:
+    def publish(self, message: PublishedMessage) -> None:
         raise WouldChange

@@ -9,14 +9,14 @@ from copy import copy
 from typing import Any
 
 from resplock.state.chunks import (
+    BlockedPopsChunk,
     Chunk,
     DeliveriesChunk,
-    DepartingChunk,
-    ItemWaitsChunk,
+    DisconnectedChunk,
     LibrariesChunk,
-    MeansChunk,
-    PlacesChunk,
+    MeanHoldTimesChunk,
     ScriptsChunk,
+    WaitersChunk,
     WatchedChunk,
 )
 from resplock.state.table import LockTable
@@ -26,7 +26,7 @@ class FrozenTable:
     """The state at construction time. Call `close` after reading it."""
 
     __slots__ = (
-        "answers",
+        "cached_replies",
         "clock_ms",
         "collections",
         "feature_level",
@@ -50,17 +50,17 @@ class FrozenTable:
         self.script_clock = table.script_clock
         self.skipped = sorted(table.skipped)
         self.locks = table.locks.freeze()
-        self.answers = table.requests.answers.freeze()
+        self.cached_replies = table.reply_cache.replies.freeze()
         self.collections = table.collections.freeze()
         self.users_changed_at = table.users.changed_at
         self.users = table.users.all()  # bounded: see limits.USERS_MAX
         self.lists: dict[type[Chunk], list[Any]] = {
-            PlacesChunk: list(table.queues.places.values()),  # see limits.WAITERS_MAX
-            ItemWaitsChunk: list(table.item_waits.waits.values()),
-            DeliveriesChunk: list(table.item_waits.deliveries.values()),
-            DepartingChunk: list(table.departing),
+            WaitersChunk: list(table.queues.entries.values()),  # see limits.WAITERS_MAX
+            BlockedPopsChunk: list(table.blocked_pops.waits.values()),
+            DeliveriesChunk: list(table.blocked_pops.deliveries.values()),
+            DisconnectedChunk: list(table.disconnected),
             ScriptsChunk: table.scripts.sources(),  # see limits.SCRIPTS_BYTES_MAX
-            MeansChunk: list(table.means.means.items()),  # see limits.HOLD_MEANS_MAX
+            MeanHoldTimesChunk: list(table.hold_times.by_lock.items()),  # see limits.HOLD_MEANS_MAX
             WatchedChunk: list(table.watched.items()),  # see limits.WATCHED_MAX
             LibrariesChunk: [each.source for each in table.libraries],  # see limits.LIBRARIES_MAX
         }
@@ -69,5 +69,5 @@ class FrozenTable:
     def close(self) -> None:
         """Release the view, so that the state machine stops copying on write for it."""
         self.locks.close()
-        self.answers.close()
+        self.cached_replies.close()
         self.collections.close()

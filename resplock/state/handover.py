@@ -20,13 +20,13 @@ from resplock.operations import (
     TimedOutAtHolderLimit,
     Unblocked,
 )
-from resplock.state.grants import can_be_granted, grant, obstacle
-from resplock.state.ledger import Ledger
-from resplock.state.records import Place
+from resplock.state.grants import can_be_granted, grant, held_reply
+from resplock.state.records import QueueEntry
+from resplock.state.store import Store
 from resplock.types import LockName
 
 
-def promote(ledger: Ledger, names: Iterable[LockName], index: int, before_ms: int) -> bytes | None:
+def promote(store: Store, names: Iterable[LockName], index: int, before_ms: int) -> bytes | None:
     """Grant these locks to as many waiters as fit, in queue order. Return the first new owner, or None.
 
     Call this whenever a hold, a lock-delay or the waiter at the head of a queue has ended.
@@ -38,36 +38,43 @@ def promote(ledger: Ledger, names: Iterable[LockName], index: int, before_ms: in
     pending = deque(names)
     while pending:
         name = pending.popleft()
-        while (place := ledger.queues.front(name)) is not None:
-            if place.ends_ms < before_ms:
-                end_by_time(ledger, place, index)
-                pending.extend(place.names)
-            elif can_be_granted(ledger, place):
-                hand_over(ledger, place, index)
-                first = place.owner if first is None else first
+        while (waiter := store.queues.front(name)) is not None:
+            if waiter.ends_ms < before_ms:
+                expire_waiter(store, waiter, index)
+                pending.extend(waiter.names)
+            elif can_be_granted(store, waiter):
+                hand_over(store, waiter, index)
+                first = waiter.owner if first is None else first
             else:
                 break
     return first
 
 
-def hand_over(ledger: Ledger, place: Place, index: int) -> None:
+def hand_over(store: Store, waiter: QueueEntry, index: int) -> None:
     """End a wait by granting its locks. If a command was blocked on it, the hold starts unconfirmed."""
-    ledger.remove_place(place)
-    granted = grant(ledger, place.names, place, index, ticket=place.ticket, claim_ms=place.grace_ms)
-    _finish(ledger, place, granted, index)
+    store.remove_waiter(waiter)
+    granted = grant(
+        store,
+        waiter.names,
+        waiter,
+        index,
+        ticket=waiter.ticket,
+        claim_deadline_ms=waiter.grace_deadline_ms,
+    )
+    _complete_wait(store, waiter, granted, index)
 
 
-def end_by_time(ledger: Ledger, place: Place, index: int) -> None:
+def expire_waiter(store: Store, waiter: QueueEntry, index: int) -> None:
     """End a wait whose timeout or grace period has expired. The caller must promote the next waiter."""
-    if place.has_lost_its_client:
-        end_place(ledger, place, Unblocked("disconnected"), b"disconnected", index)
+    if waiter.ends_by_disconnect:
+        end_wait(store, waiter, Unblocked("disconnected"), b"disconnected", index)
     else:
-        time_out(ledger, place, index)
+        time_out(store, waiter, index)
 
 
-def time_out(ledger: Ledger, place: Place, index: int) -> None:
+def time_out(store: Store, waiter: QueueEntry, index: int) -> None:
     """End a wait as timed out. The caller must promote the next waiter."""
-    held = obstacle(ledger, place.names, place.options, place)
+    held = held_reply(store, waiter.names, waiter.options, waiter)
     waiters = held.waiters - 1
     outcome: TimedOut
     if isinstance(held, HeldAtHolderLimit):
@@ -76,59 +83,59 @@ def time_out(ledger: Ledger, place: Place, index: int) -> None:
         )
     else:
         outcome = TimedOut(held.owner, held.version, held.ttl_ms, waiters, held.advice)
-    end_place(ledger, place, outcome, b"timeout", index)
+    end_wait(store, waiter, outcome, b"timeout", index)
 
 
-def leave(ledger: Ledger, place: Place, reason: str, index: int) -> None:
+def unqueue_and_promote(store: Store, waiter: QueueEntry, reason: str, index: int) -> None:
     """End a wait as `Unblocked` with this reason, and promote the next waiter."""
-    unqueue(ledger, place, reason, index)
-    promote(ledger, place.names, index, ledger.clock_ms + 1)
+    unqueue(store, waiter, reason, index)
+    promote(store, waiter.names, index, store.clock_ms + 1)
 
 
-def unqueue(ledger: Ledger, place: Place, reason: str, index: int) -> None:
+def unqueue(store: Store, waiter: QueueEntry, reason: str, index: int) -> None:
     """End a wait as `Unblocked` with this reason. The caller must promote the next waiter."""
-    end_place(ledger, place, Unblocked(reason), reason.encode(), index)
+    end_wait(store, waiter, Unblocked(reason), reason.encode(), index)
 
 
-def refuse(ledger: Ledger, place: Place, reason: bytes, index: int) -> None:
+def reject_waiter(store: Store, waiter: QueueEntry, reason: bytes, index: int) -> None:
     """Remove a waiter whose new command is rejected, and promote the next waiter.
 
     No `Ended` is recorded, because the caller returns the rejection as the command's reply.
     """
-    _withdraw(ledger, place, reason)
-    promote(ledger, place.names, index, ledger.clock_ms + 1)
+    _remove_from_queues(store, waiter, reason)
+    promote(store, waiter.names, index, store.clock_ms + 1)
 
 
-def end_place(ledger: Ledger, place: Place, outcome: Answer, reason: bytes, index: int) -> None:
-    _withdraw(ledger, place, reason)
-    _finish(ledger, place, outcome, index)
+def end_wait(store: Store, waiter: QueueEntry, outcome: Answer, reason: bytes, index: int) -> None:
+    _remove_from_queues(store, waiter, reason)
+    _complete_wait(store, waiter, outcome, index)
 
 
-def _withdraw(ledger: Ledger, place: Place, reason: bytes) -> None:
-    ledger.remove_place(place)
-    for name in place.names:
-        ledger.add_event("cancelled", name, place.owner, 0, reason)
+def _remove_from_queues(store: Store, waiter: QueueEntry, reason: bytes) -> None:
+    store.remove_waiter(waiter)
+    for name in waiter.names:
+        store.add_event("cancelled", name, waiter.owner, 0, reason)
 
 
-def _finish(ledger: Ledger, place: Place, outcome: Answer, index: int) -> None:
+def _complete_wait(store: Store, waiter: QueueEntry, outcome: Answer, index: int) -> None:
     """Reply to the command that is blocked on a waiter, and cache the reply for its REQUEST ID."""
-    ledger.end_ticket(place, outcome)
-    if outcome != _GIVEN_UP:
-        remember(ledger, place, outcome, index)
+    store.unblock_with(waiter, outcome)
+    if outcome != _DISCONNECTED:
+        cache_reply(store, waiter, outcome, index)
 
 
-_GIVEN_UP = Unblocked("disconnected")
+_DISCONNECTED = Unblocked("disconnected")
 """An outcome that no client receives. It is not cached, so that the same REQUEST ID can wait again."""
 
 
-def remember(ledger: Ledger, place: Place, outcome: Answer, index: int) -> None:
+def cache_reply(store: Store, waiter: QueueEntry, outcome: Answer, index: int) -> None:
     """Cache the reply for the waiter's REQUEST ID, unless a reply is already cached."""
-    if place.request and ledger.requests.get(place.owner, place.request) is None:
-        ledger.requests.remember(
-            place.owner,
-            place.request,
-            place.names,
+    if waiter.request and store.reply_cache.get(waiter.owner, waiter.request) is None:
+        store.reply_cache.add(
+            waiter.owner,
+            waiter.request,
+            waiter.names,
             outcome,
             index=index,
-            stamp_ms=ledger.clock_ms,
+            timestamp_ms=store.clock_ms,
         )

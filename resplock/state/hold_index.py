@@ -1,4 +1,4 @@
-"""The holds or spent holds of one lock, as an immutable sequence that is cheap to search and to update.
+"""The holds or cooldown holds of one lock, as an immutable sequence that is cheap to search and to update.
 
 Pure. A short sequence is a tuple, and one with limits.HOLDS_INDEXED_MIN or more holds is a `HoldIndex`. The
 functions below accept both, and choose the representation of their result. The choice is local to a node:
@@ -29,7 +29,7 @@ from resplock import limits
 
 _NEVER: Final = 1 << 64
 """The end time of a hold that does not expire. It sorts after all others."""
-_REBUILD_SHARE: Final = 8
+_REBUILD_DIVISOR: Final = 8
 """Adding or removing more than 1/8 of the holds rebuilds the index, which is faster than single updates."""
 _version_of = attrgetter("version")
 
@@ -78,7 +78,9 @@ class HoldIndex(Sequence[Item]):
     _ends_ms: list[int]
     """For each block, its earliest end time."""
     _shards: list[dict[bytes, tuple[int, ...]]]
-    """The owner index: the keys for each `lookup_key`, sharded by CRC. Only spent holds can have several."""
+    """The owner index: the keys for each `lookup_key`, sharded by CRC. Only cooldown holds can have
+    several.
+    """
     permits_by_kind: dict[int, int]
     """The total permits of each `kind` of hold that is present."""
 
@@ -147,13 +149,13 @@ class HoldIndex(Sequence[Item]):
         keys = self._keys_of(hold.lookup_key)
         return keys[0] if len(keys) == 1 else next(key for key in keys if self._at(key) == hold)
 
-    def _keys_due(self, moment_ms: int) -> list[int]:
+    def _keys_due(self, until_ms: int) -> list[int]:
         return [
             key
             for block, first_ms in zip(self._blocks, self._ends_ms, strict=True)
-            if first_ms <= moment_ms
+            if first_ms <= until_ms
             for key, end_ms in zip(block.keys, block.ends_ms, strict=True)
-            if end_ms <= moment_ms
+            if end_ms <= until_ms
         ]
 
     # --- updating --------------------------------------------------------------------------------
@@ -169,19 +171,19 @@ class HoldIndex(Sequence[Item]):
         return copy
 
     def _replace(self, key: int, hold: Item) -> None:
-        number = bisect_right(self._starts, key) - 1
-        block = self._blocks[number]
+        block_index = bisect_right(self._starts, key) - 1
+        block = self._blocks[block_index]
         position = bisect_left(block.keys, key)
         holds, ends_ms = block.holds.copy(), block.ends_ms.copy()
         holds[position], ends_ms[position] = hold, hold.ends_ms or _NEVER
-        self._blocks[number] = _Block(holds, block.keys, ends_ms)
+        self._blocks[block_index] = _Block(holds, block.keys, ends_ms)
         if (old := block.holds[position]).lookup_key != hold.lookup_key:
             self._unregister(key, old)
             self._register(key, hold)
-        if block.ends_ms[position] == self._ends_ms[number]:
-            self._ends_ms[number] = min(ends_ms)
-        elif ends_ms[position] < self._ends_ms[number]:
-            self._ends_ms[number] = ends_ms[position]
+        if block.ends_ms[position] == self._ends_ms[block_index]:
+            self._ends_ms[block_index] = min(ends_ms)
+        elif ends_ms[position] < self._ends_ms[block_index]:
+            self._ends_ms[block_index] = ends_ms[position]
 
     def _append(self, hold: Item) -> None:
         last = self._blocks[-1]
@@ -201,19 +203,19 @@ class HoldIndex(Sequence[Item]):
         self._register(key, hold)
 
     def _remove(self, key: int) -> None:
-        number = bisect_right(self._starts, key) - 1
-        block = self._blocks[number]
+        block_index = bisect_right(self._starts, key) - 1
+        block = self._blocks[block_index]
         position = bisect_left(block.keys, key)
         holds, keys, ends_ms = block.holds.copy(), block.keys.copy(), block.ends_ms.copy()
         hold = holds.pop(position)
         del keys[position], ends_ms[position]
         if holds:
-            self._blocks[number] = _Block(holds, keys, ends_ms)
-            if block.ends_ms[position] == self._ends_ms[number]:
-                self._ends_ms[number] = min(ends_ms)
+            self._blocks[block_index] = _Block(holds, keys, ends_ms)
+            if block.ends_ms[position] == self._ends_ms[block_index]:
+                self._ends_ms[block_index] = min(ends_ms)
         else:
-            del self._blocks[number], self._ends_ms[number]
-            self._starts = self._starts[:number] + self._starts[number + 1 :]
+            del self._blocks[block_index], self._ends_ms[block_index]
+            self._starts = self._starts[:block_index] + self._starts[block_index + 1 :]
         self._unregister(key, hold)
 
     def _register(self, key: int, hold: Item) -> None:
@@ -236,8 +238,8 @@ class HoldIndex(Sequence[Item]):
     def _copy_shard(self, lookup_key: bytes) -> dict[bytes, tuple[int, ...]]:
         """Replace the shard for a lookup key with a copy, and return the copy for modification."""
         shards = self._shards = self._shards.copy()
-        number = crc32(lookup_key) % len(shards)
-        shard = shards[number] = shards[number].copy()
+        shard_index = crc32(lookup_key) % len(shards)
+        shard = shards[shard_index] = shards[shard_index].copy()
         return shard
 
     def _add_to_totals(self, hold: Item, change: int) -> None:
@@ -249,7 +251,7 @@ class HoldIndex(Sequence[Item]):
 
     def _without(self, keys: list[int]) -> Sequence[Item]:
         left = self._count - len(keys)
-        if 2 * left >= limits.HOLDS_INDEXED_MIN and len(keys) <= 1 + left // _REBUILD_SHARE:
+        if 2 * left >= limits.HOLDS_INDEXED_MIN and len(keys) <= 1 + left // _REBUILD_DIVISOR:
             copy = self._copy()
             for key in keys:
                 copy._remove(key)
@@ -300,21 +302,21 @@ def lookup(holds: Sequence[Item], lookup_key: bytes) -> list[Item]:
     """Return the holds that have this `lookup_key`, in order."""
     if type(holds) is HoldIndex:
         keys = holds._keys_of(lookup_key)
-        if len(keys) <= 1 + len(holds) // _REBUILD_SHARE:
+        if len(keys) <= 1 + len(holds) // _REBUILD_DIVISOR:
             return [holds._at(key) for key in keys]
     return [hold for hold in holds if hold.lookup_key == lookup_key]
 
 
 def find_version(holds: Sequence[Item], version: int) -> Item | None:
-    """Return the hold with this fencing token, or None. Not for spent holds, which are unsorted."""
+    """Return the hold with this fencing token, or None. Not for cooldown holds, which are unsorted."""
     if type(holds) is HoldIndex:
-        number = bisect_right(holds._blocks, version, key=lambda block: block.holds[0].version)
-        holds = holds._blocks[max(number - 1, 0)].holds
+        block_index = bisect_right(holds._blocks, version, key=lambda block: block.holds[0].version)
+        holds = holds._blocks[max(block_index - 1, 0)].holds
     position = bisect_left(holds, version, key=_version_of)
     return holds[position] if position < len(holds) and holds[position].version == version else None
 
 
-def earliest(holds: Sequence[Item]) -> int:
+def earliest_end_ms(holds: Sequence[Item]) -> int:
     """Return the earliest end time of these holds; 0 if none expires."""
     first_ms = _NEVER
     if type(holds) is HoldIndex:
@@ -326,11 +328,11 @@ def earliest(holds: Sequence[Item]) -> int:
     return 0 if first_ms == _NEVER else first_ms
 
 
-def due(holds: Sequence[Item], moment_ms: int) -> list[Item]:
-    """Return the holds that end by `moment_ms`, in order."""
+def due(holds: Sequence[Item], until_ms: int) -> list[Item]:
+    """Return the holds that end by `until_ms`, in order."""
     if type(holds) is HoldIndex:
-        return [holds._at(key) for key in holds._keys_due(moment_ms)]
-    return [hold for hold in holds if 0 < hold.ends_ms <= moment_ms]
+        return [holds._at(key) for key in holds._keys_due(until_ms)]
+    return [hold for hold in holds if 0 < hold.ends_ms <= until_ms]
 
 
 def permits_by_kind(holds: Sequence[Item]) -> dict[int, int]:
@@ -338,7 +340,7 @@ def permits_by_kind(holds: Sequence[Item]) -> dict[int, int]:
     return holds.permits_by_kind if type(holds) is HoldIndex else _sum_permits(holds)
 
 
-def unshared(holds: Sequence[Item], others: Sequence[Item]) -> Sequence[Item]:
+def without_shared_blocks(holds: Sequence[Item], others: Sequence[Item]) -> Sequence[Item]:
     """Return `holds` without the blocks that it shares with `others`, an earlier or later copy of it."""
     if type(holds) is not HoldIndex or type(others) is not HoldIndex:
         return holds
@@ -357,7 +359,7 @@ def indexed(holds: Sequence[Item]) -> Sequence[Item]:
 
 def appended(holds: Sequence[Item], added: Sequence[Item]) -> Sequence[Item]:
     """Return the holds followed by `added`."""
-    if type(holds) is not HoldIndex or len(added) > 1 + len(holds) // _REBUILD_SHARE:
+    if type(holds) is not HoldIndex or len(added) > 1 + len(holds) // _REBUILD_DIVISOR:
         return indexed((*holds, *added))
     copy = holds._copy()
     for hold in added:
@@ -388,10 +390,10 @@ def removed(holds: Sequence[Item], gone: Sequence[Item]) -> Sequence[Item]:
     return tuple([hold for hold in holds if hold.version not in versions])
 
 
-def split_due(holds: Sequence[Item], moment_ms: int) -> tuple[list[Item], Sequence[Item]]:
-    """Partition the holds into those that end by `moment_ms` and the rest."""
+def split_due(holds: Sequence[Item], until_ms: int) -> tuple[list[Item], Sequence[Item]]:
+    """Partition the holds into those that end by `until_ms` and the rest."""
     if type(holds) is HoldIndex:
-        keys = holds._keys_due(moment_ms)
+        keys = holds._keys_due(until_ms)
         return [holds._at(key) for key in keys], holds._without(keys)
-    later = [hold for hold in holds if not 0 < hold.ends_ms <= moment_ms]
-    return due(holds, moment_ms), tuple(later)
+    later = [hold for hold in holds if not 0 < hold.ends_ms <= until_ms]
+    return due(holds, until_ms), tuple(later)

@@ -40,7 +40,7 @@ class Libraries:
         return self._by_function.get(name.lower())
 
     @property
-    def functions(self) -> int:
+    def function_count(self) -> int:
         """The number of functions in all libraries."""
         return len(self._by_function)
 

@@ -21,12 +21,12 @@ if TYPE_CHECKING:
     from resplock.state.table import LockTable
 
 
-def answer(table: LockTable, query: ops.Query, now_ms: int) -> ops.Answer:
+def evaluate(table: LockTable, query: ops.Query, now_ms: int) -> ops.Answer:
     """Evaluate one query. Raises CommandError if a cursor is invalid or the reply is too large."""
     match query:
         case ops.GetLock():
             lock = table.locks.get(query.name)
-            if lock is None or not (lock.holds or lock.is_waited_for):
+            if lock is None or not (lock.holds or lock.has_waiters):
                 return None
             return lock_info(
                 table,
@@ -36,53 +36,53 @@ def answer(table: LockTable, query: ops.Query, now_ms: int) -> ops.Answer:
                 waiters=query.waiters,
                 hides_addresses=query.hides_addresses,
             )
-        case ops.CheckVersion():
-            return int(_is_current(table, query))
+        case ops.CheckFencingToken():
+            return int(_is_current_token(table, query))
         case ops.GetBackoff():
-            return ops.Advised(_advice(table, query.name, now_ms))
+            return ops.BackoffResult(_backoff_advice(table, query.name, now_ms))
         case ops.ListLocks():
-            return lock_list.page(table, query, now_ms)
+            return lock_list.list_locks(table, query, now_ms)
         case ops.GetStats():
             return _stats(table)
-        case ops.CountLocks():
+        case ops.DbSize():
             return table.locks_by_db[query.db]
         case _:
-            return _answer_redis(table, query, now_ms)
+            return _evaluate_redis(table, query, now_ms)
 
 
-def _answer_redis(table: LockTable, query: ops.RedisQuery, now_ms: int) -> ops.Answer:
+def _evaluate_redis(table: LockTable, query: ops.RedisQuery, now_ms: int) -> ops.Answer:
     """Evaluate a standard Redis read command."""
     if isinstance(query, ops.CollectionQuery):
-        return data_types.READERS[type(query)](table, query)
+        return data_types.QUERY_HANDLERS[type(query)](table, query)
     match query:
         case (
             ops.GetString()
-            | ops.GetLength()
+            | ops.StrLen()
             | ops.GetType()
             | ops.GetTtl()
-            | ops.CountKeys()
+            | ops.Exists()
             | ops.GetRange()
-            | ops.GetStrings()
-            | ops.DumpString()
+            | ops.MGet()
+            | ops.Dump()
         ):
             return strings.read(table, query, now_ms)
-        case ops.ListKeys():
+        case ops.Keys():
             return keyspace.list_keys(table, query)
-        case ops.ScanKeys():
+        case ops.Scan():
             return keyspace.scan(table, query)
         case ops.RandomKey():
-            return keyspace.random_key(table, query)
-        case ops.DescribeKey():
-            return keyspace.describe(table, query, now_ms)
-        case ops.CompareStrings():
-            return lcs.compare(table, query)
-        case ops.ScriptsExist() | ops.ListLibraries() | ops.CountLibraries() | ops.DumpLibraries():
-            return scripts.answer(table, query)
+            return keyspace.randomkey(table, query)
+        case ops.ObjectInfo():
+            return keyspace.object_info(table, query, now_ms)
+        case ops.Lcs():
+            return lcs.lcs(table, query)
+        case ops.ScriptExists() | ops.FunctionList() | ops.FunctionStats() | ops.FunctionDump():
+            return scripts.evaluate_query(table, query)
         case _:
             assert_never(query)
 
 
-def _is_current(table: LockTable, query: ops.CheckVersion) -> bool:
+def _is_current_token(table: LockTable, query: ops.CheckFencingToken) -> bool:
     """Evaluate LOCK.CHECK: return whether a hold or element of the key has this fencing token."""
     lock = table.locks.get(query.name)
     if lock is not None and lock.mode >= Mode.HASH:
@@ -92,11 +92,11 @@ def _is_current(table: LockTable, query: ops.CheckVersion) -> bool:
     return lock is not None and find_version(lock.holds, query.version) is not None
 
 
-def _advice(table: LockTable, name: LockName, now_ms: int) -> ops.Advice:
+def _backoff_advice(table: LockTable, name: LockName, now_ms: int) -> ops.BackoffAdvice:
     lock = table.locks.get(name)
     if lock is None:
-        return backoff.FREE
-    return table.means.advice(name, lock, table.queues.ahead_of(name, 0), now_ms)
+        return backoff.FREE_LOCK_ADVICE
+    return table.hold_times.advice(name, lock, table.queues.count_ahead(name, 0), now_ms)
 
 
 def _stats(table: LockTable) -> ops.Stats:
@@ -105,7 +105,7 @@ def _stats(table: LockTable) -> ops.Stats:
     return ops.Stats(
         active_locks=sum(table.locks_by_db),
         waiters=len(table.queues),
-        contested_locks=table.queues.locks,
+        contested_locks=table.queues.lock_count,
         average_hold_ms=-(-table.totals.hold_mean_us // 1000),
         acquisitions_per_s=acquisitions_per_s,
         releases_per_s=releases_per_s,

@@ -1,6 +1,6 @@
 """The wait queues of all locks.
 
-Pure. Snapshots store the waiters (`Queues.places`). Everything else is derived, and rebuilt on restore.
+Pure. Snapshots store the waiters (`WaitQueues.entries`). Everything else is derived, and rebuilt on restore.
 
 A queue is a sorted list with one integer (`sort_key`) per waiter: higher priority first, then lower log
 index. Waiters almost always join at the tail and leave from the head, both in amortized O(1). Finding a
@@ -22,78 +22,81 @@ from typing import Any
 
 from resplock.limits import PRIORITY_MAX
 from resplock.operations import ClientId
-from resplock.state.groups import ClientGroups, Groups
-from resplock.state.records import Place
+from resplock.state.multimap import ClientMultiMap, MultiMap
+from resplock.state.records import QueueEntry
 from resplock.state.timers import Timers
 from resplock.types import LockName
 
 _INDEX_BITS = 64
 _INDEX_MASK = (1 << _INDEX_BITS) - 1
-_TRIM_AT = 512
+_TRIM_THRESHOLD = 512
 """The minimum number of stale keys at the head of a queue's list before the list is trimmed."""
 
 
-class Queue:
+class WaitQueue:
     """The wait queue of one lock."""
 
-    __slots__ = ("_gone", "_order", "by_owner")
+    __slots__ = ("_keys", "_stale_count", "by_owner")
 
     def __init__(self) -> None:
-        self._order: list[int] = []  # sorted `sort_key`s; the first `_gone` are stale
-        self._gone = 0
+        self._keys: list[int] = []  # sorted `sort_key`s; the first `_stale_count` are stale
+        self._stale_count = 0
         self.by_owner: dict[bytes, int] = {}
         """The log index of each owner's waiter."""
 
     def __len__(self) -> int:
         return len(self.by_owner)
 
-    def add(self, place: Place) -> None:
-        number = sort_key(place.options.priority, place.index)
-        order = self._order
-        if order and number < order[-1]:
-            insort(order, number, lo=self._gone)
+    def add(self, waiter: QueueEntry) -> None:
+        key = sort_key(waiter.options.priority, waiter.index)
+        order = self._keys
+        if order and key < order[-1]:
+            insort(order, key, lo=self._stale_count)
         else:
-            order.append(number)
-        self.by_owner[place.owner] = place.index
+            order.append(key)
+        self.by_owner[waiter.owner] = waiter.index
 
-    def remove(self, place: Place) -> None:
-        position = self._position(place)
-        if position == self._gone:
-            self._gone += 1
-            if self._gone >= _TRIM_AT and 2 * self._gone >= len(self._order):
-                del self._order[: self._gone]
-                self._gone = 0
+    def remove(self, waiter: QueueEntry) -> None:
+        position = self._position(waiter)
+        if position == self._stale_count:
+            self._stale_count += 1
+            if self._stale_count >= _TRIM_THRESHOLD and 2 * self._stale_count >= len(self._keys):
+                del self._keys[: self._stale_count]
+                self._stale_count = 0
         else:
-            del self._order[position]
-        del self.by_owner[place.owner]
+            del self._keys[position]
+        del self.by_owner[waiter.owner]
 
     def front(self) -> int:
         """Return the log index of the waiter at the head."""
-        return self._order[self._gone] & _INDEX_MASK
+        return self._keys[self._stale_count] & _INDEX_MASK
 
-    def position(self, place: Place) -> int:
-        """Return the number of waiters ahead of `place`, which must be in the queue."""
-        return self._position(place) - self._gone
+    def position(self, waiter: QueueEntry) -> int:
+        """Return the number of waiters ahead of `waiter`, which must be in the queue."""
+        return self._position(waiter) - self._stale_count
 
-    def ahead_of(self, priority: int) -> int:
+    def count_ahead(self, priority: int) -> int:
         """Return the number of waiters that would be ahead of a new waiter with this priority."""
-        return bisect_left(self._order, sort_key(priority - 1, 0), lo=self._gone) - self._gone
+        return (
+            bisect_left(self._keys, sort_key(priority - 1, 0), lo=self._stale_count)
+            - self._stale_count
+        )
 
     def indexes(self) -> Iterator[int]:
         """Yield the log indexes of the waiters, from head to tail."""
-        order = self._order
-        for position in range(self._gone, len(order)):
+        order = self._keys
+        for position in range(self._stale_count, len(order)):
             yield order[position] & _INDEX_MASK
 
-    def indexes_ahead(self, place: Place) -> Iterator[int]:
-        """Yield the log indexes of the waiters ahead of `place`, nearest first. It must be in the queue."""
-        for position in range(self._position(place) - 1, self._gone - 1, -1):
-            yield self._order[position] & _INDEX_MASK
+    def indexes_ahead(self, waiter: QueueEntry) -> Iterator[int]:
+        """Yield the log indexes of the waiters ahead of `waiter`, nearest first. It must be in the queue."""
+        for position in range(self._position(waiter) - 1, self._stale_count - 1, -1):
+            yield self._keys[position] & _INDEX_MASK
 
-    def _position(self, place: Place) -> int:
-        number = sort_key(place.options.priority, place.index)
-        position = bisect_left(self._order, number, lo=self._gone)
-        assert self._order[position] == number, "entry is missing from its queue"
+    def _position(self, waiter: QueueEntry) -> int:
+        key = sort_key(waiter.options.priority, waiter.index)
+        position = bisect_left(self._keys, key, lo=self._stale_count)
+        assert self._keys[position] == key, "entry is missing from its queue"
         return position
 
 
@@ -102,63 +105,63 @@ def sort_key(priority: int, index: int) -> int:
     return (PRIORITY_MAX - priority) << _INDEX_BITS | index
 
 
-def index_in(key: int) -> int:
+def log_index_of(key: int) -> int:
     """Extract the waiter's log index from a `sort_key`."""
     return key & _INDEX_MASK
 
 
-class Queues:
+class WaitQueues:
     """All waiters, and the queue of each lock that has any."""
 
-    __slots__ = ("_by_lock", "by_client", "by_owner", "places", "timers")
+    __slots__ = ("_by_lock", "by_client", "by_owner", "entries", "timers")
 
     def __init__(self) -> None:
-        self.places: dict[int, Place] = {}
+        self.entries: dict[int, QueueEntry] = {}
         """All waiters, keyed and ordered by log index."""
-        self._by_lock: dict[LockName, Queue] = {}
-        self.by_owner: Groups[bytes, int] = Groups()
-        self.by_client: ClientGroups[int] = ClientGroups()
+        self._by_lock: dict[LockName, WaitQueue] = {}
+        self.by_owner: MultiMap[bytes, int] = MultiMap()
+        self.by_client: ClientMultiMap[int] = ClientMultiMap()
         """Each client's waiters that are removed when its connection closes."""
         self.timers: Timers[int] = Timers(self.ends_ms)
 
     def __len__(self) -> int:
         """Return the number of waiters."""
-        return len(self.places)
+        return len(self.entries)
 
     @property
-    def locks(self) -> int:
+    def lock_count(self) -> int:
         """The number of locks that have a queue."""
         return len(self._by_lock)
 
-    def add(self, place: Place) -> None:
-        """Add a waiter. `places` stays ordered only if its index is the highest; `undo` sorts it again."""
-        self.places[place.index] = place
-        for name in place.names:
+    def add(self, waiter: QueueEntry) -> None:
+        """Add a waiter. `entries` stays ordered only if its index is the highest; `undo` sorts it again."""
+        self.entries[waiter.index] = waiter
+        for name in waiter.names:
             queue = self._by_lock.get(name)
             if queue is None:
-                queue = self._by_lock[name] = Queue()
-            queue.add(place)
-        self.by_owner.add(place.owner, place.index)
-        self.track(place)
+                queue = self._by_lock[name] = WaitQueue()
+            queue.add(waiter)
+        self.by_owner.add(waiter.owner, waiter.index)
+        self.track(waiter)
 
-    def remove(self, place: Place) -> None:
+    def remove(self, waiter: QueueEntry) -> None:
         """Remove a waiter from the queues of its locks."""
-        del self.places[place.index]
-        for name in place.names:
+        del self.entries[waiter.index]
+        for name in waiter.names:
             queue = self._by_lock[name]
-            queue.remove(place)
+            queue.remove(waiter)
             if not queue:
                 del self._by_lock[name]
-        self.by_owner.remove(place.owner, place.index)
-        self.untrack(place)
+        self.by_owner.remove(waiter.owner, waiter.index)
+        self.untrack(waiter)
 
-    def replace(self, old: Place, new: Place) -> None:
+    def replace(self, old: QueueEntry, new: QueueEntry) -> None:
         """Replace waiter `old` with `new`, which must have the same index, priority, locks and owner."""
-        self.places[new.index] = new
+        self.entries[new.index] = new
         self.untrack(old)
         self.track(new)
 
-    def undo(self, changes: Sequence[tuple[Place | None, Place | None]]) -> None:
+    def undo(self, changes: Sequence[tuple[QueueEntry | None, QueueEntry | None]]) -> None:
         """Roll back changes to waiters, given as (before, after) pairs in their original order."""
         for before, after in reversed(changes):
             if before is None:
@@ -169,30 +172,30 @@ class Queues:
             else:
                 self.replace(after, before)
         if any(after is None for _, after in changes):
-            self.places = dict(sorted(self.places.items()))
+            self.entries = dict(sorted(self.entries.items()))
 
-    def track(self, place: Place) -> None:
-        self.timers.add(place.index, place.ends_ms)
-        if (client := place.client) is not None:
-            self.by_client.add(client, place.index)
+    def track(self, waiter: QueueEntry) -> None:
+        self.timers.add(waiter.index, waiter.ends_ms)
+        if (client := waiter.client) is not None:
+            self.by_client.add(client, waiter.index)
 
-    def untrack(self, place: Place) -> None:
-        self.timers.remove(place.index, place.ends_ms)
-        if (client := place.client) is not None:
-            self.by_client.remove(client, place.index)
+    def untrack(self, waiter: QueueEntry) -> None:
+        self.timers.remove(waiter.index, waiter.ends_ms)
+        if (client := waiter.client) is not None:
+            self.by_client.remove(client, waiter.index)
 
-    def front(self, name: LockName) -> Place | None:
+    def front(self, name: LockName) -> QueueEntry | None:
         """Return the waiter at the head of a lock's queue, or None if the queue is empty."""
         queue = self._by_lock.get(name)
-        return self.places[queue.front()] if queue is not None else None
+        return self.entries[queue.front()] if queue is not None else None
 
-    def place_of(self, names: Sequence[LockName], owner: bytes) -> Place | None:
+    def find_waiter(self, names: Sequence[LockName], owner: bytes) -> QueueEntry | None:
         """Return the owner's waiter from the first of these locks that has one, or None."""
         for name in names:
             queue = self._by_lock.get(name)
             index = queue.by_owner.get(owner) if queue is not None else None
             if index is not None:
-                return self.places[index]
+                return self.entries[index]
         return None
 
     def count(self, name: LockName) -> int:
@@ -200,46 +203,46 @@ class Queues:
         queue = self._by_lock.get(name)
         return len(queue) if queue is not None else 0
 
-    def position(self, name: LockName, place: Place) -> int:
-        """Return the number of waiters ahead of `place` in the lock's queue."""
-        return self._by_lock[name].position(place)
+    def position(self, name: LockName, waiter: QueueEntry) -> int:
+        """Return the number of waiters ahead of `waiter` in the lock's queue."""
+        return self._by_lock[name].position(waiter)
 
-    def ahead_of(self, name: LockName, priority: int) -> int:
+    def count_ahead(self, name: LockName, priority: int) -> int:
         """Return the number of waiters that would be ahead of a new waiter with this priority."""
         queue = self._by_lock.get(name)
-        return queue.ahead_of(priority) if queue is not None else 0
+        return queue.count_ahead(priority) if queue is not None else 0
 
-    def waiters(self, name: LockName) -> Iterator[Place]:
+    def waiters(self, name: LockName) -> Iterator[QueueEntry]:
         """Yield the lock's waiters, from head to tail."""
         queue = self._by_lock.get(name)
         if queue is not None:
             for index in queue.indexes():
-                yield self.places[index]
+                yield self.entries[index]
 
-    def waiters_ahead(self, name: LockName, place: Place) -> Iterator[Place]:
-        """Yield the waiters ahead of `place` in the lock's queue, nearest first."""
-        for index in self._by_lock[name].indexes_ahead(place):
-            yield self.places[index]
+    def waiters_ahead(self, name: LockName, waiter: QueueEntry) -> Iterator[QueueEntry]:
+        """Yield the waiters ahead of `waiter` in the lock's queue, nearest first."""
+        for index in self._by_lock[name].indexes_ahead(waiter):
+            yield self.entries[index]
 
     def ends_ms(self, index: int) -> int:
-        place = self.places.get(index)
-        return place.ends_ms if place is not None else 0
+        waiter = self.entries.get(index)
+        return waiter.ends_ms if waiter is not None else 0
 
     def check(self) -> None:
         """Assert the invariants by recomputing all derived state. Slow; for tests only."""
         by_lock: dict[LockName, list[tuple[int, int, bytes]]] = {}
         by_owner: dict[bytes, list[int]] = {}
         by_client: dict[ClientId, list[int]] = {}
-        for index, place in self.places.items():
-            assert index == place.index, "queue entry is stored under the wrong index"
-            assert place.names, "queue entry belongs to no queue"
-            assert place.deadline_ms > 0, "queue entry has no deadline"
-            for name in place.names:
-                key = (-place.options.priority, index, place.owner)
+        for index, waiter in self.entries.items():
+            assert index == waiter.index, "queue entry is stored under the wrong index"
+            assert waiter.names, "queue entry belongs to no queue"
+            assert waiter.deadline_ms > 0, "queue entry has no deadline"
+            for name in waiter.names:
+                key = (-waiter.options.priority, index, waiter.owner)
                 by_lock.setdefault(name, []).append(key)
-            by_owner.setdefault(place.owner, []).append(index)
-            if place.client is not None:
-                by_client.setdefault(place.client, []).append(index)
+            by_owner.setdefault(waiter.owner, []).append(index)
+            if waiter.client is not None:
+                by_client.setdefault(waiter.client, []).append(index)
         assert by_lock.keys() == self._by_lock.keys(), (
             "queues do not match the locks that have waiters"
         )
@@ -252,13 +255,13 @@ class Queues:
                 "queue's owner index is incorrect"
             )
             assert len(keys) == len(queue), "owner has two entries in one queue"
-        _check_groups(self.by_owner, by_owner)
-        _check_groups(self.by_client, by_client)
+        _check_index(self.by_owner, by_owner)
+        _check_index(self.by_client, by_client)
 
 
-def _check_groups(
-    groups: Groups[bytes, int] | Groups[ClientId, int], expected: dict[Any, list[int]]
+def _check_index(
+    groups: MultiMap[bytes, int] | MultiMap[ClientId, int], expected: dict[Any, list[int]]
 ) -> None:
-    assert groups.keyed == expected.keys(), "waiter index has extra or missing keys"
+    assert groups.keys == expected.keys(), "waiter index has extra or missing keys"
     for key, indexes in expected.items():
-        assert groups.members_of(key) == sorted(indexes), "waiter index is incorrect"
+        assert groups.sorted_members(key) == sorted(indexes), "waiter index is incorrect"

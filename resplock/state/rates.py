@@ -10,7 +10,7 @@ from typing import final
 
 from resplock.state.records import Totals
 
-_SAMPLE_EVERY_MS = 1_000
+_SAMPLE_INTERVAL_MS = 1_000
 _SAMPLES = 6
 
 
@@ -25,19 +25,19 @@ class Rates:
         self._samples: deque[tuple[int, int, int]] = deque(maxlen=_SAMPLES)
         self._next_ms = 0
 
-    def sample(self, stamp_ms: int) -> None:
+    def sample(self, timestamp_ms: int) -> None:
         """Take a sample if the sampling interval has elapsed. Called once per entry."""
-        if stamp_ms < self._next_ms:
+        if timestamp_ms < self._next_ms:
             return
-        self._next_ms = stamp_ms + _SAMPLE_EVERY_MS
-        self._samples.append((stamp_ms, self._totals.acquisitions, self._totals.releases))
+        self._next_ms = timestamp_ms + _SAMPLE_INTERVAL_MS
+        self._samples.append((timestamp_ms, self._totals.acquisitions, self._totals.releases))
 
-    def per_second(self, stamp_ms: int) -> tuple[int, int]:
-        """Return (acquisitions, releases) per second up to `stamp_ms`, rounded down."""
+    def per_second(self, timestamp_ms: int) -> tuple[int, int]:
+        """Return (acquisitions, releases) per second up to `timestamp_ms`, rounded down."""
         if not self._samples:
             return 0, 0
         since_ms, acquisitions, releases = self._samples[0]
-        elapsed_ms = max(stamp_ms - since_ms, 1_000)
+        elapsed_ms = max(timestamp_ms - since_ms, 1_000)
         totals = self._totals
         return (
             (totals.acquisitions - acquisitions) * 1000 // elapsed_ms,

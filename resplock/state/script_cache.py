@@ -25,21 +25,21 @@ class ScriptCache:
         """Return all sources, the least recently used first."""
         return list(self._sources.values())
 
-    def use(self, sha: bytes) -> Program | None:
+    def get(self, sha: bytes) -> Program | None:
         """Return the script with this SHA1 and mark it as most recently used; None if it is not cached."""
         source = self._sources.pop(sha, None)
         if source is not None:
             self._sources[sha] = source
-        return self.look(sha)
+        return self.peek(sha)
 
-    def look(self, sha: bytes) -> Program | None:
+    def peek(self, sha: bytes) -> Program | None:
         """Return the script with this SHA1, or None, without changing the replicated LRU order."""
         program = self._programs.get(sha)
         if program is None and sha in self._sources:
             program = self._programs[sha] = Program(self._sources[sha])
         return program
 
-    def learn(self, sha: bytes, source: bytes, dialect: Dialect) -> Program:
+    def add(self, sha: bytes, source: bytes, dialect: Dialect) -> Program:
         """Compile and cache a new script. Raises UnsupportedScript."""
         program = Program(source, dialect)
         self._programs[sha] = program
@@ -55,7 +55,7 @@ class ScriptCache:
             self._bytes -= len(self._sources.pop(oldest))
             self._programs.pop(oldest, None)
 
-    def know_again(self, sources: list[bytes]) -> None:
+    def undo_clear(self, sources: list[bytes]) -> None:
         """Cache these scripts again, to roll back a `clear`."""
         for source in sources:
             sha = script_sha1(source)

@@ -22,5 +22,5 @@ class ScriptClock(NamedTuple):
 
     def offset_at(self, clock_ms: int, unix_offset_ms: int) -> int:
         """Return the offset at `clock_ms`, slewed toward `unix_offset_ms` and never above it."""
-        caught_up_ms = (clock_ms - self.since_ms) // limits.CATCH_UP_MS
+        caught_up_ms = (clock_ms - self.since_ms) // limits.CLOCK_SLEW_INTERVAL_MS
         return min(self.offset_ms + caught_up_ms, unix_offset_ms)

@@ -1,11 +1,12 @@
 """A dict partitioned by Redis Cluster hash slot, with copy-on-write point-in-time views.
 
 Pure. Copying one large dict would block the event loop (28 to 94 ms for a million locks), but copying one of
-16384 small dicts does not. While a `Frozen` view is open, the first write to a slot that the view has not
+16384 small dicts does not. While a `FrozenView` view is open, the first write to a slot that the view has not
 read yet saves that slot's old contents. Several views can be open, because a snapshot and a digest can run
 concurrently.
 
-Invariant: a `Frozen` view returns exactly the map's contents at the time of its creation, because records are
+Invariant: a `FrozenView` view returns exactly the map's contents at the time of its creation, because records
+    are
 immutable and every write goes through `writable`.
 """
 
@@ -24,7 +25,7 @@ Record = TypeVar("Record")
 _BRACE = ord("{")
 
 
-def _number(name: LockName) -> int:
+def _slot_of(name: LockName) -> int:
     """Return `hash_slot(name)`, inlined for names without a hash tag because every command calls this."""
     return hash_slot(name) if _BRACE in name else crc_hqx(name, 0) % SLOTS
 
@@ -38,7 +39,7 @@ class SlotMap(Generic[Record]):
         self._slots: list[dict[LockName, Record] | None] = [None] * SLOTS
         self._allocated: list[int] = []
         """The numbers of the slots that have a dict, ascending, so that a small map is cheap to scan."""
-        self._views: list[Frozen[Record]] = []
+        self._views: list[FrozenView[Record]] = []
 
     def __len__(self) -> int:
         return sum([self.count(number) for number in self._allocated])
@@ -50,12 +51,12 @@ class SlotMap(Generic[Record]):
 
     def get(self, name: LockName) -> Record | None:
         """Return the record, or None."""
-        slot = self._slots[_number(name)]
+        slot = self._slots[_slot_of(name)]
         return slot.get(name) if slot else None
 
     def writable(self, name: LockName) -> dict[LockName, Record]:
         """Return the dict of this name's slot for immediate modification. The caller must not keep it."""
-        number = _number(name)
+        number = _slot_of(name)
         slot = self._slots[number]
         if slot is None:
             slot = self._slots[number] = {}
@@ -82,13 +83,13 @@ class SlotMap(Generic[Record]):
         """Return the names in one slot, in an order that differs between replicas."""
         return list(self._slots[number] or ())
 
-    def some(self, number: int, most: int) -> list[LockName]:
-        """Return up to `most` names from one slot, sorted. The selection may differ between replicas."""
-        return sorted(islice(self._slots[number] or (), most))
+    def sample(self, number: int, limit: int) -> list[LockName]:
+        """Return up to `limit` names from one slot, sorted. The selection may differ between replicas."""
+        return sorted(islice(self._slots[number] or (), limit))
 
-    def freeze(self) -> Frozen[Record]:
+    def freeze(self) -> FrozenView[Record]:
         """Return a point-in-time view of the map, which stays open until its `close` is called."""
-        view = Frozen(self)
+        view = FrozenView(self)
         self._views.append(view)
         return view
 
@@ -97,12 +98,12 @@ class SlotMap(Generic[Record]):
         """Whether any view of the map is open."""
         return bool(self._views)
 
-    def thaw(self, view: Frozen[Record]) -> None:
+    def close_view(self, view: FrozenView[Record]) -> None:
         """Detach a view, so that writes stop saving old contents for it."""
         if view in self._views:
             self._views.remove(view)
 
-    def next_used(self, first: int) -> int:
+    def next_used_slot(self, first: int) -> int:
         """Return the first nonempty slot at or after `first`, or SLOTS if there is none."""
         slots, allocated = self._slots, self._allocated
         for position in range(bisect_left(allocated, first), len(allocated)):
@@ -117,35 +118,35 @@ class SlotMap(Generic[Record]):
         return [number for number in allocated[bisect_left(allocated, first) :] if slots[number]]
 
 
-class Frozen(Generic[Record]):
+class FrozenView(Generic[Record]):
     """A point-in-time view of a `SlotMap`. It can be read once, slot by slot."""
 
-    __slots__ = ("_kept", "_map", "_numbers", "_reached")
+    __slots__ = ("_last_read", "_map", "_saved", "_slot_numbers")
 
     def __init__(self, slots: SlotMap[Record]) -> None:
         self._map = slots
-        self._numbers = iter(slots.used_slots())
-        self._reached = -1  # the slots up to this one have been read
-        self._kept: dict[int, list[tuple[LockName, Record]]] = {}
+        self._slot_numbers = iter(slots.used_slots())
+        self._last_read = -1  # the slots up to this one have been read
+        self._saved: dict[int, list[tuple[LockName, Record]]] = {}
 
     def preserve(self, number: int, slot: dict[LockName, Record]) -> None:
         """Save the contents of a slot that is about to change, unless it was already read or saved."""
-        if number > self._reached and number not in self._kept:
-            self._kept[number] = list(slot.items())
+        if number > self._last_read and number not in self._saved:
+            self._saved[number] = list(slot.items())
 
     def next_slot(self) -> list[tuple[LockName, Record]] | None:
         """Return the records of the next nonempty slot, sorted by name; None after the last slot."""
-        number = next(self._numbers, None)
+        number = next(self._slot_numbers, None)
         if number is None:
             self.close()
             return None
-        self._reached = number
-        kept = self._kept.pop(number, None)
-        return self._map.sorted_slot(number) if kept is None else sorted(kept)
+        self._last_read = number
+        saved = self._saved.pop(number, None)
+        return self._map.sorted_slot(number) if saved is None else sorted(saved)
 
     def close(self) -> None:
         """Detach this view from the map, and discard its saved slots."""
-        self._reached = SLOTS
-        self._numbers = iter(())
-        self._kept.clear()
-        self._map.thaw(self)
+        self._last_read = SLOTS
+        self._slot_numbers = iter(())
+        self._saved.clear()
+        self._map.close_view(self)

@@ -1,7 +1,7 @@
 """Snapshots: encoding the state machine as chunks of bytes, and restoring it from them.
 
 Pure. Entries continue to be applied during a snapshot: `TableSnapshot` freezes the state, and `next_chunk`
-encodes it incrementally. Chunks are msgpack: a `Head`, followed by any number of `Chunk` structs.
+encodes it incrementally. Chunks are msgpack: a `SnapshotHeader`, followed by any number of `Chunk` structs.
 
 Increment FORMAT when an older release could not read what a newer one writes. Below feature level
 RELEASE_0_4, snapshots are byte-identical to those of release 0.3, and at that level to those of release 0.4.
@@ -17,33 +17,33 @@ import msgspec
 from msgspec.structs import astuple
 
 from resplock import levels
-from resplock.errors import DamagedSnapshot, NewerFormat
+from resplock.errors import CorruptSnapshot, UnsupportedFormat
 from resplock.script import Library, script_sha1
 from resplock.state.chunks import (
-    AnswersChunk,
+    BlockedPopsChunk,
+    CachedRepliesChunk,
     Chunk,
     CollectionsChunk,
     DeliveriesChunk,
-    DepartingChunk,
-    ItemWaitsChunk,
+    DisconnectedChunk,
     LibrariesChunk,
     LocksChunk,
-    MeansChunk,
-    PlacesChunk,
+    MeanHoldTimesChunk,
     ScriptClockChunk,
     ScriptsChunk,
     SkippedChunk,
     UsersChunk,
+    WaitersChunk,
     WatchedChunk,
     chunk_decoder,
-    head_decoder,
+    header_decoder,
 )
-from resplock.state.collections import Collection, record_of, restored
+from resplock.state.collections import Collection, from_record, to_record
 from resplock.state.frozen_table import FrozenTable
 from resplock.state.hold_index import HoldIndex
-from resplock.state.records import CollectionRecord, Head, Hold, Lock, Remembered
-from resplock.state.sharing import Shared
-from resplock.state.slotmap import Frozen
+from resplock.state.interning import Interner
+from resplock.state.records import CachedReply, CollectionRecord, Hold, Lock, SnapshotHeader
+from resplock.state.slotmap import FrozenView
 from resplock.state.table import LockTable
 from resplock.types import LockName
 
@@ -54,13 +54,13 @@ _CHUNK_BYTES = 32 * 1024
 """The target chunk size, which takes less than 1 ms to encode. A chunk ends with the record that reaches this
 size, so only a single large record can make it much longer.
 """
-_HOLD_0_3 = 9
-_TERMS_0_3 = 7
-_EXTRA_0_3 = 4
-_ELEMENT_0_3 = 3
-_PLACE_0_3 = 11
+_HOLD_FIELDS_0_3 = 9
+_TERMS_FIELDS_0_3 = 7
+_EXTRA_FIELDS_0_3 = 4
+_ELEMENT_FIELDS_0_3 = 3
+_WAITER_FIELDS_0_3 = 11
 """The five constants above are the field counts of the records in release 0.3."""
-_SHARED_MAX = 65_536
+_INTERNED_MAX = 65_536
 """The maximum number of interned values while a snapshot is being restored."""
 
 
@@ -81,8 +81,8 @@ class TableSnapshot:
     """Encodes the state at construction time, one chunk at a time."""
 
     def __init__(self, table: LockTable) -> None:
-        self._content = FrozenTable(table)
-        self._chunks = self._encoded(self._content)
+        self._frozen = FrozenTable(table)
+        self._chunks = self._encode_chunks(self._frozen)
 
     def next_chunk(self) -> bytes | None:
         """Return the next chunk; None after the last one."""
@@ -90,37 +90,37 @@ class TableSnapshot:
 
     def close(self) -> None:
         """Abort the snapshot, and release the frozen state."""
-        self._content.close()
+        self._frozen.close()
 
-    def _encoded(self, content: FrozenTable) -> Iterator[bytes]:
-        is_former = content.feature_level < levels.RELEASE_0_4
+    def _encode_chunks(self, frozen: FrozenTable) -> Iterator[bytes]:
+        is_0_3 = frozen.feature_level < levels.RELEASE_0_4
         yield _encoder.encode(
-            Head(
-                format=_format_at(content.feature_level),
-                feature_level=content.feature_level,
-                clock_ms=content.clock_ms,
-                unix_offset_ms=content.unix_offset_ms,
-                last_version=content.last_version,
-                totals=content.totals,
+            SnapshotHeader(
+                format=_format_at(frozen.feature_level),
+                feature_level=frozen.feature_level,
+                clock_ms=frozen.clock_ms,
+                unix_offset_ms=frozen.unix_offset_ms,
+                last_version=frozen.last_version,
+                totals=frozen.totals,
             )
         )
-        if content.skipped and content.feature_level >= levels.RELEASE_0_5:
-            yield _encoder.encode(SkippedChunk(content.skipped))
-        if content.script_clock is not None:
-            yield _encoder.encode(ScriptClockChunk(content.script_clock))
-        if content.users_changed_at:
-            yield _encoder.encode(UsersChunk([], content.users_changed_at))
-            yield from _chunks(UsersChunk, content.users)
-        locks: Iterable[object] = _records(content.locks)
-        yield from _chunks(LocksChunk, map(_lock_in_0_3, locks) if is_former else locks)
-        yield from _chunks(AnswersChunk, _records(content.answers))
-        collections: Iterable[object] = _collection_records(content.collections)
+        if frozen.skipped and frozen.feature_level >= levels.RELEASE_0_5:
+            yield _encoder.encode(SkippedChunk(frozen.skipped))
+        if frozen.script_clock is not None:
+            yield _encoder.encode(ScriptClockChunk(frozen.script_clock))
+        if frozen.users_changed_at:
+            yield _encoder.encode(UsersChunk([], frozen.users_changed_at))
+            yield from _chunks(UsersChunk, frozen.users)
+        locks: Iterable[object] = _records(frozen.locks)
+        yield from _chunks(LocksChunk, map(_lock_in_0_3, locks) if is_0_3 else locks)
+        yield from _chunks(CachedRepliesChunk, _records(frozen.cached_replies))
+        collections: Iterable[object] = _collection_records(frozen.collections)
         yield from _chunks(
-            CollectionsChunk, map(_collection_in_0_3, collections) if is_former else collections
+            CollectionsChunk, map(_collection_in_0_3, collections) if is_0_3 else collections
         )
-        for kind, records in content.lists.items():
-            is_shorter = is_former and kind is PlacesChunk
-            yield from _chunks(kind, map(_place_in_0_3, records) if is_shorter else records)
+        for kind, records in frozen.lists.items():
+            omits_new_fields = is_0_3 and kind is WaitersChunk
+            yield from _chunks(kind, map(_waiter_in_0_3, records) if omits_new_fields else records)
 
 
 def _format_at(level: int) -> int:
@@ -133,22 +133,25 @@ def _format_at(level: int) -> int:
 # --- release 0.3 encodings: omit the fields added in 0.4, which have default values ---------------
 
 
-def _place_in_0_3(place: Any) -> object:
-    return astuple(place)[:_PLACE_0_3]
+def _waiter_in_0_3(waiter: Any) -> object:
+    return astuple(waiter)[:_WAITER_FIELDS_0_3]
 
 
 def _collection_in_0_3(record: Any) -> object:
-    elements = [(name, astuple(each)[:_ELEMENT_0_3]) for name, each in record.elements]
+    elements = [(name, astuple(each)[:_ELEMENT_FIELDS_0_3]) for name, each in record.elements]
     return record.name, record.mode, elements, record.items
 
 
 def _lock_in_0_3(record: Any) -> object:
     name, lock = record
     holds = [
-        (*astuple(hold)[: _HOLD_0_3 - 1], hold.terms and astuple(hold.terms)[:_TERMS_0_3])
+        (
+            *astuple(hold)[: _HOLD_FIELDS_0_3 - 1],
+            hold.terms and astuple(hold.terms)[:_TERMS_FIELDS_0_3],
+        )
         for hold in lock.holds
     ]
-    extra = lock.extra and astuple(lock.extra)[:_EXTRA_0_3]
+    extra = lock.extra and astuple(lock.extra)[:_EXTRA_FIELDS_0_3]
     return name, (holds, lock.next_deadline_ms, lock.mode, extra)
 
 
@@ -159,52 +162,54 @@ def restore(chunks: Iterator[bytes]) -> LockTable:
     corrupt.
     """
     table = LockTable()
-    answers: list[Remembered] = []
-    shared = Shared(_SHARED_MAX)
+    replies: list[CachedReply] = []
+    interner = Interner(_INTERNED_MAX)
     try:
-        head = head_decoder.decode(next(chunks, b""))
-        if head.format > FORMAT:
-            raise NewerFormat(
-                f"the snapshot has format {head.format}; this release reads up to {FORMAT}"
+        header = header_decoder.decode(next(chunks, b""))
+        if header.format > FORMAT:
+            raise UnsupportedFormat(
+                f"the snapshot has format {header.format}; this release reads up to {FORMAT}"
             )
-        if why := levels.why_unknown(head.feature_level):
-            raise NewerFormat(f"the snapshot has {why}")
-        table.adopt_head(head)
+        if reason := levels.unsupported_reason(header.feature_level):
+            raise UnsupportedFormat(f"the snapshot has {reason}")
+        table.restore_header(header)
         for encoded in chunks:
-            _adopt(table, chunk_decoder.decode(encoded), answers, shared)
+            _restore_chunk(table, chunk_decoder.decode(encoded), replies, interner)
     except msgspec.DecodeError as error:
-        raise DamagedSnapshot(f"the snapshot cannot be read: {error}") from error
-    table.changes = max(table.watched.values(), default=0)
-    for answer in sorted(answers, key=lambda answer: (answer.index, answer.nth)):
-        table.requests.restore(answer)
+        raise CorruptSnapshot(f"the snapshot cannot be read: {error}") from error
+    table.last_change_number = max(table.watched.values(), default=0)
+    for cached in sorted(replies, key=lambda cached: (cached.index, cached.sequence)):
+        table.reply_cache.restore(cached)
     return table
 
 
-def _adopt(table: LockTable, chunk: Chunk, answers: list[Remembered], shared: Shared) -> None:
+def _restore_chunk(
+    table: LockTable, chunk: Chunk, replies: list[CachedReply], interner: Interner
+) -> None:
     """Restore one chunk. Cached replies are collected in `answers`, for the caller to sort and restore."""
     match chunk:
         case LocksChunk():
             for name, lock in chunk.items:
-                table.adopt_lock(name, sharing(lock, shared))
+                table.restore_lock(name, intern_lock(lock, interner))
         case CollectionsChunk():
             for record in chunk.items:
-                table.collections.add(record.name, restored(record))
-        case AnswersChunk():
-            answers.extend(answer for _, answer in chunk.items)
-        case PlacesChunk() | ItemWaitsChunk() | DeliveriesChunk() | DepartingChunk():
-            _adopt_clients(table, chunk)
+                table.collections.add(record.name, from_record(record))
+        case CachedRepliesChunk():
+            replies.extend(cached for _, cached in chunk.items)
+        case WaitersChunk() | BlockedPopsChunk() | DeliveriesChunk() | DisconnectedChunk():
+            _restore_client_chunk(table, chunk)
         case _:
-            _adopt_rest(table, chunk)
+            _restore_other_chunk(table, chunk)
 
 
-def _adopt_rest(table: LockTable, chunk: Chunk) -> None:
+def _restore_other_chunk(table: LockTable, chunk: Chunk) -> None:
     """Restore a chunk that contains no keys, cached replies or client state."""
     match chunk:
         case ScriptsChunk():
             for source in chunk.sources:
                 table.scripts.restore(script_sha1(source), source)
-        case MeansChunk():
-            table.means.means.update(chunk.items)
+        case MeanHoldTimesChunk():
+            table.hold_times.by_lock.update(chunk.items)
         case LibrariesChunk():
             table.libraries.add(map(Library, chunk.sources), replaces=False)
         case UsersChunk():
@@ -217,66 +222,66 @@ def _adopt_rest(table: LockTable, chunk: Chunk) -> None:
             table.skipped.update(chunk.items)
 
 
-def _adopt_clients(
-    table: LockTable, chunk: PlacesChunk | ItemWaitsChunk | DeliveriesChunk | DepartingChunk
+def _restore_client_chunk(
+    table: LockTable, chunk: WaitersChunk | BlockedPopsChunk | DeliveriesChunk | DisconnectedChunk
 ) -> None:
     """Restore a chunk of waiters, deliveries or disconnected clients."""
     match chunk:
-        case PlacesChunk():
-            for place in chunk.items:
-                table.queues.add(place.as_made())
-        case ItemWaitsChunk():
+        case WaitersChunk():
+            for waiter in chunk.items:
+                table.queues.add(waiter.to_entry())
+        case BlockedPopsChunk():
             for wait in chunk.items:
-                table.item_waits.add(wait)
+                table.blocked_pops.add(wait)
         case DeliveriesChunk():
             for delivery in chunk.items:
-                table.item_waits.put_delivery(delivery)
-        case DepartingChunk():
-            table.add_departing(chunk.items)
+                table.blocked_pops.put_delivery(delivery)
+        case DisconnectedChunk():
+            table.mark_disconnected(chunk.items)
 
 
-def sharing(lock: Any, shared: Shared) -> Lock:
+def intern_lock(lock: Any, interner: Interner) -> Lock:
     """Return an equal lock with its integers and owners interned, as `apply` would have created it.
 
     Without interning, a million decoded locks would use 25% more memory. The `Any` annotations preserve
     object identity: the compiled build allocates a new object for each value that is typed as an integer.
     """
     if lock.extra is None:
-        hold = _shared(lock.holds[0], shared)
+        hold = _intern_hold(lock.holds[0], interner)
         return Lock((hold,), hold.deadline_ms)
-    holds = tuple([_shared(hold, shared) for hold in lock.holds])
+    holds = tuple([_intern_hold(hold, interner) for hold in lock.holds])
     return Lock(holds, lock.next_deadline_ms, lock.mode, lock.extra)
 
 
-def _shared(hold: Any, shared: Shared) -> Any:
+def _intern_hold(hold: Any, interner: Interner) -> Any:
     return Hold(
-        shared.one(hold.owner),
+        interner.intern(hold.owner),
         hold.version,
         hold.deadline_ms,
-        shared.one(hold.ttl_ms),
-        shared.one(hold.acquired_ms),
-        shared.one(hold.acquired_at),
-        shared.one(hold.modified_at),
+        interner.intern(hold.ttl_ms),
+        interner.intern(hold.acquired_ms),
+        interner.intern(hold.acquired_at),
+        interner.intern(hold.modified_at),
         hold.metadata,
         hold.terms,
-        shared.one(hold.by),
+        interner.intern(hold.sender),
     )
 
 
-def _records(view: Frozen[Record]) -> Iterator[tuple[LockName, Record]]:
+def _records(view: FrozenView[Record]) -> Iterator[tuple[LockName, Record]]:
     """Yield the records of the view, slot by slot."""
     while (slot := view.next_slot()) is not None:
         yield from slot
 
 
-def _collection_records(view: Frozen[Collection]) -> Iterator[CollectionRecord]:
+def _collection_records(view: FrozenView[Collection]) -> Iterator[CollectionRecord]:
     """Yield the snapshot records of the view's collections.
 
     Records are built lazily, because each shares its collection's item list, which the state machine may
     modify once the view has moved past that slot.
     """
     for name, collection in _records(view):
-        yield record_of(name, collection)
+        yield to_record(name, collection)
 
 
 def _chunks(kind: Callable[[list[Any]], Chunk], records: Iterable[object]) -> Iterator[bytes]:

@@ -2,8 +2,8 @@
 
 Pure, and local to a node: none of this state is replicated. A hash tag can put any number of locks into one
 slot, and sorting a million names blocks for a second. When a listing reaches such a slot, it therefore gets a
-`Sorting` of the slot's current names, and each page sorts one run of them. Locks that are added later need
-not be listed, and deleted locks are skipped on lookup.
+`IncrementalSort` of the slot's current names, and each page sorts one run of them. Locks that are added later
+need not be listed, and deleted locks are skipped on lookup.
 """
 
 from __future__ import annotations
@@ -18,17 +18,17 @@ from resplock.types import LockName
 
 Key: TypeAlias = Callable[[LockName], int]
 
-CROWDED = 4096
+LARGE_SLOT_THRESHOLD = 4096
 """Slots with more locks than this are sorted incrementally."""
-SORTED_AT_ONCE = 8192
+RUN_LENGTH = 8192
 """The number of names per sorted run, about 2 ms of work."""
-SCAN_NUMBER_MAX = 15
-"""The highest ID of a sorting in `Scans`. It must exceed _SORTINGS_MAX."""
-_SORTINGS_MAX = 4
+SCAN_SORT_ID_MAX = 15
+"""The highest ID of a sorting in `ScanSorts`. It must exceed _SORTINGS_MAX."""
+_SORTS_MAX = 4
 """The maximum number of concurrent sortings. The oldest is evicted, and its listing must sort again."""
 
 
-class Sorting:
+class IncrementalSort:
     """An incremental merge sort of lock names, by name or by `key`."""
 
     __slots__ = ("_key", "_names", "_runs")
@@ -38,11 +38,11 @@ class Sorting:
         self._key = key
         self._runs: list[list[LockName]] = []
 
-    def sort_more(self) -> bool:
+    def sort_next_run(self) -> bool:
         """Sort the next run of names. Return whether all runs are sorted."""
         if self._names:
-            self._runs.append(sorted(self._names[-SORTED_AT_ONCE:], key=self._key))
-            del self._names[-SORTED_AT_ONCE:]
+            self._runs.append(sorted(self._names[-RUN_LENGTH:], key=self._key))
+            del self._names[-RUN_LENGTH:]
         return not self._names
 
     def all(self) -> Iterator[LockName]:
@@ -54,67 +54,67 @@ class Sorting:
         """Iterate in order over the names after `last`, a name or key. Sorting must be complete."""
         assert not self._names, "not sorted yet"
         key = self._key
-        runs = [_from(run, bisect_right(run, last, key=key)) for run in self._runs]
+        runs = [_iterate_from(run, bisect_right(run, last, key=key)) for run in self._runs]
         return merge(*runs, key=key)
 
 
-def _from(run: list[LockName], begin: int) -> Iterator[LockName]:
-    for position in range(begin, len(run)):
+def _iterate_from(run: list[LockName], start: int) -> Iterator[LockName]:
+    for position in range(start, len(run)):
         yield run[position]
 
 
-class Sortings:
+class ListSorts:
     """The sortings that LOCK.LIST uses, by the ID that is embedded in its cursors."""
 
-    __slots__ = ("_last", "_sortings")
+    __slots__ = ("_last_id", "_sorts")
 
     def __init__(self) -> None:
-        self._sortings: OrderedDict[int, Sorting] = OrderedDict()
-        self._last = 0
+        self._sorts: OrderedDict[int, IncrementalSort] = OrderedDict()
+        self._last_id = 0
 
-    def get(self, number: int) -> Sorting | None:
+    def get(self, sort_id: int) -> IncrementalSort | None:
         """Return a sorting, or None if the ID is unknown because it is stale or came from another node."""
-        return self._sortings.get(number)
+        return self._sorts.get(sort_id)
 
-    def add(self, names: list[LockName]) -> tuple[int, Sorting]:
+    def add(self, names: list[LockName]) -> tuple[int, IncrementalSort]:
         """Start a sorting, and return (ID, sorting)."""
-        if len(self._sortings) >= _SORTINGS_MAX:
-            self._sortings.popitem(last=False)
-        self._last += 1
-        sorting = self._sortings[self._last] = Sorting(names)
-        return self._last, sorting
+        if len(self._sorts) >= _SORTS_MAX:
+            self._sorts.popitem(last=False)
+        self._last_id += 1
+        sort = self._sorts[self._last_id] = IncrementalSort(names)
+        return self._last_id, sort
 
-    def drop(self, number: int) -> None:
+    def drop(self, sort_id: int) -> None:
         """Drop a sorting, because its listing has reached the end of the slot."""
-        self._sortings.pop(number, None)
+        self._sorts.pop(sort_id, None)
 
 
-class Scans:
+class ScanSorts:
     """The sortings that SCAN uses, by an ID that is small enough to fit in its cursors.
 
     IDs are reused. If a scan finds a newer sorting of the same slot under its ID, it can safely use that one.
     """
 
-    __slots__ = ("_last", "_sortings")
+    __slots__ = ("_last_id", "_sorts")
 
     def __init__(self) -> None:
-        self._sortings: OrderedDict[int, tuple[int, Sorting]] = OrderedDict()
-        self._last = 0
+        self._sorts: OrderedDict[int, tuple[int, IncrementalSort]] = OrderedDict()
+        self._last_id = 0
 
-    def get(self, number: int, slot: int) -> Sorting | None:
+    def get(self, sort_id: int, slot: int) -> IncrementalSort | None:
         """Return the sorting with this ID, or None if it was dropped or belongs to another slot."""
-        of_slot, sorting = self._sortings.get(number, (-1, None))
-        return sorting if of_slot == slot else None
+        sorted_slot, sort = self._sorts.get(sort_id, (-1, None))
+        return sort if sorted_slot == slot else None
 
-    def begin(self, slot: int, names: list[LockName], key: Key) -> tuple[int, Sorting]:
+    def add(self, slot: int, names: list[LockName], key: Key) -> tuple[int, IncrementalSort]:
         """Start a sorting for this slot, and return (ID, sorting). The ID is never 0."""
-        if len(self._sortings) >= _SORTINGS_MAX:
-            self._sortings.popitem(last=False)
-        self._last = self._last % SCAN_NUMBER_MAX + 1
-        sorting = Sorting(names, key)
-        self._sortings[self._last] = slot, sorting
-        return self._last, sorting
+        if len(self._sorts) >= _SORTS_MAX:
+            self._sorts.popitem(last=False)
+        self._last_id = self._last_id % SCAN_SORT_ID_MAX + 1
+        sort = IncrementalSort(names, key)
+        self._sorts[self._last_id] = slot, sort
+        return self._last_id, sort
 
-    def end(self, number: int) -> None:
+    def drop(self, sort_id: int) -> None:
         """Drop a sorting, because its scan has reached the end of the slot."""
-        self._sortings.pop(number, None)
+        self._sorts.pop(sort_id, None)

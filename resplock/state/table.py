@@ -1,6 +1,6 @@
 """`LockTable`, the state machine: applies log entries and dispatches their operations.
 
-Pure and deterministic: replicas that apply the same entries have the same state. `ledger` defines the data
+Pure and deterministic: replicas that apply the same entries have the same state. `store` defines the data
 and its invariants. Operations on plain locks (`Lock.extra` is None: one exclusive hold without options, and
 no waiters) are the common case and have fast paths here.
 
@@ -18,31 +18,31 @@ from msgspec.structs import replace
 
 from resplock import levels, limits
 from resplock import operations as ops
-from resplock.operations import KEEP_TTL, Acquire, Granted, Held, KeepAlive, Look, Release
+from resplock.operations import KEEP_TTL, Acquire, Granted, Held, KeepAlive, LoggedQuery, Release
 from resplock.state import acquire, disconnects, releases, users
 from resplock.state.collections import MODES
-from resplock.state.grants import NO_OPTIONS, can_be_granted, claim, extend, names_of
-from resplock.state.ledger import Ledger, Slot
-from resplock.state.records import Hold, Lock, Mode, Remembered, confirmed, plain, renewed
+from resplock.state.grants import NO_OPTIONS, can_be_granted, confirm_hold, extend, names_of
+from resplock.state.records import CachedReply, Hold, Lock, Mode, confirmed, plain_lock, renewed
 from resplock.state.redis import (
     blocking_pops,
     data_types,
     keyspace,
-    messages,
+    pubsub,
     scripts,
     strings,
     transactions,
 )
-from resplock.state.sorted_slots import Scans, Sorting, Sortings
+from resplock.state.sorted_slots import IncrementalSort, ListSorts, ScanSorts
+from resplock.state.store import Slot, Store
 from resplock.types import LockName, NodeId, key_of
 
 
-def _change_nothing(_: ops.Operation, __: int) -> ops.Done:
+def _no_op(_: ops.Operation, __: int) -> ops.Done:
     return _DONE
 
 
-class LockTable(Ledger):
-    """The replicated state machine: a `Ledger` and the operations on it.
+class LockTable(Store):
+    """The replicated state machine: a `Store` and the operations on it.
 
     `apply` modifies it, `queries` and `snapshots` read it, and `snapshots.restore` builds a new one.
     """
@@ -51,31 +51,34 @@ class LockTable(Ledger):
         super().__init__()
         self.handlers: dict[type, Callable[[Any, int], ops.Answer]] = {
             Acquire: self.acquire,
-            ops.AcquireHold: self.acquire,
+            ops.AcquireExtended: self.acquire,
             Release: self.release,
             ops.Renew: self.renew,
             KeepAlive: self.keep_alive,
             ops.Break: self.break_lock,
-            ops.Settle: self.settle_all,
+            ops.ExpireOverdue: self.expire_overdue,
             ops.SetUnixOffset: self.set_unix_offset,
             ops.AcquireAll: self.acquire_all,
             ops.Cancel: self.cancel,
             ops.Disconnect: self.disconnect,
             ops.NodeGone: self.node_gone,
             ops.Unblock: self.unblock,
-            ops.Undelivered: self.undelivered,
-            ops.AddRefusals: self.add_refusals,
-            ops.NameOrigins: _change_nothing,
+            ops.RevokeUndelivered: self.revoke_undelivered,
+            ops.AddRejections: self.add_rejections,
+            ops.RecordOrigins: _no_op,
             **{kind: partial(handler, self) for kind, handler in strings.HANDLERS.items()},
             **{kind: partial(handler, self) for kind, handler in data_types.HANDLERS.items()},
             **{kind: partial(handler, self) for kind, handler in keyspace.HANDLERS.items()},
             **{kind: partial(handler, self) for kind, handler in scripts.HANDLERS.items()},
             **{kind: partial(handler, self) for kind, handler in users.HANDLERS.items()},
-            **{kind: partial(self.answer_long, handler) for kind, handler in LONG.items()},
+            **{
+                kind: partial(self.apply_with_reply_budget, handler)
+                for kind, handler in LARGE_REPLY_HANDLERS.items()
+            },
             ops.SetString: self.set_string,
-            ops.Delete: self.delete,
+            ops.Del: self.delete,
             ops.Watch: partial(transactions.watch, self),
-            ops.Execute: self.execute,
+            ops.Exec: self.execute,
             ops.Publish: self._publish,
         }
         self.on_applied: (
@@ -89,45 +92,45 @@ class LockTable(Ledger):
     def apply(
         self,
         first: int,
-        stamp_ms: int,
+        timestamp_ms: int,
         operations: Sequence[ops.Operation],
         senders: ops.Senders | None = None,
     ) -> list[ops.Answer]:
         """Apply one log entry, and return one answer per operation.
 
         `operations[i]` has log index `first + i`. An empty entry only advances the replicated clock to
-        `stamp_ms`. `senders` lists the clients of the leading operations, and is None if all are unknown.
+        `timestamp_ms`. `senders` lists the clients of the leading operations, and is None if all are unknown.
         """
-        self._begin(first, stamp_ms)
+        self._start_entry(first, timestamp_ms)
         outcomes: list[ops.Answer] = []
-        each: Sequence[bytes] = ()
+        clients: Sequence[bytes] = ()
         if senders is not None:
-            each = senders.each() if senders.counts else senders.clients
-        known = len(each)
-        run = operations if isinstance(operations, list) else [*operations]
-        for position, operation in enumerate(run):
-            client = each[position] if position < known else b""
-            self.by = self.shared.one(client) if client else b""
-            outcomes.append(self._carry_out(operation, first + position))
+            clients = senders.per_operation() if senders.counts else senders.clients
+        client_count = len(clients)
+        batch = operations if isinstance(operations, list) else [*operations]
+        for position, operation in enumerate(batch):
+            client = clients[position] if position < client_count else b""
+            self.sender = self.interner.intern(client) if client else b""
+            outcomes.append(self._apply_operation(operation, first + position))
         if self.on_applied is not None:
-            self.on_applied(first, stamp_ms, operations, outcomes)
+            self.on_applied(first, timestamp_ms, operations, outcomes)
         return outcomes
 
-    def may_take_long(self, operations: Sequence[ops.Operation]) -> bool:
-        """Return whether an entry is expensive enough to need `apply_in_pieces`."""
+    def is_expensive(self, operations: Sequence[ops.Operation]) -> bool:
+        """Return whether an entry is expensive enough to need `apply_incrementally`."""
         if len(operations) == 1:
             only = operations[0]
             if type(only) is KeepAlive:
-                return self.owners.count(only.owner) > limits.KEEPALIVE_PIECE
+                return self.owners.count(only.owner) > limits.KEEPALIVE_HOLDS_PER_YIELD
             return False
-        if len(operations) > limits.OPERATIONS_PIECE:
+        if len(operations) > limits.OPERATIONS_PER_YIELD:
             return True
-        return not _LARGE.isdisjoint(map(type, operations))
+        return not _EXPENSIVE_OPERATIONS.isdisjoint(map(type, operations))
 
-    def apply_in_pieces(
+    def apply_incrementally(
         self,
         first: int,
-        stamp_ms: int,
+        timestamp_ms: int,
         operations: Sequence[ops.Operation],
         senders: ops.Senders | None = None,
     ) -> Generator[None, None, list[ops.Answer]]:
@@ -135,157 +138,164 @@ class LockTable(Ledger):
 
         Until the generator finishes, the caller must not apply another entry or rely on a consistent state.
         """
-        self._begin(first, stamp_ms)
+        self._start_entry(first, timestamp_ms)
         outcomes: list[ops.Answer] = []
-        sent_by = map(self.shared.one, () if senders is None else senders.each())
-        script_steps = self.script_steps_left - limits.SCRIPT_STEPS_PIECE
+        sent_by = map(self.interner.intern, () if senders is None else senders.per_operation())
+        script_steps = self.script_steps_left - limits.SCRIPT_STEPS_PER_YIELD
         for index, operation in enumerate(operations, first):
-            self.by = next(sent_by, b"")
+            self.sender = next(sent_by, b"")
             if isinstance(operation, KeepAlive):
-                self.applying = index
-                outcomes.append((yield from self._keep_alive_in_pieces(operation, index)))
+                self.applying_index = index
+                outcomes.append((yield from self._keep_alive_incrementally(operation, index)))
             else:
-                outcomes.append(self._carry_out(operation, index))
-            if type(operation) is ops.Evaluate:
+                outcomes.append(self._apply_operation(operation, index))
+            if type(operation) is ops.Eval:
                 if self.script_steps_left < script_steps:
-                    script_steps = self.script_steps_left - limits.SCRIPT_STEPS_PIECE
+                    script_steps = self.script_steps_left - limits.SCRIPT_STEPS_PER_YIELD
                     yield
-            elif type(operation) in _LARGE:
+            elif type(operation) in _EXPENSIVE_OPERATIONS:
                 yield
-            if len(outcomes) % limits.OPERATIONS_PIECE == 0:
+            if len(outcomes) % limits.OPERATIONS_PER_YIELD == 0:
                 yield
         if self.on_applied is not None:
-            self.on_applied(first, stamp_ms, operations, outcomes)
+            self.on_applied(first, timestamp_ms, operations, outcomes)
         return outcomes
 
-    def _begin(self, first: int, stamp_ms: int) -> None:
+    def _start_entry(self, first: int, timestamp_ms: int) -> None:
         """Start an entry: set the clock, reset the budgets, and process the expiries that are due."""
-        assert stamp_ms >= self.clock_ms, "replicated clock must not go backward"
-        self.applying = 0
-        self.by = b""
-        self.set_clock(stamp_ms)
-        if self.ended or self.events:
-            self.ended, self.events = [], []
-        self.ends_left = limits.ENDS_PER_ENTRY
+        assert timestamp_ms >= self.clock_ms, "replicated clock must not go backward"
+        self.applying_index = 0
+        self.sender = b""
+        self.set_clock(timestamp_ms)
+        if self.ended_waits or self.events:
+            self.ended_waits, self.events = [], []
+        self.expiries_left = limits.EXPIRATIONS_PER_ENTRY
         self.script_steps_left = limits.SCRIPT_STEPS_PER_ENTRY
         self.keys_left = limits.KEYS_PER_ENTRY
-        self.drawn = 0
+        self.entry_random_count = 0
         self.transaction_steps_left = limits.TRANSACTION_STEPS_PER_ENTRY
-        self.answer_bytes_left = limits.ANSWER_BYTES_PER_ENTRY
-        releases.end_due(self, first)
-        if self.item_waits.waits:
-            blocking_pops.end_due(self)
-        if self.departing:
-            disconnects.end_departing(self, first)
-        self.rates.sample(stamp_ms)
+        self.reply_bytes_left = limits.ANSWER_BYTES_PER_ENTRY
+        releases.expire_due(self, first)
+        if self.blocked_pops.waits:
+            blocking_pops.time_out_due(self)
+        if self.disconnected:
+            disconnects.clean_up_disconnected(self, first)
+        self.rates.sample(timestamp_ms)
 
-    def take_ended(self) -> list[ops.Ended | ops.Offered]:
+    def take_ended_waits(self) -> list[ops.WaitEnded | ops.ItemOffered]:
         """Return and clear the waits that the last entry ended and the items that it offered, in log order.
 
         Call this after each entry.
         """
-        ended, self.ended = self.ended, []
+        ended, self.ended_waits = self.ended_waits, []
         return ended
 
-    def take_events(self) -> list[ops.Event | ops.Published]:
-        """Return and clear the last entry's events, in log order. Requires `keeps_events`."""
+    def take_events(self) -> list[ops.LockEvent | ops.PublishedMessage]:
+        """Return and clear the last entry's events, in log order. Requires `collects_events`."""
         events, self.events = self.events, []
         return events
 
-    def is_waiting(self, wanted: Acquire | ops.AcquireAll | ops.TakeItem, ticket: int) -> bool:
+    def is_waiting(
+        self, operation: Acquire | ops.AcquireAll | ops.BlockingPop, ticket: int
+    ) -> bool:
         """Return whether the command that was answered `Blocked` with this ticket is still waiting."""
-        if isinstance(wanted, ops.TakeItem):
-            return ticket in self.item_waits.waits or ticket in self.item_waits.deliveries
-        place = self.queues.place_of(names_of(wanted), wanted.owner)
-        return place is not None and place.ticket == ticket
+        if isinstance(operation, ops.BlockingPop):
+            return ticket in self.blocked_pops.waits or ticket in self.blocked_pops.deliveries
+        waiter = self.queues.find_waiter(names_of(operation), operation.owner)
+        return waiter is not None and waiter.ticket == ticket
 
-    def unconfirmed_version(self, wanted: Acquire | ops.AcquireAll, ticket: int) -> int:
+    def unconfirmed_version(self, operation: Acquire | ops.AcquireAll, ticket: int) -> int:
         """Return the fencing token of the unconfirmed grant that ended this wait, or 0.
 
         Once the owner has sent another command, return 0: its current hold may belong to that command.
         """
-        for name in names_of(wanted):
+        for name in names_of(operation):
             lock = self.locks.get(name)
-            hold = lock.hold_of(wanted.owner) if lock is not None else None
+            hold = lock.hold_of(operation.owner) if lock is not None else None
             if hold is not None and hold.terms is not None and hold.terms.ticket == ticket:
                 return hold.version
         return 0
 
-    def attached_lives(self) -> list[tuple[NodeId, int]]:
+    def attached_incarnations(self) -> list[tuple[NodeId, int]]:
         """Return the sorted (node, incarnation) pairs whose clients have waits or ONCLOSE RELEASE holds."""
-        attached = (self.queues.by_client, self.tied, self.item_waits.by_client)
-        return sorted({life for clients in attached for life in clients.lives})
+        attached = (self.queues.by_client, self.on_close_holds, self.blocked_pops.by_client)
+        return sorted({incarnation for clients in attached for incarnation in clients.incarnations})
 
-    def end_due(self, now_ms: int) -> bool:
+    def is_expiry_due(self, now_ms: int) -> bool:
         """Return whether an expiry or cleanup is due by `now_ms`. If so, the leader logs an entry."""
-        if self.departing or self.timers.due(now_ms) is not None:
+        if self.disconnected or self.timers.due(now_ms) is not None:
             return True
         if self.queues.timers.due(now_ms) is not None:
             return True
-        if self.item_waits.timers.due(now_ms) is not None:
+        if self.blocked_pops.timers.due(now_ms) is not None:
             return True
-        return 0 < self.requests.next_deadline_ms <= now_ms
+        return 0 < self.reply_cache.next_deadline_ms <= now_ms
 
     @property
-    def soonest_end_ms(self) -> int:
+    def next_expiry_ms(self) -> int:
         """A lower bound on the time at which `end_due` becomes True; 0 if there are no deadlines."""
-        if self.departing:
+        if self.disconnected:
             return self.clock_ms
-        soonest_ms = self.timers.soonest_ms
-        if (end_ms := self.queues.timers.soonest_ms) and not 0 < soonest_ms <= end_ms:
+        soonest_ms = self.timers.earliest_ms
+        if (end_ms := self.queues.timers.earliest_ms) and not 0 < soonest_ms <= end_ms:
             soonest_ms = end_ms
-        if (end_ms := self.item_waits.timers.soonest_ms) and not 0 < soonest_ms <= end_ms:
+        if (end_ms := self.blocked_pops.timers.earliest_ms) and not 0 < soonest_ms <= end_ms:
             soonest_ms = end_ms
-        if (end_ms := self.requests.next_deadline_ms) and not 0 < soonest_ms <= end_ms:
+        if (end_ms := self.reply_cache.next_deadline_ms) and not 0 < soonest_ms <= end_ms:
             soonest_ms = end_ms
         return soonest_ms
 
-    def prepare(self, now_ms: int) -> bool:
+    def prepare_timers(self, now_ms: int) -> bool:
         """Move some upcoming deadlines into the timer heaps, and return whether any were moved."""
-        had_much = self.timers.prepare(now_ms)
-        had_much = self.queues.timers.prepare(now_ms) or had_much
-        return self.item_waits.timers.prepare(now_ms) or had_much
+        moved = self.timers.prepare(now_ms)
+        moved = self.queues.timers.prepare(now_ms) or moved
+        return self.blocked_pops.timers.prepare(now_ms) or moved
 
-    def begin_to_lead(self) -> None:
+    def reset_scan_caches(self) -> None:
         """Discard the sorted names that LOCK.LIST and SCAN cached during an earlier leadership."""
-        self.sortings, self.scans = Sortings(), Scans()
+        self.list_sorts, self.scan_sorts = ListSorts(), ScanSorts()
 
     @property
-    def records(self) -> int:
+    def record_count(self) -> int:
         """The approximate number of records in a snapshot."""
-        return sum(self.locks_by_db) + len(self.requests) + len(self.queues) + len(self.item_waits)
+        return (
+            sum(self.locks_by_db)
+            + len(self.reply_cache)
+            + len(self.queues)
+            + len(self.blocked_pops)
+        )
 
     @property
     def has_deadlines(self) -> bool:
         """Whether any deadline is pending, in which case the leader must log the clock periodically."""
-        timers = (self.timers, self.queues.timers, self.item_waits.timers)
-        return any(map(bool, timers)) or bool(self.requests)
+        timers = (self.timers, self.queues.timers, self.blocked_pops.timers)
+        return any(map(bool, timers)) or bool(self.reply_cache)
 
-    def overdue(self, name: LockName, now_ms: int) -> bool:
+    def is_overdue(self, name: LockName, now_ms: int) -> bool:
         """Return whether the lock has a deadline that has passed by `now_ms` but has not been processed."""
         lock = self.locks.get(name)
         return lock is not None and 0 < lock.next_deadline_ms <= now_ms
 
     # --- operations ------------------------------------------------------------------------------
 
-    def _carry_out(self, operation: ops.Operation, index: int) -> ops.Answer:
+    def _apply_operation(self, operation: ops.Operation, index: int) -> ops.Answer:
         """Execute one operation. For speed, the most frequent types bypass the `handlers` lookup."""
-        self.applying = index
+        self.applying_index = index
         if type(operation) is Acquire:
             return self.acquire(operation, index)
         if type(operation) is Release:
             return self.release(operation, index)
-        if type(operation) is Look:
-            return transactions.look_alone(self, operation, index)
+        if type(operation) is LoggedQuery:
+            return transactions.evaluate_logged_query(self, operation, index)
         outcome = self.handlers[type(operation)](operation, index)
-        if self.item_waits.ready:
-            blocking_pops.serve(self, index)
+        if self.blocked_pops.ready_keys:
+            blocking_pops.serve_blocked_clients(self, index)
         return outcome
 
     def acquire(self, operation: Acquire, index: int) -> ops.Answer:
         """Apply LOCK.ACQUIRE or LOCK.ENQUEUE, with fast paths for free and plain locks."""
         if operation.request:
-            return self.acquire_once(operation, index)
+            return self.acquire_idempotently(operation, index)
         name = operation.name
         slot = self.locks.writable(name)
         lock = slot.get(name)
@@ -299,16 +309,16 @@ class LockTable(Ledger):
             releases.expire_plain(self, slot, name, lock)
             return self.grant(slot, operation, index)
         if lock.holds[0].owner != operation.owner:
-            return self.refuse(name, lock)
-        return extend(self, name, lock, lock.holds[0], operation, counts=True)
+            return self.reject(name, lock)
+        return extend(self, name, lock, lock.holds[0], operation, counts_reentry=True)
 
     def acquire_all(self, operation: ops.AcquireAll, index: int) -> ops.Answer:
         """Apply LOCK.MACQUIRE: acquire all of the locks or none of them."""
         if operation.request:
-            return self.acquire_once(operation, index)
+            return self.acquire_idempotently(operation, index)
         return acquire.acquire_or_queue(self, operation, index)
 
-    def acquire_once(self, operation: Acquire | ops.AcquireAll, index: int) -> ops.Answer:
+    def acquire_idempotently(self, operation: Acquire | ops.AcquireAll, index: int) -> ops.Answer:
         """Acquire idempotently: a repeated REQUEST ID gets the same reply and takes effect only once.
 
         Overdue waits end first, because one of them may belong to this ID and determine its reply. An ID that
@@ -316,14 +326,14 @@ class LockTable(Ledger):
         locks.
         """
         owner, request, names = operation.owner, operation.request, names_of(operation)
-        acquire.settled_place(self, names, owner, index)
-        earlier = self.requests.get(owner, request)
-        if earlier is not None and earlier.names != names:
-            return ops.Refused(
+        acquire.expire_and_find_waiter(self, names, owner, index)
+        cached = self.reply_cache.get(owner, request)
+        if cached is not None and cached.names != names:
+            return ops.Rejected(
                 "this REQUEST was for another lock: each attempt needs an id of its own"
             )
-        if earlier is not None:
-            return self.same_answer(earlier, operation, index)
+        if cached is not None:
+            return self.replay_cached_reply(cached, operation, index)
         if operation.options is None and isinstance(operation, Acquire):
             outcome = self.acquire(replace(operation, request=b""), index)  # cannot queue
         else:
@@ -331,39 +341,39 @@ class LockTable(Ledger):
         if isinstance(outcome, NOT_FINAL):
             return outcome
         # Removing a waiter may have granted the owner another lock under the same REQUEST ID.
-        if self.requests.get(owner, request) is None:
-            self.requests.remember(
-                owner, request, names, outcome, index=index, stamp_ms=self.clock_ms
+        if self.reply_cache.get(owner, request) is None:
+            self.reply_cache.add(
+                owner, request, names, outcome, index=index, timestamp_ms=self.clock_ms
             )
         return outcome
 
-    def same_answer(
-        self, earlier: Remembered, operation: Acquire | ops.AcquireAll, index: int
+    def replay_cached_reply(
+        self, cached: CachedReply, operation: Acquire | ops.AcquireAll, index: int
     ) -> ops.Answer:
         """Return the cached reply to a repeated REQUEST ID.
 
         If the reply was a grant, claim the hold, or return `Lost` if the hold has ended.
         """
-        outcome = earlier.outcome
+        outcome = cached.outcome
         if not isinstance(outcome, Granted):
             return outcome
         held: list[tuple[LockName, Hold]] = []
-        for name in earlier.names:
-            hold = self._held(name, operation.owner, outcome.version, index)
+        for name in cached.names:
+            hold = self._current_hold(name, operation.owner, outcome.version, index)
             if hold is None:
                 return ops.Lost(outcome.version)
             held.append((name, hold))
         for name, hold in held:
-            claim(self, name, hold, operation.options or NO_OPTIONS)
+            confirm_hold(self, name, hold, operation.options or NO_OPTIONS)
         return outcome
 
     def grant(self, slot: Slot, operation: Acquire, index: int) -> Granted:
         """Grant a free lock as a plain lock, with a new fencing token."""
-        shared = self.shared
+        interner = self.interner
         name = operation.name
-        owner, ttl_ms = shared.one(operation.owner), shared.one(operation.ttl_ms)
+        owner, ttl_ms = interner.intern(operation.owner), interner.intern(operation.ttl_ms)
         version = self.next_version(index)
-        deadline_ms = shared.one(self.end_after(ttl_ms))
+        deadline_ms = interner.intern(self.deadline_after(ttl_ms))
         now: Any = self.now  # Any keeps the compiled build from reallocating the integers
         hold = Hold(
             owner,
@@ -375,21 +385,21 @@ class LockTable(Ledger):
             now.unix_ms,
             operation.metadata,
             None,
-            self.by,
+            self.sender,
         )
         self.add_plain(slot, name, Lock((hold,), deadline_ms))
         self.totals.acquisitions += 1
-        if self.keeps_events or self.watched:
+        if self.collects_events or self.watched:
             self.add_event("acquired", name, owner, version)
         return Granted(version, ttl_ms)
 
-    def refuse(self, name: LockName, lock: Lock) -> Held:
+    def reject(self, name: LockName, lock: Lock) -> Held:
         """Reject an acquire of a plain lock that another owner holds."""
         self.totals.refusals += 1
         hold = lock.holds[0]
-        advice = self.means.advice(name, lock, 0, self.clock_ms)
+        advice = self.hold_times.advice(name, lock, 0, self.clock_ms)
         return Held(
-            hold.shown_owner, hold.version, self.remaining_ms(hold, self.clock_ms), 0, advice
+            hold.truncated_owner, hold.version, self.remaining_ms(hold, self.clock_ms), 0, advice
         )
 
     def release(self, operation: Release, index: int) -> ops.Answer:
@@ -400,27 +410,27 @@ class LockTable(Ledger):
         if lock is None:
             return ops.NotHeld(name)
         if lock.extra is not None:
-            return self._release_special(operation, index)
+            return self._release_slow_path(operation, index)
         if 0 < lock.next_deadline_ms <= self.clock_ms:
             releases.expire_plain(self, slot, name, lock)
             return ops.NotHeld(name)
         hold = lock.holds[0]
         if hold.owner != operation.owner:
-            return ops.NotOwner(name, hold.quoted_owner, hold.version)
+            return ops.NotOwner(name, hold.owner_for_errors, hold.version)
         if operation.version and operation.version != hold.version:
             return ops.Stale(name, operation.version, hold.version)
-        self.means.observe(name, self.clock_ms - hold.acquired_ms)
-        self.drop_plain(slot, name, lock)
+        self.hold_times.observe(name, self.clock_ms - hold.acquired_ms)
+        self.remove_plain(slot, name, lock)
         self.totals.releases += 1
-        if self.keeps_events or self.watched:
+        if self.collects_events or self.watched:
             self.add_event("released", name, hold.owner, hold.version)
         return _RELEASED
 
-    def _release_special(self, operation: Release, index: int) -> ops.Answer:
+    def _release_slow_path(self, operation: Release, index: int) -> ops.Answer:
         """Release a hold of a lock that is not plain."""
-        found = self._hold_for(operation, index)
+        found = self._find_target_hold(operation, index)
         if not isinstance(found, tuple):
-            return releases.release_spent(self, operation, found, index)
+            return releases.release_without_hold(self, operation, found, index)
         lock, hold = found
         return releases.release(self, operation.name, lock, hold, index)
 
@@ -430,7 +440,7 @@ class LockTable(Ledger):
         slot = self.locks.writable(name)
         lock = slot.get(name)
         if lock is not None and lock.extra is not None:
-            return self._renew_special(operation, index)
+            return self._renew_slow_path(operation, index)
         if lock is not None and 0 < lock.next_deadline_ms <= self.clock_ms:
             releases.expire_plain(self, slot, name, lock)
             lock = None
@@ -438,77 +448,79 @@ class LockTable(Ledger):
             return ops.NotHeld(name)
         hold = lock.holds[0]
         if hold.owner != operation.owner:
-            return ops.NotOwner(name, hold.quoted_owner, hold.version)
+            return ops.NotOwner(name, hold.owner_for_errors, hold.version)
         if operation.version and operation.version != hold.version:
             return ops.Stale(name, operation.version, hold.version)
         ttl_ms = self.renew_plain(slot, name, lock, operation.ttl_ms)
         return ops.Renewed(hold.version, ttl_ms)
 
-    def _renew_special(self, operation: ops.Renew, index: int) -> ops.Answer:
+    def _renew_slow_path(self, operation: ops.Renew, index: int) -> ops.Answer:
         """Renew a hold of a lock that is not plain."""
-        found = self._hold_for(operation, index)
+        found = self._find_target_hold(operation, index)
         if not isinstance(found, tuple):
             return found
         lock, hold = found
         ttl_ms = self.set_ttl(operation.name, lock, hold, operation.ttl_ms)
         return ops.Renewed(hold.version, ttl_ms)
 
-    def keep_alive(self, operation: KeepAlive, index: int) -> ops.Kept | ops.Refused:
+    def keep_alive(self, operation: KeepAlive, index: int) -> ops.KeepAliveResult | ops.Rejected:
         """Apply LOCK.KEEPALIVE without yielding."""
-        pieces = self._keep_alive_in_pieces(operation, index)
+        steps = self._keep_alive_incrementally(operation, index)
         while True:
             try:
-                next(pieces)
+                next(steps)
             except StopIteration as done:
-                outcome: ops.Kept | ops.Refused = done.value
+                outcome: ops.KeepAliveResult | ops.Rejected = done.value
                 return outcome
 
-    def _keep_alive_in_pieces(
+    def _keep_alive_incrementally(
         self, operation: KeepAlive, index: int
-    ) -> Generator[None, None, ops.Kept | ops.Refused]:
-        if refused := self._has_too_many(operation, self.feature_level):
-            return refused
-        sorting = Sorting(list(self.owners.any_of(operation.owner)))
-        while not sorting.sort_more():
+    ) -> Generator[None, None, ops.KeepAliveResult | ops.Rejected]:
+        if rejection := self._keep_alive_limit_error(operation, self.feature_level):
+            return rejection
+        sort = IncrementalSort(list(self.owners.unordered_members(operation.owner)))
+        while not sort.sort_next_run():
             yield
         renewed = 0
         user = operation.user
         permissions = self.users.permissions(user) if user else None
-        for number, name in enumerate(sorting.all(), 1):
+        for number, name in enumerate(sort.all(), 1):
             if permissions is None or permissions.may_write(key_of(name)):
-                renewed += self._keep(name, operation, index)
-            if number % limits.KEEPALIVE_PIECE == 0:
+                renewed += self._keep_alive_one(name, operation, index)
+            if number % limits.KEEPALIVE_HOLDS_PER_YIELD == 0:
                 yield
-        return self._kept(operation, renewed, index)
+        return self._keep_alive_result(operation, renewed, index)
 
-    def _has_too_many(self, operation: KeepAlive, level: int) -> ops.Refused | None:
+    def _keep_alive_limit_error(self, operation: KeepAlive, level: int) -> ops.Rejected | None:
         """Reject a LOCK.KEEPALIVE if the owner has more holds than this feature level can renew."""
         holds = self.owners.count(operation.owner)
         if level >= levels.RELEASE_0_3 or holds <= limits.KEEPALIVE_HOLDS_MAX:
             return None
-        return ops.Refused(
+        return ops.Rejected(
             f"the owner holds {holds} locks, and KEEPALIVE renews {limits.KEEPALIVE_HOLDS_MAX} at most"
         )
 
-    def _kept(self, operation: KeepAlive, renewed: int, index: int) -> ops.Kept:
+    def _keep_alive_result(
+        self, operation: KeepAlive, renewed: int, index: int
+    ) -> ops.KeepAliveResult:
         """Build the LOCK.KEEPALIVE reply: the renewal count, and the listed holds that were lost."""
         if not operation.versions:
-            return ops.Kept(renewed)
+            return ops.KeepAliveResult(renewed)
         lost = tuple(
             name
             for name, version in operation.versions
-            if self._held(name, operation.owner, version, index) is None
+            if self._current_hold(name, operation.owner, version, index) is None
         )
-        return ops.Kept(renewed, lost)
+        return ops.KeepAliveResult(renewed, lost)
 
-    def _keep(self, name: LockName, operation: KeepAlive, index: int) -> bool:
+    def _keep_alive_one(self, name: LockName, operation: KeepAlive, index: int) -> bool:
         """Renew one of an owner's holds. Return False if it has already expired."""
         slot = self.locks.writable(name)
         lock = slot[name]
         if lock.extra is None and not 0 < lock.next_deadline_ms <= self.clock_ms:
             self.renew_plain(slot, name, lock, operation.ttl_ms)
             return True
-        releases.settle(self, name, index)
+        releases.expire_overdue(self, name, index)
         left = slot.get(name)
         hold = left.hold_of(operation.owner) if left else None
         if left is None or hold is None:
@@ -519,17 +531,17 @@ class LockTable(Ledger):
     def break_lock(self, operation: ops.Break, index: int) -> ops.Answer:
         return releases.break_lock(self, operation, index)
 
-    def settle_all(self, operation: ops.Settle, index: int) -> ops.Done:
+    def expire_overdue(self, operation: ops.ExpireOverdue, index: int) -> ops.Done:
         """Process overdue expiries on the locks that a read has found expired."""
         for name in operation.names:
-            releases.settle(self, name, index)
+            releases.expire_overdue(self, name, index)
         return _DONE
 
     def set_unix_offset(self, operation: ops.SetUnixOffset, index: int) -> ops.Done:
         self.adjust_unix_time(operation.offset_ms)
         return _DONE
 
-    def add_refusals(self, operation: ops.AddRefusals, index: int) -> ops.Done:
+    def add_rejections(self, operation: ops.AddRejections, index: int) -> ops.Done:
         self.totals.refusals += operation.count
         return _DONE
 
@@ -548,35 +560,37 @@ class LockTable(Ledger):
 
     def node_gone(self, operation: ops.NodeGone, index: int) -> ops.Done:
         disconnects.node_gone(self, operation, index)
-        gone = disconnects.gone_of(self.item_waits.by_client.keyed, operation)
-        blocking_pops.forget_claimed(self, gone)
+        gone = disconnects.clients_of_gone_node(self.blocked_pops.by_client.keys, operation)
+        blocking_pops.discard_claimed(self, gone)
         blocking_pops.disconnect(self, gone, index)
         return _DONE
 
-    def undelivered(self, operation: ops.Undelivered, index: int) -> ops.Done:
-        disconnects.undelivered(self, operation, index)
+    def revoke_undelivered(self, operation: ops.RevokeUndelivered, index: int) -> ops.Done:
+        disconnects.revoke_undelivered(self, operation, index)
         return _DONE
 
     def _publish(self, operation: ops.Publish, index: int) -> ops.Number:
         """Apply PUBLISH or SPUBLISH."""
-        messages.publish(self, operation)
-        return strings.NO
+        pubsub.publish(self, operation)
+        return strings.ZERO
 
     # --- transactions ----------------------------------------------------------------------------
 
-    def execute(self, operation: ops.Execute, index: int) -> ops.Executed | ops.Busy | ops.Refused:
+    def execute(self, operation: ops.Exec, index: int) -> ops.ExecResult | ops.Busy | ops.Rejected:
         """Apply EXEC."""
-        return transactions.execute(self, operation, index, self.carry_out_step)
+        return transactions.execute(self, operation, index, self.apply_transaction_step)
 
-    def carry_out_step(self, step: ops.Operation, index: int) -> ops.Answer:
+    def apply_transaction_step(self, step: ops.Operation, index: int) -> ops.Answer:
         """Execute one command of a transaction."""
-        if isinstance(step, Look):
-            return transactions.look(self, step.query, index)
+        if isinstance(step, LoggedQuery):
+            return transactions.evaluate_in_apply(self, step.query, index)
         if isinstance(step, KeepAlive):  # a transaction cannot yield, so the old limit applies
-            if refused := self._has_too_many(step, levels.FIRST):
-                return refused
-        if type(step) in LONG:  # transactions do their own accounting of reply bytes
-            return LONG[type(step)](self, step, index)
+            if rejection := self._keep_alive_limit_error(step, levels.FIRST):
+                return rejection
+        if (
+            type(step) in LARGE_REPLY_HANDLERS
+        ):  # transactions do their own accounting of reply bytes
+            return LARGE_REPLY_HANDLERS[type(step)](self, step, index)
         return self.handlers[type(step)](step, index)
 
     # --- string keys -----------------------------------------------------------------------------
@@ -588,55 +602,60 @@ class LockTable(Ledger):
         """
         slot = self.locks.writable(operation.name)
         lock = slot.get(operation.name)
-        if operation.gives_old:
-            return self.answer_long(strings.set_string, operation, index)
+        if operation.returns_old_value:
+            return self.apply_with_reply_budget(strings.set_string, operation, index)
         if operation.at_ms or operation.condition == "XX":
             return strings.set_string(self, operation, index)
         if lock is None:
             ttl_ms = 0 if operation.ttl_ms == KEEP_TTL else operation.ttl_ms
             self.grant(slot, Acquire(operation.name, operation.value, ttl_ms), index)
-            return strings.YES if operation.counts else strings.DONE
-        is_over = 0 < lock.next_deadline_ms <= self.clock_ms
-        if lock.extra is not None or is_over or operation.is_repeatable or not operation.condition:
+            return strings.ONE if operation.returns_count else strings.DONE
+        is_expired = 0 < lock.next_deadline_ms <= self.clock_ms
+        if (
+            lock.extra is not None
+            or is_expired
+            or operation.is_retry_safe
+            or not operation.condition
+        ):
             return strings.set_string(self, operation, index)
         self.totals.refusals += 1
-        return strings.NO if operation.counts else strings.NOTHING
+        return strings.ZERO if operation.returns_count else strings.NULL_BULK
 
-    def delete(self, operation: ops.Delete, index: int) -> ops.Number:
+    def delete(self, operation: ops.Del, index: int) -> ops.Number:
         """Apply DEL or UNLINK of one key, with a fast path for a plain lock."""
         name = operation.name
         slot = self.locks.writable(name)
         lock = slot.get(name)
         if lock is None:
-            return strings.NO
+            return strings.ZERO
         if lock.extra is not None or 0 < lock.next_deadline_ms <= self.clock_ms:
             return strings.delete(self, operation, index)
         strings.delete_plain(self, slot, name, lock)
-        return strings.YES
+        return strings.ONE
 
-    def answer_long(
-        self, handler: Callable[[Ledger, Any, int], ops.Answer], operation: Any, index: int
+    def apply_with_reply_budget(
+        self, handler: Callable[[Store, Any, int], ops.Answer], operation: Any, index: int
     ) -> ops.Answer:
         """Execute an operation that may return a large value, and charge it to the entry's reply budget."""
-        if self.answer_bytes_left <= 0:
-            return _TOO_MUCH
+        if self.reply_bytes_left <= 0:
+            return _REPLY_BUDGET_EXHAUSTED
         outcome = handler(self, operation, index)
         if isinstance(outcome, ops.Bulk):
-            self.answer_bytes_left -= len(outcome.value or b"")
-        elif isinstance(outcome, ops.Taken):
-            self.answer_bytes_left -= outcome.size
-        elif isinstance(outcome, ops.Scripted):
-            self.answer_bytes_left -= len(outcome.resp2) + len(outcome.resp3)
+            self.reply_bytes_left -= len(outcome.value or b"")
+        elif isinstance(outcome, ops.BlockingPopResult):
+            self.reply_bytes_left -= outcome.size
+        elif isinstance(outcome, ops.ScriptReply):
+            self.reply_bytes_left -= len(outcome.resp2) + len(outcome.resp3)
         return outcome
 
     # --- helpers ----------------------------------------------------------------------------------
 
-    def _hold_for(
+    def _find_target_hold(
         self, operation: Release | ops.Renew, index: int
     ) -> tuple[Lock, Hold] | ops.NotHeld | ops.NotOwner | ops.Stale | ops.WrongType:
         """Return the lock and hold that a release or renewal targets, or the error reply if there is none."""
         name = operation.name
-        releases.settle(self, name, index)
+        releases.expire_overdue(self, name, index)
         lock = self.locks.get(name)
         if lock is None or not lock.holds:
             return ops.NotHeld(name)
@@ -645,7 +664,7 @@ class LockTable(Ledger):
         hold = lock.hold_of(operation.owner)
         if hold is None:
             holder = lock.holds[0]
-            return ops.NotOwner(name, holder.quoted_owner, holder.version)
+            return ops.NotOwner(name, holder.owner_for_errors, holder.version)
         if operation.version and operation.version != hold.version:
             return ops.Stale(name, operation.version, hold.version)
         return lock, hold
@@ -654,9 +673,9 @@ class LockTable(Ledger):
         """Set a hold to expire `ttl_ms` from now, and return the TTL. KEEP_TTL reuses the hold's TTL."""
         if ttl_ms == KEEP_TTL:
             ttl_ms = hold.ttl_ms
-        deadline_ms = self.end_after(ttl_ms)
+        deadline_ms = self.deadline_after(ttl_ms)
         terms = hold.terms and confirmed(hold.terms)
-        after = renewed(hold, self.now, deadline_ms, ttl_ms, hold.metadata, terms, self.by)
+        after = renewed(hold, self.now, deadline_ms, ttl_ms, hold.metadata, terms, self.sender)
         self.put_hold(name, lock, hold, after)
         self.totals.renewals += 1
         self.add_event("renewed", name, hold.owner, hold.version)
@@ -667,27 +686,27 @@ class LockTable(Ledger):
         hold = lock.holds[0]
         if ttl_ms == KEEP_TTL:
             ttl_ms = hold.ttl_ms
-        deadline_ms = self.end_after(ttl_ms)
-        slot[name] = plain(
-            renewed(hold, self.now, deadline_ms, ttl_ms, hold.metadata, hold.terms, self.by)
+        deadline_ms = self.deadline_after(ttl_ms)
+        slot[name] = plain_lock(
+            renewed(hold, self.now, deadline_ms, ttl_ms, hold.metadata, hold.terms, self.sender)
         )
         before_ms = lock.next_deadline_ms
         if before_ms != deadline_ms:
             if before_ms:
                 self.timers.remove(name, before_ms)
             else:
-                self.endless_by_db[name[0]] -= 1
+                self.persistent_by_db[name[0]] -= 1
             if deadline_ms:
                 self.timers.add(name, deadline_ms)
             else:
-                self.endless_by_db[name[0]] += 1
+                self.persistent_by_db[name[0]] += 1
         self.totals.renewals += 1
         self.add_event("renewed", name, hold.owner, hold.version)
         return ttl_ms
 
-    def _held(self, name: LockName, owner: bytes, version: int, index: int) -> Hold | None:
+    def _current_hold(self, name: LockName, owner: bytes, version: int, index: int) -> Hold | None:
         """Return the owner's hold with this fencing token, or None if it has ended."""
-        releases.settle(self, name, index)
+        releases.expire_overdue(self, name, index)
         lock = self.locks.get(name)
         hold = lock.hold_of(owner) if lock else None
         return hold if hold is not None and hold.version == version else None
@@ -697,41 +716,41 @@ class LockTable(Ledger):
     def check(self) -> None:
         """Assert the invariants by recomputing all derived state. Slow; for tests only."""
         super().check()
-        for place in self.queues.places.values():
-            assert not can_be_granted(self, place), "grantable waiter is still queued"
-        self.item_waits.check()
-        for wait in self.item_waits.waits.values():
-            for name in wait.wanted.sources:
+        for waiter in self.queues.entries.values():
+            assert not can_be_granted(self, waiter), "grantable waiter is still queued"
+        self.blocked_pops.check()
+        for wait in self.blocked_pops.waits.values():
+            for name in wait.operation.sources:
                 lock = self.locks.get(name)
-                assert lock is None or lock.mode is not MODES[wait.wanted.kind], (
+                assert lock is None or lock.mode is not MODES[wait.operation.kind], (
                     "client is blocked on a nonempty key"
                 )
 
 
-LONG: dict[type, Callable[[Ledger, Any, int], ops.Answer]] = {
-    ops.GetDelete: strings.HANDLERS[ops.GetDelete],
-    ops.GetExpire: strings.HANDLERS[ops.GetExpire],
+LARGE_REPLY_HANDLERS: dict[type, Callable[[Store, Any, int], ops.Answer]] = {
+    ops.GetDel: strings.HANDLERS[ops.GetDel],
+    ops.GetEx: strings.HANDLERS[ops.GetEx],
     ops.SetIf: strings.HANDLERS[ops.SetIf],
-    ops.Evaluate: scripts.HANDLERS[ops.Evaluate],
-    ops.CallFunction: scripts.HANDLERS[ops.CallFunction],
-    ops.TakeItem: blocking_pops.take,
+    ops.Eval: scripts.HANDLERS[ops.Eval],
+    ops.FCall: scripts.HANDLERS[ops.FCall],
+    ops.BlockingPop: blocking_pops.blocking_pop,
 }
 """Operations whose reply may contain a large value. `set_string` handles SET with GET the same way."""
-_TOO_MUCH = ops.Busy(
+_REPLY_BUDGET_EXHAUSTED = ops.Busy(
     f"more than {limits.ANSWER_BYTES_PER_ENTRY} bytes of values are asked for at once"
 )
 _RELEASED = ops.Released()
 _DONE = ops.Done()
 NOT_FINAL = (ops.Blocked, ops.Queued, ops.Busy, ops.QueueFull)
 """The answers to an acquire that are not cached for its REQUEST ID."""
-_LARGE = frozenset(
+_EXPENSIVE_OPERATIONS = frozenset(
     {
         KeepAlive,
-        ops.Execute,
-        Look,
-        *LONG,
+        ops.Exec,
+        LoggedQuery,
+        *LARGE_REPLY_HANDLERS,
         *data_types.HANDLERS,
-        *strings.ON_MANY,
+        *strings.MULTI_KEY_OPERATIONS,
         *keyspace.HANDLERS,
     }
 )

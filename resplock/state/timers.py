@@ -11,9 +11,10 @@ Invariants:
 
 - A name is in the wheel or the heap, under its deadline, if and only if `deadline_of(name)` is not 0. The
   heap may also contain stale entries that do not match `deadline_of`; they are dropped at the top.
-- `_order` contains each bucket's number exactly once. An empty bucket is kept until it is due. Otherwise,
-  repeatedly acquiring and releasing a bucket's only lock would add its number to `_order` each time.
-- `_filled` is the number of nonempty buckets.
+- `_bucket_heap` contains each bucket's number exactly once. An empty bucket is kept until it is due.
+  Otherwise, repeatedly acquiring and releasing a bucket's only lock would add its number to `_bucket_heap`
+  each time.
+- `_nonempty_buckets` is the number of nonempty buckets.
 """
 
 from __future__ import annotations
@@ -27,10 +28,10 @@ from resplock.types import LockName
 
 _BUCKET_BITS = 8
 """A bucket of the wheel spans 2^8 ms."""
-_WITHIN = (1 << _BUCKET_BITS) - 1
-_PREPARED_AHEAD = 2
+_OFFSET_MASK = (1 << _BUCKET_BITS) - 1
+_PREPARE_AHEAD_BUCKETS = 2
 """How many buckets ahead of its time `prepare` starts moving a large bucket into the heap."""
-_FEW_BITS = 3
+_SMALL_BUCKET_SHIFT = 3
 """A bucket smaller than 1/2^3 of the heap is pushed name by name. A larger one rebuilds the heap."""
 
 
@@ -41,34 +42,41 @@ Name = TypeVar("Name", LockName, int)
 class Timers(Generic[Name]):
     """Timers that track at most one deadline per name."""
 
-    __slots__ = ("_buckets", "_deadline_of", "_filled", "_near", "_near_end", "_order")
+    __slots__ = (
+        "_bucket_heap",
+        "_buckets",
+        "_deadline_of",
+        "_first_wheel_bucket",
+        "_heap",
+        "_nonempty_buckets",
+    )
 
     def __init__(self, deadline_of: Callable[[Name], int]) -> None:
         """Create empty timers. deadline_of: returns a name's current deadline in ms, or 0 for none."""
         self._deadline_of: Callable[[Name], int] = deadline_of
         self._buckets: dict[int, dict[Name, int]] = {}  # by number; name -> ms within the bucket
-        self._filled = 0
-        self._order: list[int] = []  # a heap of the buckets' numbers
-        self._near: list[tuple[int, Name]] = []  # a heap
-        self._near_end = 0  # buckets below this number were moved to the heap
+        self._nonempty_buckets = 0
+        self._bucket_heap: list[int] = []  # a heap of the buckets' numbers
+        self._heap: list[tuple[int, Name]] = []  # a heap
+        self._first_wheel_bucket = 0  # buckets below this number were moved to the heap
 
     def __bool__(self) -> bool:
         """Return whether any timer may be pending. Stale heap entries can briefly keep this True."""
-        return self._filled > 0 or bool(self._near)
+        return self._nonempty_buckets > 0 or bool(self._heap)
 
     def add(self, name: Name, deadline_ms: int) -> None:
         """Add a timer for `deadline_ms`, which must be positive."""
-        number = deadline_ms >> _BUCKET_BITS
-        if number < self._near_end:
-            heappush(self._near, (deadline_ms, name))
+        bucket_number = deadline_ms >> _BUCKET_BITS
+        if bucket_number < self._first_wheel_bucket:
+            heappush(self._heap, (deadline_ms, name))
             return
-        bucket = self._buckets.get(number)
+        bucket = self._buckets.get(bucket_number)
         if not bucket:
-            self._filled += 1
+            self._nonempty_buckets += 1
             if bucket is None:
-                bucket = self._buckets[number] = {}
-                heappush(self._order, number)
-        bucket[name] = deadline_ms & _WITHIN
+                bucket = self._buckets[bucket_number] = {}
+                heappush(self._bucket_heap, bucket_number)
+        bucket[name] = deadline_ms & _OFFSET_MASK
 
     def remove(self, name: Name, deadline_ms: int) -> None:
         """Remove the timer for `deadline_ms`. `deadline_of` must already reflect the change."""
@@ -76,13 +84,13 @@ class Timers(Generic[Name]):
         if bucket:
             bucket.pop(name, None)
             if not bucket:
-                self._filled -= 1
+                self._nonempty_buckets -= 1
 
-    def due(self, stamp_ms: int) -> tuple[int, Name] | None:
-        """Return the earliest (deadline, name) that is due by `stamp_ms` without removing it, or None."""
-        self._open_buckets(stamp_ms)
-        near = self._near
-        while near and near[0][0] <= stamp_ms:
+    def due(self, timestamp_ms: int) -> tuple[int, Name] | None:
+        """Return the earliest (deadline, name) that is due by `timestamp_ms` without removing it, or None."""
+        self._move_due_buckets(timestamp_ms)
+        near = self._heap
+        while near and near[0][0] <= timestamp_ms:
             deadline_ms, name = near[0]
             if self._deadline_of(name) == deadline_ms:
                 return near[0]
@@ -90,19 +98,19 @@ class Timers(Generic[Name]):
         return None
 
     @property
-    def soonest_ms(self) -> int:
+    def earliest_ms(self) -> int:
         """A lower bound on the time of the next deadline or `prepare` work; 0 if there are no timers.
 
         For distant deadlines it is rounded down to a bucket boundary, and stale entries can also make it
         early.
         """
-        near = self._near[0][0] if self._near else 0
+        near = self._heap[0][0] if self._heap else 0
         far = 0
-        if self._filled:
-            number = self._order[0]
-            if len(self._buckets[number]) > limits.ENDS_PREPARED:
-                number -= _PREPARED_AHEAD
-            far = max(number << _BUCKET_BITS, 1)
+        if self._nonempty_buckets:
+            bucket_number = self._bucket_heap[0]
+            if len(self._buckets[bucket_number]) > limits.DEADLINES_PRESORTED_PER_TICK:
+                bucket_number -= _PREPARE_AHEAD_BUCKETS
+            far = max(bucket_number << _BUCKET_BITS, 1)
         return min(near, far) if near and far else near or far
 
     def prepare(self, now_ms: int) -> bool:
@@ -112,33 +120,33 @@ class Timers(Generic[Name]):
         when many deadlines coincide. It does not affect the result of `due`, so `now_ms` can be approximate.
         """
         current = now_ms >> _BUCKET_BITS
-        for number in range(current, current + _PREPARED_AHEAD + 1):
-            bucket = self._buckets.get(number)
-            if bucket and len(bucket) > limits.ENDS_PREPARED:
-                begin_ms = number << _BUCKET_BITS
-                for _ in range(limits.ENDS_PREPARED):
-                    name, within_ms = bucket.popitem()
-                    heappush(self._near, (begin_ms + within_ms, name))
+        for bucket_number in range(current, current + _PREPARE_AHEAD_BUCKETS + 1):
+            bucket = self._buckets.get(bucket_number)
+            if bucket and len(bucket) > limits.DEADLINES_PRESORTED_PER_TICK:
+                start_ms = bucket_number << _BUCKET_BITS
+                for _ in range(limits.DEADLINES_PRESORTED_PER_TICK):
+                    name, offset_ms = bucket.popitem()
+                    heappush(self._heap, (start_ms + offset_ms, name))
                 return True
         return False
 
-    def _open_buckets(self, stamp_ms: int) -> None:
-        current = stamp_ms >> _BUCKET_BITS
-        if current < self._near_end:
+    def _move_due_buckets(self, timestamp_ms: int) -> None:
+        current = timestamp_ms >> _BUCKET_BITS
+        if current < self._first_wheel_bucket:
             return
-        self._near_end = current + 1
-        while self._order and self._order[0] <= current:
-            number = heappop(self._order)
-            names = self._buckets.pop(number)
+        self._first_wheel_bucket = current + 1
+        while self._bucket_heap and self._bucket_heap[0] <= current:
+            bucket_number = heappop(self._bucket_heap)
+            names = self._buckets.pop(bucket_number)
             if names:
-                self._filled -= 1
-                self._put_near(number << _BUCKET_BITS, names)
+                self._nonempty_buckets -= 1
+                self._push_bucket(bucket_number << _BUCKET_BITS, names)
 
-    def _put_near(self, begin_ms: int, names: dict[Name, int]) -> None:
-        near = self._near
-        if len(names) < len(near) >> _FEW_BITS:
-            for name, within_ms in names.items():
-                heappush(near, (begin_ms + within_ms, name))
+    def _push_bucket(self, start_ms: int, names: dict[Name, int]) -> None:
+        near = self._heap
+        if len(names) < len(near) >> _SMALL_BUCKET_SHIFT:
+            for name, offset_ms in names.items():
+                heappush(near, (start_ms + offset_ms, name))
         else:
-            near += [(begin_ms + within_ms, name) for name, within_ms in names.items()]
+            near += [(start_ms + offset_ms, name) for name, offset_ms in names.items()]
             heapify(near)

@@ -2,9 +2,9 @@
 
 Pure and deterministic: all replicas roll back the same changes and end in the same state.
 
-An `Undo` is opened for each transaction and for each script that needs the interpreter. While it is open, the
-previous value of every modified record is saved. Other commands bypass it and have no overhead. Updates to
-mean hold times and cached REQUEST replies are hard to reverse and rarely read in the meantime, so they are
+An `UndoLog` is opened for each transaction and for each script that needs the interpreter. While it is open,
+the previous value of every modified record is saved. Other commands bypass it and have no overhead. Updates
+to mean hold times and cached REQUEST replies are hard to reverse and rarely read in the meantime, so they are
 buffered and applied at the end.
 
 Invariant: after `roll_back`, the state is identical to the state at the savepoint, including the order of
@@ -19,58 +19,58 @@ from typing import TYPE_CHECKING
 from msgspec.structs import replace
 
 from resplock.operations import Answer
-from resplock.state.backoff import HoldMeans
-from resplock.state.collections import Changes
-from resplock.state.records import Lock, Place, Remembered, Totals
-from resplock.state.requests import Requests, key_of_request
+from resplock.state.backoff import MeanHoldTimes
+from resplock.state.collections import CollectionUndoLog
+from resplock.state.records import CachedReply, Lock, QueueEntry, Totals
+from resplock.state.reply_cache import ReplyCache, request_key
 from resplock.state.script_clock import ScriptClock
 from resplock.state.slotmap import SlotMap
 from resplock.types import LockName
 
 if TYPE_CHECKING:
-    from resplock.state.ledger import Ledger
     from resplock.state.libraries import Libraries
+    from resplock.state.store import Store
 
 
-class NotedLocks(SlotMap[Lock]):
+class UndoLoggedLocks(SlotMap[Lock]):
     """A wrapper around the locks that saves a lock's record in `before` ahead of each write."""
 
     def __init__(self, locks: SlotMap[Lock]) -> None:
-        self.all = locks
+        self.inner = locks
         self._slots, self._allocated = locks._slots, locks._allocated
         self._views = []
         self.before: list[tuple[LockName, Lock | None]] = []
 
     def writable(self, name: LockName) -> dict[LockName, Lock]:
-        slot = self.all.writable(name)
+        slot = self.inner.writable(name)
         self.before.append((name, slot.get(name)))
         return slot
 
 
-class LaterMeans(HoldMeans):
+class BufferedHoldTimes(MeanHoldTimes):
     """A wrapper around the mean hold times that buffers new samples in `observed`."""
 
-    def __init__(self, means: HoldMeans) -> None:
-        self.all = means
-        self._totals = means._totals
-        self.means = means.means
+    def __init__(self, hold_times: MeanHoldTimes) -> None:
+        self.inner = hold_times
+        self._totals = hold_times._totals
+        self.by_lock = hold_times.by_lock
         self.observed: list[tuple[LockName, int]] = []
 
     def observe(self, name: LockName, held_ms: int) -> None:
         self.observed.append((name, held_ms))
 
 
-class LaterRequests(Requests):
+class BufferedReplyCache(ReplyCache):
     """A wrapper around the REQUEST reply cache that buffers new replies in `given`."""
 
-    def __init__(self, requests: Requests) -> None:
-        self.all = requests
-        self.given: dict[LockName, Remembered] = {}
+    def __init__(self, reply_cache: ReplyCache) -> None:
+        self.inner = reply_cache
+        self.buffered: dict[LockName, CachedReply] = {}
 
-    def get(self, owner: bytes, request: bytes) -> Remembered | None:
-        return self.given.get(key_of_request(owner, request)) or self.all.get(owner, request)
+    def get(self, owner: bytes, request: bytes) -> CachedReply | None:
+        return self.buffered.get(request_key(owner, request)) or self.inner.get(owner, request)
 
-    def remember(
+    def add(
         self,
         owner: bytes,
         request: bytes,
@@ -78,22 +78,22 @@ class LaterRequests(Requests):
         outcome: Answer,
         *,
         index: int,
-        stamp_ms: int,
+        timestamp_ms: int,
     ) -> None:
-        self.given[key_of_request(owner, request)] = Remembered(
-            owner, request, index, stamp_ms, names[0], outcome, tuple(names[1:])
+        self.buffered[request_key(owner, request)] = CachedReply(
+            owner, request, index, timestamp_ms, names[0], outcome, tuple(names[1:])
         )
 
-    def pass_on(self) -> None:
+    def flush(self) -> None:
         """Write the buffered replies to the underlying cache, in order."""
-        for each in self.given.values():
-            self.all.remember(
+        for each in self.buffered.values():
+            self.inner.add(
                 each.owner,
                 each.request,
                 each.names,
                 each.outcome,
                 index=each.index,
-                stamp_ms=each.deadline_ms,
+                timestamp_ms=each.deadline_ms,
             )
 
 
@@ -101,123 +101,136 @@ class Savepoint:
     """A rollback target: the state's scalar values, and the length of each undo list at that time."""
 
     __slots__ = (
-        "changes",
+        "cached_replies",
+        "change_numbers",
         "elements",
-        "ended",
+        "ended_waits",
         "events",
-        "given",
-        "has_flushed",
+        "has_flushed_scripts",
+        "hold_time_samples",
         "is_outermost",
         "items",
         "keys",
+        "last_change_number",
         "last_version",
         "libraries",
         "locks",
-        "numbers",
-        "observed",
-        "places",
-        "ready",
+        "ready_keys",
         "script_clock",
         "totals",
+        "waiters",
     )
 
-    def __init__(self, ledger: Ledger, undo: Undo, *, is_outermost: bool) -> None:
+    def __init__(self, store: Store, undo: UndoLog, *, is_outermost: bool) -> None:
         self.is_outermost = is_outermost
-        self.totals: Totals = replace(ledger.totals)
-        self.last_version = ledger.last_version
-        self.changes = ledger.changes
-        self.script_clock: ScriptClock | None = ledger.script_clock
-        self.libraries: Libraries = ledger.libraries
-        self.events = len(ledger.events)
-        self.ended = len(ledger.ended)
-        self.ready = len(ledger.item_waits.ready)
+        self.totals: Totals = replace(store.totals)
+        self.last_version = store.last_version
+        self.last_change_number = store.last_change_number
+        self.script_clock: ScriptClock | None = store.script_clock
+        self.libraries: Libraries = store.libraries
+        self.events = len(store.events)
+        self.ended_waits = len(store.ended_waits)
+        self.ready_keys = len(store.blocked_pops.ready_keys)
         self.locks = len(undo.locks.before)
-        self.observed = len(undo.means.observed)
-        self.given = len(undo.requests.given)
-        self.numbers = len(undo.numbers)
-        self.places = len(undo.places)
+        self.hold_time_samples = len(undo.hold_times.observed)
+        self.cached_replies = len(undo.reply_cache.buffered)
+        self.change_numbers = len(undo.change_numbers)
+        self.waiters = len(undo.waiters)
         self.keys = len(undo.collections.keys)
         self.elements = len(undo.collections.elements)
         self.items = len(undo.collections.items)
-        self.has_flushed = undo.flushed is not None
+        self.has_flushed_scripts = undo.flushed_scripts is not None
 
 
-class Undo:
+class UndoLog:
     """The undo log. At most one is open at a time; a script inside a transaction shares the open log."""
 
     __slots__ = (
+        "change_numbers",
         "collections",
-        "flushed",
+        "flushed_scripts",
+        "hold_times",
         "locks",
-        "means",
-        "numbers",
-        "places",
-        "requests",
+        "reply_cache",
+        "waiters",
     )
 
-    def __init__(self, ledger: Ledger) -> None:
-        self.locks = NotedLocks(ledger.locks)
-        self.means = LaterMeans(ledger.means)
-        self.requests = LaterRequests(ledger.requests)
-        self.collections = Changes()
-        self.places: list[tuple[Place | None, Place | None]] = []
+    def __init__(self, store: Store) -> None:
+        self.locks = UndoLoggedLocks(store.locks)
+        self.hold_times = BufferedHoldTimes(store.hold_times)
+        self.reply_cache = BufferedReplyCache(store.reply_cache)
+        self.collections = CollectionUndoLog()
+        self.waiters: list[tuple[QueueEntry | None, QueueEntry | None]] = []
         """Changes to waiters, as (before, after) pairs."""
-        self.numbers: list[tuple[LockName, int]] = []
+        self.change_numbers: list[tuple[LockName, int]] = []
         """Changed watched keys, each with its previous change number."""
-        self.flushed: list[bytes] | None = None
+        self.flushed_scripts: list[bytes] | None = None
         """The scripts that were cached before the first SCRIPT FLUSH; None if there was no flush."""
 
 
-def begin(ledger: Ledger) -> Savepoint:
-    """Start recording changes, and return a savepoint for `roll_back` and `end`. Savepoints can nest."""
-    undo, is_outermost = ledger.undo, ledger.undo is None
+def create_savepoint(store: Store) -> Savepoint:
+    """Start recording changes, and return a savepoint for `roll_back` and `release_savepoint`. Savepoints can
+    nest.
+    """
+    undo, is_outermost = store.undo, store.undo is None
     if undo is None:
-        undo = ledger.undo = Undo(ledger)
-        ledger.locks, ledger.means, ledger.requests = undo.locks, undo.means, undo.requests
-        ledger.collections.changes = undo.collections
-    return Savepoint(ledger, undo, is_outermost=is_outermost)
+        undo = store.undo = UndoLog(store)
+        store.locks, store.hold_times, store.reply_cache = (
+            undo.locks,
+            undo.hold_times,
+            undo.reply_cache,
+        )
+        store.collections.undo_log = undo.collections
+    return Savepoint(store, undo, is_outermost=is_outermost)
 
 
-def end(ledger: Ledger, savepoint: Savepoint) -> None:
+def release_savepoint(store: Store, savepoint: Savepoint) -> None:
     """Release a savepoint and keep its changes. An enclosing savepoint can still roll them back."""
-    undo = ledger.undo
+    undo = store.undo
     if undo is None or not savepoint.is_outermost:
         return
-    ledger.undo = None
-    ledger.locks, ledger.means, ledger.requests = undo.locks.all, undo.means.all, undo.requests.all
-    ledger.collections.changes = None
+    store.undo = None
+    store.locks, store.hold_times, store.reply_cache = (
+        undo.locks.inner,
+        undo.hold_times.inner,
+        undo.reply_cache.inner,
+    )
+    store.collections.undo_log = None
     undo.collections.clear()
-    for name, held_ms in undo.means.observed:
-        ledger.means.observe(name, held_ms)
-    undo.requests.pass_on()
+    for name, held_ms in undo.hold_times.observed:
+        store.hold_times.observe(name, held_ms)
+    undo.reply_cache.flush()
 
 
-def roll_back(ledger: Ledger, savepoint: Savepoint) -> None:
-    """Undo all changes since a savepoint. The caller must still call `end`."""
-    undo = ledger.undo
+def roll_back(store: Store, savepoint: Savepoint) -> None:
+    """Undo all changes since a savepoint. The caller must still call `release_savepoint`."""
+    undo = store.undo
     assert undo is not None, "changes are not being recorded"
-    noted = undo.locks.before
+    saved = undo.locks.before
     # Iterate in reverse, so that each lock's oldest saved record wins.
-    before = dict(reversed(noted[savepoint.locks :]))
+    before = dict(reversed(saved[savepoint.locks :]))
     for name, lock in before.items():
-        ledger.put_back(name, lock)
-    del noted[savepoint.locks :]
-    ledger.collections.undo(savepoint.keys, savepoint.elements, savepoint.items)
-    ledger.queues.undo(undo.places[savepoint.places :])
-    del undo.places[savepoint.places :]
-    for name, number in reversed(undo.numbers[savepoint.numbers :]):
-        ledger.watched[name] = number
-    del undo.numbers[savepoint.numbers :]
-    del undo.means.observed[savepoint.observed :]
-    for key in list(undo.requests.given)[savepoint.given :]:
-        del undo.requests.given[key]
-    if undo.flushed is not None and not savepoint.has_flushed:
-        ledger.scripts.know_again(undo.flushed)
-        undo.flushed = None
-    ledger.libraries = savepoint.libraries
-    ledger.totals.revert(savepoint.totals)
-    ledger.last_version, ledger.changes = savepoint.last_version, savepoint.changes
-    ledger.script_clock = savepoint.script_clock
-    del ledger.events[savepoint.events :]
-    del ledger.ended[savepoint.ended :]
-    del ledger.item_waits.ready[savepoint.ready :]
+        store.roll_back_lock(name, lock)
+    del saved[savepoint.locks :]
+    store.collections.undo(savepoint.keys, savepoint.elements, savepoint.items)
+    store.queues.undo(undo.waiters[savepoint.waiters :])
+    del undo.waiters[savepoint.waiters :]
+    for name, number in reversed(undo.change_numbers[savepoint.change_numbers :]):
+        store.watched[name] = number
+    del undo.change_numbers[savepoint.change_numbers :]
+    del undo.hold_times.observed[savepoint.hold_time_samples :]
+    for key in list(undo.reply_cache.buffered)[savepoint.cached_replies :]:
+        del undo.reply_cache.buffered[key]
+    if undo.flushed_scripts is not None and not savepoint.has_flushed_scripts:
+        store.scripts.undo_clear(undo.flushed_scripts)
+        undo.flushed_scripts = None
+    store.libraries = savepoint.libraries
+    store.totals.revert(savepoint.totals)
+    store.last_version, store.last_change_number = (
+        savepoint.last_version,
+        savepoint.last_change_number,
+    )
+    store.script_clock = savepoint.script_clock
+    del store.events[savepoint.events :]
+    del store.ended_waits[savepoint.ended_waits :]
+    del store.blocked_pops.ready_keys[savepoint.ready_keys :]

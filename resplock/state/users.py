@@ -13,10 +13,10 @@ from msgspec.structs import replace
 
 from resplock import limits
 from resplock.acl.permissions import Permissions
-from resplock.operations import DeleteUsers, Numbers, PutUser, Refused, User
+from resplock.operations import AclDelUser, AclSetUser, Numbers, Rejected, User
 
 if TYPE_CHECKING:
-    from resplock.state.ledger import Ledger
+    from resplock.state.store import Store
 
 
 class Users:
@@ -50,7 +50,7 @@ class Users:
             found = self._permissions[name] = Permissions(self.get(name) or User(name))
         return found
 
-    def readable(self, name: bytes) -> Callable[[bytes], bool] | None:
+    def read_filter(self, name: bytes) -> Callable[[bytes], bool] | None:
         """Return a predicate for the keys that a user may read, or None (all keys) if `name` is empty."""
         return self.permissions(name).may_read if name else None
 
@@ -78,30 +78,30 @@ class Users:
         self.changed_at = index
 
 
-def put_user(ledger: Ledger, operation: PutUser, index: int) -> Numbers | Refused:
+def acl_setuser(store: Store, operation: AclSetUser, index: int) -> Numbers | Rejected:
     """Apply ACL SETUSER as a compare-and-set on the user's `changed_at`.
 
     Return (1, log index) on success, or (-1, current `changed_at`) if the user has changed in the meantime.
     """
-    users, name = ledger.users, operation.user.name
+    users, name = store.users, operation.user.name
     known = users.get(name)
     changed_at = known.changed_at if known is not None else 0
-    if operation.before != changed_at:
+    if operation.expected_changed_at != changed_at:
         return Numbers((-1, changed_at))
     if known is None and len(users) >= limits.USERS_MAX:
-        return Refused(f"there are at most {limits.USERS_MAX} users")
+        return Rejected(f"there are at most {limits.USERS_MAX} users")
     users.put(operation.user, index)
     return Numbers((1, index))
 
 
-def delete_users(ledger: Ledger, operation: DeleteUsers, index: int) -> Numbers:
+def acl_deluser(store: Store, operation: AclDelUser, index: int) -> Numbers:
     """Apply ACL DELUSER. Return the number of deleted users, and the log index or 0 if none was deleted."""
-    count = sum([ledger.users.remove(name, index) for name in operation.names])
+    count = sum([store.users.remove(name, index) for name in operation.names])
     return Numbers((count, index if count else 0))
 
 
-HANDLERS: Final[dict[type[Any], Callable[[Ledger, Any, int], Numbers | Refused]]] = {
-    PutUser: put_user,
-    DeleteUsers: delete_users,
+HANDLERS: Final[dict[type[Any], Callable[[Store, Any, int], Numbers | Rejected]]] = {
+    AclSetUser: acl_setuser,
+    AclDelUser: acl_deluser,
 }
-"""The handler for each operation type: (ledger, operation, log index) -> answer."""
+"""The handler for each operation type: (store, operation, log index) -> answer."""

@@ -29,7 +29,7 @@ from resplock.resp.commands import COMMANDS
 from tests.attacks.server import DEADLINE_S, Server, array
 from tests.replies import parse_replies
 
-NEVER = {b"SHUTDOWN", b"KILL", b"PAUSE", b"FLUSHALL", b"FLUSHDB"}
+EXCLUDED_WORDS = {b"SHUTDOWN", b"KILL", b"PAUSE", b"FLUSHALL", b"FLUSHDB"}
 """Commands that would stop the server, close the monitoring connections, block other clients or delete their
 locks.
 """
@@ -72,7 +72,7 @@ def calls() -> list[list[bytes]]:
         for command in COMMANDS.values()
         for each in command.walk()
     ]
-    return [words for words in names if not NEVER & set(words)]
+    return [words for words in names if not EXCLUDED_WORDS & set(words)]
 
 
 CALLS = calls()
@@ -125,7 +125,7 @@ def make(rng: random.Random) -> bytes:
     for _ in range(rng.choice([0, 1, 1, 2, 5])):
         data = mutate(rng, data)
     upper = data.upper()
-    for word in NEVER:
+    for word in EXCLUDED_WORDS:
         if word in upper:
             return array(b"PING")
     return data
@@ -144,7 +144,7 @@ class Finding(Exception):
     """The server misbehaved."""
 
 
-def converse(server: Server, pieces: list[bytes]) -> tuple[list[object], bool]:
+def exchange(server: Server, pieces: list[bytes]) -> tuple[list[object], bool]:
     """Send the pieces. Return all replies, and whether a connection reset may have discarded some."""
     with server.connect() as link:
         link.socket.setsockopt(6, 1, 1)  # TCP_NODELAY: send each piece separately
@@ -183,7 +183,7 @@ def replies_in(received: bytes, *, whole: bool) -> list[object]:
     return replies
 
 
-def answers_in(replies: list[object]) -> int:
+def count_replies(replies: list[object]) -> int:
     """Count the replies to commands. Messages to subscribers are excluded, because they depend on timing."""
     told = (b"message", b"pmessage", b"smessage")
     return sum(
@@ -201,10 +201,10 @@ def attack(server: Server, seed: int, number: int) -> None:
     data = make(rng)
     pieces, others = cut(rng, data), cut(rng, data)
     try:
-        replies, was_reset = converse(server, pieces)
+        replies, was_reset = exchange(server, pieces)
         if number % 4 == 0 and not _MAY_WAIT.search(data):
-            again, was_reset_again = converse(server, others)
-            counts = answers_in(replies), answers_in(again)
+            again, was_reset_again = exchange(server, others)
+            counts = count_replies(replies), count_replies(again)
             if not (was_reset or was_reset_again) and counts[0] != counts[1]:
                 raise Finding(f"{counts[0]} replies, but split differently {counts[1]}")
     except (Finding, OSError) as error:

@@ -7,12 +7,12 @@ import random
 from resplock.raft import messages
 from resplock.raft.entries import Entry, EntryKind, Member
 from resplock.raft.messages import AppendRequest, Heartbeat, VoteRequest
-from resplock.server.peers import Identity, greeting
+from resplock.server.peers import Identity, handshake
 from resplock.server.peers.framing import frame
-from resplock.server.peers.greeting import ConnectionKind
+from resplock.server.peers.handshake import ConnectionKind
 from resplock.types import NodeId
 
-STRANGERS = [
+OTHER_PROTOCOLS = [
     b"GET / HTTP/1.1\r\nHost: localhost\r\n\r\n",
     b"*1\r\n$4\r\nPING\r\n",
     b"\x16\x03\x01\x02\x00\x01\x00\x01\xfc\x03\x03",
@@ -37,10 +37,10 @@ def hello(rng: random.Random, cluster: str, id: str = "evil") -> bytes:
             ConnectionKind.PROBE,
         ]
     )
-    return frame(greeting.encode(greeting.hello(identity, kind, "n1", rng.randrange(3))))
+    return frame(handshake.encode(handshake.hello(identity, kind, "n1", rng.randrange(3))))
 
 
-def honest(rng: random.Random, cluster: str, id: str = "evil") -> list[bytes]:
+def valid_frames(rng: random.Random, cluster: str, id: str = "evil") -> list[bytes]:
     """Return well-formed frames with arbitrary contents."""
     from_id, to_id = NodeId(id), NodeId(rng.choice(["n1", id, "n2"]))
     term, index = rng.choice([0, 1, 5, 2**40, 2**63 - 1]), rng.choice([0, 1, 9, 2**62])
@@ -58,15 +58,15 @@ def bytes_for(rng: random.Random, cluster: str, id: str = "evil") -> list[bytes]
     """Return the input for one connection, split into pieces."""
     match rng.randrange(5):
         case 0:
-            data = rng.choice(STRANGERS) + rng.randbytes(rng.randrange(200))
+            data = rng.choice(OTHER_PROTOCOLS) + rng.randbytes(rng.randrange(200))
         case 1:
             data = rng.randbytes(rng.randrange(1, 3000))
         case 2:
-            data = b"".join(honest(rng, cluster, id))
+            data = b"".join(valid_frames(rng, cluster, id))
         case 3:
-            data = _mutated(rng, b"".join(honest(rng, cluster, id)))
+            data = _mutated(rng, b"".join(valid_frames(rng, cluster, id)))
         case _:
-            frames = honest(rng, cluster, id)
+            frames = valid_frames(rng, cluster, id)
             frames[rng.randrange(len(frames))] = frame(rng.randbytes(rng.randrange(1, 400)))
             data = b"".join(frames)
     if rng.random() < 0.3:

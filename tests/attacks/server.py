@@ -264,7 +264,7 @@ class Server:
         raise ConnectionError("the server closes every connection")
 
     @property
-    def news(self) -> list[str]:
+    def log_lines(self) -> list[str]:
         """The log lines, excluding the audit log's line for each administrative command."""
         return [line for line in self.log.splitlines() if "[info     ] audit" not in line]
 
@@ -280,14 +280,14 @@ class Server:
         if self._bystander is None:
             self._bystander = Bystander(self.authenticated())
         Path(f"/proc/{self.pid}/clear_refs").write_text("5")  # reset the peak memory counter
-        before_mb, lines = self.memory_mb(), len(self.news)
+        before_mb, lines = self.memory_mb(), len(self.log_lines)
         self._bystander.slowest_s = 0.0
         yield self._bystander
         assert self.process.poll() is None, self.log
         self._bystander.check(latency_s_max)
         grown_mb = self.peak_mb - before_mb
         assert grown_mb < grows_mb_max, f"grew by {grown_mb:.0f} MB"
-        new = [line for line in self.news[lines:] if "snapshot taken" not in line]
+        new = [line for line in self.log_lines[lines:] if "snapshot taken" not in line]
         assert len(new) <= lines_max, "\n".join(new[:50])
         assert "Traceback" not in self.log, self.log
 

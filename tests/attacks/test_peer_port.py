@@ -14,11 +14,11 @@ from structlog.testing import capture_logs
 
 from resplock import limits
 from resplock.raft.entries import Member
-from resplock.server.peers import Identity, greeting
+from resplock.server.peers import Identity, handshake
 from resplock.server.peers.framing import frame
-from resplock.server.peers.greeting import ConnectionKind, Hello
+from resplock.server.peers.handshake import ConnectionKind, Hello
 from resplock.types import NodeId
-from tests.attacks.peer_port import STRANGERS, bytes_for
+from tests.attacks.peer_port import OTHER_PROTOCOLS, bytes_for
 from tests.server.peers.nodes import CLUSTER, Node, eventually, nodes, on_uvloop
 
 SEED = 20_261_124
@@ -41,9 +41,11 @@ async def attack(port: int, pieces: list[bytes], patience_s: float = 0.01) -> by
 
 
 async def still_talk(one: Node, two: Node, number: int) -> None:
-    assert one.say(two, number)
-    assert two.say(one, number)
-    await eventually(lambda: number in two.heard("n1") and number in one.heard("n2"))
+    assert one.send(two, number)
+    assert two.send(one, number)
+    await eventually(
+        lambda: number in two.received_from("n1") and number in one.received_from("n2")
+    )
 
 
 @pytest.mark.parametrize("part", range(3))
@@ -55,13 +57,13 @@ async def test_a_seeded_campaign(part: int) -> None:
             await two.linked(one)
             await eventually(lambda: one.peers.link(two.id).dialed)
             await eventually(lambda: one.peers.link(two.id).accepted)
-            downs = len(one.told("down"))
+            downs = len(one.events_of("down"))
             for number in range(part * 200, part * 200 + 200, 10):
                 rngs = [random.Random(f"{SEED}/{number + n}") for n in range(10)]
                 await asyncio.gather(*(attack(one.port, bytes_for(r, CLUSTER)) for r in rngs))
                 await still_talk(one, two, number + 1)
-            assert len([event for event in one.told("down") if event[1] == "n2"]) == downs
-            assert not [event for event in one.told("raft") if event[1] not in ("n2", "evil")]
+            assert len([event for event in one.events_of("down") if event[1] == "n2"]) == downs
+            assert not [event for event in one.events_of("raft") if event[1] not in ("n2", "evil")]
     assert len([line for line in logs if line["log_level"] != "info"]) < 20
 
 
@@ -70,12 +72,12 @@ async def test_a_seeded_campaign(part: int) -> None:
 async def test_a_server_that_was_let_in_and_then_sends_garbage(kind: ConnectionKind) -> None:
     """It is a guest of the right cluster: only its own link ends."""
     async with nodes("n1", "n2", Node("evil"), acquainted=False) as (one, two, evil):
-        two.knows(one)
+        two.set_members(one)
         await two.linked(one)
         for number in range(25):
             rng = random.Random(f"{SEED}/{kind}/{number}")
-            evil.knows()
-            evil.knows(one)  # it dials anew, without a pause
+            evil.set_members()
+            evil.set_members(one)  # it dials anew, without a pause
             await evil.linked(one)
             session = evil.peers.link(one.id).sending
             assert session is not None
@@ -85,7 +87,7 @@ async def test_a_server_that_was_let_in_and_then_sends_garbage(kind: ConnectionK
             await eventually(session.ended.is_set)
         await still_talk(one, two, 1)
         assert ("down", "n2") not in one.events
-        assert one.told("down").count(("down", "evil")) >= 25
+        assert one.events_of("down").count(("down", "evil")) >= 25
 
 
 @on_uvloop
@@ -112,7 +114,7 @@ async def test_nothing_is_kept_of_those_who_were_closed() -> None:
         await still_talk(one, two, 1)
 
 
-@pytest.mark.parametrize("data", STRANGERS)
+@pytest.mark.parametrize("data", OTHER_PROTOCOLS)
 @on_uvloop
 async def test_other_protocols_are_closed_at_once_and_logged_once(data: bytes) -> None:
     with capture_logs() as logs:
@@ -130,8 +132,8 @@ async def test_those_who_say_nothing_make_way_and_are_closed_in_the_end() -> Non
     async with nodes("n1", "n2", acquainted=False) as (one, two):
         silent = [socket.create_connection(("127.0.0.1", one.port)) for _ in range(50)]
         try:
-            await eventually(lambda: len(one.peers.listener) == limits.PEER_STRANGERS_MAX)
-            two.knows(one)
+            await eventually(lambda: len(one.peers.listener) == limits.PEER_PENDING_HANDSHAKES_MAX)
+            two.set_members(one)
             await two.linked(one)
             await eventually(lambda: len(one.peers.listener) == 0)
             for one_of_them in silent:
@@ -148,12 +150,12 @@ async def test_those_who_say_nothing_make_way_and_are_closed_in_the_end() -> Non
 async def test_a_session_that_is_never_completed_is_closed() -> None:
     async with nodes("n1") as (one,):
         member = Member(NodeId("n2"), "u", "x:1", "x:2")
-        mine = greeting.hello(Identity(member, 1, CLUSTER), ConnectionKind.RAFT, "n1", 1)
-        answer = await attack(one.port, [frame(greeting.encode(mine))], patience_s=10)
-        said = greeting.decode(answer[4:])
+        mine = handshake.hello(Identity(member, 1, CLUSTER), ConnectionKind.RAFT, "n1", 1)
+        answer = await attack(one.port, [frame(handshake.encode(mine))], patience_s=10)
+        said = handshake.decode(answer[4:])
         assert isinstance(said, Hello)
         assert said.member == one.identity.member
-        assert one.told("up") == []
+        assert one.events_of("up") == []
         await eventually(lambda: not one.peers.links)
 
 
@@ -161,12 +163,12 @@ async def test_a_session_that_is_never_completed_is_closed() -> None:
 async def test_a_length_within_the_bound_does_not_reserve_memory() -> None:
     async with nodes("n1") as (one,):
         found = []
-        for _ in range(limits.PEER_STRANGERS_MAX):
+        for _ in range(limits.PEER_PENDING_HANDSHAKES_MAX):
             link = socket.create_connection(("127.0.0.1", one.port))
-            link.sendall(limits.PEER_GREETING_BYTES_MAX.to_bytes(4, "big") + b"RLPL\x01")
+            link.sendall(limits.PEER_HANDSHAKE_BYTES_MAX.to_bytes(4, "big") + b"RLPL\x01")
             found.append(link)
         await eventually(lambda: len(one.peers.listener) == len(found))
-        held = sum(stream.held for stream in one.peers.listener.unidentified)
+        held = sum(stream.buffered_bytes for stream in one.peers.listener.unidentified)
         assert held < 200 * len(found)
         for link in found:
             link.close()

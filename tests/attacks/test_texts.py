@@ -77,7 +77,9 @@ def test_a_text_stays_a_text(server: Server, text: bytes) -> None:
                 line = received.split(b"\r\n")[0]
                 assert not set(line) & set(b"\r\n\0")
                 assert len(line) <= 1 + 1_024
-    assert text.strip()[:20].decode("latin-1") not in "\n".join(server.news) or not text.strip()
+    assert (
+        text.strip()[:20].decode("latin-1") not in "\n".join(server.log_lines) or not text.strip()
+    )
     assert "\x1b" not in server.log
 
 
@@ -152,7 +154,7 @@ def test_globs_that_take_long_elsewhere(long_keys: Server, glob: bytes) -> None:
 def test_a_page_of_long_keys(tmp_path: Path) -> None:
     slow = b"*" + b"?" * 500 + b"[^b]*"  # matches after a quarter of a millisecond
     with Server(tmp_path) as server, server.connect() as link:
-        fill(link, b"many", limits.LIST_LOOKED_AT_MAX)
+        fill(link, b"many", limits.LIST_EXAMINED_MAX)
         with server.watched(latency_s_max=1):
             link.call(b"LOCK.LIST", b"MATCH", slow, b"OWNER", slow + b"x")
 

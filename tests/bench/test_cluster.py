@@ -4,7 +4,7 @@ from typing import Any
 
 import pytest
 
-from bench.cluster import Status, agreed_leader, leader_of_whole, status_of
+from bench.cluster import Status, agreed_leader, converged_leader, status_of
 from bench.servers import free_port
 
 
@@ -27,7 +27,7 @@ class TestLeader:
 
     def test_all_name_one_in_one_term(self) -> None:
         assert agreed_leader([self.LEADER, self.FOLLOWER]) == "n1"
-        assert leader_of_whole([self.LEADER, self.FOLLOWER]) == "n1"
+        assert converged_leader([self.LEADER, self.FOLLOWER]) == "n1"
 
     @pytest.mark.parametrize(
         "other",
@@ -48,7 +48,7 @@ class TestLeader:
     def test_a_node_that_lags_is_waited_for(self, lag: dict[str, int]) -> None:
         behind = self.FOLLOWER._replace(**lag)
         assert agreed_leader([self.LEADER, behind]) == "n1"
-        assert leader_of_whole([self.LEADER, behind]) is None
+        assert converged_leader([self.LEADER, behind]) is None
 
 
 def test_no_port_is_given_twice_to_one_cluster(monkeypatch: pytest.MonkeyPatch) -> None:

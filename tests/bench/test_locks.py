@@ -7,7 +7,7 @@ import asyncio
 
 import pytest
 
-from bench.locks import KINDS, Kind, measure_kind
+from bench.locks import LOCK_PAIRS, LockPair, measure_pair
 from tests.e2e.conftest import make_server, server
 from tests.e2e.process import ServerProcess
 
@@ -15,10 +15,10 @@ __all__ = ["make_server", "server"]
 
 
 @pytest.mark.e2e
-@pytest.mark.parametrize("kind", KINDS, ids=["sync", "asyncio"])
-def test_both_are_measured(kind: Kind, server: ServerProcess) -> None:
+@pytest.mark.parametrize("kind", LOCK_PAIRS, ids=["sync", "asyncio"])
+def test_both_are_measured(kind: LockPair, server: ServerProcess) -> None:
     options = argparse.Namespace(pairs=2, locks=5)
-    ours, theirs, ratio = asyncio.run(measure_kind(kind, server.port, options))
+    ours, theirs, ratio = asyncio.run(measure_pair(kind, server.port, options))
     assert ours.value > 0
     assert theirs.value > 0
     assert ratio.value > 0

@@ -29,7 +29,7 @@ class TestPoints:
 class TestReport:
     def test_three_nodes(self, capsys: pytest.CaptureFixture[str]) -> None:
         report = Report(BOUNDS[3])
-        for point in BOUNDS[3].least:
+        for point in BOUNDS[3].minimum:
             report.add(point, runs(point, redis=[1000, 2000, 1000], resplock=[550, 1200, 700]))
         report.finish()
         shown = capsys.readouterr().out.splitlines()
@@ -55,7 +55,7 @@ class TestReport:
 
     def test_a_mean_that_is_too_low(self) -> None:
         report = Report(BOUNDS[1])
-        for point in BOUNDS[1].least:
+        for point in BOUNDS[1].minimum:
             report.add(point, runs(point, redis=[1000], resplock=[700]))
         report.finish()
         assert report.missed == ["ratio of all points: 0.70, at least 0.71"]

@@ -81,24 +81,24 @@ class TestWaiters:
     def test_each_release_hands_over_to_one_until_nobody_waits(self) -> None:
         with waiters_of(FakeNode(), 6) as waiters:
             for _ in range(2):
-                waiters.line_up()
+                waiters.enqueue_all()
                 assert waiters.hand_over_once(0.02) == 1
                 handovers = waiters.hand_over_all()
                 assert len(handovers) == 5
                 assert all(each.sent_s < each.acknowledged_s for each in handovers)
-                assert all(each.sent_s < each.told_s for each in handovers)
+                assert all(each.sent_s < each.granted_s for each in handovers)
                 sent = [each.sent_s for each in handovers]
                 assert sent == sorted(sent)
 
     def test_nobody_woken_is_seen(self, monkeypatch: pytest.MonkeyPatch) -> None:
         with waiters_of(FakeNode(wakes=0), 3) as waiters:
-            waiters.line_up()
+            waiters.enqueue_all()
             monkeypatch.setattr("bench.waiters.DEADLINE_S", 0.05)
             with pytest.raises(BenchError, match="no waiter was granted"):
                 waiters.hand_over_once(0.02)
 
     def test_two_woken_by_one_release_are_seen(self) -> None:
         with waiters_of(FakeNode(wakes=2), 6) as waiters:
-            waiters.line_up()
+            waiters.enqueue_all()
             with pytest.raises(BenchError, match="out of order"):
                 waiters.hand_over_once(0.2)

@@ -10,31 +10,31 @@ import pytest
 from bench import waiting
 from bench.client import Client
 from bench.cluster import Cluster
-from bench.lines import Line
 from bench.lockbench import SHARED_NAMES, Lockbench
 from bench.report import Point
+from bench.results import Measurement
 from bench.servers import BenchError
 from bench.subscribers import listening
-from bench.waiters import HandOver
+from bench.waiters import Handover
 from bench.waiting import (
     cost_percent,
-    found_by,
     latency_lines,
     measure_chain,
     measure_expiry,
-    measure_refusals,
+    measure_rejections,
+    run_lockbench,
 )
 
 pytestmark = pytest.mark.rare
 
 
-def value_of(lines: list[Line], what: str) -> float:
+def value_of(lines: list[Measurement], what: str) -> float:
     (value,) = (line.value for line in lines if what in line.what)
     return value
 
 
 def test_a_handover_is_measured_from_the_release_and_from_its_acknowledgement() -> None:
-    handovers = [HandOver(1.0, 1.002, 1.005), HandOver(2.0, 2.004, 2.003)]
+    handovers = [Handover(1.0, 1.002, 1.005), Handover(2.0, 2.004, 2.003)]
     lines = list(latency_lines("2 waiters", 2.0, handovers))
     assert value_of(lines, "acknowledged to next grant, p50") == pytest.approx(-1)
     assert value_of(lines, "acknowledged to next grant, p99") == pytest.approx(3)
@@ -55,7 +55,7 @@ def cluster(tmp_path: Path) -> Iterator[Cluster]:
 
 
 def test_a_short_chain(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(waiting, "ALONE_S", 0.1)
+    monkeypatch.setattr(waiting, "BASELINE_S", 0.1)
     monkeypatch.setattr(waiting, "LISTEN_S", 0.02)
     options = argparse.Namespace(waiters=12)
     lines = list(measure_chain(lambda: Cluster(tmp_path, 3), options))
@@ -70,7 +70,7 @@ def test_a_short_chain(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
 
 def test_refused_tries_are_counted_beside_granted_locks(tmp_path: Path) -> None:
     options = argparse.Namespace(connections=4, pairs=1, seconds=0.2)
-    lines = list(measure_refusals(lambda: Cluster(tmp_path, 3), options))
+    lines = list(measure_rejections(lambda: Cluster(tmp_path, 3), options))
     granted, refused = (
         value_of(lines, what) for what in ("granted and released", "acquires rejected")
     )
@@ -84,9 +84,9 @@ def test_a_load_that_finds_its_locks_held_is_no_measurement(cluster: Cluster) ->
         for number in range(SHARED_NAMES):
             client.call("SET", f"held:{number}", "somebody")
     command = Lockbench().command(leader, Point(1), 0.1, 0.0, held="held")
-    assert found_by(command, refused=True)["refusals"] > 0
+    assert run_lockbench(command, refused=True)["refusals"] > 0
     with pytest.raises(BenchError, match="unexpected replies"):
-        found_by(command)
+        run_lockbench(command)
 
 
 def test_locks_end_together(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

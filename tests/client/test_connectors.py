@@ -131,12 +131,12 @@ class TestErrorKinds:
 
     def test_every_code_of_the_reference_is_known(self) -> None:
         """A code that nobody thought of would be raised at once, and lose what may be retried."""
-        from resplock.resp.failures import ERRORS
+        from resplock.resp.error_codes import ERROR_CODES
 
         retried = {"INDOUBT", "CLUSTERDOWN", "BUSY", "LOADING", "MOVED", "NOQUORUM"}
         about_the_hold = {"NOTHELD", "NOTOWNER", "STALE"}
         about_the_wait = {"QUEUEFULL", "DEADLOCK", "UNBLOCKED"}
-        for code in ERRORS:
+        for code in ERROR_CODES:
             is_final = classify(error_reply(f"{code} text")) is ErrorKind.FINAL
             assert is_final == (code not in retried | about_the_hold | about_the_wait), code
 

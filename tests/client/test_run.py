@@ -220,7 +220,7 @@ class TestCommand:
 
     def test_input_and_arguments_are_passed_on(self, server: ServerProcess, name: str) -> None:
         code = "import sys; print(sys.stdin.read() + sys.argv[1])"
-        done = run_to_its_end(*words(server, name, "--", *SAY, code, "--lock"), given="one ")
+        done = run_to_its_end(*words(server, name, "--", *SAY, code, "--lock"), stdin_text="one ")
         assert done.output == "one --lock\n"
 
     def test_options_of_the_command_need_no_dashes_before_it(

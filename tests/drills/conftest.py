@@ -15,8 +15,8 @@ from tests.drills.site import Site
 from tests.e2e.cluster import Cluster
 
 TIMEOUT_S = 300
-WHY_NOT = machines.why_not()
-FORM = "compiled" if compiled.is_current() else "pure Python"
+SKIP_REASON = machines.skip_reason()
+BUILD = "compiled" if compiled.is_current() else "pure Python"
 """The build that the nodes run."""
 _LOGS = pytest.StashKey[Callable[[], dict[str, str]]]()
 _LOG_CHARACTERS_MAX = 8_000
@@ -36,13 +36,13 @@ def new_site(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Site]:
 
     The report of a failed drill includes their logs.
     """
-    if WHY_NOT:
-        pytest.skip(WHY_NOT)
+    if SKIP_REASON:
+        pytest.skip(SKIP_REASON)
     made = Site(tmp_path, spare=1)
     request.node.stash[_LOGS] = lambda: {id: made.log(id) for id in made.machines}
     try:
         made.start()
-        assert FORM in made["n1"].do("resplock --version")
+        assert BUILD in made["n1"].do("resplock --version")
         yield made
     finally:
         made.close()
@@ -75,7 +75,7 @@ def nodes(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Cluster]:
     try:
         made.start().wait_for_newest_level()
         builds = {status["build"] for status in made.statuses().values()}
-        assert builds == {f"Git checkout, {FORM}"}
+        assert builds == {f"Git checkout, {BUILD}"}
         yield made
     finally:
         made.discard()

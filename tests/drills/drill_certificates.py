@@ -6,7 +6,7 @@ import random
 import ssl
 from pathlib import Path
 
-from tests.certificates import Authority
+from tests.certificates import CertificateAuthority
 from tests.drills.site import FILES, PORT, USERS, Site, step
 
 RELOAD = step("security.md", "systemctl reload")
@@ -27,15 +27,15 @@ def test_renewed_certificates_disturb_nobody(site: Site, rng: random.Random) -> 
     site.type("n1", RELOAD)
     with site.load(rng) as load:
         for id in site.nodes:
-            site.certify(id)
+            site.issue_certificates(id)
             assert not uses_new_certificate(site, id)
             if id != "n1":
                 site.type(id, RELOAD)
-            site.shows(id, RENEWED)
+            site.wait_for_log(id, RENEWED)
             assert uses_new_certificate(site, id)
         for team in USERS:
             load.change(team)
-        load.go_on()
+        load.wait_for_progress()
     assert load.errors == []
 
 
@@ -43,7 +43,7 @@ def test_certificates_of_a_new_authority_disturb_nobody(
     site: Site, rng: random.Random, tmp_path: Path
 ) -> None:
     """At the end nobody accepts the old one, and still nobody has noticed."""
-    old, new = site.authority, Authority(tmp_path / "new", "new authority")
+    old, new = site.authority, CertificateAuthority(tmp_path / "new", "new authority")
     for id in site.nodes:
         site[id].path("/root/old-ca.crt").write_bytes(old.file.read_bytes())
         site[id].path("/root/new-ca.crt").write_bytes(new.file.read_bytes())
@@ -52,23 +52,23 @@ def test_certificates_of_a_new_authority_disturb_nobody(
         for id in site.nodes:
             site.type(id, TRUST_BOTH)
             site.type(id, RELOAD)
-            site.shows(id, f"{ACCEPTED} names='authority, new authority'")
-        load.go_on()
+            site.wait_for_log(id, f"{ACCEPTED} names='authority, new authority'")
+        load.wait_for_progress()
         site.authority = new
-        site.certify_programs()
+        site.issue_client_certificates()
         for id in site.nodes:
-            site.certify(id)
+            site.issue_certificates(id)
             site.type(id, RELOAD)
-            site.shows(id, RENEWED)
+            site.wait_for_log(id, RENEWED)
             assert uses_new_certificate(site, id)
-        load.go_on()
+        load.wait_for_progress()
         site.trust(new)
         for id in site.nodes:
             site.type(id, TRUST_NEW)
             site.type(id, RELOAD)
-            site.shows(id, f"{ACCEPTED} names='new authority'")
+            site.wait_for_log(id, f"{ACCEPTED} names='new authority'")
         for team in USERS:
             load.change(team)
-        load.go_on()
+        load.wait_for_progress()
     assert load.errors == []
     site.restart_nodes()

@@ -19,18 +19,18 @@ TIMEOUTS = r"(any one node|with Sentinel|Redis Cluster): (TimeoutError|Connectio
 def lose(site: Site, load: Load, id: str) -> None:
     """The programs go on, at the latest after their timeouts."""
     site[id].lose()
-    load.go_on()
+    load.wait_for_progress()
     [status] = {site.status(each)["leader_id"] for each in site.nodes if each != id}
     assert status != id
 
 
 def use_new_node(site: Site, load: Load) -> None:
     """The programs learn the addresses, and each node can be restarted."""
-    site.wait_until_whole()
+    site.wait_until_healthy()
     load.errors.clear()
     for team in USERS:
         load.change(team, hosts=[site[id].host for id in site.nodes])
-    load.go_on()
+    load.wait_for_progress()
     assert load.errors == []
     site.type("n1", Example("resplock status", ["3 nodes, 3 up; ...", "..."]))
 
@@ -43,8 +43,8 @@ def test_a_lost_machine_is_replaced_with_its_name_and_address(
     lost = leader if is_leader else next(id for id in site.nodes if id != leader)
     with site.load(rng) as load:
         lose(site, load, lost)
-        assert load.errors_but(TIMEOUTS) == []
-        site.equip(lost)
+        assert load.unexpected_errors(TIMEOUTS) == []
+        site.provision(lost)
         site.configure(lost)
         site[lost].do("systemctl enable --now resplock")
         use_new_node(site, load)
@@ -56,17 +56,17 @@ def test_a_lost_machine_is_replaced_at_another_address(
 ) -> None:
     with site.load(rng) as load:
         lose(site, load, "n3")
-        assert load.errors_but(TIMEOUTS) == []
+        assert load.unexpected_errors(TIMEOUTS) == []
         site.type("n2", REMOVE)
         site.nodes.remove("n3")
         if name == "n3":
             site.move("n3")
-        site.equip(name)
+        site.provision(name)
         host = site[name].host
         site.configure(name, cluster="", join=f"n1.{DOMAIN}:{PORT}", announce_host=host)
         site[name].do("systemctl enable --now resplock")
-        site.shows(name, "waiting to be added to a cluster")
-        site.shows(name, " ready on ")
+        site.wait_for_log(name, "waiting to be added to a cluster")
+        site.wait_for_log(name, " ready on ")
         with site.access("shipping", "default", FIRST_PASSWORD).client(host) as intruder:
             assert intruder.acl_whoami() == "default"
             site.type("n2", ADD, instead={"n4": name, "10.0.0.4": host})

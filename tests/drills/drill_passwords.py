@@ -25,7 +25,7 @@ def test_a_new_password_of_the_operator(site: Site, rng: random.Random) -> None:
         site.type("n2", status)
         site.type("n3", REMOVE, instead=words)
         site.type("n1", status)
-        load.go_on()
+        load.wait_for_progress()
     assert load.errors == []
     with pytest.raises(AssertionError, match="wrong user or password"):
         site.type("n1", status, password=OPERATORS_PASSWORD)
@@ -39,10 +39,10 @@ def test_a_new_password_for_all_and_then_users(new_site: Site, rng: random.Rando
         for team in USERS:
             load.change(team, password=NEW)
         site.type("n2", REMOVE, "default", NEW, words)
-        load.go_on()
+        load.wait_for_progress()
         site.make_users(NEW)
         for team, password in USERS.items():
             load.change(team, user=team, password=password)
         site.turn_default_off()
-        load.go_on()
+        load.wait_for_progress()
     assert load.errors == []

@@ -14,5 +14,5 @@ def test_nodes_are_restarted_one_after_another(site: Site, rng: random.Random) -
     with site.load(rng) as load:
         for _ in range(2):
             site.restart_nodes()
-            load.go_on()
-    assert load.errors_but(r"(any one node|with Sentinel): ConnectionError") == []
+            load.wait_for_progress()
+    assert load.unexpected_errors(r"(any one node|with Sentinel): ConnectionError") == []

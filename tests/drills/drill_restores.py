@@ -25,7 +25,7 @@ def connect(site: Site, load: Load) -> None:
     for team in USERS:
         load.change(team, hosts=[site[id].host for id in site.nodes])
     load.errors.clear()
-    load.go_on()
+    load.wait_for_progress()
     assert load.errors == []
 
 
@@ -34,21 +34,21 @@ def start_alone(site: Site, id: str) -> None:
     site.nodes = [id]
     site.configure(id, cluster="", announce_host=site[id].host)
     site[id].do("systemctl enable --now resplock")
-    site.wait_until_whole()
+    site.wait_until_healthy()
 
 
 def join(site: Site, first: str, *others: str) -> None:
     """Let new machines join the first node."""
     for id in others:
-        site.equip(id)
+        site.provision(id)
         host = site[id].host
         site.configure(id, cluster="", join=f"{first}.{DOMAIN}:{PORT}", announce_host=host)
         site[id].do("systemctl enable --now resplock")
-        site.shows(id, " ready on ")
+        site.wait_for_log(id, " ready on ")
         words = {"n4": id, "10.0.0.4": host, f"n1.{DOMAIN}": f"{first}.{DOMAIN}"}
         site.type(first, ADD, instead=words)
         site.nodes.append(id)
-        site.wait_until_whole()
+        site.wait_until_healthy()
 
 
 def know_others(site: Site, first: str, other: str) -> None:
@@ -56,7 +56,7 @@ def know_others(site: Site, first: str, other: str) -> None:
     join = f"{other}.{DOMAIN}:{PORT}"
     site.configure(first, cluster="", join=join, announce_host=site[first].host)
     site[first].do("systemctl restart resplock")
-    site.wait_until_whole()
+    site.wait_until_healthy()
 
 
 def version_of(site: Site, id: str) -> int:
@@ -70,7 +70,7 @@ def version_of(site: Site, id: str) -> int:
 def test_a_majority_is_lost(site: Site, rng: random.Random) -> None:
     version = version_of(site, "n1")
     with site.load(rng) as load:
-        site.wait_until_whole()
+        site.wait_until_healthy()
         for id in ("n2", "n3"):
             site[id].lose()
         shown = site.type("n1", Example(STATUS, ["3 nodes, 1 up; ...", "..."]), expected=1)
@@ -80,13 +80,13 @@ def test_a_majority_is_lost(site: Site, rng: random.Random) -> None:
         site.type("n1", FROM_NODE)
         start_alone(site, "n1")
         assert version_of(site, "n1") == version
-        assert load.errors_but(OUTAGE) == []
+        assert load.unexpected_errors(OUTAGE) == []
         connect(site, load)
         join(site, "n1", "n2", "n3")
         connect(site, load)
         know_others(site, "n1", "n2")
-        load.go_on()
-    assert load.errors_but("Connection") == []
+        load.wait_for_progress()
+    assert load.unexpected_errors("Connection") == []
 
 
 @pytest.mark.parametrize("is_package", [True, False])
@@ -101,11 +101,11 @@ def test_a_backup_is_restored_on_another_machine(
         line = BACKUP.command.removeprefix("5 3 * * *").replace("\\%", "%")
         assert not any("PASSWORD" in each for each in variables)
         site["n1"].do("\n".join(["set -a", *variables, "date() { echo Mon; }", line]))
-        load.go_on()
+        load.wait_for_progress()
     copy = site["n1"].path("/var/backups/resplock-Mon").read_bytes()
     for id in site.nodes:
         site[id].lose()
-    site.equip("n4")
+    site.provision("n4")
     site["n4"].path("/var/backups/resplock-Mon").write_bytes(copy)
     if is_package:
         site["n4"].do("install -d -o resplock -g resplock -m 700 /var/lib/resplock")
@@ -116,5 +116,5 @@ def test_a_backup_is_restored_on_another_machine(
         join(site, "n4", "n1", "n2")
         connect(site, load)
         know_others(site, "n4", "n1")
-        load.go_on()
-    assert load.errors_but("Connection") == []
+        load.wait_for_progress()
+    assert load.unexpected_errors("Connection") == []

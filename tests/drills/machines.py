@@ -1,7 +1,7 @@
 """Isolated machines, each with its own systemd, file system, host name and address.
 
 A machine starts with an in-memory copy of the host's files, and with resplock from this clone. Nothing
-survives its loss. Requires Linux, root and systemd; `why_not` reports what is missing.
+survives its loss. Requires Linux, root and systemd; `skip_reason` reports what is missing.
 """
 
 from __future__ import annotations
@@ -20,13 +20,13 @@ from tests.e2e.waiting import DEADLINE_S, eventually
 _BOOT = Path(__file__).with_name("boot.sh")
 _SYSTEMD = Path("/lib/systemd/systemd")
 _ENVIRONMENT = ("env", "-i", "PATH=/usr/sbin:/usr/bin:/sbin:/bin", "HOME=/root", "LANG=C.UTF-8")
-_PATIENCE_S = 3 * DEADLINE_S
+_COMMAND_TIMEOUT_S = 3 * DEADLINE_S
 """The timeout for one command."""
 
 
-def why_not() -> str:
+def skip_reason() -> str:
     """Return the reason why machines cannot run here, or "" if they can."""
-    if reason := network.why_not():
+    if reason := network.skip_reason():
         return reason
     if not _SYSTEMD.exists():
         return "the package systemd is missing"
@@ -60,7 +60,7 @@ class Machine:
     def is_up(self) -> bool:
         return self._process is not None
 
-    def begin(self) -> None:
+    def boot(self) -> None:
         """Boot the machine with a fresh copy of the host's files, without waiting for it."""
         groups = _control_groups()
         assert groups
@@ -71,7 +71,7 @@ class Machine:
         words = (str(self._directory), str(self._group), self.id, str(ROOT))
         self._process = subprocess.Popen([*inside, str(_BOOT), *words], stdin=subprocess.DEVNULL)
 
-    def wait_until_it_is_up(self) -> None:
+    def wait_until_up(self) -> None:
         """Wait until the machine can run commands."""
         assert self._process
         children = Path(f"/proc/{self._process.pid}/task/{self._process.pid}/children")
@@ -120,7 +120,7 @@ class Machine:
             stdout=subprocess.PIPE,
             stderr=subprocess.STDOUT,
             text=True,
-            timeout=_PATIENCE_S,
+            timeout=_COMMAND_TIMEOUT_S,
         )
         assert expected in (any, done.returncode), f"{command}: {done.returncode}\n{done.stdout}"
         return done.stdout

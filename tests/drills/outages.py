@@ -10,20 +10,20 @@ from collections.abc import Callable, Iterable, Sequence
 from contextlib import suppress
 from threading import Thread
 
-from tests.drills.traces import Notes, data_of, faults
-from tests.drills.works import LIBRARY, Works
+from tests.drills.traces import Observations, anomalies, data_of
+from tests.drills.workload import LIBRARY, Workload
 from tests.e2e.cluster import Cluster, ClusterNode, paused
 from tests.e2e.process import COMMAND, run
 from tests.e2e.waiting import eventually
-from tests.e2e.wire import Closed
+from tests.e2e.wire import ConnectionClosed
 
 _ITEM = " " * 1000
 """A filler item, which contains no token."""
 
 
-GoOn = Callable[[], None]
+RunLoad = Callable[[], None]
 """Lets the clients run for a while."""
-Outage = Callable[[Cluster, ClusterNode, GoOn], None]
+Outage = Callable[[Cluster, ClusterNode, RunLoad], None]
 """A fault that is applied to one node."""
 
 
@@ -34,7 +34,7 @@ class Outages:
         """lists: the number of 10 KB lists to create, which slow down snapshots."""
         self.cluster = cluster
         self.rng = rng
-        self.told = Notes()
+        self.observed = Observations()
         self._clients = 0
         with cluster.leader().wire() as wire:
             assert wire.call("FUNCTION", "LOAD", "REPLACE", LIBRARY) == b"traces"
@@ -46,15 +46,15 @@ class Outages:
 
         answers: the number of replies to wait for between steps.
         """
-        with Works(list(self.cluster), self.rng, self._clients) as works:
+        with Workload(list(self.cluster), self.rng, self._clients) as works:
             for happens in outages:
-                works.go_on(answers)
+                works.wait_for_replies(answers)
                 node = self.rng.choice(list(self.cluster))
-                happens(self.cluster, node, lambda: works.go_on(answers))
-                self.cluster.wait_until_whole()
-            works.go_on(answers)
+                happens(self.cluster, node, lambda: works.wait_for_replies(answers))
+                self.cluster.wait_until_healthy()
+            works.wait_for_replies(answers)
         for client in works.clients:
-            self.told.add(client.notes)
+            self.observed.add(client.notes)
         self._clients += len(works.clients)
 
     def restart_all(self) -> None:
@@ -66,62 +66,62 @@ class Outages:
     def check(self) -> None:
         """Compare each node's data with the clients' replies, and with the other nodes."""
         eventually(self._has_ended, "the expiry of all temporary tokens")
-        self.cluster.wait_until_whole()
-        found = {node.id: faults(self.told, data_of(node)) for node in self.cluster}
+        self.cluster.wait_until_healthy()
+        found = {node.id: anomalies(self.observed, data_of(node)) for node in self.cluster}
         assert not any(found.values()), found
         compared = run(*COMMAND, "compare", f"--port={self.cluster['n1'].port}")
         assert compared.status == 0, compared
 
     def _has_ended(self) -> bool:
         there = data_of(self.cluster.leader()).tokens
-        return self.told.ending.isdisjoint(there)
+        return self.observed.ending.isdisjoint(there)
 
 
-def snapshot_and_kill(cluster: Cluster, node: ClusterNode, go_on: GoOn) -> None:
+def snapshot_and_kill(cluster: Cluster, node: ClusterNode, run_load: RunLoad) -> None:
     """Restart a node from a new snapshot and the log after it."""
     assert isinstance(node.call("RAFT.SNAPSHOT"), dict)
-    go_on()
+    run_load()
     node.kill9()
-    go_on()
+    run_load()
     node.start()
 
 
-def kill_during_snapshot(cluster: Cluster, node: ClusterNode, go_on: GoOn) -> None:
+def kill_during_snapshot(cluster: Cluster, node: ClusterNode, run_load: RunLoad) -> None:
     """Kill a node while it takes a snapshot, so that it restarts from an earlier one."""
 
     def ask() -> None:
-        with suppress(OSError, Closed):
+        with suppress(OSError, ConnectionClosed):
             node.call("RAFT.SNAPSHOT")
 
     asking = Thread(target=ask)
     asking.start()
     node.kill9()
     asking.join()
-    go_on()
+    run_load()
     node.start()
 
 
-def kill_all(cluster: Cluster, node: ClusterNode, go_on: GoOn) -> None:
+def kill_all(cluster: Cluster, node: ClusterNode, run_load: RunLoad) -> None:
     """Kill all nodes, so that only the data on disk survives."""
     for each in cluster:
         each.kill9()
     cluster.start_nodes(*cluster)
 
 
-def stand_still(cluster: Cluster, node: ClusterNode, go_on: GoOn) -> None:
+def stand_still(cluster: Cluster, node: ClusterNode, run_load: RunLoad) -> None:
     """Pause a node, which may be the leader, while the others continue."""
     with paused(node):
-        go_on()
+        run_load()
 
 
-def stop(cluster: Cluster, node: ClusterNode, go_on: GoOn) -> None:
+def stop(cluster: Cluster, node: ClusterNode, run_load: RunLoad) -> None:
     """Shut a node down gracefully."""
     assert node.terminate() == 0
-    go_on()
+    run_load()
     node.start()
 
 
-def lead(cluster: Cluster, node: ClusterNode, go_on: GoOn) -> None:
+def lead(cluster: Cluster, node: ClusterNode, run_load: RunLoad) -> None:
     """Transfer leadership if possible, and take a snapshot on the new leader."""
     node.call("RAFT.TRANSFER", node.id)
     assert isinstance(node.call("RAFT.SNAPSHOT"), dict)

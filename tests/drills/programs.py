@@ -27,11 +27,11 @@ from tests.e2e.waiting import DEADLINE_S, eventually
 
 TTL_S, KEPT_TTL_S = 10.0, 30.0
 """The lock TTLs. An abandoned lock is unavailable for this long."""
-SOON_S = 3.0
+SHORT_TIMEOUT_S = 3.0
 """The timeout for replies that show whether a node is still reachable."""
-_AGAIN_S = 0.05
+_RETRY_DELAY_S = 0.05
 """The delay after an error."""
-_LOOKS_EVERY_S = 0.1
+_POLL_INTERVAL_S = 0.1
 """The interval at which an application checks that it still holds its lock."""
 _WORK_S = 0.005
 """The maximum time that an application works with or without a lock."""
@@ -53,7 +53,7 @@ class Access(NamedTuple):
 
         Timeouts must be short, because nothing else tells a client that a machine has vanished.
         """
-        patience = {"socket_timeout": SOON_S, "socket_connect_timeout": SOON_S}
+        patience = {"socket_timeout": SHORT_TIMEOUT_S, "socket_connect_timeout": SHORT_TIMEOUT_S}
         return {"username": self.user, "password": self.password, **self.files, **patience}
 
     def client(self, host: str, **more: Any) -> redis.Redis:
@@ -137,24 +137,24 @@ class Program(Thread):
         self._start = start
         self._load = load
         self._rng = random.Random(seed)
-        self._told_to_leave = Event()
+        self._restart_requested = Event()
 
     def leave(self) -> None:
         """Make the application release its lock and restart, or exit if the load has ended."""
-        self._told_to_leave.set()
+        self._restart_requested.set()
 
     def run(self) -> None:
         while not self._load.is_over:
-            self._told_to_leave.clear()
+            self._restart_requested.clear()
             try:
                 with ExitStack() as open_:
                     make_lock = self._start(self._load.access[self.team], self._rng, open_)
                     self.starts += 1
-                    while not (self._load.is_over or self._told_to_leave.is_set()):
+                    while not (self._load.is_over or self._restart_requested.is_set()):
                         self._work(make_lock)
             except (redis.RedisError, RedisClusterException, OSError) as error:
                 self._load.errors.append(f"{self.name}: {type(error).__name__}: {error}")
-                self._told_to_leave.wait(_AGAIN_S)
+                self._restart_requested.wait(_RETRY_DELAY_S)
             except AssertionError as error:
                 self.failure = error
                 return
@@ -176,10 +176,10 @@ class Program(Thread):
         self._pause()
 
     def _pause(self) -> None:
-        self._told_to_leave.wait(self._rng.uniform(0, _WORK_S))
+        self._restart_requested.wait(self._rng.uniform(0, _WORK_S))
 
 
-class Keeper(Program):
+class LongHolder(Program):
     """An application that holds and renews one lock for the whole run."""
 
     def __init__(self, team: str, load: Load) -> None:
@@ -190,7 +190,7 @@ class Keeper(Program):
         lock = make_lock(f"{self.team}:kept")
         with lock:  # raises on exit if the lock was lost
             self.done += 1
-            while not (lock.lost or self._told_to_leave.wait(_LOOKS_EVERY_S)):
+            while not (lock.lost or self._restart_requested.wait(_POLL_INTERVAL_S)):
                 pass
 
 
@@ -211,7 +211,7 @@ class Load:
         self._programs = [
             Program(team, start, self, rng.getrandbits(64)) for team in access for start in PROGRAMS
         ]
-        self._keepers = [Keeper(team, self) for team in access]
+        self._keepers = [LongHolder(team, self) for team in access]
         self._all = [*self._keepers, *self._programs]
 
     def __enter__(self) -> Load:
@@ -219,7 +219,7 @@ class Load:
             program.start()
         for keeper in self._keepers:
             self._wait(lambda keeper=keeper: keeper.done, f"{keeper.name} has it")
-        self.go_on()
+        self.wait_for_progress()
         return self
 
     def __exit__(self, *error: object) -> None:
@@ -249,7 +249,7 @@ class Load:
         except AssertionError as error:
             raise AssertionError(f"{error}; errors: {self.errors[-10:]}") from error
 
-    def go_on(self, times: int = 5) -> None:
+    def wait_for_progress(self, times: int = 5) -> None:
         """Wait until every application has completed `times` more lock cycles."""
         for program, enough in [(each, each.done + times) for each in self._programs]:
             self._wait(lambda it=program, n=enough: it.done >= n, f"{program.name} goes on")
@@ -261,7 +261,7 @@ class Load:
             program.leave()
             self._wait(lambda it=program, n=starts: it.starts > n, f"{program.name} starts again")
 
-    def errors_but(self, announced: str) -> list[str]:
+    def unexpected_errors(self, announced: str) -> list[str]:
         """Return the errors that do not match `announced`, a pattern for the documented ones."""
         return [each for each in self.errors if not re.search(announced, each)]
 

@@ -16,14 +16,14 @@ import redis
 from redis.backoff import NoBackoff
 from redis.retry import Retry
 
-from tests.certificates import CLIENT, Authority
+from tests.certificates import CLIENT, CertificateAuthority
 from tests.drills.machines import Machine
 from tests.drills.programs import Access, Load
 from tests.e2e import pages
 from tests.e2e.cluster import VOTERS
 from tests.e2e.network import Network
 from tests.e2e.pages import ROOT, Example
-from tests.e2e.terminal_session import is_as_shown
+from tests.e2e.terminal_session import matches_documented
 from tests.e2e.waiting import DEADLINE_S, eventually
 
 PORT = 7379
@@ -60,11 +60,11 @@ class Site:
     def __init__(self, directory: Path, size: int = 3, spare: int = 0) -> None:
         """size: the initial number of nodes. spare: the number of additional machines."""
         self.passwords = {"default": FIRST_PASSWORD, OPERATOR: OPERATORS_PASSWORD, **USERS}
-        self.authority = Authority(directory / "certificates")
+        self.authority = CertificateAuthority(directory / "certificates")
         self._logs: dict[str, str] = {}
         self._files = directory / "programs"
         self.trust(self.authority)
-        self.certify_programs()
+        self.issue_client_certificates()
         self._network = Network([f"n{number + 1}" for number in range(size + spare)])
         self._network.up()
         self.machines = {id: Machine(self._network, id) for id in self._network.ids}
@@ -87,16 +87,16 @@ class Site:
 
     # --- machines ---
 
-    def equip(self, *ids: str) -> None:
+    def provision(self, *ids: str) -> None:
         """Boot machines, and install resplock and a certificate on each."""
         for id in ids:
-            self[id].begin()
+            self[id].boot()
         for id in ids:
             machine = self[id]
-            machine.wait_until_it_is_up()
+            machine.wait_until_up()
             machine.path(FILES).mkdir()
             machine.path(f"{FILES}/ca.crt").write_bytes(self.authority.file.read_bytes())
-            self.certify(id)
+            self.issue_certificates(id)
             for file in ("deploy/resplock.service", "deploy/debian/resplock.toml"):
                 place = "/lib/systemd/system" if file.endswith("service") else "/etc"
                 machine.do(f"cp /opt/resplock/{file} {place}")
@@ -113,7 +113,7 @@ class Site:
         """Give a stopped machine an address that has not been used before."""
         self._network.move(id)
 
-    def certify(self, id: str) -> None:
+    def issue_certificates(self, id: str) -> None:
         """Install new certificates on a machine, for its node and for the operator."""
         machine = self[id]
         names = (id, f"{id}.{DOMAIN}", machine.host, "localhost", "127.0.0.1")
@@ -155,12 +155,12 @@ class Site:
 
     def start(self) -> None:
         """Start the cluster, with a password but no users yet."""
-        self.equip(*self.nodes)
+        self.provision(*self.nodes)
         for id in self.nodes:
             self.configure(id)
         for id in self.nodes:
             self[id].do("systemctl enable --now resplock")
-        self.wait_until_whole("default", FIRST_PASSWORD)
+        self.wait_until_healthy("default", FIRST_PASSWORD)
 
     def make_users(self, password: str = FIRST_PASSWORD) -> None:
         """Create the administrator and the applications' users. `password` is the default user's."""
@@ -186,7 +186,7 @@ class Site:
         except redis.RedisError as error:
             return {"error": str(error)}
 
-    def wait_until_whole(self, user: str = "", password: str = "") -> None:
+    def wait_until_healthy(self, user: str = "", password: str = "") -> None:
         """Wait until all nodes follow one leader and have applied all committed entries."""
 
         def is_whole() -> bool:
@@ -209,9 +209,9 @@ class Site:
         """Do a rolling restart, as documented."""
         for id in self.nodes:
             self[id].do("systemctl restart resplock")
-            self.wait_until_whole()
+            self.wait_until_healthy()
 
-    def shows(self, id: str, text: str) -> None:
+    def wait_for_log(self, id: str, text: str) -> None:
         """Wait until a node's log contains `text`."""
         eventually(lambda: text in self.log(id), f"{id} says {text!r}")
 
@@ -223,14 +223,14 @@ class Site:
 
     # --- the applications ---
 
-    def certify_programs(self) -> None:
+    def issue_client_certificates(self) -> None:
         """Issue new certificates for the applications."""
         for name in (OPERATOR, *USERS):
             files = self.authority.issue(name, purposes=[CLIENT])
             for kind in ("cert", "key"):
                 self._replace(f"{name}.{kind}", files[f"tls_{kind}_file"].read_bytes())
 
-    def trust(self, *authorities: Authority) -> None:
+    def trust(self, *authorities: CertificateAuthority) -> None:
         """Make the applications trust these CAs."""
         self._replace("ca", b"".join(each.file.read_bytes() for each in authorities))
 
@@ -290,5 +290,5 @@ class Site:
         printed = self[id].do(f"cd; source shell\n{command}", expected)
         assert "(error)" not in printed, f"{command}\n{printed}"
         if example.output:
-            assert is_as_shown(example.output, printed), f"{command}\n{printed}"
+            assert matches_documented(example.output, printed), f"{command}\n{printed}"
         return printed

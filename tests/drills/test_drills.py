@@ -13,10 +13,10 @@ from tests.drills.site import Site, step
 def test_a_new_password_disturbs_nobody(site: Site, rng: random.Random) -> None:
     with site.load(rng) as load:
         site.type("n1", step("users.md", "ACL SETUSER shipping '>a-new-password'"))
-        load.go_on()
+        load.wait_for_progress()
         load.change("shipping", password="a-new-password")
         site.type("n2", step("users.md", "ACL SETUSER shipping '<a-password'"))
-        load.go_on()
+        load.wait_for_progress()
     assert load.errors == []
 
 

@@ -10,7 +10,7 @@ import random
 import pytest
 
 from tests.drills.outages import Outages, kill_all, snapshot_and_kill
-from tests.drills.traces import Data, Notes, faults
+from tests.drills.traces import NodeData, Observations, anomalies
 from tests.e2e.cluster import Cluster
 
 
@@ -40,14 +40,16 @@ def test_nodes_have_what_clients_were_told_after_kills(nodes: Cluster, rng: rand
 )
 def test_faults_in_the_data_of_a_node_are_noticed(token: str, keys: list[str], fault: str) -> None:
     is_written = token not in ("refused", "unheard of")
-    told = Notes(written={token: 1 + ("two" in token)} if is_written else {}, keys={token: "a"})
+    told = Observations(
+        written={token: 1 + ("two" in token)} if is_written else {}, keys={token: "a"}
+    )
     told.refused |= {token} & {"refused"}
     told.unsure |= {token} & {"unsure"}
     told.removed |= {token} & {"removed"}
     told.ending |= {token} & {"ended"}
     told.taken.update({token} & {"handed out"})
     told.open_takes["a"] += token == "perhaps handed out"
-    assert list(faults(told, Data({token: keys}))) == ([fault] if fault else [])
+    assert list(anomalies(told, NodeData({token: keys}))) == ([fault] if fault else [])
 
 
 @pytest.mark.parametrize(
@@ -55,6 +57,6 @@ def test_faults_in_the_data_of_a_node_are_noticed(token: str, keys: list[str], f
 )
 def test_numbers_tell_how_often_a_command_was_done(number: int, fault: str) -> None:
     """It was done twice, and perhaps a third time."""
-    told = Notes()
+    told = Observations()
     told.raised["count"], told.perhaps_raised["count"] = 2, 1
-    assert list(faults(told, Data(numbers={"count": number}))) == ([fault] if fault else [])
+    assert list(anomalies(told, NodeData(numbers={"count": number}))) == ([fault] if fault else [])

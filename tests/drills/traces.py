@@ -17,12 +17,12 @@ from resplock.state.records import CollectionRecord, Lock, Mode
 from resplock.types import key_of
 from tests.e2e.process import ServerProcess
 
-_SHOWN = 5
+_EXAMPLES_MAX = 5
 """The number of example tokens shown for each anomaly."""
 
 
 @dataclass
-class Notes:
+class Observations:
     """The outcomes that one or more clients observed."""
 
     written: dict[str, int] = field(default_factory=dict)
@@ -51,14 +51,14 @@ class Notes:
     told: list[str] = field(default_factory=list)
     """Descriptions of replies that are wrong in themselves."""
 
-    def add(self, other: Notes) -> None:
+    def add(self, other: Observations) -> None:
         """Merge in another client's observations."""
         for mine, its in zip(vars(self).values(), vars(other).values(), strict=True):
             mine.extend(its) if isinstance(mine, list) else mine.update(its)
 
 
 @dataclass
-class Data:
+class NodeData:
     """The data of one node."""
 
     tokens: dict[str, list[str]] = field(default_factory=lambda: defaultdict(list))
@@ -78,7 +78,7 @@ class Data:
         """Add the owners of a lock or a semaphore, or the value of a string."""
         for hold in lock.holds:
             owner = hold.owner.decode()
-            self._add(key, owner, hold.terms.holds if hold.terms else 1)
+            self._add(key, owner, hold.terms.reentry_count if hold.terms else 1)
             self.versions[owner] = hold.version
             if owner.isdigit():
                 self.numbers[key] = int(owner)
@@ -91,10 +91,10 @@ class Data:
             self._add(key, name.decode(), float(element.value) if name.isdigit() else 0)
 
 
-def data_of(node: ServerProcess) -> Data:
+def data_of(node: ServerProcess) -> NodeData:
     """Take a snapshot on a node, and read its data from that snapshot."""
     assert isinstance(node.call("RAFT.SNAPSHOT"), dict)
-    directory, found = node.data_dir / "snapshots", Data()
+    directory, found = node.data_dir / "snapshots", NodeData()
     meta = snapshot_files.latest(directory)
     assert meta
     _, *chunks = snapshot_files.read(directory, meta)
@@ -109,61 +109,80 @@ def data_of(node: ServerProcess) -> Data:
     return found
 
 
-def faults(told: Notes, data: Data) -> dict[str, list[str]]:
+def anomalies(observed: Observations, data: NodeData) -> dict[str, list[str]]:
     """Return the anomalies in a node's data, with a few examples of each."""
     found: dict[str, list[str]] = defaultdict(list)
-    for fault, example in (*_of_tokens(told, data), *_of_numbers(told, data.numbers)):
+    for fault, example in (
+        *_token_anomalies(observed, data),
+        *_counter_anomalies(observed, data.numbers),
+    ):
         found[fault].append(example)
     return {
-        f"{fault}: {len(examples)}": sorted(examples)[:_SHOWN] for fault, examples in found.items()
+        f"{fault}: {len(examples)}": sorted(examples)[:_EXAMPLES_MAX]
+        for fault, examples in found.items()
     }
 
 
-def _of_tokens(told: Notes, data: Data) -> Iterator[tuple[str, str]]:
-    yield from (("told something wrong", each) for each in told.told)
-    yield from (("handed out twice", token) for token, times in told.taken.items() if times > 1)
+def _token_anomalies(observed: Observations, data: NodeData) -> Iterator[tuple[str, str]]:
+    yield from (("told something wrong", each) for each in observed.told)
+    yield from (("handed out twice", token) for token, times in observed.taken.items() if times > 1)
     missing: dict[str, list[str]] = defaultdict(list)
-    for token in {*told.written, *told.refused, *told.taken, *data.tokens}:
+    for token in {*observed.written, *observed.refused, *observed.taken, *data.tokens}:
         places = data.tokens.get(token, [])
-        shown, wanted = f"{token} in {', '.join(places)}", told.written.get(token, 0)
+        shown, wanted = f"{token} in {', '.join(places)}", observed.written.get(token, 0)
         if not wanted:
-            if places or token in told.taken:
-                yield ("refused, but done" if token in told.refused else "written by nobody"), shown
+            if places or token in observed.taken:
+                yield (
+                    ("refused, but done" if token in observed.refused else "written by nobody"),
+                    shown,
+                )
         elif len(places) > wanted:
             yield "there twice", shown
-        elif places and (token in told.removed or token in told.taken):
+        elif places and (token in observed.removed or token in observed.taken):
             yield "removed, and back again", shown
-        elif places and token in told.ending:
+        elif places and token in observed.ending:
             yield "not ended", shown
         elif 0 < len(places) < wanted:
             yield "done in part", shown
-        elif not places and _has_to_be_there(token, told):
-            missing[told.keys.get(token, "")].append(token)
-        elif places and token in told.versions and data.versions[token] != told.versions[token]:
+        elif not places and _must_exist(token, observed):
+            missing[observed.keys.get(token, "")].append(token)
+        elif (
+            places
+            and token in observed.versions
+            and data.versions[token] != observed.versions[token]
+        ):
             yield "another version", shown
     for key, tokens in missing.items():
-        if len(tokens) > told.open_takes[key]:
+        if len(tokens) > observed.open_takes[key]:
             yield from (("lost", f"{token} of {key}") for token in tokens)
 
 
-def _has_to_be_there(token: str, told: Notes) -> bool:
-    reasons = (told.unsure, told.removing, told.removed, told.taken, told.ending)
+def _must_exist(token: str, observed: Observations) -> bool:
+    reasons = (
+        observed.unsure,
+        observed.removing,
+        observed.removed,
+        observed.taken,
+        observed.ending,
+    )
     return not any(token in gone for gone in reasons)
 
 
-def _of_numbers(told: Notes, numbers: Mapping[str, int]) -> Iterator[tuple[str, str]]:
-    for name in {*told.raised, *told.perhaps_raised}:
-        least, number = told.raised[name], numbers.get(name, 0)
+def _counter_anomalies(
+    observed: Observations, numbers: Mapping[str, int]
+) -> Iterator[tuple[str, str]]:
+    for name in {*observed.raised, *observed.perhaps_raised}:
+        least, number = observed.raised[name], numbers.get(name, 0)
         shown = f"{name} is {number}, and was raised {least} times"
         if number < least:
             yield "raised too seldom", shown
-        elif number > least + told.perhaps_raised[name]:
+        elif number > least + observed.perhaps_raised[name]:
             yield "raised too often", shown
 
 
-def merged(notes: Iterable[Notes]) -> Notes:
+def merged(notes: Iterable[Observations]) -> Observations:
     """Merge the observations of all clients."""
-    all_of_them = Notes()
+    all_of_them = Observations()
     for each in notes:
         all_of_them.add(each)
     return all_of_them

@@ -16,10 +16,10 @@ from typing import Any
 from tests.e2e.ports import Ports
 from tests.e2e.process import ServerProcess
 from tests.e2e.waiting import DEADLINE_S, eventually
-from tests.e2e.wire import Closed, Failure, by_field
+from tests.e2e.wire import ConnectionClosed, ErrorReply, by_field
 
 ELECTION_TIMEOUT_MS = 500
-GLANCE_S = 1.0
+STATUS_TIMEOUT_S = 1.0
 """The time after which a node that does not reply counts as unavailable."""
 VOTERS = ("leader", "follower", "candidate")
 
@@ -68,22 +68,22 @@ class ClusterNode(ServerProcess):
 
     def status(self) -> Status | None:
         """Return RAFT.STATUS, or None if the node does not reply."""
-        return self.glance("RAFT.STATUS")
+        return self.try_map("RAFT.STATUS")
 
-    def glance(self, *words: object) -> Status | None:
+    def try_map(self, *words: object) -> Status | None:
         """Return a command's map reply, or None if the node replies with an error or not in time."""
         if not self.running or self.paused:
             return None
         try:
-            with self.wire(protocol=3, patience_s=GLANCE_S) as wire:
+            with self.wire(protocol=3, patience_s=STATUS_TIMEOUT_S) as wire:
                 reply = wire.call(*words)
-        except (OSError, Closed):
+        except (OSError, ConnectionClosed):
             return None
-        if isinstance(reply, Failure):
+        if isinstance(reply, ErrorReply):
             return None
         return {name: _as_text(value) for name, value in by_field(reply).items()}
 
-    def shows(self, text: str, deadline_s: float = DEADLINE_S) -> None:
+    def wait_for_log(self, text: str, deadline_s: float = DEADLINE_S) -> None:
         """Wait until the node's log contains `text`."""
         eventually(lambda: text in self.log(), f"{self.id} logs {text!r}", deadline_s=deadline_s)
 
@@ -145,16 +145,16 @@ class Cluster:
     def start(self) -> Cluster:
         """Start all stopped nodes, and wait until they all follow one leader."""
         self.start_nodes(*self)
-        self.wait_until_whole()
+        self.wait_until_healthy()
         return self
 
     def start_nodes(self, *nodes: ClusterNode) -> None:
         """Start these nodes concurrently, unless they are running, and wait until they reply."""
         starting = [node for node in nodes if not node.running]
         for node in starting:
-            node.begin()
+            node.spawn()
         for node in starting:
-            node.wait_until_it_answers()
+            node.wait_until_ready()
 
     def join(self, id: str, settings: Mapping[str, str] | None = None) -> ClusterNode:
         """Start a new node with --join. `settings` are its environment variables."""
@@ -193,14 +193,14 @@ class Cluster:
 
     def leader(self, deadline_s: float = DEADLINE_S) -> ClusterNode:
         """Wait until a majority follows one leader in its term, and return that leader."""
-        return self[eventually(self._led_by, "a leader", deadline_s=deadline_s)]
+        return self[eventually(self._agreed_leader, "a leader", deadline_s=deadline_s)]
 
     def followers(self) -> list[ClusterNode]:
         """Return all nodes except the leader."""
         leader = self.leader()
         return [node for node in self if node is not leader]
 
-    def _led_by(self) -> str | None:
+    def _agreed_leader(self) -> str | None:
         statuses = self.statuses()
         learners = sum(status["role"] not in VOTERS for status in statuses.values())
         for id, status in statuses.items():
@@ -210,7 +210,7 @@ class Cluster:
                 return id
         return None
 
-    def wait_until_whole(self, deadline_s: float = DEADLINE_S) -> None:
+    def wait_until_healthy(self, deadline_s: float = DEADLINE_S) -> None:
         """Wait until every node is a voter, follows the same leader, and has applied all committed
         entries."""
 

@@ -24,20 +24,20 @@ from redis.retry import Retry
 
 from tests.e2e import porcupine
 from tests.e2e.cluster import Cluster, ClusterNode
-from tests.e2e.history import Command, History, Hold, State, check, next_life
-from tests.e2e.load import KINDS, WEIGHTS, outcome_of, words_of
+from tests.e2e.history import Command, History, Hold, State, check, next_history
+from tests.e2e.load import KINDS, WEIGHTS, argv_of, outcome_of
 from tests.e2e.waiting import DEADLINE_S, eventually
-from tests.e2e.wire import Failure, by_field
+from tests.e2e.wire import ErrorReply, by_field
 
-PATIENCE_S = 2.5
+REPLY_TIMEOUT_S = 2.5
 """How long a client waits for a reply before it switches nodes. This exceeds the time for which a node
 without a leader holds a command.
 """
 PACE_S = 0.002
 """The mean delay between a client's batches."""
-REFUSALS = frozenset({"CLUSTERDOWN", "LOADING", "BUSY", "MOVED"})
+REJECTION_CODES = frozenset({"CLUSTERDOWN", "LOADING", "BUSY", "MOVED"})
 """The error codes that guarantee that a command had no effect."""
-DEPTHS = (1, 1, 4, 1, 1, 16)
+PIPELINE_DEPTHS = (1, 1, 4, 1, 1, 16)
 """The pipeline depth of each client."""
 
 
@@ -111,8 +111,8 @@ class Session(Thread):
             host=node.host,
             port=node.port,
             protocol=self._protocol,
-            socket_timeout=PATIENCE_S,
-            socket_connect_timeout=PATIENCE_S,
+            socket_timeout=REPLY_TIMEOUT_S,
+            socket_connect_timeout=REPLY_TIMEOUT_S,
             retry=Retry(NoBackoff(), 0),
         )
         try:
@@ -135,10 +135,10 @@ class Session(Thread):
         self.commands += [self._choose(begin + place) for place in range(self._depth)]
         batch = self.commands[begin:]
         try:
-            words = [words_of(each, _TTLS_MS[each.key]) for each in batch]
+            words = [argv_of(each, _TTLS_MS[each.key]) for each in batch]
             connection.send_packed_command(connection.pack_commands(words))
             for number in range(begin, begin + len(batch)):
-                self._note(number, _read(connection))
+                self._record_reply(number, _read(connection))
         except redis.RedisError as error:
             self.codes[type(error).__name__] += 1
             self._disconnect()
@@ -155,14 +155,14 @@ class Session(Thread):
         now = time.monotonic()
         return Command(self.number, number, kind, key.name, self.owner, now, version, ttl=key.ttl_s)
 
-    def _note(self, number: int, reply: Any) -> None:
+    def _record_reply(self, number: int, reply: Any) -> None:
         returned, asked = time.monotonic(), self.commands[number]
-        code = reply.code if isinstance(reply, Failure) else "OK"
+        code = reply.code if isinstance(reply, ErrorReply) else "OK"
         self.codes[code] += 1
         if code == "INDOUBT":
             self._set(number, float("inf"), ("unknown",))
             return
-        if code in REFUSALS:
+        if code in REJECTION_CODES:
             self._set(number, returned, ("refused", code))
             return
         outcome = outcome_of(asked.kind, reply)
@@ -186,9 +186,9 @@ def _read(connection: redis.Connection) -> Any:
         return connection.read_response()
     except redis.RedisError as error:
         if error.status_code is not None:
-            return Failure(f"{error.status_code} {error}")
+            return ErrorReply(f"{error.status_code} {error}")
         if isinstance(error, redis.ResponseError):
-            return Failure(str(error))
+            return ErrorReply(str(error))
         raise
 
 
@@ -198,7 +198,7 @@ class ClusterLoad:
     def __init__(self, nodes: Callable[[], Sequence[ClusterNode]], rng: random.Random) -> None:
         self.sessions = [
             Session(number, nodes, depth, random.Random(rng.getrandbits(64)))
-            for number, depth in enumerate(DEPTHS)
+            for number, depth in enumerate(PIPELINE_DEPTHS)
         ]
         for session in self.sessions:
             session.start()
@@ -213,22 +213,24 @@ class ClusterLoad:
         """The number of replies by error code, with `OK` for successful ones."""
         return sum((session.codes for session in self.sessions), Counter())
 
-    def run_until_answered(self, more: int) -> None:
+    def run_until_replies(self, more: int) -> None:
         """Wait for `more` additional replies."""
         enough = self.answered + more
-        eventually(lambda: self._well() and self.answered >= enough, f"{more} replies under load")
+        eventually(
+            lambda: self._is_healthy() and self.answered >= enough, f"{more} replies under load"
+        )
 
     def run_for(self, seconds: float) -> None:
         """Let the clients run for a while, whether or not they get replies."""
         until = time.monotonic() + seconds
-        eventually(lambda: self._well() and time.monotonic() >= until, "a while under load")
+        eventually(lambda: self._is_healthy() and time.monotonic() >= until, "a while under load")
 
     def wait_for_grant(self, deadline_s: float = DEADLINE_S) -> float:
         """Wait for the grant of a request that is sent after this call, and return the elapsed seconds."""
         began = time.monotonic()
 
         def granted() -> bool:
-            self._well()
+            self._is_healthy()
             return any(session.granted_at > began for session in self.sessions)
 
         eventually(granted, "a new grant under load", deadline_s=deadline_s)
@@ -241,17 +243,17 @@ class ClusterLoad:
         for session in self.sessions:
             session.join(DEADLINE_S)
             assert not session.is_alive(), f"{session.name} hangs"
-        self._well()
+        self._is_healthy()
         return [each for session in self.sessions for each in session.commands]
 
-    def _well(self) -> bool:
+    def _is_healthy(self) -> bool:
         for session in self.sessions:
             if session.failure is not None:
                 raise session.failure
         return True
 
 
-JUDGES = (check, porcupine.check) if os.environ.get("RESPLOCK_PORCUPINE") else (check,)
+CHECKERS = (check, porcupine.check) if os.environ.get("RESPLOCK_PORCUPINE") else (check,)
 
 
 class Trial:
@@ -266,14 +268,14 @@ class Trial:
         cluster: Cluster,
         rng: random.Random,
         heal: Callable[[], None] = lambda: None,
-        judges: Iterable[Callable[[History], None]] = JUDGES,
+        checkers: Iterable[Callable[[History], None]] = CHECKERS,
     ) -> None:
         """`heal` undoes faults outside the nodes, such as partitions. Each checker receives every history."""
         self.cluster = cluster
         self.rng = rng
         self._heal = heal
-        self._judges = judges
-        self.stretch = History(before=holds_at(cluster.leader()), commands=[], after={})
+        self._checkers = checkers
+        self.history = History(before=holds_at(cluster.leader()), commands=[], after={})
         self.answered = 0
 
     @contextmanager
@@ -283,7 +285,7 @@ class Trial:
         try:
             yield load
         finally:
-            self.stretch.commands = load.end()
+            self.history.commands = load.end()
         self._heal()
         self.cluster.restore()
         self.answered += load.answered
@@ -293,11 +295,11 @@ class Trial:
         """Check that the replicas are consistent, and that the history is linearizable."""
         for node in self.cluster:
             _flush(node)
-        self.stretch.after = holds_at(self.cluster.leader())
-        self.stretch.looked = time.monotonic()
-        for judge in self._judges:
-            judge(self.stretch)
-        self.stretch = next_life(self.stretch)
+        self.history.after = holds_at(self.cluster.leader())
+        self.history.looked = time.monotonic()
+        for judge in self._checkers:
+            judge(self.history)
+        self.history = next_history(self.history)
         eventually(self._replicas_agree, "every node has the same locks")
 
     def _replicas_agree(self) -> bool:

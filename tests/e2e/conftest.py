@@ -115,7 +115,7 @@ class SharedCluster:
             self._cluster = Cluster(self._directories.mktemp("cluster"), 3, *self._options)
         return self._cluster
 
-    def give_up(self) -> None:
+    def discard(self) -> None:
         if self._cluster is not None:
             self._cluster.discard()
             self._cluster = None
@@ -133,7 +133,7 @@ def shared_cluster(
 ) -> Iterator[SharedCluster]:
     shared = SharedCluster(tmp_path_factory, cluster_options)
     yield shared
-    shared.give_up()
+    shared.discard()
 
 
 @pytest.fixture
@@ -148,7 +148,7 @@ def cluster(request: pytest.FixtureRequest, shared_cluster: SharedCluster) -> It
         taken.assert_clean_logs()
     finally:
         if request.node.stash.get(_FAILED, False):
-            shared_cluster.give_up()
+            shared_cluster.discard()
 
 
 @pytest.fixture

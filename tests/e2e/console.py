@@ -9,7 +9,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-from tests.e2e.process import COMMAND, begin
+from tests.e2e.process import COMMAND, spawn
 from tests.e2e.waiting import DEADLINE_S
 
 
@@ -19,7 +19,7 @@ def console(url: str, directory: Path) -> Iterator[str]:
     words = [*COMMAND, "console", f"--url={url}", "--port=0"]
     log = directory / "console.log"
     with log.open("w") as stderr:
-        process = begin(words, cwd=directory, settings=None, stdout=None, stderr=stderr)
+        process = spawn(words, cwd=directory, settings=None, stdout=None, stderr=stderr)
     assert process.stdout is not None
     try:
         readable, _, _ = select.select([process.stdout], [], [], DEADLINE_S)

@@ -18,7 +18,7 @@ from typing import IO
 _PROGRAM = Path(__file__).with_name("fork_server.py")
 
 
-class Forked:
+class ForkedProcess:
     """A forked process, with the subset of `subprocess.Popen` that the tests use."""
 
     def __init__(
@@ -79,10 +79,10 @@ def _fork_server() -> socket.socket:
     command = [sys.executable, "-P", _PROGRAM]
     with theirs:
         process = subprocess.Popen(command, stdin=theirs, stdout=subprocess.DEVNULL)
-    atexit.register(_end, process, ours)
+    atexit.register(_stop_fork_server, process, ours)
     return ours
 
 
-def _end(process: subprocess.Popen[bytes], requests: socket.socket) -> None:
+def _stop_fork_server(process: subprocess.Popen[bytes], requests: socket.socket) -> None:
     requests.shutdown(socket.SHUT_RDWR)
     process.wait()

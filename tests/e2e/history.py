@@ -109,7 +109,7 @@ STATES_MAX = 1_000_000
 """The step limit of the search for one key."""
 
 
-class Part(NamedTuple):
+class KeyHistory(NamedTuple):
     """The history of one key. `last` is its highest fencing token in earlier histories."""
 
     key: str
@@ -119,7 +119,7 @@ class Part(NamedTuple):
     last: int
 
 
-def explain(part: Part, looked: float = inf) -> bool:
+def is_linearizable(part: KeyHistory, looked: float = inf) -> bool:
     """Return whether one key's history is linearizable.
 
     Raises Undecided if the search reaches its step limit.
@@ -129,13 +129,13 @@ def explain(part: Part, looked: float = inf) -> bool:
         owner, version, until = part.before
         hold = linearizable.Hold(owner.encode(), version, until=_us(until))
         begin = linearizable.State((hold,), max(part.last, version))
-    explained = linearizable.explain(steps_of(part, looked), STATES_MAX, begin)
+    explained = linearizable.is_linearizable(steps_of(part, looked), STATES_MAX, begin)
     if explained is None:
         raise Undecided(f"gave up after {STATES_MAX} states of {len(part.commands)} commands")
     return explained
 
 
-def steps_of(part: Part, looked: float) -> list[Step]:
+def steps_of(part: KeyHistory, looked: float) -> list[Step]:
     """Return the steps for the commands that may have an effect or reveal state, and for the final state.
 
     A command with an unknown outcome is not ordered relative to its client's other commands.
@@ -182,14 +182,14 @@ def check(history: History) -> None:
     """Raise Violation unless the history is linearizable and its fencing tokens are valid."""
     _check_versions(history)
     for each in by_key(history):
-        if not explain(each, history.looked):
+        if not is_linearizable(each, history.looked):
             raise Violation(
                 f"{each.key}: no order of its commands explains their replies and the state that "
-                f"was found, {each.after}, from {each.before}:\n{_table(each.commands)}"
+                f"was found, {each.after}, from {each.before}:\n{_format_commands(each.commands)}"
             )
 
 
-def by_key(history: History) -> Iterator[Part]:
+def by_key(history: History) -> Iterator[KeyHistory]:
     """Split a history by key."""
     commands: dict[str, list[Command]] = defaultdict(list)
     for command in history.commands:
@@ -199,7 +199,7 @@ def by_key(history: History) -> Iterator[Part]:
         lasts[key] = max(lasts[key], version)
     for key in sorted({*commands, *history.before, *history.after}):
         before, after = history.before.get(key), history.after.get(key)
-        yield Part(key, commands[key], before, after, lasts[key])
+        yield KeyHistory(key, commands[key], before, after, lasts[key])
 
 
 def grants(history: History) -> Iterator[tuple[int, str, str]]:
@@ -223,10 +223,10 @@ def _check_versions(history: History) -> None:
                 f"version {version} of {key} is new and not above {history.highest_before}, "
                 f"which was seen before the restart"
             )
-    _check_that_versions_rise(history)
+    _check_tokens_increase(history)
 
 
-def _check_that_versions_rise(history: History) -> None:
+def _check_tokens_increase(history: History) -> None:
     """Check that a grant that was requested after another returned has a higher fencing token.
 
     A repeated acquire may report the grant of an earlier command whose outcome was unknown.
@@ -257,7 +257,7 @@ def _check_that_versions_rise(history: History) -> None:
             )
 
 
-def next_life(history: History, after: State | None = None) -> History:
+def next_history(history: History, after: State | None = None) -> History:
     """Return an empty history that starts from this one's final state."""
     whose = dict(history.grants_before)
     whose.update({version: (key, owner) for version, key, owner in grants(history)})
@@ -270,7 +270,7 @@ def next_life(history: History, after: State | None = None) -> History:
     )
 
 
-def _table(commands: Iterable[Command]) -> str:
+def _format_commands(commands: Iterable[Command]) -> str:
     """Format the commands as a readable table, in the order in which they were sent."""
     lines = []
     ordered = sorted(commands, key=lambda each: each.invoked)

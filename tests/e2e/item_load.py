@@ -16,7 +16,7 @@ from tests.e2e.waiting import DEADLINE_S, eventually
 
 LISTS = [f"jobs/{number}" for number in range(32)]
 CLIENTS = 8
-_AGAIN_S = 0.02
+_RETRY_DELAY_S = 0.02
 
 
 class Client(Thread):
@@ -52,7 +52,7 @@ class Client(Thread):
                 while not self._stopped.is_set():
                     self._work(connection)
                     self.answered += 1
-            self._stopped.wait(_AGAIN_S)
+            self._stopped.wait(_RETRY_DELAY_S)
 
     def _work(self, connection: redis.Redis) -> None:
         """Push, pop or move an item."""
@@ -97,7 +97,7 @@ class ItemLoad:
             client.join(2 * DEADLINE_S)
             assert not client.is_alive(), f"{client.name} hangs"
 
-    def run_until_answered(self, more: int) -> None:
+    def run_until_replies(self, more: int) -> None:
         """Wait for `more` additional replies."""
         enough = self._answered() + more
         eventually(lambda: self._answered() >= enough, f"{more} replies under load")
@@ -106,7 +106,7 @@ class ItemLoad:
         assert all(client.is_alive() for client in self._clients)
         return sum(client.answered for client in self._clients)
 
-    def faults(self, node: ServerProcess) -> dict[str, int]:
+    def anomalies(self, node: ServerProcess) -> dict[str, int]:
         """Count the anomalies in a node's lists, by kind. Call this after the clients have stopped."""
         with redis.Redis(node.host, node.port, decode_responses=True) as connection:
             items = [item for name in LISTS for item in connection.lrange(name, 0, -1)]

@@ -13,7 +13,7 @@ from typing import Any
 from tests.e2e.history import Command, Hold, State
 from tests.e2e.process import ServerProcess
 from tests.e2e.waiting import eventually
-from tests.e2e.wire import Closed, Failure, Wire, by_field, command
+from tests.e2e.wire import ConnectionClosed, ErrorReply, Wire, by_field, command
 
 DAY_MS = 24 * 3600 * 1000
 KINDS = ("ACQUIRE", "RELEASE", "RENEW", "BREAK", "GET")
@@ -25,7 +25,7 @@ _CURRENT = re.compile(r"is held with version (?P<version>\d+), not")
 
 def outcome_of(kind: str, reply: Any) -> tuple[Any, ...]:
     """Convert a reply to the form that `history` uses."""
-    if isinstance(reply, Failure):
+    if isinstance(reply, ErrorReply):
         match reply.code:
             case "NOTHELD":
                 return ("NOTHELD",)
@@ -57,7 +57,7 @@ def outcome_of(kind: str, reply: Any) -> tuple[Any, ...]:
     return ("info", fields["owner"].decode(), fields["version"])
 
 
-def words_of(each: Command, ttl_ms: int) -> tuple[object, ...]:
+def argv_of(each: Command, ttl_ms: int) -> tuple[object, ...]:
     """Return the command's arguments. `ttl_ms` applies to commands that set a TTL."""
     words: list[object] = [f"LOCK.{each.kind}", each.key]
     if each.kind in ("ACQUIRE", "RELEASE", "RENEW"):
@@ -92,7 +92,7 @@ class Client(Thread):
         try:
             while not self.stopped:
                 self._batch()
-        except (Closed, ConnectionError):
+        except (ConnectionClosed, ConnectionError):
             pass
         except Exception as error:  # noqa: BLE001 - raised where the thread is joined
             self.failure = error
@@ -102,11 +102,11 @@ class Client(Thread):
     def _batch(self) -> None:
         batch = [self._choose(len(self.commands) + place) for place in range(self._depth)]
         self.commands += batch
-        words = [words_of(each, 0 if each.number % 3 else DAY_MS) for each in batch]
+        words = [argv_of(each, 0 if each.number % 3 else DAY_MS) for each in batch]
         self._wire.send_bytes(b"".join(command(*each) for each in words))
         for place in range(-len(batch), 0):
             reply = self._wire.receive()
-            self._note(len(self.commands) + place, reply, time.monotonic())
+            self._record_reply(len(self.commands) + place, reply, time.monotonic())
 
     def _choose(self, number: int) -> Command:
         rng = self._rng
@@ -116,7 +116,7 @@ class Client(Thread):
             version = self._versions.get(key, 0)
         return Command(self.number, number, kind, key, self.owner, time.monotonic(), version)
 
-    def _note(self, number: int, reply: Any, returned: float) -> None:
+    def _record_reply(self, number: int, reply: Any, returned: float) -> None:
         asked = self.commands[number]
         outcome = outcome_of(asked.kind, reply)
         self.commands[number] = replace(asked, returned=returned, reply=outcome)
@@ -125,7 +125,7 @@ class Client(Thread):
         self.answered += 1
 
 
-DEPTHS = (1, 1, 4, 16)
+PIPELINE_DEPTHS = (1, 1, 4, 16)
 """The pipeline depth of each client."""
 
 
@@ -141,7 +141,7 @@ class Load:
                 depth,
                 random.Random(rng.getrandbits(64)),
             )
-            for number, depth in enumerate(DEPTHS)
+            for number, depth in enumerate(PIPELINE_DEPTHS)
         ]
         for client in self.clients:
             client.start()
@@ -151,11 +151,11 @@ class Load:
         """The number of replies so far."""
         return sum(client.answered for client in self.clients)
 
-    def run_until_answered(self, count: int) -> None:
+    def run_until_replies(self, count: int) -> None:
         """Wait for `count` replies."""
 
         def enough() -> bool:
-            self._assert_well()
+            self._assert_healthy()
             return self.answered >= count
 
         eventually(enough, f"{count} replies under load")
@@ -170,10 +170,10 @@ class Load:
         for client in self.clients:
             client.join(20)
             assert not client.is_alive(), f"{client.name} hangs"
-        self._assert_well()
+        self._assert_healthy()
         return [each for client in self.clients for each in client.commands]
 
-    def _assert_well(self) -> None:
+    def _assert_healthy(self) -> None:
         for client in self.clients:
             if client.failure is not None:
                 raise client.failure

@@ -5,7 +5,7 @@ word, one way or both.
 
 Each node is in a namespace with one link to the router, also a namespace, which forwards between them
 and to this machine, where the clients are. A cut is a routing rule at the router that drops what one
-node sends to another. It needs root and Linux; `why_not` says what is missing. Everything goes when the
+node sends to another. It needs root and Linux; `skip_reason` says what is missing. Everything goes when the
 namespaces are deleted.
 """
 
@@ -24,11 +24,11 @@ from typing import TextIO
 
 SUBNETS = range(256)
 """198.18.N.0/24, of the range that RFC 2544 keeps for such tests."""
-NAMES = Path("/etc/netns")
+NETNS_CONFIG_DIR = Path("/etc/netns")
 """`ip netns exec` shows the files of a namespace's directory here in /etc."""
 
 
-def why_not() -> str:
+def skip_reason() -> str:
     """Why there can be no such network here; empty when there can."""
     if sys.platform != "linux":
         return "network namespaces are Linux's"
@@ -52,7 +52,7 @@ class Network:
     def __init__(self, ids: Iterable[str]) -> None:
         self.ids = list(ids)
         self._numbers = {id: number for number, id in enumerate(self.ids, 1)}
-        self._subnet, self._lock = _take_subnet()
+        self._subnet, self._lock = _reserve_subnet()
         self._name = f"resplock{self._subnet}"
         self._cuts: set[tuple[str, str]] = set()
 
@@ -99,7 +99,7 @@ class Network:
         subprocess.run(["ip", "link", "delete", f"{self._name}c"], capture_output=True)
         for namespace in [*map(self._namespace, self.ids), self._router]:
             subprocess.run(["ip", "netns", "delete", namespace], capture_output=True)
-            shutil.rmtree(NAMES / namespace, ignore_errors=True)
+            shutil.rmtree(NETNS_CONFIG_DIR / namespace, ignore_errors=True)
 
     # --- where nodes are ---
 
@@ -116,20 +116,20 @@ class Network:
 
     def unplug(self, id: str) -> None:
         """Cut a node off from everybody. Its connections stay open, and nothing comes through."""
-        self._turn(id, "down")
+        self._set_link_state(id, "down")
 
     def plug(self, id: str) -> None:
         """Connect a node again."""
-        self._turn(id, "up")
+        self._set_link_state(id, "up")
 
-    def _turn(self, id: str, state: str) -> None:
+    def _set_link_state(self, id: str, state: str) -> None:
         _ip("-n", self._router, "link", "set", f"to{self._numbers[id]}", state)
 
-    def publish(self, names: Mapping[str, str]) -> None:
+    def publish_names(self, names: Mapping[str, str]) -> None:
         """Let every node find the present addresses of the nodes under these names."""
         lines = [f"{address} {names[id]}\n" for id, address in self.hosts.items()]
         for id in self.ids:
-            file = NAMES / self._namespace(id) / "hosts"
+            file = NETNS_CONFIG_DIR / self._namespace(id) / "hosts"
             file.parent.mkdir(parents=True, exist_ok=True)
             file.write_text("".join(["127.0.0.1 localhost\n", *lines]))
 
@@ -170,7 +170,7 @@ class Network:
             self._cuts.add((from_id, to_id))
             self._rule("add", from_id, to_id)
 
-    def part(self, *groups: Iterable[str]) -> None:
+    def partition(self, *groups: Iterable[str]) -> None:
         """Lose whatever goes from one of these groups to another."""
         sides = {id: number for number, group in enumerate(groups) for id in group}
         for one, other in permutations(sides, 2):
@@ -188,7 +188,7 @@ class Network:
         _ip("-n", self._router, "rule", verb, *words)
 
 
-def _take_subnet() -> tuple[int, TextIO]:
+def _reserve_subnet() -> tuple[int, TextIO]:
     """A subnet that no other test on this machine uses, and what has to be closed to give it back."""
     directory = Path(tempfile.gettempdir()) / "resplock-test-subnets"
     directory.mkdir(exist_ok=True)

@@ -24,13 +24,13 @@ PROGRAMS = "apt|docker|git|kubectl|make|pip|podman|redis-benchmark|redis-cli|res
 _COMMANDS = re.compile(rf"(?:[\d*]+ +){{5}}|(?:{PROGRAMS}) |\w+\(\) \{{|RESPLOCK_\w+=")
 """Matches the start of commands without a prompt: a cron schedule, a program, a function or a variable."""
 
-_READERS = """
+_STUBS = """
 def write(order, version): assert version > 0
 def schedule(version): raise SystemExit
 order = 42
 """
 """Stubs for the names that the examples expect the reader to define."""
-_BEGUN = """
+_PREAMBLE = """
 import redis
 import resplock
 client = redis.Redis(port=7379)
@@ -66,7 +66,7 @@ def read(text: str) -> Page:
             page.examples.extend(_transcript(block, ""))
         elif _is_python(block):
             has_begun = has_begun or "import " in block
-            begin = _READERS + _BEGUN if has_begun and "import " not in block else _READERS
+            begin = _STUBS + _PREAMBLE if has_begun and "import " not in block else _STUBS
             page.examples.append(Example(f"python - <<'END'{begin}{block}\nEND", []))
         else:
             page.others.append(block)
@@ -74,7 +74,7 @@ def read(text: str) -> Page:
     return page
 
 
-def rules_on_page(name: str, user: str) -> list[str]:
+def documented_acl_rules(name: str, user: str) -> list[str]:
     """Return the ACL rules with which a page in docs/ creates a user."""
     wanted = f"ACL SETUSER {user} "
     for each in read((ROOT / "docs" / name).read_text()).examples:
@@ -86,7 +86,7 @@ def rules_on_page(name: str, user: str) -> list[str]:
 def _transcript(block: str, prompt: str) -> list[Example]:
     found: list[Example] = []
     for line in filter(None, map(str.strip, block.splitlines())):
-        if found and _goes_on(found[-1].command):
+        if found and _is_continued(found[-1].command):
             found[-1] = Example(f"{found[-1].command}\n{line}", [])
         elif line.startswith(prompt):
             found.append(Example(line.removeprefix(prompt), []))
@@ -95,7 +95,7 @@ def _transcript(block: str, prompt: str) -> list[Example]:
     return found
 
 
-def _goes_on(command: str) -> bool:
+def _is_continued(command: str) -> bool:
     return command.endswith("\\") or command.count('"') % 2 == 1
 
 

@@ -1,7 +1,7 @@
 """Cross-check a history with porcupine, a third-party linearizability checker written in Go.
 
-porcupine.go reimplements the lock model. Like `history.explain`, it checks each key separately, including
-expirations. Only `history.check` verifies that fencing tokens increase across keys.
+porcupine.go reimplements the lock model. Like `history.is_linearizable`, it checks each key separately,
+including expirations. Only `history.check` verifies that fencing tokens increase across keys.
 """
 
 from __future__ import annotations
@@ -17,11 +17,11 @@ from typing import Any
 
 from tests.compat.fetching import CACHE, build, fetch
 from tests.compat.suite import Go
-from tests.e2e.history import Command, History, Hold, Part, Undecided, Violation, by_key
+from tests.e2e.history import Command, History, Hold, KeyHistory, Undecided, Violation, by_key
 
 SOURCE = Path(__file__).with_suffix(".go")
 PORCUPINE = Go(("github.com/anishathalye/porcupine@v1.3.1",))
-_ENDLESS_NS = 2**62
+_INFINITE_NS = 2**62
 _LAST_NS = 2**61
 """The return time of an unanswered call: after all other calls, but before the end of a hold without a
 TTL."""
@@ -29,7 +29,7 @@ TTL."""
 
 def check(history: History) -> None:
     """Raise Violation unless every key is linearizable. Raises CannotFetch if porcupine is unavailable."""
-    keys = json.dumps([_written(part, history.looked) for part in by_key(history)])
+    keys = json.dumps([_encode_key(part, history.looked) for part in by_key(history)])
     done = subprocess.run([program()], input=keys, capture_output=True, text=True)
     assert done.returncode == 0, done.stderr
     verdicts = json.loads(done.stdout)
@@ -51,7 +51,7 @@ def program() -> Path:
     return target
 
 
-def _written(part: Part, looked: float) -> dict[str, Any]:
+def _encode_key(part: KeyHistory, looked: float) -> dict[str, Any]:
     """Encode one key's history for porcupine.go, omitting rejected commands."""
     hold = part.before or Hold("", 0)
     places: dict[int, int] = defaultdict(int)
@@ -71,11 +71,11 @@ def _written(part: Part, looked: float) -> dict[str, Any]:
             "highest": max(part.last, hold.version),
         },
         "clients": max(places, default=0) + 1,
-        "commands": [*commands, _last_look(part, looked)],
+        "commands": [*commands, _final_read(part, looked)],
     }
 
 
-def _last_look(part: Part, looked: float) -> dict[str, Any]:
+def _final_read(part: KeyHistory, looked: float) -> dict[str, Any]:
     """Encode the final state as a read that follows all answered commands."""
     begin = max((each.returned for each in part.commands if each.returned < inf), default=0.0)
     reply = ("info", part.after.owner, part.after.version) if part.after else ("nil",)
@@ -108,4 +108,4 @@ def _reply(reply: tuple[Any, ...] | None) -> dict[str, Any]:
 
 
 def _ns(seconds: float) -> int:
-    return _ENDLESS_NS if seconds == inf else round(seconds * 1e9)
+    return _INFINITE_NS if seconds == inf else round(seconds * 1e9)

@@ -17,7 +17,7 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import IO, Any
 
-from tests.e2e.forking import Forked
+from tests.e2e.forking import ForkedProcess
 from tests.e2e.waiting import DEADLINE_S, now_ms
 from tests.e2e.wire import Wire
 
@@ -43,7 +43,7 @@ def environment(settings: Mapping[str, str] | None = None) -> dict[str, str]:
     return {**kept, "COLUMNS": "100", **(settings or {})}
 
 
-def limited(file_bytes_max: int) -> tuple[str, ...]:
+def with_file_size_limit(file_bytes_max: int) -> tuple[str, ...]:
     """Return a command prefix that limits file sizes, to simulate a full disk."""
     code = (
         "import os, resource, sys; most = int(sys.argv[1]); "
@@ -64,7 +64,7 @@ def unprivileged() -> tuple[str, ...]:
     return (sys.executable, "-c", code)
 
 
-def begin(
+def spawn(
     words: Sequence[str],
     *,
     cwd: Path | str,
@@ -72,14 +72,14 @@ def begin(
     stdout: IO[str] | None,
     stderr: IO[str],
     stdin: IO[str] | None = None,
-) -> subprocess.Popen[str] | Forked:
+) -> subprocess.Popen[str] | ForkedProcess:
     """Start a program. By default, stdin is /dev/null. If `stdout` is None, it is a pipe."""
     env = environment(settings)
     is_the_same_python = not any(name.startswith("PYTHON") for name in settings or {})
     with open(os.devnull) as nothing:
         if tuple(words[: len(COMMAND)]) == COMMAND and is_the_same_python:
             arguments = words[len(COMMAND) :]
-            return Forked(
+            return ForkedProcess(
                 arguments, cwd=cwd, env=env, stdin=stdin or nothing, stdout=stdout, stderr=stderr
             )
         return subprocess.Popen(
@@ -113,7 +113,7 @@ class ServerProcess:
 
         options: additional flags.
         settings: RESPLOCK_ environment variables.
-        through: a command prefix that execs the server's command line, such as `limited`.
+        through: a command prefix that execs the server's command line, such as `with_file_size_limit`.
         host: the address to connect to.
         port: the client port, or 0 to pick a free one at the first start.
         """
@@ -127,17 +127,17 @@ class ServerProcess:
         self.host = host
         self.port = port
         self.start_line = ""
-        self._process: subprocess.Popen[str] | Forked | None = None
+        self._process: subprocess.Popen[str] | ForkedProcess | None = None
 
     # --- starting ---
 
     def start(self) -> ServerProcess:
         """Start the server, and wait until it replies."""
-        self.begin()
-        self.wait_until_it_answers()
+        self.spawn()
+        self.wait_until_ready()
         return self
 
-    def wait_until_it_answers(self) -> None:
+    def wait_until_ready(self) -> None:
         """Wait for the start line, and for PONG."""
         self.start_line = self.wait_for_start_line()
         match = START_LINE.fullmatch(self.start_line)
@@ -148,11 +148,11 @@ class ServerProcess:
             answer = wire.call("PING")
         assert answer == "PONG" or answer.code == "NOAUTH"
 
-    def begin(self) -> None:
+    def spawn(self) -> None:
         """Start the process without waiting for it to be ready."""
         assert self._process is None, "the server is already running"
         with self.log_file.open("a") as log:
-            self._process = begin(
+            self._process = spawn(
                 [
                     *self.through,
                     *COMMAND,
@@ -221,7 +221,7 @@ class ServerProcess:
         self._process = None
         return status
 
-    def ends_within(self, seconds: float) -> bool:
+    def exits_within(self, seconds: float) -> bool:
         """Return whether the process exits within `seconds`. The caller must still call `wait`."""
         assert self._process is not None
         try:
@@ -260,7 +260,7 @@ class ServerProcess:
         assert "Traceback" not in self.log(), self.log()
 
 
-class Ended:
+class ProcessResult:
     """The exit status, output and duration of a finished process."""
 
     def __init__(self, status: int, output: str, errors: str, took_ms: int) -> None:
@@ -277,8 +277,8 @@ def run(
     *words: str,
     cwd: Path | str | None = None,
     settings: Mapping[str, str] | None = None,
-    given: str | None = None,
-) -> Ended:
+    stdin_text: str | None = None,
+) -> ProcessResult:
     """Run a program to completion."""
     began = now_ms()
     with (
@@ -286,9 +286,9 @@ def run(
         tempfile.TemporaryFile("w+") as stdout,
         tempfile.TemporaryFile("w+") as stderr,
     ):
-        stdin.write(given or "")
+        stdin.write(stdin_text or "")
         stdin.seek(0)
-        process = begin(
+        process = spawn(
             words, cwd=cwd or ".", settings=settings, stdin=stdin, stdout=stdout, stderr=stderr
         )
         try:
@@ -298,4 +298,4 @@ def run(
             raise
         stdout.seek(0)
         stderr.seek(0)
-        return Ended(status, stdout.read(), stderr.read(), now_ms() - began)
+        return ProcessResult(status, stdout.read(), stderr.read(), now_ms() - began)

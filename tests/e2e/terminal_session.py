@@ -30,7 +30,7 @@ _SERVERS = re.compile(r"make run|(\S*/)?resplock (cluster|console|serve)\b")
 _CRON = re.compile(r"(?:[\d*]+ +){5}")
 _OWN = re.compile(r"/(?=(?:tmp|var)/)")
 _DONE = re.compile(r"\[done (\d+)\]\n")
-_COLOURS = re.compile(r"\x1b\[\d*m")
+_COLORS = re.compile(r"\x1b\[\d*m")
 _CHANGING = re.compile(r"\b(?:version|pid)\b\D{0,16}(\d+)")
 _REPEATING = re.compile(r"^(kill -9 |.* LOCK.CHECK \S+ )(\d+)$")
 """Patterns for numbers that differ between runs, and for the commands that reuse them."""
@@ -71,7 +71,7 @@ class Terminal:
     def _read(self) -> None:
         try:
             while data := os.read(self._screen, 1 << 16):
-                self.text += _COLOURS.sub("", data.decode(errors="replace")).replace("\r", "")
+                self.text += _COLORS.sub("", data.decode(errors="replace")).replace("\r", "")
         except OSError:
             pass  # all processes on the terminal have exited
 
@@ -124,7 +124,7 @@ class Terminal:
             assert "(error)" not in printed()
             return
         try:
-            eventually(lambda: is_as_shown(shown, printed()))
+            eventually(lambda: matches_documented(shown, printed()))
         except AssertionError:
             expected = "\n".join(shown)
             raise AssertionError(f"{command}\nprinted:\n{printed()}\nshown:\n{expected}") from None
@@ -154,7 +154,7 @@ class Terminal:
         return int(done[1])
 
 
-def is_as_shown(shown: list[str], printed: str) -> bool:
+def matches_documented(shown: list[str], printed: str) -> bool:
     """Return whether the printed output matches the documented output.
 
     Numbers other than counts may differ, as may the names of nodes and processes. Lines may be reordered,

@@ -12,7 +12,7 @@ import pytest
 
 from tests.e2e.cluster import Cluster, ClusterNode
 from tests.e2e.waiting import eventually
-from tests.e2e.wire import Closed, Wire
+from tests.e2e.wire import ConnectionClosed, Wire
 
 Wait = Callable[..., Wire]
 
@@ -75,7 +75,7 @@ def test_an_item_for_a_node_that_is_killed_goes_to_the_next_client(
     lost.kill9()
     assert leader.call("RPUSH", "jobs", "a") == 1
     assert second.receive() == [b"jobs", b"a"]
-    with pytest.raises(Closed):
+    with pytest.raises(ConnectionClosed):
         first.receive()
 
 
@@ -94,7 +94,7 @@ def test_no_item_is_lost_when_a_node_is_stopped(cluster: Cluster) -> None:
     pushed = [b"%d" % number for number in range(400)]
 
     def work() -> None:
-        with suppress(Closed), stopped.wire() as wire:
+        with suppress(ConnectionClosed), stopped.wire() as wire:
             while isinstance(reply := wire.call("BLPOP", "stopped", 0), list):
                 got.append(reply[1])
 

@@ -19,7 +19,7 @@ from tests.compat.fetching import CannotFetch
 from tests.e2e import porcupine
 from tests.e2e.cluster import Cluster
 from tests.e2e.cluster_load import Trial
-from tests.e2e.history import History, Violation, by_key, check, explain
+from tests.e2e.history import History, Violation, by_key, check, is_linearizable
 from tests.e2e.test_cluster_history import OTHERS, UNKNOWN, Story, held, simulated
 
 pytestmark = pytest.mark.timeout(400)  # Go may have to fetch and compile porcupine first
@@ -49,18 +49,18 @@ def seen(tmp_path_factory: pytest.TempPathFactory) -> Iterator[list[History]]:
     cluster = Cluster(tmp_path_factory.mktemp("cluster"))
     histories: list[History] = []
     try:
-        trial = Trial(cluster.start(), random.Random(1), judges=[histories.append])
+        trial = Trial(cluster.start(), random.Random(1), checkers=[histories.append])
         with trial.load() as load:
-            load.run_until_answered(100)
+            load.run_until_replies(100)
             cluster.leader().kill9()
             load.wait_for_grant()
-            load.run_until_answered(200)
+            load.run_until_replies(200)
         for node in cluster:
             node.kill9()
             shutil.copytree(node.data_dir, node.directory / "older")
         cluster.start()
         with trial.load() as load:
-            load.run_until_answered(600)
+            load.run_until_replies(600)
             for node in cluster:
                 node.kill9()
                 node.wipe()
@@ -132,7 +132,7 @@ def test_they_agree_on_every_forgery(outsider: Judge, seed: int) -> None:
 
 def _is_explained(found: History) -> bool:
     """Whether our search finds an order for each key, which is what porcupine judges."""
-    return all(explain(each, found.looked) for each in by_key(found))
+    return all(is_linearizable(each, found.looked) for each in by_key(found))
 
 
 def _is_accepted(judge: Judge, found: History) -> bool:

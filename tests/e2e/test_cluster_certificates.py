@@ -11,22 +11,22 @@ from typing import Any
 import pytest
 import uvloop
 
-from resplock.server.peers.greeting import ConnectionKind
-from tests.certificates import CLIENT, Authority
+from resplock.server.peers.handshake import ConnectionKind
+from tests.certificates import CLIENT, CertificateAuthority
 from tests.e2e.cluster import Cluster, ClusterNode
 from tests.e2e.conftest import MakeCluster
 from tests.e2e.waiting import eventually
-from tests.e2e.wire import Failure
+from tests.e2e.wire import ErrorReply
 from tests.releases.checkout import check_out
 from tests.server.peers.nodes import nodes
-from tests.server.peers.tls_nodes import TlsNode, refusal
+from tests.server.peers.tls_nodes import TlsNode, rejection
 
 MakeTlsCluster = Callable[[], Cluster]
 
 
 @pytest.fixture
-def authority(tmp_path: Path) -> Authority:
-    return Authority(tmp_path / "certificates")
+def authority(tmp_path: Path) -> CertificateAuthority:
+    return CertificateAuthority(tmp_path / "certificates")
 
 
 def flags(files: dict[str, Any]) -> tuple[str, ...]:
@@ -34,7 +34,7 @@ def flags(files: dict[str, Any]) -> tuple[str, ...]:
 
 
 @pytest.fixture
-def cluster(make_cluster: MakeCluster, authority: Authority) -> Cluster:
+def cluster(make_cluster: MakeCluster, authority: CertificateAuthority) -> Cluster:
     """Three nodes that are not started yet. Their certificates name their ids and nothing else."""
     made = make_cluster(3, "--tls-cluster=yes")
     for node in made:
@@ -42,7 +42,9 @@ def cluster(make_cluster: MakeCluster, authority: Authority) -> Cluster:
     return made
 
 
-def test_a_client_with_a_certificate_is_no_node(cluster: Cluster, authority: Authority) -> None:
+def test_a_client_with_a_certificate_is_no_node(
+    cluster: Cluster, authority: CertificateAuthority
+) -> None:
     """It learns who the members are. It knows the cluster's id, and calls itself as it likes."""
     cluster.start()
     before = cluster.leader().status()
@@ -57,22 +59,22 @@ def test_a_client_with_a_certificate_is_no_node(cluster: Cluster, authority: Aut
                 answer = await client.peers.probe("127.0.0.1", node.peer_port, node.id)
                 assert {member.id for member in answer.members} == {"n1", "n2", "n3"}
                 for kind in (ConnectionKind.RAFT, ConnectionKind.COMMANDS, ConnectionKind.SNAPSHOT):
-                    said = await refusal(client, node.peer_port, node.id, kind)
+                    said = await rejection(client, node.peer_port, node.id, kind)
                     assert "names client, but n1 knows no node with any of these names" in said
 
     uvloop.run(call(cluster["n1"]))
     assert cluster.leader().status()["term"] == before["term"]  # type: ignore[index]
-    cluster["n1"].shows("rejected a peer")
+    cluster["n1"].wait_for_log("rejected a peer")
 
 
-def test_certificates_and_members_change(cluster: Cluster, authority: Authority) -> None:
+def test_certificates_and_members_change(cluster: Cluster, authority: CertificateAuthority) -> None:
     """A node has a new certificate, another one is added, and one that was away meanwhile comes back."""
     cluster.start()
     away = cluster["n3"]
     assert away.terminate() == 0
     authority.issue("n2")
     cluster["n2"].signal(signal.SIGHUP)
-    cluster["n2"].shows("settings reloaded")
+    cluster["n2"].wait_for_log("settings reloaded")
 
     files = authority.issue("n4").items()
     new = cluster.join("n4", {f"RESPLOCK_{name.upper()}": str(value) for name, value in files})
@@ -85,7 +87,7 @@ def test_certificates_and_members_change(cluster: Cluster, authority: Authority)
     eventually(lambda: "n4" in peers_of(away), "n3 has met n4")
     assert new.call("SET", "a", "b") == "OK"
     cluster["n1"].start()
-    cluster.wait_until_whole()
+    cluster.wait_until_healthy()
 
 
 def test_a_node_that_has_lost_its_disk_and_its_settings(cluster: Cluster) -> None:
@@ -97,8 +99,8 @@ def test_a_node_that_has_lost_its_disk_and_its_settings(cluster: Cluster) -> Non
     lost.options = tuple(each for each in lost.options if not each.startswith("--cluster="))
     lost.options += (f"--peer-port={lost.peer_port}",)
     lost.start()
-    lost.shows("rejecting commands, because another cluster lists this node as a member")
-    assert isinstance(lost.call("SET", "a", "b"), Failure)
+    lost.wait_for_log("rejecting commands, because another cluster lists this node as a member")
+    assert isinstance(lost.call("SET", "a", "b"), ErrorReply)
 
 
 def peers_of(node: ClusterNode) -> set[str]:
@@ -123,6 +125,6 @@ def test_an_update_from_release_0_3_0(
         node.settings = {}
         node.start()
         assert " 0.3.0 " not in node.start_line
-        cluster.wait_until_whole()
+        cluster.wait_until_healthy()
         assert all(each.call("GET", "lock") == b"me" for each in cluster)
         assert "names n" not in "".join(each.log() for each in cluster), "nobody is refused"

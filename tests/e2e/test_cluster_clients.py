@@ -18,7 +18,7 @@ from redis.sentinel import Sentinel
 
 from tests.e2e.cluster import ELECTION_TIMEOUT_MS, Cluster, ClusterNode, paused
 from tests.e2e.waiting import DEADLINE_S, eventually, now_ms
-from tests.e2e.wire import Closed, Failure, Wire, by_field
+from tests.e2e.wire import ConnectionClosed, ErrorReply, Wire, by_field
 
 NODES = ["leader", "follower"]
 SLACK_MS = 1_500
@@ -148,7 +148,7 @@ class TestWithoutAMajority:
             began = now_ms()
             reply = wire.call("LOCK.ACQUIRE", "down", "me", "TTL", 0)
             took_ms = now_ms() - began
-            assert isinstance(reply, Failure)
+            assert isinstance(reply, ErrorReply)
             assert reply.code == "CLUSTERDOWN"
             assert took_ms < 2 * ELECTION_TIMEOUT_MS + SLACK_MS
             assert wire.call("LOCK.GET", "down").code == "CLUSTERDOWN"
@@ -173,7 +173,7 @@ class TestWithoutAMajority:
             with paused(*followers):
                 began = now_ms()
                 reply = wire.call(*acquire)
-                assert isinstance(reply, Failure)
+                assert isinstance(reply, ErrorReply)
                 assert reply.code == "INDOUBT"
                 assert now_ms() - began < 4 * ELECTION_TIMEOUT_MS + SLACK_MS
             cluster.leader()
@@ -185,13 +185,13 @@ class TestWithoutAMajority:
         leader, followers = cluster.leader(), cluster.followers()
         with leader.wire(protocol=3) as wire, paused(*followers):
             reply = wire.call("LOCK.GET", "asked")
-            assert isinstance(reply, Failure)
+            assert isinstance(reply, ErrorReply)
             assert reply.code == "CLUSTERDOWN"
 
 
 def moved_to(reply: Any) -> tuple[int, str]:
     """The slot and the address of a redirection."""
-    assert isinstance(reply, Failure), reply
+    assert isinstance(reply, ErrorReply), reply
     match = re.fullmatch(r"MOVED (\d+) (\S+:\d+)", reply)
     assert match, reply
     return int(match[1]), match[2]
@@ -242,7 +242,7 @@ class TestRedirection:
         assert moved_to(follower.call("LOCK.GET", "moved"))[1] == address
         assert owner_in_slots(follower) == address
         old.start()
-        eventually(lambda: isinstance(old.call("LOCK.GET", "moved"), Failure), "it follows")
+        eventually(lambda: isinstance(old.call("LOCK.GET", "moved"), ErrorReply), "it follows")
         assert moved_to(old.call("LOCK.GET", "moved"))[1] == address
 
 
@@ -399,7 +399,7 @@ class TestClientsOfAllNodes:
             assert by_name.items() >= ids.items()
         survivor, victim = b"client0", b"client2"
         assert named_clients[survivor].call("CLIENT", "KILL", "ID", ids[victim]) == 1
-        with pytest.raises(Closed):
+        with pytest.raises(ConnectionClosed):
             named_clients[victim].call("PING")
         assert named_clients[survivor].call("CLIENT", "KILL", "ID", ids[victim]) == 0
         assert (
@@ -430,7 +430,7 @@ class TestClientsOfAllNodes:
             id = waiting.call("CLIENT", "ID")
             waiting.send("LOCK.ACQUIRE", "unblock", "you", "WAIT", 60_000)
             eventually(lambda: here.call("CLIENT", "UNBLOCK", id, reason) == 1)
-            assert isinstance(waiting.receive(), Failure) == (reason == "ERROR")
+            assert isinstance(waiting.receive(), ErrorReply) == (reason == "ERROR")
             assert here.call("CLIENT", "UNBLOCK", id, reason) == 0
 
     def test_a_node_that_does_not_answer_is_left_out(self, cluster: Cluster) -> None:

@@ -21,8 +21,8 @@ from redis.sentinel import Sentinel
 
 from resplock.cli.node_query import query_status
 from resplock.cli.target import Target
-from resplock.cluster_status import NoAnswer
-from tests.e2e.process import COMMAND, Ended, environment, run
+from resplock.cluster_status import StatusUnavailable
+from tests.e2e.process import COMMAND, ProcessResult, environment, run
 from tests.e2e.waiting import DEADLINE_S, eventually
 from tests.e2e.wire import Wire
 from tests.tools import find_tool
@@ -176,7 +176,7 @@ def make_cluster(tmp_path: Path) -> Iterator[MakeCluster]:
         cluster.discard()
 
 
-def status(port: int, *options: str, **settings: str) -> Ended:
+def status(port: int, *options: str, **settings: str) -> ProcessResult:
     return run(*COMMAND, "status", f"--port={port}", *options, settings=settings)
 
 
@@ -399,7 +399,7 @@ class TestStatus:
         cluster = make_cluster("--log-level=error").start()
         followers = [id for id in cluster.pids if id != cluster.leader]
 
-        def all_linked() -> Ended | None:
+        def all_linked() -> ProcessResult | None:
             done = status(cluster.port)
             return done if done.output.count("  up\n") == 2 else None
 
@@ -483,9 +483,9 @@ class TestStatus:
                 connection.close()
 
             threading.Thread(target=refuse, daemon=True).start()
-            with pytest.raises(NoAnswer, match="accepts only local clients") as caught:
+            with pytest.raises(StatusUnavailable, match="accepts only local clients") as caught:
                 query_status(Target(*listener.getsockname()))
-        assert caught.value.is_refusal
+        assert caught.value.is_denied
 
     def test_nobody_there(self) -> None:
         port = free_ports(1)

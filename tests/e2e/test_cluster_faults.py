@@ -18,7 +18,7 @@ import pytest
 from tests.e2e.cluster import ELECTION_TIMEOUT_MS, Cluster, ClusterNode
 from tests.e2e.cluster_load import ClusterLoad, Trial
 from tests.e2e.conftest import MakeCluster
-from tests.e2e.damage import DAMAGES, write_ahead_log
+from tests.e2e.corruption import CORRUPTIONS, write_ahead_log
 from tests.e2e.waiting import eventually
 
 ROUNDS = int(os.environ.get("RESPLOCK_FAULT_ROUNDS", "1"))
@@ -39,25 +39,25 @@ def trial(cluster: Cluster) -> Trial:
 class TestKill9:
     def test_of_the_leader(self, cluster: Cluster, trial: Trial) -> None:
         with trial.load() as load:
-            load.run_until_answered(WARM_UP)
+            load.run_until_replies(WARM_UP)
             leader = cluster.leader()
             leader.kill9()
             assert load.wait_for_grant() < CRASH_S
-            load.run_until_answered(WARM_UP)
+            load.run_until_replies(WARM_UP)
             assert cluster.leader() is not leader
             leader.start()
-            load.run_until_answered(WARM_UP)
+            load.run_until_replies(WARM_UP)
 
     def test_of_a_follower(self, cluster: Cluster, trial: Trial) -> None:
         """Those at the other nodes notice nothing."""
         follower, other = cluster.followers()
         leader, term = cluster.leader(), cluster.leader().status()["term"]
         with trial.load([leader, other]) as load:
-            load.run_until_answered(WARM_UP)
+            load.run_until_replies(WARM_UP)
             follower.kill9()
-            load.run_until_answered(WARM_UP)
+            load.run_until_replies(WARM_UP)
             follower.start()
-            load.run_until_answered(WARM_UP)
+            load.run_until_replies(WARM_UP)
             assert not load.codes.keys() & {"INDOUBT", "CLUSTERDOWN", "ConnectionError"}
         assert leader.status()["term"] == term
 
@@ -65,7 +65,7 @@ class TestKill9:
         """What is left grants nothing, and says whether anything came of what it was asked."""
         leader = cluster.leader()
         with trial.load() as load:
-            load.run_until_answered(WARM_UP)
+            load.run_until_replies(WARM_UP)
             for follower in cluster.followers():
                 follower.kill9()
             eventually(lambda: load.codes["CLUSTERDOWN"] >= 10, "refusals without a leader")
@@ -74,27 +74,27 @@ class TestKill9:
             assert load.answered == began
             assert leader.status()["role"] != "leader"
             cluster.restore()
-            load.run_until_answered(WARM_UP)
+            load.run_until_replies(WARM_UP)
 
     def test_of_all_at_once(self, cluster: Cluster, trial: Trial) -> None:
         with trial.load() as load:
-            load.run_until_answered(WARM_UP)
+            load.run_until_replies(WARM_UP)
             for node in cluster:
                 node.signal(signal.SIGKILL)
             for node in cluster:
                 node.wait()
             cluster.start()
-            load.run_until_answered(WARM_UP)
+            load.run_until_replies(WARM_UP)
 
     def test_one_leader_after_the_other(self, cluster: Cluster, trial: Trial) -> None:
         with trial.load() as load:
             for _ in range(3):
-                load.run_until_answered(WARM_UP)
+                load.run_until_replies(WARM_UP)
                 leader = cluster.leader()
                 leader.kill9()
-                leader.begin()
+                leader.spawn()
                 load.wait_for_grant()
-                leader.wait_until_it_answers()
+                leader.wait_until_ready()
 
 
 class TestPause:
@@ -102,14 +102,14 @@ class TestPause:
 
     def test_of_the_leader(self, cluster: Cluster, trial: Trial) -> None:
         with trial.load() as load:
-            load.run_until_answered(WARM_UP)
+            load.run_until_replies(WARM_UP)
             leader = cluster.leader()
             leader.pause()
             assert load.wait_for_grant() < SILENCE_S
-            load.run_until_answered(WARM_UP)
+            load.run_until_replies(WARM_UP)
             assert cluster.leader() is not leader
             leader.resume()
-            load.run_until_answered(WARM_UP)
+            load.run_until_replies(WARM_UP)
 
     def test_it_knows_at_once_that_it_leads_no_more(self, cluster: Cluster, trial: Trial) -> None:
         """The first thing that a leader is asked after a pause is not answered from the past."""
@@ -128,25 +128,25 @@ class TestPause:
         follower, other = cluster.followers()
         leader, term = cluster.leader(), cluster.leader().status()["term"]
         with trial.load([leader, other]) as load:
-            load.run_until_answered(WARM_UP)
+            load.run_until_replies(WARM_UP)
             follower.pause()
-            load.run_until_answered(WARM_UP)
+            load.run_until_replies(WARM_UP)
             load.run_for(2 * ELECTION_TIMEOUT_MS / 1000)
             follower.resume()
-            load.run_until_answered(WARM_UP)
+            load.run_until_replies(WARM_UP)
             assert not load.codes.keys() & {"INDOUBT", "CLUSTERDOWN", "ConnectionError"}
         assert leader.status()["term"] == term
 
     def test_of_all_at_once(self, cluster: Cluster, trial: Trial) -> None:
         """As when a machine sleeps: everybody wakes up late, and nobody may conclude anything."""
         with trial.load() as load:
-            load.run_until_answered(WARM_UP)
+            load.run_until_replies(WARM_UP)
             for node in cluster:
                 node.pause()
             load.run_for(1.5 * ELECTION_TIMEOUT_MS / 1000)
             for node in cluster:
                 node.resume()
-            load.run_until_answered(WARM_UP)
+            load.run_until_replies(WARM_UP)
 
 
 class TestLostDisks:
@@ -156,54 +156,54 @@ class TestLostDisks:
     def test_an_empty_directory(self, cluster: Cluster, trial: Trial, whose: str) -> None:
         node = cluster.leader() if whose == "the leader" else cluster.followers()[0]
         with trial.load() as load:
-            load.run_until_answered(WARM_UP)
+            load.run_until_replies(WARM_UP)
             node.kill9()
             node.wipe()
             load.wait_for_grant()
             node.start()
-            load.run_until_answered(WARM_UP)
+            load.run_until_replies(WARM_UP)
             eventually(lambda: _is_voter(node), f"{node.id} votes again")
-        node.shows("joins as a new server")
+        node.wait_for_log("joins as a new server")
 
     def test_all_after_each_other(self, cluster: Cluster, trial: Trial) -> None:
         """In the end nobody is left of those who saw the first commands."""
         for node in cluster:
             with trial.load() as load:
-                load.run_until_answered(WARM_UP)
+                load.run_until_replies(WARM_UP)
                 node.kill9()
                 node.wipe()
                 node.start()
-                load.run_until_answered(WARM_UP)
+                load.run_until_replies(WARM_UP)
 
     @pytest.mark.parametrize("damage", ["a flipped bit", "the end cut off"])
     def test_a_damaged_log(self, cluster: Cluster, trial: Trial, damage: str) -> None:
         node = cluster.followers()[0]
         with trial.load() as load:
-            load.run_until_answered(WARM_UP)
+            load.run_until_replies(WARM_UP)
             node.kill9()
-            DAMAGES[damage](write_ahead_log(node))
-            load.run_until_answered(WARM_UP)
+            CORRUPTIONS[damage](write_ahead_log(node))
+            load.run_until_replies(WARM_UP)
             node.start()
-            load.run_until_answered(WARM_UP)
-        node.shows("has lost acknowledged data: it joins as a new server")
+            load.run_until_replies(WARM_UP)
+        node.wait_for_log("has lost acknowledged data: it joins as a new server")
 
     def test_an_old_copy_of_a_directory(self, cluster: Cluster, trial: Trial) -> None:
         """The others remember what the node has acknowledged since, and it votes again once it has that."""
         node = cluster.followers()[0]
         copy = node.data_dir.with_name("copy")
         with trial.load() as load:
-            load.run_until_answered(WARM_UP)
+            load.run_until_replies(WARM_UP)
             node.kill9()
             shutil.copytree(node.data_dir, copy)
             node.start()
-            load.run_until_answered(WARM_UP)
+            load.run_until_replies(WARM_UP)
             node.kill9()
             node.wipe()
             copy.rename(node.data_dir)
             node.start()
-            node.shows("the data directory was restored from a stale copy")
-            node.shows("this server has caught up and resumed voting")
-            load.run_until_answered(WARM_UP)
+            node.wait_for_log("the data directory was restored from a stale copy")
+            node.wait_for_log("this server has caught up and resumed voting")
+            load.run_until_replies(WARM_UP)
 
 
 def _is_voter(node: ClusterNode) -> bool:
@@ -217,14 +217,14 @@ def test_a_follower_that_was_down_for_long_gets_a_snapshot(make_cluster: MakeClu
     trial = Trial(cluster, random.Random(SEED))
     node = cluster.followers()[0]
     with trial.load() as load:
-        load.run_until_answered(WARM_UP)
+        load.run_until_replies(WARM_UP)
         node.kill9()
         known = cluster.leader().status()["last_applied"]
         eventually(lambda: cluster.leader().status()["snapshot_index"] > known, "newer snapshots")
         node.start()
-        load.run_until_answered(WARM_UP)
+        load.run_until_replies(WARM_UP)
     assert node.status()["snapshot_index"] > known
-    node.shows("snapshot")
+    node.wait_for_log("snapshot")
 
 
 def test_a_follower_is_killed_while_it_gets_a_snapshot(make_cluster: MakeCluster) -> None:
@@ -235,12 +235,12 @@ def test_a_follower_is_killed_while_it_gets_a_snapshot(make_cluster: MakeCluster
         node.kill9()
         for _ in range(3):
             node.wipe()
-            load.run_until_answered(3 * WARM_UP)
-            node.begin()
-            assert not node.ends_within(rng.uniform(0.3, 0.9))
+            load.run_until_replies(3 * WARM_UP)
+            node.spawn()
+            assert not node.exits_within(rng.uniform(0.3, 0.9))
             node.kill9()
         node.start()
-        load.run_until_answered(WARM_UP)
+        load.run_until_replies(WARM_UP)
 
 
 class Campaign:
@@ -263,21 +263,21 @@ class Campaign:
     def round(self) -> None:
         with self.trial.load() as load:
             for _ in range(self.rng.randrange(1, 4)):
-                load.run_until_answered(self.rng.randrange(WARM_UP))
+                load.run_until_replies(self.rng.randrange(WARM_UP))
                 fault = self.rng.choice(self.faults)
                 fault(load, self.rng.choice(list(self.cluster)))
                 load.run_for(self.rng.uniform(0, 0.5))
                 self.cluster.restore()
-            load.run_until_answered(WARM_UP)
+            load.run_until_replies(WARM_UP)
 
     def _kill(self, load: ClusterLoad, node: ClusterNode) -> None:
         node.kill9()
         load.run_for(self.rng.uniform(0, 0.5))
-        node.begin()
-        if self.rng.random() < 0.3 and not node.ends_within(self.rng.uniform(0.1, 0.8)):
+        node.spawn()
+        if self.rng.random() < 0.3 and not node.exits_within(self.rng.uniform(0.1, 0.8)):
             node.kill9()
-            node.begin()
-        node.wait_until_it_answers()
+            node.spawn()
+        node.wait_until_ready()
 
     def _pause(self, load: ClusterLoad, node: ClusterNode) -> None:
         node.pause()
@@ -297,7 +297,7 @@ class Campaign:
         node.kill9()
         for path in node.data_dir.glob("damaged-*"):
             shutil.rmtree(path)
-        self.rng.choice(list(DAMAGES.values()))(write_ahead_log(node))
+        self.rng.choice(list(CORRUPTIONS.values()))(write_ahead_log(node))
 
     def _stop(self, _: ClusterLoad, node: ClusterNode) -> None:
         assert node.terminate() == 0

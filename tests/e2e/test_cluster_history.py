@@ -11,7 +11,16 @@ from typing import Any
 import pytest
 
 from tests.e2e import history
-from tests.e2e.history import Command, History, Hold, State, Undecided, Violation, check, next_life
+from tests.e2e.history import (
+    Command,
+    History,
+    Hold,
+    State,
+    Undecided,
+    Violation,
+    check,
+    next_history,
+)
 
 KEY = "k"
 TTL_S = 10.0
@@ -211,7 +220,7 @@ class TestEnds:
     def test_a_stretch_goes_on_with_what_was_found(self) -> None:
         first = Story(TTL_S).at(1, 1, "ACQUIRE", "granted", 4).ends(held(1, 4, until=11))
         check(first)
-        second = next_life(first)
+        second = next_history(first)
         second.commands = Story(TTL_S).at(9, 2, "ACQUIRE", "granted", 5).commands
         second.after = held(2, 5)
         forged(second, UNEXPLAINED)

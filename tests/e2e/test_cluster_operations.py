@@ -12,10 +12,10 @@ from resplock.server.bootstrap import read_cluster
 from tests.e2e.cluster import Cluster, ClusterNode
 from tests.e2e.cluster_load import ClusterLoad, Trial
 from tests.e2e.conftest import MakeCluster
-from tests.e2e.damage import write_ahead_log
+from tests.e2e.corruption import write_ahead_log
 from tests.e2e.waiting import eventually
-from tests.e2e.wire import Failure
-from tests.write_ahead_log import damage
+from tests.e2e.wire import ErrorReply
+from tests.write_ahead_log import flip_bit
 
 WARM_UP = 100
 ELECTION_TIMEOUT_MS = 2_000
@@ -47,12 +47,12 @@ class TestHandingOver:
         """Every node once, under load: clients only see their connections close."""
         with trial.load() as load:
             for node in cluster:
-                load.run_until_answered(WARM_UP)
+                load.run_until_replies(WARM_UP)
                 assert node.terminate() == 0
-                load.run_until_answered(WARM_UP)
+                load.run_until_replies(WARM_UP)
                 node.start()
-                cluster.wait_until_whole()
-            load.run_until_answered(WARM_UP)
+                cluster.wait_until_healthy()
+            load.run_until_replies(WARM_UP)
             assert_nobody_noticed(load)
 
     def test_a_leader_that_is_told_to_stop_hands_over_first(
@@ -62,10 +62,10 @@ class TestHandingOver:
         term = leader.status()["term"]
         others = cluster.followers()
         with trial.load(others) as load:
-            load.run_until_answered(WARM_UP)
+            load.run_until_replies(WARM_UP)
             assert leader.terminate() == 0
             assert load.wait_for_grant() < HAND_OVER_S
-            load.run_until_answered(WARM_UP)
+            load.run_until_replies(WARM_UP)
             assert_nobody_noticed(load)
             assert cluster.leader().status()["term"] == term + 1
             leader.start()
@@ -75,11 +75,11 @@ class TestHandingOver:
         leader, (heir, third) = cluster.leader(), cluster.followers()
         node = {"the leader": leader, "the heir": heir, "the third": third}[asked]
         with trial.load() as load:
-            load.run_until_answered(WARM_UP)
+            load.run_until_replies(WARM_UP)
             assert node.call("RAFT.TRANSFER", heir.id) == "OK"
             assert load.wait_for_grant() < HAND_OVER_S
             assert cluster.leader() is heir
-            load.run_until_answered(WARM_UP)
+            load.run_until_replies(WARM_UP)
             assert_nobody_noticed(load)
 
     def test_a_transfer_to_whomever(self, cluster: Cluster, trial: Trial) -> None:
@@ -88,7 +88,7 @@ class TestHandingOver:
                 leader = cluster.leader()
                 assert leader.call("RAFT.TRANSFER") == "OK"
                 assert cluster.leader() is not leader
-                load.run_until_answered(WARM_UP)
+                load.run_until_replies(WARM_UP)
             assert_nobody_noticed(load)
 
     def test_a_transfer_to_a_node_that_is_down_changes_nothing(
@@ -98,7 +98,7 @@ class TestHandingOver:
         with trial.load([leader]) as load:
             heir.kill9()
             reply = leader.call("RAFT.TRANSFER", heir.id)
-            assert isinstance(reply, Failure)
+            assert isinstance(reply, ErrorReply)
             assert "is unreachable" in reply
             assert load.wait_for_grant() < HAND_OVER_S
             assert cluster.leader() is leader
@@ -106,7 +106,7 @@ class TestHandingOver:
 
     def test_a_transfer_to_nobody(self, cluster: Cluster) -> None:
         leader = cluster.leader()
-        assert isinstance(leader.call("RAFT.TRANSFER", "n9"), Failure)
+        assert isinstance(leader.call("RAFT.TRANSFER", "n9"), ErrorReply)
         assert cluster.leader() is leader
 
 
@@ -126,7 +126,7 @@ def votes(node: ClusterNode) -> bool:
 def knows_to_be_alone(node: ClusterNode) -> bool:
     """What its data directory says, for its next start."""
     found = read_cluster(node.data_dir)
-    return found is None or found.is_alone
+    return found is None or found.is_standalone
 
 
 def members(cluster: Cluster) -> set[str]:
@@ -144,21 +144,21 @@ class TestMembership:
         first, rng, trial = cluster["n1"], random.Random(1), Trial(cluster, random.Random(1))
         with trial.load() as load:
             for id in ("n2", "n3"):
-                load.run_until_answered(WARM_UP)
+                load.run_until_replies(WARM_UP)
                 join(cluster, id, asked=rng.choice(list(cluster)))
             assert members(cluster) == {"n1", "n2", "n3"}
-            load.run_until_answered(WARM_UP)
+            load.run_until_replies(WARM_UP)
             assert_nobody_noticed(load)
         with trial.load([first]) as load:
             for id in ("n3", "n2"):
-                load.run_until_answered(WARM_UP)
+                load.run_until_replies(WARM_UP)
                 leaving = cluster[id]
                 asked = rng.choice([node for node in cluster if node is not leaving])
                 assert asked.call("RAFT.REMOVE", id) == "OK"
-                leaving.shows("removed from the cluster")
+                leaving.wait_for_log("removed from the cluster")
                 cluster.forget(leaving)
             assert members(cluster) == {"n1"}
-            load.run_until_answered(WARM_UP)
+            load.run_until_replies(WARM_UP)
         first.restart()
         assert members(cluster) == {"n1"}
 
@@ -171,16 +171,16 @@ class TestMembership:
         for id in ("n2", "n3"):
             join(cluster, id, asked=first)
         with trial.load() as load:
-            load.run_until_answered(WARM_UP)
+            load.run_until_replies(WARM_UP)
             first.kill9()
             first.start()
-            cluster.wait_until_whole()
-            load.run_until_answered(WARM_UP)
+            cluster.wait_until_healthy()
+            load.run_until_replies(WARM_UP)
             first.kill9()
-            damage(write_ahead_log(first))
+            flip_bit(write_ahead_log(first))
             first.start()
-            load.run_until_answered(WARM_UP)
-        first.shows("has lost acknowledged data: it joins as a new server")
+            load.run_until_replies(WARM_UP)
+        first.wait_for_log("has lost acknowledged data: it joins as a new server")
 
     def test_a_node_that_began_alone_is_reached_by_the_others(
         self, make_cluster: MakeCluster
@@ -206,12 +206,12 @@ class TestMembership:
         cluster = make_cluster(5).start()
         trial = Trial(cluster, random.Random(1))
         with trial.load() as load:
-            load.run_until_answered(WARM_UP)
+            load.run_until_replies(WARM_UP)
             cluster.leader().kill9()
             load.wait_for_grant()
             cluster.leader().kill9()
             load.wait_for_grant()
-            load.run_until_answered(WARM_UP)
+            load.run_until_replies(WARM_UP)
 
     def test_the_leader_is_removed(self, make_cluster: MakeCluster) -> None:
         """It hands over to another, says that it is no member any more, and troubles nobody.
@@ -222,10 +222,10 @@ class TestMembership:
         trial, leader = Trial(cluster, random.Random(1)), cluster.leader()
         others = cluster.followers()
         with trial.load(others) as load:
-            load.run_until_answered(WARM_UP)
+            load.run_until_replies(WARM_UP)
             assert others[0].call("RAFT.REMOVE", leader.id) == "OK"
             load.wait_for_grant()
-            leader.shows("removed from the cluster")
+            leader.wait_for_log("removed from the cluster")
             eventually(lambda: members_without(cluster, leader), "it is out")
             term = others[0].status()["term"]
             load.run_for(2 * ELECTION_TIMEOUT_MS / 1000)
@@ -239,12 +239,12 @@ class TestMembership:
         leaving.kill9()
         assert leader.call("RAFT.REMOVE", leaving.id) == "OK"
         term = leader.status()["term"]
-        leaving.begin()
-        leaving.shows("removed from the cluster")
-        status = leaving.glance("RAFT.STATUS")
+        leaving.spawn()
+        leaving.wait_for_log("removed from the cluster")
+        status = leaving.try_map("RAFT.STATUS")
         assert status is None or status["role"] not in ("leader", "candidate")
         reply = leader.call("LOCK.ACQUIRE", "a", "me")
-        assert not isinstance(reply, Failure)
+        assert not isinstance(reply, ErrorReply)
         assert leader.status()["term"] == term
         leaving.discard()
         cluster.forget(leaving)
@@ -255,12 +255,12 @@ class TestMembership:
     ) -> None:
         dead = cluster.followers()[0]
         with trial.load() as load:
-            load.run_until_answered(WARM_UP)
+            load.run_until_replies(WARM_UP)
             dead.kill9()
             join(cluster, f"{dead.id}b", asked=cluster.leader())
             assert cluster.leader().call("RAFT.REMOVE", dead.id) == "OK"
             cluster.forget(dead)
-            load.run_until_answered(WARM_UP)
+            load.run_until_replies(WARM_UP)
         assert members(cluster) == {node.id for node in cluster}
 
     def test_a_node_moves_to_another_address(self, cluster: Cluster) -> None:
@@ -286,21 +286,21 @@ class TestMembership:
     )
     def test_what_cannot_be_added(self, cluster: Cluster, id: str, address: str) -> None:
         before = members(cluster)
-        assert isinstance(cluster.leader().call("RAFT.ADD", id, address), Failure)
+        assert isinstance(cluster.leader().call("RAFT.ADD", id, address), ErrorReply)
         assert members(cluster) == before
 
     def test_a_node_that_is_not_there_cannot_be_added(self, cluster: Cluster) -> None:
         before = members(cluster)
         free = cluster.followers()[0].port
         reply = cluster.leader().call("RAFT.ADD", "n9", f"127.0.0.1:{free}@1")
-        assert isinstance(reply, Failure)
+        assert isinstance(reply, ErrorReply)
         assert "cannot be reached" in reply
         assert members(cluster) == before
 
     def test_the_last_node_stays(self, make_cluster: MakeCluster) -> None:
         cluster = make_cluster(1).start()
-        assert isinstance(cluster["n1"].call("RAFT.REMOVE", "n1"), Failure)
-        assert not isinstance(cluster["n1"].call("LOCK.ACQUIRE", "a", "me"), Failure)
+        assert isinstance(cluster["n1"].call("RAFT.REMOVE", "n1"), ErrorReply)
+        assert not isinstance(cluster["n1"].call("LOCK.ACQUIRE", "a", "me"), ErrorReply)
 
 
 def members_without(cluster: Cluster, node: ClusterNode) -> bool:

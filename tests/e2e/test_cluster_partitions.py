@@ -15,9 +15,9 @@ from tests.e2e.cluster import ELECTION_TIMEOUT_MS, Cluster, ClusterNode
 from tests.e2e.cluster_load import Trial
 from tests.e2e.network import Network
 from tests.e2e.waiting import eventually, now_ms
-from tests.e2e.wire import Failure, by_field
+from tests.e2e.wire import ErrorReply, by_field
 
-WHY_NOT = network.why_not()
+WHY_NOT = network.skip_reason()
 pytestmark = pytest.mark.skipif(bool(WHY_NOT), reason=f"no partitions are tested: {WHY_NOT}")
 
 ROUNDS = int(os.environ.get("RESPLOCK_FAULT_ROUNDS", "1"))
@@ -71,33 +71,33 @@ class TestPartitions:
         """The majority goes on without it; it says so, and grants nothing."""
         leader, others = spread.leader(), spread.followers()
         with trial.load() as load:
-            load.run_until_answered(WARM_UP)
-            net.part([leader.id], ids(others))
+            load.run_until_replies(WARM_UP)
+            net.partition([leader.id], ids(others))
             assert load.wait_for_grant() < SILENCE_S
-            load.run_until_answered(WARM_UP)
+            load.run_until_replies(WARM_UP)
             eventually(lambda: leader.status()["role"] != "leader", "it steps down")
             reply = leader.call("LOCK.ACQUIRE", "alone", "me")
-            assert isinstance(reply, Failure)
+            assert isinstance(reply, ErrorReply)
             assert reply.code == "CLUSTERDOWN"
             assert leader.call("LOCK.GET", "alone").code == "CLUSTERDOWN"
             net.heal()
-            load.run_until_answered(WARM_UP)
+            load.run_until_replies(WARM_UP)
 
     def test_what_a_leader_proposed_alone_is_undone(
         self, spread: Cluster, net: Network, trial: Trial
     ) -> None:
         """Nobody was told that it had happened."""
         leader, others = spread.leader(), spread.followers()
-        net.part([leader.id], ids(others))
+        net.partition([leader.id], ids(others))
         reply = leader.call("LOCK.ACQUIRE", "undone", "me", "TTL", 0)
-        assert isinstance(reply, Failure)
+        assert isinstance(reply, ErrorReply)
         assert reply.code in {"INDOUBT", "CLUSTERDOWN"}, "the latter when it had noticed before"
         with trial.load(others) as load:
             load.wait_for_grant()
             granted = by_field(spread.leader().call("LOCK.ACQUIRE", "undone", "you", "TTL", 0))
             assert granted["status"] == b"granted"
             net.heal()
-            spread.wait_until_whole()
+            spread.wait_until_healthy()
             info = by_field(leader.call("LOCK.GET", "undone"))
             assert (info["owner"], info["version"]) == (b"you", granted["version"])
             assert leader.call("LOCK.BREAK", "undone") == 1
@@ -107,26 +107,26 @@ class TestPartitions:
         leader, (alone, other) = spread.leader(), spread.followers()
         term = leader.status()["term"]
         with trial.load([leader, other]) as load:
-            net.part([alone.id], [leader.id, other.id])
-            load.run_until_answered(WARM_UP)
+            net.partition([alone.id], [leader.id, other.id])
+            load.run_until_replies(WARM_UP)
             load.run_for(4 * ELECTION_TIMEOUT_MS / 1000)
             reply = alone.call("LOCK.GET", "alone")
-            assert isinstance(reply, Failure)
+            assert isinstance(reply, ErrorReply)
             assert reply.code == "CLUSTERDOWN"
             net.heal()
-            load.run_until_answered(WARM_UP)
+            load.run_until_replies(WARM_UP)
             assert not load.codes.keys() & {"INDOUBT", "CLUSTERDOWN", "ConnectionError"}
         assert leader.status()["term"] == term
 
     def test_everybody_alone(self, spread: Cluster, net: Network, trial: Trial) -> None:
         with trial.load() as load:
-            load.run_until_answered(WARM_UP)
-            net.part(*([node.id] for node in spread))
+            load.run_until_replies(WARM_UP)
+            net.partition(*([node.id] for node in spread))
             eventually(lambda: load.codes["CLUSTERDOWN"] >= 10, "refusals everywhere")
             assert all(node.status()["role"] != "leader" for node in spread)
             net.heal()
             assert load.wait_for_grant() < SILENCE_S
-            load.run_until_answered(WARM_UP)
+            load.run_until_replies(WARM_UP)
 
     def test_two_that_do_not_hear_each_other(
         self, spread: Cluster, net: Network, trial: Trial
@@ -134,15 +134,15 @@ class TestPartitions:
         """The leader and a follower: the third, which hears both, does not have them take turns."""
         leader, (deaf, bridge) = spread.leader(), spread.followers()
         with trial.load([leader, bridge]) as load:
-            load.run_until_answered(WARM_UP)
-            net.part([leader.id], [deaf.id])
+            load.run_until_replies(WARM_UP)
+            net.partition([leader.id], [deaf.id])
             load.wait_for_grant()
             load.run_for(6 * ELECTION_TIMEOUT_MS / 1000)
             term = spread.leader().status()["term"]
             load.run_for(4 * ELECTION_TIMEOUT_MS / 1000)
             assert spread.leader().status()["term"] == term
             net.heal()
-            load.run_until_answered(WARM_UP)
+            load.run_until_replies(WARM_UP)
 
     @pytest.mark.parametrize("way", ["from the leader", "to the leader"])
     def test_a_leader_that_is_cut_off_one_way_is_replaced(
@@ -150,25 +150,25 @@ class TestPartitions:
     ) -> None:
         leader, others = spread.leader(), spread.followers()
         with trial.load() as load:
-            load.run_until_answered(WARM_UP)
+            load.run_until_replies(WARM_UP)
             for other in others:
                 pair = (leader.id, other.id)
                 net.cut(*(pair if way == "from the leader" else reversed(pair)))
             assert load.wait_for_grant() < SILENCE_S
-            load.run_until_answered(WARM_UP)
+            load.run_until_replies(WARM_UP)
             assert spread.leader() is not leader
             net.heal()
-            load.run_until_answered(WARM_UP)
+            load.run_until_replies(WARM_UP)
 
     def test_it_is_over_soon_after(self, spread: Cluster, net: Network, trial: Trial) -> None:
         """A node that was cut off for long serves its clients again soon after."""
         alone = spread.followers()[0]
         with trial.load([node for node in spread if node is not alone]) as load:
-            net.part([alone.id], [node.id for node in spread if node is not alone])
+            net.partition([alone.id], [node.id for node in spread if node is not alone])
             load.run_for(6 * ELECTION_TIMEOUT_MS / 1000)
             net.heal()
             began = now_ms()
-            eventually(lambda: not isinstance(alone.call("LOCK.GET", "a"), Failure), "it serves")
+            eventually(lambda: not isinstance(alone.call("LOCK.GET", "a"), ErrorReply), "it serves")
             assert now_ms() - began < 1000 * SILENCE_S
 
 
@@ -179,14 +179,14 @@ def test_a_campaign(spread: Cluster, net: Network, trial: Trial) -> None:
     for _ in range(ROUNDS):
         with trial.load() as load:
             for _ in range(3):
-                load.run_until_answered(rng.randrange(WARM_UP))
+                load.run_until_replies(rng.randrange(WARM_UP))
                 for one, other in rng.sample(pairs(spread), rng.randrange(1, 7)):
                     net.cut(one, other)
                 load.run_for(rng.uniform(0, 4 * ELECTION_TIMEOUT_MS / 1000))
                 if rng.random() < 0.3:
                     rng.choice(list(spread)).restart()
                 net.heal()
-            load.run_until_answered(WARM_UP)
+            load.run_until_replies(WARM_UP)
     assert trial.answered > ROUNDS * WARM_UP
 
 

@@ -19,7 +19,7 @@ from tests.e2e.cluster_load import Trial
 from tests.e2e.ports import Ports
 from tests.e2e.process import START_LINE
 from tests.e2e.waiting import DEADLINE_S, eventually
-from tests.e2e.wire import Failure
+from tests.e2e.wire import ErrorReply
 
 CONNECTIONS = 150
 """How many attackers come to each node, one after the other."""
@@ -56,8 +56,8 @@ def view(cluster: Cluster) -> tuple[int, list[tuple[str, str]]]:
 
 def refusal(node: ClusterNode) -> str:
     """Why the node does not start; nothing else may be in its log's end."""
-    node.begin()
-    assert node.ends_within(DEADLINE_S), "it starts"
+    node.spawn()
+    assert node.exits_within(DEADLINE_S), "it starts"
     assert node.wait() != 0
     return node.log().splitlines()[-1]
 
@@ -80,12 +80,12 @@ class TestOneNameTwice:
             )
         double.begin()
         eventually(lambda: named.id in double.log(), "it says something")
-        double.ends_within(3 * ELECTION_TIMEOUT_MS / 1000)
+        double.exits_within(3 * ELECTION_TIMEOUT_MS / 1000)
         assert view(cluster) == before
         status = double.status()
         assert status is None or status["role"] not in ("leader", "candidate")
         reply = double.call("LOCK.ACQUIRE", "double", "me") if status else None
-        assert status is None or isinstance(reply, Failure)
+        assert status is None or isinstance(reply, ErrorReply)
 
     def test_the_first_comes_back_after_it_was_replaced(
         self, cluster: Cluster, make_stranger: Any
@@ -96,13 +96,13 @@ class TestOneNameTwice:
         new = make_stranger(old.id, f"--join={cluster.leader().address}").start()
         assert cluster.leader().call("RAFT.ADD", new.id, new.address) == "OK"
         eventually(lambda: (new.status() or {}).get("role") == "follower", "it votes")
-        old.begin()
-        old.shows("removed from the cluster")
+        old.spawn()
+        old.wait_for_log("removed from the cluster")
         term, members = view(cluster)
         assert (new.id, f"{new.host}:{new.port}") in members
         assert len(members) == 3
         reply = cluster.leader().call("LOCK.ACQUIRE", "replaced", "me")
-        assert not isinstance(reply, Failure)
+        assert not isinstance(reply, ErrorReply)
         assert view(cluster)[0] == term
         # Put it right again, for the other tests.
         old.kill9()
@@ -110,7 +110,7 @@ class TestOneNameTwice:
         new.discard()
         old.start()
         assert cluster.leader().call("RAFT.ADD", old.id, old.address) == "OK"
-        cluster.wait_until_whole()
+        cluster.wait_until_healthy()
 
 
 class TestWrongSettings:
@@ -161,7 +161,7 @@ class TestWrongSettings:
         )
         stopped.start()
         assert "--cluster differs from the cluster's members" in stopped.log()
-        cluster.wait_until_whole()
+        cluster.wait_until_healthy()
         assert "n9" not in dict(view(cluster)[1])
 
 
@@ -170,10 +170,10 @@ class TestAnotherCluster:
         before = view(cluster)
         foreign = make_stranger("n9").start()
         reply = cluster.leader().call("RAFT.ADD", foreign.id, foreign.address)
-        assert isinstance(reply, Failure)
+        assert isinstance(reply, ErrorReply)
         assert "belongs to another cluster" in reply
         assert view(cluster) == before
-        assert not isinstance(foreign.call("LOCK.ACQUIRE", "a", "me"), Failure)
+        assert not isinstance(foreign.call("LOCK.ACQUIRE", "a", "me"), ErrorReply)
 
     def test_an_empty_node_with_the_wrong_list_waits(
         self, cluster: Cluster, make_stranger: Any
@@ -184,7 +184,7 @@ class TestAnotherCluster:
         lost.options += (f"--cluster={cluster.list},n9={lost.address}",)
         lost.begin()
         eventually(lambda: "the cluster already exists, but without" in lost.log(), "it says so")
-        lost.ends_within(2 * ELECTION_TIMEOUT_MS / 1000)
+        lost.exits_within(2 * ELECTION_TIMEOUT_MS / 1000)
         assert view(cluster) == before
 
     @pytest.mark.parametrize("how", ["--join", "--cluster"])
@@ -214,8 +214,8 @@ class TestAnotherCluster:
         two.options += (f"--cluster=m1={one.address},m2={two.address},m3=127.0.0.1:1@2",)
         one.begin()
         two.begin()
-        one.shows("m2 was started with a different --cluster")
-        two.shows("m1 was started with a different --cluster")
+        one.wait_for_log("m2 was started with a different --cluster")
+        two.wait_for_log("m1 was started with a different --cluster")
         assert not START_LINE.search(one.log() + two.log())
         assert [node.terminate() for node in (one, two)] == [0, 0]
 
@@ -231,7 +231,7 @@ class TestGarbage:
                 for number in range(CONNECTIONS):
                     rng = random.Random(f"{node.id}/{number}")
                     attack(node.peer_port, bytes_for(rng, file["cluster_id"]))
-            load.run_until_answered(300)
+            load.run_until_replies(300)
             assert not load.codes.keys() & {"INDOUBT", "CLUSTERDOWN", "ConnectionError"}
         assert view(cluster)[0] == term
         for node in cluster:

@@ -12,7 +12,7 @@ import pytest
 
 from resplock import __version__
 from tests.e2e.conftest import MakeServer
-from tests.e2e.process import COMMAND, START_LINE, Ended, ServerProcess, run
+from tests.e2e.process import COMMAND, START_LINE, ProcessResult, ServerProcess, run
 from tests.e2e.waiting import eventually
 from tests.tools import find_tool
 
@@ -111,7 +111,7 @@ class TestStartLine:
 
     def test_what_it_suggests_works_on_another_address(self, make_server: MakeServer) -> None:
         server = make_server("--host=localhost")
-        server.begin()
+        server.spawn()
         match = START_LINE.fullmatch(server.wait_for_start_line())
         assert match
         assert match["host"] == "localhost"
@@ -361,7 +361,7 @@ class TestPrecedence:
         assert shown == {b"maxclients": b"8", b"snapshot-entries": b"7"}
 
 
-def refused(done: Ended, *words: str) -> None:
+def refused(done: ProcessResult, *words: str) -> None:
     """A usage error: status 2, one message with these words, and where to read more."""
     assert done.status == 2, done
     assert done.output == "", done

@@ -18,12 +18,12 @@ from resplock.server.disk.snapshot_files import SnapshotWriter
 from resplock.state.chunks import CollectionsChunk, chunk_decoder
 from tests.e2e.cluster import Cluster, ClusterNode
 from tests.e2e.conftest import MakeCluster, MakeServer
-from tests.e2e.process import COMMAND, Ended, ServerProcess, begin, run
+from tests.e2e.process import COMMAND, ProcessResult, ServerProcess, run, spawn
 from tests.e2e.waiting import DEADLINE_S, eventually, now_ms
 from tests.e2e.wire import by_field
 
 
-def compare(node: ServerProcess, *options: str) -> Ended:
+def compare(node: ServerProcess, *options: str) -> ProcessResult:
     return run(*COMMAND, "compare", f"--port={node.port}", *options)
 
 
@@ -34,7 +34,7 @@ def restarting(
     """`resplock restart`, which asks for a restart, and what it writes to standard error."""
     words = (*COMMAND, "restart", f"--port={node.port}", *options)
     with (directory / "errors").open("w+") as errors:
-        process = begin(words, cwd=directory, settings=None, stdout=None, stderr=errors)
+        process = spawn(words, cwd=directory, settings=None, stdout=None, stderr=errors)
         assert process.stdout is not None
         with process.stdout:
             try:
@@ -74,7 +74,7 @@ def test_nodes_that_differ_are_named(cluster: Cluster) -> None:
     assert ended.output.startswith("n1, n2, n3 are consistent: 2 keys; writes were paused for 0.")
     assert (ended.status, ended.errors) == (0, "")
     change_lists(cluster["n3"], lambda items: items.append(b"b"))
-    cluster.wait_until_whole()
+    cluster.wait_until_healthy()
     ended = compare(node)
     shown = ["jobs (list)", "    n1, n2: 2 items", "    n3: 3 items"]
     assert ended.output.splitlines()[:3] == shown
@@ -91,12 +91,12 @@ def test_a_node_that_differs_gets_the_table_of_the_majority(cluster: Cluster) ->
     assert node.call("RAFT.COMPARE") == b"n1 and n2 and n3 are consistent"
     uuid = (wrong.data_dir / "identity").read_bytes()
     change_lists(wrong, lambda items: items.append("größer".encode()))
-    cluster.wait_until_whole()
+    cluster.wait_until_healthy()
     assert node.call("RAFT.COMPARE") == b"n3 has diverged from n1 and n2"
     leader = cluster.leader()
-    leader.shows("nodes have diverged")
-    wrong.shows("resynced the state from the leader's snapshot")
-    cluster.wait_until_whole()
+    leader.wait_for_log("nodes have diverged")
+    wrong.wait_for_log("resynced the state from the leader's snapshot")
+    cluster.wait_until_healthy()
     assert node.call("RAFT.COMPARE") == b"n1 and n2 and n3 are consistent"
     [saved] = (wrong.data_dir / "differences").iterdir()
     assert msgspec.json.decode(saved.read_bytes()) == {
@@ -107,7 +107,7 @@ def test_a_node_that_differs_gets_the_table_of_the_majority(cluster: Cluster) ->
     }
     wrong.kill9()
     wrong.start()
-    cluster.wait_until_whole()
+    cluster.wait_until_healthy()
     assert compare(node).status == 0
     assert (wrong.data_dir / "identity").read_bytes() == uuid
 
@@ -117,9 +117,9 @@ def test_without_a_majority_an_operator_chooses(make_cluster: MakeCluster) -> No
     cluster.wait_for_newest_level()
     node = cluster["n1"]
     assert node.call("RPUSH", "jobs", "a") == 1
-    cluster.wait_until_whole()
+    cluster.wait_until_healthy()
     change_lists(cluster["n2"], lambda items: items.append(b"b"))
-    cluster.wait_until_whole()
+    cluster.wait_until_healthy()
     found = b"n1 and n2 have diverged, and no majority agrees"
     assert node.call("RAFT.COMPARE") == found
     shown = run(*COMMAND, "status", f"--port={node.port}").output
@@ -128,7 +128,7 @@ def test_without_a_majority_an_operator_chooses(make_cluster: MakeCluster) -> No
     assert by_field(tables)["differing"] == [b"n1", b"n2"]
     answer = node.call("RAFT.COMPARE", "TRUST", "n2")
     assert answer == b"n1 has diverged from n2"
-    node.shows("resynced the state from the leader's snapshot")
+    node.wait_for_log("resynced the state from the leader's snapshot")
     assert node.call("RAFT.COMPARE") == b"n1 and n2 are consistent"
     assert node.call("LRANGE", "jobs", 0, -1) == [b"a", b"b"]
 

@@ -6,11 +6,11 @@ from tests.e2e.cluster import ClusterNode
 from tests.e2e.conftest import MakeCluster
 from tests.e2e.process import COMMAND, run
 from tests.e2e.waiting import eventually
-from tests.e2e.wire import Failure
+from tests.e2e.wire import ErrorReply
 
 
 def health(node: ClusterNode) -> dict[str, object]:
-    return node.glance("RAFT.HEALTH") or {}
+    return node.try_map("RAFT.HEALTH") or {}
 
 
 def test_a_node_that_waits_for_the_others_of_a_new_cluster_answers(
@@ -18,21 +18,21 @@ def test_a_node_that_waits_for_the_others_of_a_new_cluster_answers(
 ) -> None:
     cluster = make_cluster(3)
     n1, n2, n3 = cluster
-    n1.begin()
-    n2.begin()
+    n1.spawn()
+    n2.spawn()
     eventually(lambda: "n3 at" in str(health(n1).get("message")), "n1 waits for n3")
     assert n1.call("PING") == "PONG"
     assert (health(n1)["status"], health(n1)["state"]) == ("NOT_SERVING", "forming")
     refused = n1.call("SET", "a", "b")
-    assert isinstance(refused, Failure)
+    assert isinstance(refused, ErrorReply)
     assert refused.startswith("CLUSTERDOWN the cluster has not formed yet: n3 at")
     shown = run(*COMMAND, "status", "--port", str(n2.port))
     assert shown.status == 1
     assert "start all nodes in the --cluster list" in shown.output
-    n3.begin()
+    n3.spawn()
     for node in cluster:
-        node.wait_until_it_answers()
-    cluster.wait_until_whole()
+        node.wait_until_ready()
+    cluster.wait_until_healthy()
     assert {health(node)["status"] for node in cluster} == {"SERVING"}
 
 
@@ -49,7 +49,7 @@ def test_a_node_that_lost_its_disk_and_its_settings_grants_nothing(
     node.start()
     eventually(lambda: health(node).get("state") == "claimed", "it is told whose it is")
     refused = node.call("LOCK.ACQUIRE", "a", "thief")
-    assert isinstance(refused, Failure)
+    assert isinstance(refused, ErrorReply)
     assert f"lists {node.id} as a member of its cluster" in refused
     node.kill9()
     node.start()

@@ -17,11 +17,11 @@ from playwright.sync_api import Page, expect
 from resplock.console.client import ClusterClient
 from resplock.console.nodes import Node, Nodes
 from tests import certificates
-from tests.browser import HOW_TO_GET_ONE, chromium
+from tests.browser import INSTALL_HINT, chromium
 from tests.e2e.cluster import Cluster
 from tests.e2e.conftest import MakeServer
 from tests.e2e.console import console
-from tests.e2e.pages import rules_on_page
+from tests.e2e.pages import documented_acl_rules
 from tests.e2e.ports import Ports
 from tests.e2e.process import ServerProcess
 from tests.e2e.waiting import DEADLINE_S, eventually
@@ -36,7 +36,7 @@ def page() -> Iterator[Page]:
     """A page of a browser that reports every error of its scripts."""
     with chromium() as browser:
         if browser is None:
-            pytest.skip(HOW_TO_GET_ONE)
+            pytest.skip(INSTALL_HINT)
         opened = browser.new_page()
         errors: list[str] = []
         opened.on("pageerror", lambda error: errors.append(str(error)))
@@ -298,7 +298,7 @@ def test_users_log_in_to_a_server_with_tls(make_server: MakeServer, tmp_path: Pa
     ports = Ports()
     port = ports.take()
     server = make_server(f"--tls-port={port}", *files.flags, port=ports.take()).start()
-    server.call("ACL", "SETUSER", "viewer", *rules_on_page("console.md", "viewer"))
+    server.call("ACL", "SETUSER", "viewer", *documented_acl_rules("console.md", "viewer"))
     server.call("LOCK.ACQUIRE", "orders/42", "worker-a")
     server.call("ACL", "SETUSER", "default", "resetpass", ">boss")
 

@@ -11,11 +11,11 @@ import pytest
 
 from tests.e2e.cluster import Cluster, ClusterNode
 from tests.e2e.conftest import MakeCluster
-from tests.e2e.damage import write_ahead_log
+from tests.e2e.corruption import write_ahead_log
 from tests.e2e.process import COMMAND, run
 from tests.e2e.waiting import eventually
-from tests.e2e.wire import Failure, by_field
-from tests.write_ahead_log import cut
+from tests.e2e.wire import ErrorReply, by_field
+from tests.write_ahead_log import truncate_half
 
 NO_LEADER = "no leader can be elected"
 
@@ -28,12 +28,12 @@ def grant(cluster: Cluster, prefix: str) -> int:
     """Take some locks, wait until every node has them, and return the highest token."""
     leader = cluster.leader()
     token = max(acquire(leader, f"{prefix}/{number}") for number in range(20))
-    cluster.wait_until_whole()
+    cluster.wait_until_healthy()
     return token
 
 
 def health(node: ClusterNode, field: str) -> str:
-    return str((node.glance("RAFT.HEALTH") or {}).get(field, ""))
+    return str((node.try_map("RAFT.HEALTH") or {}).get(field, ""))
 
 
 def wait_for_message(node: ClusterNode, text: str) -> None:
@@ -69,7 +69,7 @@ def follow_advice(cluster: Cluster, node: ClusterNode) -> None:
         other.start()
         assert node.call("RAFT.ADD", other.id, other.address) == "OK"
         eventually(lambda other=other: other.status()["role"] == "follower", "a new voter")
-    cluster.wait_until_whole()
+    cluster.wait_until_healthy()
 
 
 def take_image(cluster: Cluster, node: ClusterNode) -> Path:
@@ -101,7 +101,7 @@ def test_all_nodes_restart_from_images_of_different_ages(make_cluster: MakeClust
         wait_for_message(node, f"{NO_LEADER}: n1 and n2 do not vote")
         assert f"resplock restore {node.data_dir} " in health(node, "advice")
     rejected = n3.call("LOCK.ACQUIRE", "lost/0", "you")  # waits for two election timeouts
-    assert isinstance(rejected, Failure)
+    assert isinstance(rejected, ErrorReply)
     assert rejected.code == "CLUSTERDOWN"
     shown = status_at(n1)
     assert "no leader is known; n3 has the newest log" in shown
@@ -135,9 +135,9 @@ def test_a_copy_from_before_the_cluster_grew_does_not_rejoin(make_cluster: MakeC
     n1.terminate()
     n1.wipe()
     image.rename(n1.data_dir)
-    n1.begin()
+    n1.spawn()
     assert n1.wait() == 1
-    n1.begin()
+    n1.spawn()
     assert n1.wait() == 1
     assert "stale copy from a time when n1 was the only voter" in n1.log()
 
@@ -159,7 +159,7 @@ def test_a_majority_loses_its_last_log_entries(make_cluster: MakeCluster, count:
     for node in cluster:
         node.kill9()
     for node in truncated:
-        cut(write_ahead_log(node))
+        truncate_half(write_ahead_log(node))
     cluster.start_nodes(*cluster)
 
     for node in truncated:

@@ -12,7 +12,7 @@ from tests.e2e.cluster import Cluster, ClusterNode
 from tests.e2e.conftest import MakeCluster, MakeServer
 from tests.e2e.process import COMMAND, ServerProcess, run
 from tests.e2e.waiting import eventually
-from tests.e2e.wire import Failure, by_field
+from tests.e2e.wire import ErrorReply, by_field
 
 HARMS: dict[str, Callable[[Path], object]] = {
     "deleted": shutil.rmtree,
@@ -46,10 +46,10 @@ def test_the_leader_hands_over_and_comes_back_with_an_empty_directory(
     HARMS[harm](node.data_dir)
     eventually(lambda: state(node) == "deleted", "it notices")
     other = eventually(lambda: _leader_beside(cluster, node), "another one leads")
-    node.shows("was deleted or moved while")
+    node.wait_for_log("was deleted or moved while")
     assert held_by(other, "a") == "me"
     _is_shown_by_status(other, node)
-    assert isinstance(node.call("LOCK.ACQUIRE", "b", "me"), Failure)
+    assert isinstance(node.call("LOCK.ACQUIRE", "b", "me"), ErrorReply)
     node.terminate()
     node.assert_clean_log()
     if node.data_dir.exists():
@@ -96,6 +96,6 @@ def test_the_only_node_grants_nothing_more(make_server: MakeServer, tmp_path: Pa
     server.call("SET", "before", "x" * 1000)
     shutil.rmtree(server.data_dir)
     eventually(lambda: state(server) == "deleted", "it notices")
-    assert isinstance(server.call("SET", "after", "y"), Failure)
+    assert isinstance(server.call("SET", "after", "y"), ErrorReply)
     assert b"x" * 1000 in backed_up(server, tmp_path / "backup").read_bytes()
     server.terminate()

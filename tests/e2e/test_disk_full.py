@@ -9,8 +9,8 @@ import pytest
 
 from tests.e2e.conftest import MakeServer
 from tests.e2e.load import holds_of
-from tests.e2e.process import ServerProcess, limited
-from tests.e2e.wire import Closed, by_field
+from tests.e2e.process import ServerProcess, with_file_size_limit
+from tests.e2e.wire import ConnectionClosed, by_field
 
 MEGABYTE = 1 << 20
 OWNER = "o" * 4_000
@@ -28,7 +28,7 @@ def fill(server: ServerProcess, locks_max: int) -> dict[str, int]:
                 replies = wire.pipeline(*[("LOCK.ACQUIRE", key, OWNER, "TTL", 0) for key in keys])
                 for key, reply in zip(keys, map(by_field, replies), strict=True):
                     granted[key] = reply["version"]
-        except (Closed, ConnectionError):
+        except (ConnectionClosed, ConnectionError):
             return granted
     raise AssertionError(f"{locks_max} locks found room")
 
@@ -65,8 +65,8 @@ def test_it_ends_and_goes_on_with_room(
 
 
 def test_a_start_without_room(make_server: MakeServer) -> None:
-    server = make_server(through=limited(4096))
-    server.begin()
+    server = make_server(through=with_file_size_limit(4096))
+    server.spawn()
     ended_for_want_of_room(server, "cannot")
     server.through = ()
     assert server.start().call("PING") == "PONG"

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import Counter
 
 from tests.e2e.waiting import eventually
-from tests.e2e.wire import Failure
+from tests.e2e.wire import ErrorReply
 
 GATED_COMMANDS = (
     ("LOCK.ACQUIRE", "pool", "me", "LIMIT", 3, "SLOT"),
@@ -32,7 +32,7 @@ def test_newer_commands_are_forwarded_or_retryable_during_a_resync(make_cluster)
         was_caught_up = follower.status()["last_applied"] >= snapshot_index
         for words in GATED_COMMANDS:
             reply = follower.call(*words)
-            outcomes[reply.code if isinstance(reply, Failure) else "ok"] += 1
+            outcomes[reply.code if isinstance(reply, ErrorReply) else "ok"] += 1
         return was_caught_up
 
     eventually(is_caught_up, "the resync")

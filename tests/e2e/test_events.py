@@ -19,7 +19,7 @@ from tests.e2e.cluster import Cluster, ClusterNode
 from tests.e2e.conftest import MakeCluster
 from tests.e2e.process import ServerProcess
 from tests.e2e.waiting import eventually, now_ms
-from tests.e2e.wire import Closed, Pushed, Wire
+from tests.e2e.wire import ConnectionClosed, Push, Wire
 
 each_protocol = pytest.mark.parametrize("protocol", [2, 3])
 
@@ -154,7 +154,7 @@ def test_a_lost_lock_ends_the_connection_that_is_the_lock(server: ServerProcess)
             assert wire.call("LOCK.RELEASE", "alive", "me")
         wire.call("LOCK.ACQUIRE", "alive", "me", "TTL", 0, "ONCLOSE", "RELEASE")
         server.call("LOCK.BREAK", "alive")
-        with pytest.raises(Closed):
+        with pytest.raises(ConnectionClosed):
             wire.receive()
 
 
@@ -201,7 +201,7 @@ class TestWatching:
                 )
             ]
             told = holder.receive()
-            assert type(told) is Pushed
+            assert type(told) is Push
             assert told == [b"lock", b"expired", 0, b"watch/ttl", b"watcher", versions[0], b""]
             assert operator.call("LOCK.BREAK", "watch/broken", "REASON", "late") == 1
             assert holder.receive() == [
@@ -338,9 +338,9 @@ def test_who_has_missed_a_part_of_the_log_is_disconnected(make_cluster: MakeClus
         assert len(listener.wire.receive_until_closed()) < rounds * len(large)
         assert watcher.receive_until_closed() == []
         assert other.call("PING") == "PONG"
-    behind.shows("missed lock events")
+    behind.wait_for_log("missed lock events")
     with Listener(behind) as listener:
-        cluster.wait_until_whole()
+        cluster.wait_until_healthy()
         with behind.wire() as wire:
             cycle(wire, "again")
         assert [event for _, event, _ in listener.until("again", "released")][-2:] == [
@@ -385,7 +385,7 @@ def test_who_never_reads_is_disconnected(own_server: ServerProcess) -> None:
     key = "k" * (limits.KEY_BYTES_MAX - 10)
     with own_server.wire() as sleeper, own_server.wire() as wire, Listener(own_server) as reader:
         assert sleeper.call("PSUBSCRIBE", "*")[0] == b"psubscribe"
-        rounds = limits.PUSHED_BYTES_MAX // (1_000 * 3 * limits.KEY_BYTES_MAX) + 10
+        rounds = limits.PUBSUB_BUFFER_BYTES_MAX // (1_000 * 3 * limits.KEY_BYTES_MAX) + 10
         for _ in range(rounds):
             names = [f"{key}{number}" for number in range(500)]
             wire.pipeline(*[("LOCK.ACQUIRE", name, "me") for name in names])

@@ -14,7 +14,17 @@ from typing import Any, NamedTuple
 import pytest
 
 from tests.e2e.process import ServerProcess
-from tests.e2e.wire import Closed, Failure, Map, Pushed, Status, Verbatim, Wire, by_field, command
+from tests.e2e.wire import (
+    ConnectionClosed,
+    ErrorReply,
+    Map,
+    Push,
+    SimpleString,
+    Verbatim,
+    Wire,
+    by_field,
+    command,
+)
 
 PASSWORD = "open sesame"
 
@@ -25,12 +35,12 @@ Check = Callable[[Any], None]
 
 
 def ok(reply: Any) -> None:
-    assert isinstance(reply, Status), reply
+    assert isinstance(reply, SimpleString), reply
     assert reply == "OK"
 
 
 def pong(reply: Any) -> None:
-    assert isinstance(reply, Status), reply
+    assert isinstance(reply, SimpleString), reply
     assert reply == "PONG"
 
 
@@ -113,7 +123,7 @@ def masters(reply: Any) -> None:
 
 
 def subscribed(reply: Any) -> None:
-    assert isinstance(reply, Pushed), reply
+    assert isinstance(reply, Push), reply
     assert reply[0] == b"subscribe"
 
 
@@ -407,7 +417,7 @@ class TestPassword:
             assert wire.call("HELLO").code == "NOAUTH"
             assert wire.call("RESET") == "RESET"
             assert wire.call("QUIT") == "OK"
-            with pytest.raises(Closed):
+            with pytest.raises(ConnectionClosed):
                 wire.receive()
 
     def test_a_pipeline_without_it_is_refused_in_order(self, guarded: ServerProcess) -> None:
@@ -419,7 +429,7 @@ class TestPassword:
                 ("AUTH", PASSWORD),
                 ("LOCK.GET", "early"),
             )
-            codes = [reply.code if isinstance(reply, Failure) else reply for reply in replies]
+            codes = [reply.code if isinstance(reply, ErrorReply) else reply for reply in replies]
             assert codes == ["NOAUTH", "WRONGPASS", "NOAUTH", "OK", None]
 
     def test_a_wrong_one_does_not_take_the_right_one_away(self, guarded: ServerProcess) -> None:

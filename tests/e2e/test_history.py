@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 
-from tests.e2e.history import Command, History, Hold, State, Violation, check, next_life
+from tests.e2e.history import Command, History, Hold, State, Violation, check, next_history
 
 KEY = "k"
 
@@ -151,13 +151,13 @@ class TestForged:
     def test_a_version_of_an_earlier_life_given_anew(self) -> None:
         first = Story().does(1, "ACQUIRE", "granted", 4).does(1, "RELEASE", "released").ends({})
         check(first)
-        life = next_life(first)
+        life = next_history(first)
         life.commands = Story().does(2, "ACQUIRE", "granted", 4, key="l").commands
         life.after = held(2, 4, "l")
         forged(life, "version 4 is")
 
     def test_a_version_below_those_of_an_earlier_life(self) -> None:
-        life = next_life(Story().does(1, "ACQUIRE", "granted", 4).ends(held(1, 4)))
+        life = next_history(Story().does(1, "ACQUIRE", "granted", 4).ends(held(1, 4)))
         life.commands = Story().does(2, "ACQUIRE", "granted", 3, key="l").commands
         life.after = {**held(1, 4), **held(2, 3, "l")}
         forged(life, "not above 4")

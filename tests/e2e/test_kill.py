@@ -14,11 +14,11 @@ import shutil
 import pytest
 
 from tests.e2e.conftest import MakeServer
-from tests.e2e.history import History, Violation, check, next_life
+from tests.e2e.history import History, Violation, check, next_history
 from tests.e2e.load import Load, holds_of
 from tests.e2e.process import ServerProcess
 from tests.e2e.waiting import eventually, now_ms
-from tests.e2e.wire import Closed, by_field, command
+from tests.e2e.wire import ConnectionClosed, by_field, command
 
 ROUNDS = int(os.environ.get("RESPLOCK_KILL_ROUNDS", "6"))
 SEED = int(os.environ.get("RESPLOCK_KILL_SEED", "1"))
@@ -39,7 +39,7 @@ class Campaign:
     def round(self) -> None:
         """Load, the end of the process, a start that may be killed too, and the check."""
         load = Load(self.server, KEYS, self.rng)
-        load.run_until_answered(self.rng.randrange(REPLIES_MAX))
+        load.run_until_replies(self.rng.randrange(REPLIES_MAX))
         self.life.commands = load.end(self._end)
         self.commands += sum(each.answered for each in self.life.commands)
         if self.rng.random() < 0.3:
@@ -48,7 +48,7 @@ class Campaign:
         self.life.after = holds_of(self.server)
         check(self.life)
         stats = self.server.call("LOCK.STATS")
-        life = next_life(self.life)
+        life = next_history(self.life)
         assert stats[b"active_locks"] == len(life.before)
         assert stats[b"last_version"] >= life.highest_before
         self.life = life
@@ -60,8 +60,8 @@ class Campaign:
             self.server.kill9()
 
     def _kill_while_starting(self) -> None:
-        self.server.begin()
-        if not self.server.ends_within(self.rng.uniform(0.1, 0.6)):
+        self.server.spawn()
+        if not self.server.exits_within(self.rng.uniform(0.1, 0.6)):
             self.server.kill9()
         else:
             raise AssertionError(f"it ended by itself:\n{self.server.log()}")
@@ -88,7 +88,7 @@ def test_the_check_notices_a_server_that_forgets(make_server: MakeServer) -> Non
     shutil.copytree(server.data_dir, older)
     campaign = Campaign(server.start(), rng)
     load = Load(server, KEYS, rng)
-    load.run_until_answered(1_000)
+    load.run_until_replies(1_000)
     campaign.life.commands = load.end(server.kill9)
     shutil.rmtree(server.data_dir)
     shutil.copytree(older, server.data_dir)
@@ -140,7 +140,7 @@ class TestRequests:
             try:
                 while True:
                     first.append(by_field(wire.receive())["version"])
-            except Closed:
+            except ConnectionClosed:
                 pass
         server.start()
         with server.wire() as wire:

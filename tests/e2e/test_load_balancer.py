@@ -12,7 +12,7 @@ import pytest
 from tests.e2e.conftest import MakeCluster
 from tests.e2e.ports import Ports
 from tests.e2e.waiting import eventually
-from tests.e2e.wire import Closed, Failure, Wire, by_field
+from tests.e2e.wire import ConnectionClosed, ErrorReply, Wire, by_field
 
 PAGE = Path(__file__).parents[2] / "docs" / "monitoring.md"
 HAPROXY = shutil.which("haproxy", path="/usr/sbin:/usr/local/sbin:/usr/bin:/usr/local/bin")
@@ -53,9 +53,9 @@ def test_clients_reach_a_node_that_serves(
             try:
                 with Wire(bind) as wire:
                     reply = wire.call("LOCK.ACQUIRE", "kept", "me", "TTL", 600_000)
-            except (OSError, Closed):
+            except (OSError, ConnectionClosed):
                 return None
-            return None if isinstance(reply, Failure) else by_field(reply)["version"]
+            return None if isinstance(reply, ErrorReply) else by_field(reply)["version"]
 
         version = eventually(asks, "an answer")
         cluster.leader().kill9()

@@ -54,7 +54,7 @@ def test_it_serves_and_ends_as_always(make_server: MakeServer, through: tuple[st
 def test_a_start_line_that_cannot_be_printed(make_server: MakeServer) -> None:
     """It is lost, and the server serves; it ends with the status that it would have had."""
     server = make_server("--log-level=info", through=("sh", "-c", 'exec "$0" "$@" >/dev/full'))
-    server.begin()
+    server.spawn()
     eventually(lambda: "this server is the leader" in server.log(), "it leads")
     assert server.running
     assert server.terminate() == 0

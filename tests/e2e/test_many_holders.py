@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from tests.e2e.cluster import Cluster
-from tests.e2e.wire import Failure, Wire, by_field
+from tests.e2e.wire import ErrorReply, Wire, by_field
 
 OWNERS = [f"owner-{number}" for number in range(4000)]
 
@@ -24,7 +24,7 @@ def test_an_unrelated_lock_survives_while_all_holders_renew_and_release(
         for command in ("LOCK.RENEW", "LOCK.RELEASE"):
             wire.map("LOCK.ACQUIRE", unrelated, "me", "TTL", 3000)
             replies = wire.pipeline(*[(command, key, owner) for owner in OWNERS])
-            assert not [reply for reply in replies if isinstance(reply, Failure)]
+            assert not [reply for reply in replies if isinstance(reply, ErrorReply)]
             released = wire.call("LOCK.RELEASE", unrelated, "me")
-            assert not isinstance(released, Failure), f"lost during {command}"
+            assert not isinstance(released, ErrorReply), f"lost during {command}"
         assert wire.call("EXISTS", key) == 0

@@ -60,11 +60,11 @@ def test_a_node_is_ready_when_it_can_serve(make_cluster: MakeCluster, ports: Por
             return 0, "no answer"
         return status, text.partition(":")[0]
 
-    cluster["n1"].begin()
+    cluster["n1"].spawn()
     eventually(lambda: state() == (503, "forming"))
     assert "start all nodes in the --cluster list" in fetch(port, "/readyz")[1]
     assert fetch(port, "/livez") == (200, "alive\n")
-    cluster["n2"].begin()
+    cluster["n2"].spawn()
     eventually(lambda: state()[0] == 200)
     with cluster["n1"].wire() as wire:
         assert wire.call("AUTH", "nobody", "wrong").code == "WRONGPASS"

@@ -21,8 +21,8 @@ import pytest
 
 from tests.e2e.cluster import Cluster
 from tests.e2e.conftest import MakeCluster
-from tests.e2e.number_workers import LIMIT, TTL_S, now_us
 from tests.e2e.process import environment
+from tests.e2e.slot_workers import LIMIT, TTL_S, now_us
 from tests.e2e.waiting import eventually
 
 ROUNDS = int(os.environ.get("RESPLOCK_NUMBERS_ROUNDS", "1"))
@@ -54,7 +54,7 @@ class Workers:
     def _start(self) -> subprocess.Popen[bytes]:
         self._started += 1
         path = self._directory / f"uses{self._started}"
-        program = (sys.executable, "-m", "tests.e2e.number_workers")
+        program = (sys.executable, "-m", "tests.e2e.slot_workers")
         process = subprocess.Popen(
             [*program, str(path), str(self._started), *self._ports], env=environment()
         )

@@ -12,7 +12,7 @@ from tests.e2e import network, pages
 from tests.e2e.pages import ROOT, Example
 from tests.e2e.terminal_session import Terminal
 
-WHY_NOT = network.why_not()
+WHY_NOT = network.skip_reason()
 
 PAGES = {
     str(path.relative_to(ROOT)): pages.read(path.read_text())

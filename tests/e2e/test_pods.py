@@ -16,7 +16,7 @@ from tests.e2e.waiting import eventually
 from tests.e2e.wire import by_field
 from tests.releases.checkout import check_out
 
-WHY_NOT = network.why_not()
+WHY_NOT = network.skip_reason()
 pytestmark = pytest.mark.skipif(bool(WHY_NOT), reason=f"no pods are tested: {WHY_NOT}")
 
 NAMES = {f"n{number}": f"resplock-{number}.resplock-nodes" for number in (1, 2, 3)}
@@ -27,7 +27,7 @@ def net() -> Iterator[Network]:
     made = Network(NAMES)
     try:
         made.up()
-        made.publish(NAMES)
+        made.publish_names(NAMES)
         yield made
     finally:
         made.down()
@@ -64,7 +64,7 @@ def return_elsewhere(
     """Stop a pod and start it with another address, and with an empty volume if `is_empty`."""
     assert node.terminate() == 0
     net.move(node.id)
-    net.publish(NAMES)
+    net.publish_names(NAMES)
     reach(pods, net)
     if is_empty:
         node.wipe()
@@ -79,12 +79,12 @@ def take_lock(pods: Cluster) -> int:
 def test_pods_start_one_after_another_and_one_loses_its_volume(pods: Cluster, net: Network) -> None:
     *early, last = pods
     for node in early:
-        node.begin()
-        node.shows("waiting for the cluster to form")
-    last.begin()
+        node.spawn()
+        node.wait_for_log("waiting for the cluster to form")
+    last.spawn()
     for node in pods:
-        node.wait_until_it_answers()
-    pods.wait_until_whole()
+        node.wait_until_ready()
+    pods.wait_until_healthy()
     version = take_lock(pods)
     return_elsewhere(pods, last, net, is_empty=True)
     assert last.call("LOCK.CHECK", "kept", version) == 1

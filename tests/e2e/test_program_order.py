@@ -11,7 +11,7 @@ from typing import Any
 import pytest
 
 from tests.e2e.process import ServerProcess
-from tests.e2e.wire import Failure, Map, Wire, by_field, command
+from tests.e2e.wire import ErrorReply, Map, Wire, by_field, command
 
 Words = tuple[object, ...]
 
@@ -22,7 +22,7 @@ def statuses(replies: list[Any]) -> list[Any]:
 
 
 def in_short(reply: Any) -> Any:
-    if isinstance(reply, Failure):
+    if isinstance(reply, ErrorReply):
         return reply.code
     if isinstance(reply, Map) or (isinstance(reply, list) and len(reply) > 2):
         fields = by_field(reply)
@@ -203,7 +203,7 @@ class TestEnds:
             for number in range(500):
                 commands += [("LOCK.ACQUIRE", f"eof/{number}", "me"), ("PING", number)]
             wire.send_bytes(b"".join(command(*words) for words in commands))
-            wire.send_no_more()
+            wire.shutdown_write()
             replies = wire.receive_until_closed()
         assert len(replies) == 1000
         assert replies[1::2] == [str(number).encode() for number in range(500)]
@@ -225,7 +225,7 @@ class TestEnds:
         """Bytes that have arrived count, whether or not the client stayed for the reply."""
         with server.wire() as wire:
             wire.send_bytes(b"".join(command("LOCK.ACQUIRE", f"gone/{n}", "me") for n in range(9)))
-            wire.send_no_more()
+            wire.shutdown_write()
             wire.receive()
         with server.wire() as wire:
             owners = [wire.call("LOCK.GET", f"gone/{number}") for number in range(9)]
@@ -330,7 +330,7 @@ class Script:
             wire.send(*words)
             if answered:
                 replies.append(wire.receive())
-        wire.send_no_more()
+        wire.shutdown_write()
         return replies + wire.receive_until_closed()
 
     def pipelined(self, wire: Wire) -> list[Any]:
@@ -341,7 +341,7 @@ class Script:
         def send() -> None:
             for begin, end in zip([0, *cuts], [*cuts, len(data)], strict=True):
                 wire.send_bytes(data[begin:end])
-            wire.send_no_more()
+            wire.shutdown_write()
 
         sender = Thread(target=send)
         sender.start()
@@ -365,7 +365,7 @@ class Comparable:
         return self.versions.setdefault(version, len(self.versions))
 
     def of(self, reply: Any) -> Any:
-        if isinstance(reply, Failure):
+        if isinstance(reply, ErrorReply):
             return re.sub(r"(?<=version )\d+", lambda m: str(self.rank(int(m[0]))), reply)
         if isinstance(reply, Map):
             return self.fields(reply.items())

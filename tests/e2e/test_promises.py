@@ -14,12 +14,29 @@ import pytest
 
 from resplock import limits
 from resplock.redis import blocking_pops
-from resplock.resp.commands import COMMANDS, Command, Flag, Promise, find, promises
-from resplock.resp.shapes import Field, Reply, RespType
+from resplock.resp.commands import (
+    COMMANDS,
+    Command,
+    DocumentedBehavior,
+    Flag,
+    documented_behaviors,
+    find,
+)
+from resplock.resp.reply_schemas import Field, Reply, RespType
 from tests.e2e.conftest import MakeServer
 from tests.e2e.process import ServerProcess
 from tests.e2e.waiting import eventually
-from tests.e2e.wire import Closed, Failure, Map, Members, Pushed, Status, Verbatim, Wire, by_field
+from tests.e2e.wire import (
+    ConnectionClosed,
+    ErrorReply,
+    Map,
+    Push,
+    SetReply,
+    SimpleString,
+    Verbatim,
+    Wire,
+    by_field,
+)
 
 PASSWORD = "open sesame"
 
@@ -30,28 +47,30 @@ NEEDS_MORE_NODES = {
     "MOVED": "a node that follows",
 }
 CANNOT_IN = {
-    2: {Promise("LOCK.WATCH", "reply", "integer"): "it needs pushes"},
-    3: {Promise("PING", "reply", "array"): "a subscriber may do as others there"},
+    2: {DocumentedBehavior("LOCK.WATCH", "reply", "integer"): "it needs pushes"},
+    3: {DocumentedBehavior("PING", "reply", "array"): "a subscriber may do as others there"},
 }
 NEEDS_MORE_LOAD = {"BUSY": "100,000 commands within one turn of the event loop"}
 CANNOT = {
-    Promise("ROLE", "reply", "slave"): "a node that follows",
-    Promise("RAFT.ADD", "reply", "simple string"): "another node",
-    Promise("RAFT.COMPARE", "reply", "bulk string"): "another node to compare with",
-    Promise("RAFT.SKIP", "reply", "simple string"): "a command that cannot be applied",
-    Promise("CONFIG REWRITE", "reply", "nothing"): "it is an error",
-    Promise("SENTINEL CKQUORUM", "error", "NOQUORUM"): "a cluster most of which is down",
-    Promise("OBJECT FREQ", "reply", "integer"): "it is always refused",
+    DocumentedBehavior("ROLE", "reply", "slave"): "a node that follows",
+    DocumentedBehavior("RAFT.ADD", "reply", "simple string"): "another node",
+    DocumentedBehavior("RAFT.COMPARE", "reply", "bulk string"): "another node to compare with",
+    DocumentedBehavior("RAFT.SKIP", "reply", "simple string"): "a command that cannot be applied",
+    DocumentedBehavior("CONFIG REWRITE", "reply", "nothing"): "it is an error",
+    DocumentedBehavior("SENTINEL CKQUORUM", "error", "NOQUORUM"): "a cluster most of which is down",
+    DocumentedBehavior("OBJECT FREQ", "reply", "integer"): "it is always refused",
     **{
-        Promise(name.decode(), "error", "QUEUEFULL"): "10,000 clients that wait for one key"
+        DocumentedBehavior(
+            name.decode(), "error", "QUEUEFULL"
+        ): "10,000 clients that wait for one key"
         for name in blocking_pops.GRAMMARS
     },
     # These take any words, as in Redis.
-    Promise("QUIT", "error", "ERR"): "what follows it is ignored",
-    Promise("INFO", "error", "ERR"): "an unknown section has no fields",
-    Promise("SCRIPT EXISTS", "error", "ERR"): "what is no SHA1 is not known",
-    Promise("COMMAND INFO", "error", "ERR"): "an unknown name gets a nil",
-    Promise("COMMAND DOCS", "error", "ERR"): "an unknown name is left out",
+    DocumentedBehavior("QUIT", "error", "ERR"): "what follows it is ignored",
+    DocumentedBehavior("INFO", "error", "ERR"): "an unknown section has no fields",
+    DocumentedBehavior("SCRIPT EXISTS", "error", "ERR"): "what is no SHA1 is not known",
+    DocumentedBehavior("COMMAND INFO", "error", "ERR"): "an unknown name gets a nil",
+    DocumentedBehavior("COMMAND DOCS", "error", "ERR"): "an unknown name is left out",
 }
 
 
@@ -106,7 +125,7 @@ TAKE_MANY_WORDS = (
 )
 
 
-def cannot(promise: Promise, protocol: int) -> bool:
+def cannot(promise: DocumentedBehavior, protocol: int) -> bool:
     """Whether a promise cannot be tried here."""
     if promise in CANNOT or promise in CANNOT_IN[protocol]:
         return True
@@ -137,7 +156,7 @@ def is_of(kind: RespType, value: Any, protocol: int) -> bool:
         case RespType.DOUBLE:
             return type(value) is float
         case RespType.SIMPLE:
-            return type(value) is Status
+            return type(value) is SimpleString
         case RespType.VERBATIM:
             return type(value) is Verbatim
         case RespType.MAP:
@@ -145,9 +164,9 @@ def is_of(kind: RespType, value: Any, protocol: int) -> bool:
         case RespType.ARRAY:
             return type(value) is list
         case RespType.SET:
-            return type(value) is Members
+            return type(value) is SetReply
         case RespType.PUSH:
-            return type(value) is Pushed
+            return type(value) is Push
         case RespType.NIL:
             return value is None
         case RespType.NOTHING:
@@ -189,25 +208,25 @@ def is_reply(declared: Reply, value: Any, protocol: int) -> bool:
     return not declared.fields or has_fields(declared.fields, value, protocol)
 
 
-def kept_by(command: Command, value: Any, protocol: int) -> Promise:
+def kept_by(command: Command, value: Any, protocol: int) -> DocumentedBehavior:
     """The promise that a reply keeps. Fails when the table does not have it."""
-    if isinstance(value, Failure):
+    if isinstance(value, ErrorReply):
         assert value.code in command.all_errors, f"{command.name}: undeclared error {value!r}"
-        return Promise(command.name, "error", value.code)
+        return DocumentedBehavior(command.name, "error", value.code)
     names = [each.name for each in command.replies if is_reply(each, value, protocol)]
     if command.name == "ROLE":
         names = [name for name in names if name == value[0].decode()]
     if command.name == "CLIENT UNBLOCK":
         names = ["unblocked" if value else "not-blocked"]
     assert len(names) == 1, f"{command.name}: {value!r} is {names or 'none'} of its replies"
-    return Promise(command.name, "reply", names[0])
+    return DocumentedBehavior(command.name, "reply", names[0])
 
 
 class Ledger:
     """The promises that were kept."""
 
     def __init__(self) -> None:
-        self.kept: set[Promise] = set()
+        self.kept: set[DocumentedBehavior] = set()
 
     def call(self, wire: Wire, *words: object, command: Command | None = None) -> Any:
         """Call a command and note which promise its reply keeps."""
@@ -217,13 +236,13 @@ class Ledger:
         self.note(kept_by(command, reply, wire.protocol))
         return reply
 
-    def note(self, promise: Promise) -> None:
-        command = Promise(promise.command, "command", promise.command)
+    def note(self, promise: DocumentedBehavior) -> None:
+        command = DocumentedBehavior(promise.command, "command", promise.command)
         self.kept |= {promise, command}
 
     def note_silence(self, *name: str) -> None:
         """A command that has no reply."""
-        self.note(Promise(" ".join(name), "reply", "nothing"))
+        self.note(DocumentedBehavior(" ".join(name), "reply", "nothing"))
 
 
 def all_commands() -> Iterator[Command]:
@@ -859,7 +878,7 @@ def test_every_promise_of_the_command_table_is_kept(make_server: MakeServer, pro
     call_without_password(ledger, guarded)
     shut_down(ledger, guarded, protocol)
 
-    promised = set(promises())
+    promised = set(documented_behaviors())
     left_out = {promise for promise in promised if cannot(promise, protocol)}
     assert sorted(promised - ledger.kept - left_out) == [], "promised, and never seen"
     assert sorted(ledger.kept & left_out) == [], "said to be impossible, and seen"
@@ -950,9 +969,9 @@ def call_wrongly(ledger: Ledger, server: ServerProcess, protocol: int) -> None:
             wrong = ["1"] * 100
             if command.name in TAKE_MANY_WORDS:
                 wrong = ["1" * limits.ARGUMENT_BYTES_MAX]
-            if not cannot(Promise(command.name, "error", "ERR"), protocol):
+            if not cannot(DocumentedBehavior(command.name, "error", "ERR"), protocol):
                 reply = ledger.call(wire, *command.words, *wrong, command=command)
-                assert isinstance(reply, Failure), (
+                assert isinstance(reply, ErrorReply), (
                     f"{command.name} takes {len(wrong)} words: {reply!r}"
                 )
                 assert wire.call("PING") == "PONG", command.name
@@ -994,7 +1013,7 @@ def call_without_password(ledger: Ledger, server: ServerProcess) -> None:
 def shut_down(ledger: Ledger, server: ServerProcess, protocol: int) -> None:
     with server.wire(protocol=protocol, password=PASSWORD) as wire:
         wire.send("SHUTDOWN")
-        with pytest.raises(Closed):
+        with pytest.raises(ConnectionClosed):
             wire.receive()
         ledger.note_silence("SHUTDOWN")
     assert server.wait() == 0
@@ -1003,7 +1022,7 @@ def shut_down(ledger: Ledger, server: ServerProcess, protocol: int) -> None:
 def test_a_forged_reply_is_noticed() -> None:
     get, ping = find([b"LOCK.CHECK"]), find([b"PING"])
     with pytest.raises(AssertionError, match="undeclared error"):
-        kept_by(ping, Failure("STALE the lock"), 2)
+        kept_by(ping, ErrorReply("STALE the lock"), 2)
     with pytest.raises(AssertionError, match="none of its replies"):
         kept_by(get, b"1", 2)
     renew = find([b"LOCK.RENEW"])

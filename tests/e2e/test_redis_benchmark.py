@@ -7,7 +7,7 @@ import csv
 import pytest
 
 from tests.e2e.conftest import MakeServer
-from tests.e2e.process import Ended, ServerProcess, run
+from tests.e2e.process import ProcessResult, ServerProcess, run
 from tests.tools import find_tool
 
 RESP = [pytest.param([], id="resp2"), pytest.param(["-3"], id="resp3")]
@@ -18,7 +18,7 @@ def acquire(prefix: str) -> tuple[str, ...]:
     return ("LOCK.ACQUIRE", f"{prefix}:__rand_int__", "me", "TTL", "30000")
 
 
-def benchmark(server: ServerProcess, *words: str) -> Ended:
+def benchmark(server: ServerProcess, *words: str) -> ProcessResult:
     """Run it to its end, which is a good one."""
     program = find_tool("redis-benchmark")
     done = run(program, "-p", str(server.port), "--csv", *words)
@@ -28,7 +28,7 @@ def benchmark(server: ServerProcess, *words: str) -> Ended:
     return done
 
 
-def names_of_tests(done: Ended) -> list[str]:
+def names_of_tests(done: ProcessResult) -> list[str]:
     """What it measured, each above zero."""
     rows = list(csv.DictReader(done.output.splitlines()))
     assert all(float(row["rps"]) > 0 for row in rows), done

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from tests.e2e.conftest import MakeServer
-from tests.e2e.process import Ended, ServerProcess, run
+from tests.e2e.process import ProcessResult, ServerProcess, run
 from tests.e2e.terminal import Terminal
 from tests.e2e.wire import command
 from tests.tools import find_tool
@@ -26,9 +26,9 @@ class Cli:
     def __init__(self, program: str, server: ServerProcess) -> None:
         self.words = (program, "-p", str(server.port))
 
-    def run(self, *words: str, given: str | None = None) -> Ended:
+    def run(self, *words: str, given: str | None = None) -> ProcessResult:
         """Its exit status and output."""
-        return run(*self.words, *words, given=given)
+        return run(*self.words, *words, stdin_text=given)
 
     def shows(self, *words: str) -> str:
         """What a person sees on a terminal, for a command that works."""

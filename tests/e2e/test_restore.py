@@ -15,15 +15,15 @@ import pytest
 
 from resplock.limits import VERSION_MAX
 from tests.e2e.conftest import MakeCluster, MakeServer
-from tests.e2e.damage import write_ahead_log
-from tests.e2e.process import COMMAND, Ended, ServerProcess, run, unprivileged
+from tests.e2e.corruption import write_ahead_log
+from tests.e2e.process import COMMAND, ProcessResult, ServerProcess, run, unprivileged
 from tests.e2e.wire import by_field
-from tests.write_ahead_log import cut, damage
+from tests.write_ahead_log import flip_bit, truncate_half
 
 
 def restored(
     source: Path, server: ServerProcess, *flags: str, through: Sequence[str] = ()
-) -> Ended:
+) -> ProcessResult:
     command = (*through, *COMMAND, "restore", str(source), f"--data-dir={server.data_dir}")
     return run(*command, *flags)
 
@@ -37,7 +37,7 @@ def test_the_majority_is_lost(make_cluster: MakeCluster, make_server: MakeServer
     cluster = make_cluster().start()
     leader, survivor = cluster.leader(), cluster.followers()[0]
     kept = acquire(leader, "kept", "me")
-    cluster.wait_until_whole()
+    cluster.wait_until_healthy()
     survivor.kill9()
     lost = [acquire(leader, f"lost/{number}", "me") for number in range(20)]
     for node in cluster:
@@ -102,8 +102,8 @@ def test_a_backup_over_the_network(make_server: MakeServer, tmp_path: Path) -> N
 
 def test_a_node_without_data_gives_no_backup(make_cluster: MakeCluster, tmp_path: Path) -> None:
     node = make_cluster(2)["n1"]
-    node.begin()
-    node.shows("waiting for the cluster to form")
+    node.spawn()
+    node.wait_for_log("waiting for the cluster to form")
     ended = run(*COMMAND, "backup", str(tmp_path / "backup"), f"--port={node.port}")
     assert (ended.status, ended.output) == (1, "")
     assert "has not received any data from a leader yet" in ended.errors
@@ -218,7 +218,7 @@ def test_one_backup_twice(make_server: MakeServer, tmp_path: Path) -> None:
     assert versions[-1] < VERSION_MAX / 2
 
 
-@pytest.mark.parametrize("harm", [damage, cut, Path.unlink])
+@pytest.mark.parametrize("harm", [flip_bit, truncate_half, Path.unlink])
 def test_what_is_left_of_a_single_node(
     make_server: MakeServer, harm: Callable[[Path], object]
 ) -> None:
@@ -282,13 +282,13 @@ def test_from_what_was_set_aside(make_cluster: MakeCluster, make_server: MakeSer
     cluster, fresh = make_cluster().start(), make_server()
     for number in range(40):
         acquire(cluster.leader(), f"k{number}", "me")
-    cluster.wait_until_whole()
+    cluster.wait_until_healthy()
     for node in cluster:
         node.kill9()
     survivor = next(iter(cluster))
-    damage(write_ahead_log(survivor))
-    survivor.begin()
-    survivor.shows("it joins as a new server")
+    flip_bit(write_ahead_log(survivor))
+    survivor.spawn()
+    survivor.wait_for_log("it joins as a new server")
     survivor.kill9()
     ended = restored(survivor.data_dir, fresh)
     assert ended.status == 1

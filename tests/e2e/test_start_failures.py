@@ -11,13 +11,13 @@ from pathlib import Path
 import pytest
 
 from tests.e2e.conftest import MakeServer
-from tests.e2e.damage import write_ahead_log
+from tests.e2e.corruption import write_ahead_log
 from tests.e2e.ports import Ports
-from tests.e2e.process import COMMAND, Ended, ServerProcess, run, unprivileged
-from tests.write_ahead_log import cut, damage, end
+from tests.e2e.process import COMMAND, ProcessResult, ServerProcess, run, unprivileged
+from tests.write_ahead_log import end, flip_bit, truncate_half
 
 
-def refused(done: Ended, *words: str) -> str:
+def refused(done: ProcessResult, *words: str) -> str:
     """A start that was refused with a message that has these words; returns the message."""
     assert done.status == 1, done
     assert done.output == "", done
@@ -29,7 +29,9 @@ def refused(done: Ended, *words: str) -> str:
     return messages[0]
 
 
-def serve(data_dir: Path, *options: str, port: int = 0, through: tuple[str, ...] = ()) -> Ended:
+def serve(
+    data_dir: Path, *options: str, port: int = 0, through: tuple[str, ...] = ()
+) -> ProcessResult:
     """A start that is expected to end."""
     words = (*through, *COMMAND, "serve", f"--port={port}", f"--data-dir={data_dir}", *options)
     return run(*words, cwd="/")
@@ -182,7 +184,7 @@ class TestDamage:
     def test_a_flipped_bit_in_the_middle(self, stopped: ServerProcess) -> None:
         path = write_ahead_log(stopped)
         whole = path.read_bytes()
-        damage(path)
+        flip_bit(path)
         for _ in range(2):
             message = refused(serve(stopped.data_dir), str(stopped.data_dir / "log"))
             assert "corrupt" in message
@@ -197,7 +199,7 @@ class TestDamage:
         assert "could then be granted again" in message
 
     def test_a_log_that_lost_its_end(self, stopped: ServerProcess) -> None:
-        cut(write_ahead_log(stopped))
+        truncate_half(write_ahead_log(stopped))
         refused(serve(stopped.data_dir), "was written up to index", "--accept-data-loss")
 
     def test_a_torn_record_behind_the_last_one_is_no_damage(self, stopped: ServerProcess) -> None:

@@ -13,7 +13,7 @@ from tests.e2e.history import History, check
 from tests.e2e.load import Load, holds_of
 from tests.e2e.process import ServerProcess
 from tests.e2e.waiting import now_ms
-from tests.e2e.wire import Closed, by_field, command
+from tests.e2e.wire import ConnectionClosed, by_field, command
 
 KEYS = [f"key/{number}" for number in range(30)]
 
@@ -26,7 +26,7 @@ def by_command(*words: str) -> Callable[[ServerProcess], None]:
     def shut_down(server: ServerProcess) -> None:
         with server.wire() as wire:
             wire.send(*words)
-            with pytest.raises(Closed):
+            with pytest.raises(ConnectionClosed):
                 wire.receive()
 
     return shut_down
@@ -60,7 +60,7 @@ def test_under_load(make_server: MakeServer, way: str, snapshot_entries: int) ->
     """Every client has the replies of what was decided up to some command, then the end."""
     server = make_server(f"--snapshot-entries={snapshot_entries}").start()
     load = Load(server, KEYS, random.Random(1))
-    load.run_until_answered(500)
+    load.run_until_replies(500)
     statuses: list[int] = []
 
     def stop() -> None:
@@ -142,7 +142,7 @@ def test_a_signal_during_the_start(make_server: MakeServer) -> None:
     server.call("LOCK.ACQUIRE", "a", "me", "TTL", 0)
     server.kill9()
     for tenths in range(6):
-        server.begin()
-        server.ends_within(tenths / 10)
+        server.spawn()
+        server.exits_within(tenths / 10)
         assert server.terminate() in (0, -signal.SIGTERM)
     assert server.start().call("DBSIZE") == 1

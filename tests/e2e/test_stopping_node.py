@@ -9,7 +9,7 @@ import pytest
 
 from tests.e2e.cluster import Cluster, ClusterNode
 from tests.e2e.waiting import eventually
-from tests.e2e.wire import Closed, Wire
+from tests.e2e.wire import ConnectionClosed, Wire
 
 CLIENTS = 8
 
@@ -24,7 +24,7 @@ class Counter(Thread):
         self._wire = wire
 
     def run(self) -> None:
-        with self._wire, suppress(Closed, OSError):
+        with self._wire, suppress(ConnectionClosed, OSError):
             while True:
                 assert self._wire.call("INCR", self.key) == self.answered + 1
                 self.answered += 1
@@ -43,7 +43,7 @@ def stop_under_load(cluster: Cluster, node: ClusterNode, begin: int) -> None:
     counted = {counter.key: int(other.call("GET", counter.key)) for counter in counters}
     assert counted == {counter.key: counter.answered for counter in counters}
     node.start()
-    cluster.wait_until_whole()
+    cluster.wait_until_healthy()
 
 
 @pytest.mark.parametrize("role", ["leader", "follower"])

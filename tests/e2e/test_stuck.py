@@ -14,7 +14,7 @@ from tests.e2e.cluster import Cluster
 from tests.e2e.conftest import MakeCluster, MakeServer
 from tests.e2e.process import COMMAND, ServerProcess, run
 from tests.e2e.waiting import DEADLINE_S, eventually
-from tests.e2e.wire import Failure, by_field
+from tests.e2e.wire import ErrorReply, by_field
 
 PLANTED = """
 import sys
@@ -51,7 +51,7 @@ def with_tracebacks(*nodes: ServerProcess, error: str = "KeyError: 'planted'") -
 
 def error_of(node: ServerProcess, *words: object) -> str:
     answer = node.call(*words)
-    assert isinstance(answer, Failure)
+    assert isinstance(answer, ErrorReply)
     return str(answer)
 
 
@@ -92,8 +92,8 @@ def test_one_node_cannot_apply_it(make_cluster: MakeCluster) -> None:
         assert cluster["n2"].call("APPEND", "poison", "x") in (1, "INDOUBT")
         assert cluster["n2"].call("GET", "poison") == b"x"
         assert cluster.leader() is not cluster["n1"]
-        cluster["n1"].shows("resynced the state from the leader's snapshot")
-        cluster.wait_until_whole()
+        cluster["n1"].wait_for_log("resynced the state from the leader's snapshot")
+        cluster.wait_until_healthy()
         assert are_equal(cluster)
 
 
@@ -151,7 +151,7 @@ def test_what_was_acknowledged_before_a_restart_is_not_skipped(make_server: Make
 
 
 def advice_in(health: object) -> str:
-    advice = by_field(health).get("advice", b"") if not isinstance(health, Failure) else b""
+    advice = by_field(health).get("advice", b"") if not isinstance(health, ErrorReply) else b""
     return advice.decode() if b"RAFT.SKIP" in advice else ""
 
 
@@ -172,8 +172,8 @@ def test_a_skipped_command_does_not_survive_in_a_snapshot(make_cluster: MakeClus
     cluster.wait_for_newest_level()
     n1, n2, n3 = cluster
     assert n1.call("APPEND", "poison", "x") == 1
-    cluster.wait_until_whole()
-    assert not isinstance(n3.call("RAFT.SNAPSHOT"), Failure)
+    cluster.wait_until_healthy()
+    assert not isinstance(n3.call("RAFT.SNAPSHOT"), ErrorReply)
     for node in (n3, n1, n2):
         node.kill9()
     with with_tracebacks(n1, n2), with_tracebacks(n3, error="it has applied the skipped command"):
@@ -184,9 +184,9 @@ def test_a_skipped_command_does_not_survive_in_a_snapshot(make_cluster: MakeClus
         assert n1.call("RAFT.SKIP", int(advice.rpartition(" ")[2])) == "OK"
         eventually(lambda: n1.call("SET", "poison", "first", "NX") == "OK", "a grant")
         n3.start()
-        n3.shows("resynced the state from the leader's snapshot")
+        n3.wait_for_log("resynced the state from the leader's snapshot")
         for _ in range(2):
-            cluster.wait_until_whole()
+            cluster.wait_until_healthy()
             assert n1.call("RAFT.TRANSFER", "n3") == "OK"
             assert n3.call("GET", "poison") == b"first"
             assert are_equal(cluster)

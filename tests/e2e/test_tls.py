@@ -194,7 +194,7 @@ class TestClients:
         flags = tls_server.files.client_flags.split()
         assert run(*words, *flags, "PING").output == "PONG\n"
         given = "".join(f"SET key{number} {'x' * 1000}\r\n" for number in range(2000))
-        done = run(*words, *flags, "--pipe", given=given)
+        done = run(*words, *flags, "--pipe", stdin_text=given)
         assert "errors: 0, replies: 2000" in done.output, done
 
     def test_a_rediss_url_and_our_own_lock(self, tls_server: TlsServer) -> None:
@@ -419,7 +419,7 @@ class TestPorts:
     def test_port_0_closes_the_plain_port(self, make_server: MakeServer, ports: Ports) -> None:
         port, files = ports.take(), certificates.shared()
         server = make_server(f"--tls-port={port}", *files.flags)
-        server.begin()
+        server.spawn()
         assert f"127.0.0.1:{port} " in server.wait_for_start_line()
         with redis.Redis("localhost", port, decode_responses=True, **files.redis_py) as client:
             assert client.config_get("*port") == {"port": "0", "tls-port": str(port)}

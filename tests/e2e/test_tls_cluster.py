@@ -119,7 +119,7 @@ def test_a_running_cluster_is_changed_to_tls_node_by_node(
         node.options += (f"--tls-cluster={mode}",)
         assert node.terminate() == 0
         node.start()
-        cluster.wait_until_whole()
+        cluster.wait_until_healthy()
         assert all(each.call("GET", "lock") == b"me" for each in cluster)
 
     for mode in ("optional", "yes"):
@@ -133,7 +133,7 @@ def test_a_running_cluster_is_changed_to_tls_node_by_node(
     last = cluster["n3"]
     assert last.terminate() == 0
     last.options += ("--port=0",)
-    last.begin()
+    last.spawn()
     assert f":{tls_ports['n3']} " in last.wait_for_start_line()
     assert client(tls_ports["n3"]).get("lock") == "me"
     everybody = {("127.0.0.1", port) for port in tls_ports.values()}
@@ -188,7 +188,7 @@ def test_a_certificate_file_of_one_node_is_missing(
 ) -> None:
     """The node does not start without what it was told to use."""
     node = make_cluster(1, "--tls-cluster=yes", f"--tls-cert-file={tmp_path}/none.crt")["n1"]
-    node.begin()
+    node.spawn()
     assert node.wait() == 1
     assert "--tls-cluster yes requires --tls-key-file" in node.log()
 
@@ -199,13 +199,13 @@ def test_status_shows_addresses_for_join_if_only_the_tls_port_is_open(
     """The peer ports are not beside the ports for TLS: the address has to name them."""
     flags = ("--port=0", "--tls-cluster=yes", *FILES.flags)
     for node in with_tls(make_cluster(2, PATIENT, *flags), tls_ports):
-        node.begin()
+        node.spawn()
     alone = make_server(f"--tls-port={ports.take()}", f"--peer-port={ports.take()}", *flags)
-    alone.begin()
+    alone.spawn()
     for port in (tls_ports["n1"], int(alone.options[0].partition("=")[2])):
         for address in eventually(partial(shown_addresses, port), "a cluster that can decide"):
             joining = make_server("--node-id=n9", f"--join={address}", *flags)
-            joining.begin()
+            joining.spawn()
             look = re.compile("waiting to be added to a cluster .*cluster=[0-9a-f]+")
             eventually(lambda look=look, it=joining: look.search(it.log()), address)
 

@@ -20,9 +20,9 @@ from tests.e2e.cluster import Cluster, ClusterNode
 from tests.e2e.cluster_load import ClusterLoad, Trial
 from tests.e2e.conftest import MakeCluster
 from tests.e2e.process import environment
-from tests.e2e.terminal_session import SETTINGS, is_as_shown
+from tests.e2e.terminal_session import SETTINGS, matches_documented
 from tests.e2e.waiting import eventually
-from tests.e2e.wire import Failure, Wire, by_field, command
+from tests.e2e.wire import ErrorReply, Wire, by_field, command
 from tests.releases.checkout import check_out
 
 LEVELS = {"0.3.0": levels.RELEASE_0_3, "0.4.0": levels.RELEASE_0_4}
@@ -108,12 +108,12 @@ def install(
     cluster: Cluster, node: ClusterNode, load: ClusterLoad, settings: dict[str, str]
 ) -> None:
     """Stop a node in good order, and start it with another release, while clients go on."""
-    load.run_until_answered(WARM_UP)
+    load.run_until_replies(WARM_UP)
     assert node.terminate() == 0
-    load.run_until_answered(WARM_UP)
+    load.run_until_replies(WARM_UP)
     node.settings = settings
     node.start()
-    cluster.wait_until_whole()
+    cluster.wait_until_healthy()
 
 
 def type_as_shown(example: pages.Example, node: ClusterNode) -> None:
@@ -123,7 +123,7 @@ def type_as_shown(example: pages.Example, node: ClusterNode) -> None:
 
     def is_shown() -> bool:
         done = subprocess.run(command, shell=True, capture_output=True, text=True, env=settings)
-        return is_as_shown(example.output, done.stdout)
+        return matches_documented(example.output, done.stdout)
 
     eventually(is_shown, command)
 
@@ -144,7 +144,7 @@ def test_all_nodes_are_updated_and_then_the_new_level_is_switched_on(
             assert version_of(node) == __version__
             if number < 3:
                 refused = node.call("RAFT.UPGRADE")
-                assert isinstance(refused, Failure)
+                assert isinstance(refused, ErrorReply)
                 assert "not upgraded" in refused
             if number == 2:
                 if version_of(cluster.leader()) == old:  # which does not know the next level
@@ -158,12 +158,12 @@ def test_all_nodes_are_updated_and_then_the_new_level_is_switched_on(
         )
         type_as_shown(UPGRADE, rng.choice(list(cluster)))
         eventually(lambda: levels_of(cluster) == {levels.NEWEST}, "the new level")
-        load.run_until_answered(WARM_UP)
+        load.run_until_replies(WARM_UP)
         assert not load.codes.keys() & UNTOLD, load.codes
     node = cluster.followers()[0]
     node.terminate()
     node.settings = released
-    node.begin()
+    node.spawn()
     assert node.wait() == 1
     newest = f"has feature level {levels.NEWEST}, but this release supports only levels up to"
     assert newest in node.log()
@@ -182,7 +182,7 @@ def test_a_rolling_upgrade_can_be_rolled_back_before_the_level_rises(
     with trial.load() as load:
         for node in in_any_order(cluster, rng):
             install(cluster, node, load, {})
-        load.run_until_answered(WARM_UP)
+        load.run_until_replies(WARM_UP)
         for node in cluster:
             assert version_of(node) == __version__
             assert isinstance(node.call("RAFT.SNAPSHOT"), dict)
@@ -190,7 +190,7 @@ def test_a_rolling_upgrade_can_be_rolled_back_before_the_level_rises(
             install(cluster, node, load, released)
             assert version_of(node) == old
         assert levels_of(cluster) == {LEVELS[old]}
-        load.run_until_answered(WARM_UP)
+        load.run_until_replies(WARM_UP)
         assert not load.codes.keys() & UNTOLD, load.codes
     cluster.assert_clean_logs()
 
@@ -216,7 +216,7 @@ def test_errors_name_the_node_that_holds_the_new_commands_back(from_the_first: C
             (("EVAL", undeclared, 1, "k"), "did not declare in KEYS; that needs feature level 13"),
         ):
             error = here.call(*words)
-            assert isinstance(error, Failure)
+            assert isinstance(error, ErrorReply)
             assert f"{refused}: {waits}" in error
     assert here.call("RAFT.UPGRADE") == "OK", "to the newest level that all know"
     eventually(lambda: levels_of(cluster) == {levels.RELEASE_0_3}, "the level")
@@ -243,12 +243,12 @@ def test_no_call_ends_a_node_that_is_not_updated(from_the_first: Cluster) -> Non
     """
     cluster, updated = from_the_first, from_the_first["n1"]
     for leads in ("n1", "n2"):
-        cluster.wait_until_whole()
+        cluster.wait_until_healthy()
         updated.call("RAFT.TRANSFER", leads)
         eventually(lambda id=leads: cluster.leader().id == id, "the leader")
         needs_level = set()
         with Wire(updated.port) as wire:
-            for number, each in enumerate(calls.shared_commands()):
+            for number, each in enumerate(calls.replicated_commands()):
                 draws = 1 + sum(map(each.syntax.count, "[|")) // 2
                 rng = random.Random(f"0/{each.name}")  # whatever options others have
                 for words in [calls.draw(each, rng, f"k{number}") for _ in range(draws)]:
@@ -259,7 +259,7 @@ def test_no_call_ends_a_node_that_is_not_updated(from_the_first: Cluster) -> Non
                             needs_level.add(each.name)
         assert {"SET", "HSET", "BLPOP", "SORT", "LOCK.ACQUIRE"} <= needs_level
         assert not needs_level & {"GET", "LOCK.RELEASE", "DEL"}
-    cluster.wait_until_whole()
+    cluster.wait_until_healthy()
     assert all(node.call("SET", "still", "there") == "OK" for node in cluster)
     cluster.assert_clean_logs()
 
@@ -272,7 +272,7 @@ def test_a_node_that_is_too_old_is_not_added(
     assert levels_of(cluster) == {levels.NEWEST}
     guest = cluster.join("n2", settings=released)
     refused = cluster["n1"].call("RAFT.ADD", guest.id, guest.address)
-    assert isinstance(refused, Failure)
+    assert isinstance(refused, ErrorReply)
     assert f"levels up to {LEVELS[old]}, but this cluster is at level {levels.NEWEST}" in refused
 
 
@@ -285,7 +285,7 @@ def test_the_first_release_is_refused_until_all_its_nodes_are_stopped(
     early = cluster["n1"]
     early.terminate()
     early.settings = {}
-    early.begin()
+    early.spawn()
     way_out = f"upgrade all nodes to 0.3 first, or stop all nodes and restart them on {__version__}"
     for node in cluster:  # each of them says so
         eventually(lambda at=node: way_out in at.log(), way_out)
@@ -295,4 +295,4 @@ def test_the_first_release_is_refused_until_all_its_nodes_are_stopped(
         node.settings = {}
     cluster.start()
     assert cluster["n3"].call("LOCK.CHECK", "kept", version) == 1
-    cluster.wait_until_whole()
+    cluster.wait_until_healthy()

@@ -18,15 +18,15 @@ from redis.sentinel import Sentinel
 import resplock
 from tests.e2e.cluster import Cluster, paused
 from tests.e2e.conftest import MakeCluster
-from tests.e2e.pages import rules_on_page
+from tests.e2e.pages import documented_acl_rules
 from tests.e2e.process import COMMAND, environment
 from tests.e2e.waiting import eventually
-from tests.e2e.wire import Closed, Failure, Wire, by_field
+from tests.e2e.wire import ConnectionClosed, ErrorReply, Wire, by_field
 
 
 def refusal(reply: Any) -> str:
     """The code of an error."""
-    assert isinstance(reply, Failure), reply
+    assert isinstance(reply, ErrorReply), reply
     return reply.code
 
 
@@ -84,7 +84,7 @@ class TestUsers:
             replies = team.pipeline(
                 *[("SET", f"{whose}:2", "x") for whose in ("team", "other") * 3]
             )
-            assert [isinstance(reply, Failure) for reply in replies] == [False, True] * 3
+            assert [isinstance(reply, ErrorReply) for reply in replies] == [False, True] * 3
             assert team.call("KEYS", "*") == [b"team:2"]
             assert team.call("EVAL", "return redis.call('get', KEYS[1])", 1, "team:2") == b"x"
             script = "return redis.call('get', 'oth' .. 'er:1')"
@@ -98,7 +98,7 @@ class TestUsers:
         """No library asks for anything that is denied."""
         leader = cluster.leader()
         leader.call("ACL", "LOG", "RESET")
-        leader.call("ACL", "SETUSER", "team", *rules_on_page("users.md", "shipping"))
+        leader.call("ACL", "SETUSER", "team", *documented_acl_rules("users.md", "shipping"))
         for node in cluster:
             eventually(partial(knows, node, "team"))
         login: dict[str, Any] = {"username": "team", "password": "a-password", "protocol": protocol}
@@ -131,7 +131,7 @@ class TestUsers:
             assert leader.call("GET", "revoked") == b"0"
             leader.call("ACL", "DELUSER", "team")
             for client in clients:
-                with pytest.raises(Closed):
+                with pytest.raises(ConnectionClosed):
                     ping_until_closed(client)
 
     def test_nobody_notices_a_new_password(self, cluster: Cluster, stack: ExitStack) -> None:
@@ -213,7 +213,7 @@ class TestUsers:
         with paused(follower):
             leader.call("ACL", "DELUSER", "team")
             leader.call("ACL", "SETUSER", "team", "on", ">new", "~*", "+@all")
-        with pytest.raises(Closed):
+        with pytest.raises(ConnectionClosed):
             ping_until_closed(client)
 
     def test_who_waits_loses_its_place_with_the_permission_for_the_command(
@@ -229,7 +229,7 @@ class TestUsers:
             leader.call("ACL", "SETUSER", "team", "-@all")
             leader.call("LOCK.RELEASE", "held", "somebody")
             leader.call("RPUSH", "list", "item")
-            with pytest.raises(Closed):
+            with pytest.raises(ConnectionClosed):
                 client.receive()
             assert leader.call("LOCK.GET", "held") is None
             assert leader.call("LPOP", "list") == b"item"
@@ -312,7 +312,7 @@ class TestUsers:
             if snapshots:
                 node.call("SAVE")
             node.restart()
-            cluster.wait_until_whole()
+            cluster.wait_until_healthy()
             team = logged_in(stack, node, "team")
             assert refusal(team.call("GET", "other")) == "NOPERM"
 
@@ -344,7 +344,7 @@ def test_without_a_leader_users_can_still_ask_for_the_state(make_cluster: MakeCl
     for other in others:
         other.kill9()
     node.kill9()
-    node.begin()
+    node.spawn()
     asked = [*COMMAND, "status", "--port", str(node.port), "--user", "ops", "--password", "secret"]
 
     def shows_state() -> bool:

@@ -19,7 +19,7 @@ from tests.e2e.cluster import ELECTION_TIMEOUT_MS, Cluster, ClusterNode, paused
 from tests.e2e.conftest import MakeCluster
 from tests.e2e.process import ServerProcess
 from tests.e2e.waiting import eventually, now_ms
-from tests.e2e.wire import Closed, Failure, Wire, by_field
+from tests.e2e.wire import ConnectionClosed, ErrorReply, Wire, by_field
 
 WAIT = ("WAIT", 60_000)
 ONCLOSE = ("ONCLOSE", "RELEASE")
@@ -47,7 +47,7 @@ def ask(node: ServerProcess, key: str, owner: str, *more: object) -> Wire:
 
 def answer(wire: Wire) -> dict[str, Any]:
     reply = wire.receive()
-    assert not isinstance(reply, Failure), reply
+    assert not isinstance(reply, ErrorReply), reply
     return by_field(reply)
 
 
@@ -153,7 +153,7 @@ def test_a_client_that_is_gone_is_not_served(server: ServerProcess, how: str) ->
         case "closes":
             leaver.close()
         case "shuts its side":
-            leaver.send_no_more()
+            leaver.shutdown_write()
         case _:
             [line] = [
                 line
@@ -343,7 +343,7 @@ def test_places_survive_the_leader(cluster: Cluster) -> None:
     third = ask(two, "killed", "third", *WAIT)
     wait_for_queue(one, "killed", "first", "second", "third")
     leader.kill9()
-    with pytest.raises(Closed):
+    with pytest.raises(ConnectionClosed):
         first.receive()
     new = cluster.leader()
     again = ask(new, "killed", "first", *WAIT, "REQUEST", "killed-1")
@@ -396,7 +396,7 @@ def test_what_was_attached_to_a_hanging_node_ends(cluster: Cluster, leads: bool)
         began = now_ms()
         assert answer(waiter)["status"] == b"granted"
         assert now_ms() - began <= GONE_MS_MAX
-    with pytest.raises(Closed):
+    with pytest.raises(ConnectionClosed):
         tied.receive()
 
 
@@ -419,7 +419,7 @@ def test_a_node_that_starts_again_at_once_has_none_of_its_former_clients(cluster
     present = ask(victim, "life", "present", "TTL", 0, *WAIT, *ONCLOSE)
     assert answer(present)["status"] == b"granted"
     assert owner(leader, "life") == b"present"
-    cluster.wait_until_whole()
+    cluster.wait_until_healthy()
     assert present.call("PING") == "PONG"
 
 
@@ -456,7 +456,7 @@ def test_a_node_that_is_cut_off_closes_what_it_cannot_answer_for(make_cluster: M
     leader.pause()
     two.pause()
     began = now_ms()
-    with pytest.raises(Closed):
+    with pytest.raises(ConnectionClosed):
         tied.receive()
     assert now_ms() - began <= GONE_MS_MAX
     assert kept.call("PING") == "PONG"

@@ -18,26 +18,26 @@ from pathlib import Path
 import pytest
 
 from resplock import __version__
-from tests.drills import works
+from tests.drills import workload
 from tests.drills.outages import Outages, snapshot_and_kill
 from tests.e2e import pages
 from tests.e2e.cluster import Cluster, ClusterNode
 from tests.e2e.conftest import MakeCluster
 from tests.e2e.item_load import ItemLoad
 from tests.e2e.process import environment
-from tests.e2e.terminal_session import SETTINGS, is_as_shown
+from tests.e2e.terminal_session import SETTINGS, matches_documented
 from tests.e2e.waiting import DEADLINE_S, eventually
-from tests.e2e.wire import Closed, Failure
-from tests.releases import machine_code
+from tests.e2e.wire import ConnectionClosed, ErrorReply
+from tests.releases import compiled_release
 
 OLD = "0.3.0"
-RELEASED = {"PYTHONPATH": str(machine_code.path_of(OLD))}
+RELEASED = {"PYTHONPATH": str(compiled_release.path_of(OLD))}
 """The environment that makes a node run the old release."""
 TOKEN = "redisson_lock_token:a"
 WARM_UP = 500
 RESTARTS_MAX = 60
 """Many restarts may be needed, because most snapshots are consistent on a fast machine."""
-DAMAGE = re.compile(
+CORRUPTION = re.compile(
     r"there twice|back again|lost: \d|holds? (something else|different things)|\d differences? in \d"
     r"|(has|have) diverged"
 )
@@ -45,15 +45,15 @@ DAMAGE = re.compile(
 EXAMPLES = pages.read((pages.ROOT / "docs" / "upgrading.md").read_text()).examples
 
 
-def of_page(beginning: str) -> list[pages.Example]:
+def documented_commands(beginning: str) -> list[pages.Example]:
     """Return the page's commands that start with this prefix."""
     return [each for each in EXAMPLES if each.command.startswith(beginning)]
 
 
-EQUAL, _ = of_page("resplock compare")
-UPDATE, REPLACE = of_page("resplock restart")
-(LEAD,) = of_page("redis-cli -h n1")
-(COPY,) = of_page("python -")
+EQUAL, _ = documented_commands("resplock compare")
+UPDATE, REPLACE = documented_commands("resplock restart")
+(LEAD,) = documented_commands("redis-cli -h n1")
+(COPY,) = documented_commands("python -")
 
 
 def cluster_of(size: int, make_cluster: MakeCluster) -> Cluster:
@@ -112,7 +112,7 @@ class Terminal:
         printed, _ = process.communicate(timeout=3 * DEADLINE_S)
         machine.join()
         assert process.returncode == 0, printed
-        assert is_as_shown(example.output, printed), printed
+        assert matches_documented(example.output, printed), printed
 
     def _do_what_is_asked(self, process: subprocess.Popen[str]) -> None:
         eventually(lambda: self._asked.exists() or process.poll() is not None, "a command")
@@ -139,20 +139,20 @@ def test_nodes_are_updated_under_load(
     cluster, rng = cluster_of(size, make_cluster), random.Random(seed)
     terminal, nodes = Terminal(tmp_path, cluster), list(cluster)
     with ItemLoad(nodes, rng) as load:
-        load.run_until_answered(WARM_UP)
+        load.run_until_replies(WARM_UP)
         if size > 1:
             terminal.type(EQUAL, cluster["n1"])
         for node in rng.sample(nodes, size):
-            load.run_until_answered(WARM_UP)
+            load.run_until_replies(WARM_UP)
             terminal.type(UPDATE, rng.choice(nodes), {"ssh n1": f"ssh {node.id}"})
-        load.run_until_answered(WARM_UP)
+        load.run_until_replies(WARM_UP)
     assert runs(cluster) == {(__version__, "Git checkout, compiled")}
     if size > 1:
         terminal.type(EQUAL, cluster["n1"])
     for node in nodes:  # restart from their own snapshots
         node.restart()
-    cluster.wait_until_whole()
-    assert load.faults(cluster.leader()) == {}
+    cluster.wait_until_healthy()
+    assert load.anomalies(cluster.leader()) == {}
 
 
 @pytest.mark.timeout(240)
@@ -165,12 +165,12 @@ def test_other_restarts_damage_lists_and_the_page_puts_them_right(
     with ItemLoad(list(cluster), rng) as load:
         found = ""
         for _ in range(RESTARTS_MAX):
-            load.run_until_answered(WARM_UP)
+            load.run_until_replies(WARM_UP)
             assert isinstance(
                 wrong.call("RAFT.SNAPSHOT"), dict
             )  # a node also does this periodically by itself
             wrong.restart()
-            cluster.wait_until_whole()
+            cluster.wait_until_healthy()
             found = compare(right)
             if found:
                 break
@@ -182,7 +182,7 @@ def test_other_restarts_damage_lists_and_the_page_puts_them_right(
     terminal.type(LEAD, right)
     terminal.type(REPLACE, right)
     terminal.type(EQUAL, right)
-    assert load.faults(right) == {}
+    assert load.anomalies(right) == {}
 
 
 def compare(node: ClusterNode) -> str:
@@ -203,7 +203,7 @@ def test_drills_notice_what_its_snapshots_do(
 ) -> None:
     """The drills detect the 0.3.0 snapshot bug, so they would detect it in a later release too."""
     monkeypatch.setattr(
-        works, "REFUSALS", works.REFUSALS | {"ERR"}
+        workload, "REJECTION_CODES", workload.REJECTION_CODES | {"ERR"}
     )  # from a node that has just started
     outages = Outages(cluster_of(3, make_cluster), random.Random(1), lists=0)
     noticed = ""
@@ -214,7 +214,7 @@ def test_drills_notice_what_its_snapshots_do(
         except AssertionError as error:
             noticed = str(error)
             break
-    assert DAMAGE.search(noticed), noticed or "the load does no damage"
+    assert CORRUPTION.search(noticed), noticed or "the load does no damage"
 
 
 @pytest.mark.parametrize("size", [1, 3])
@@ -222,8 +222,8 @@ def test_nodes_that_a_command_has_ended_start_again(make_cluster: MakeCluster, s
     """The old release crashes when it applies this command, and again at every restart."""
     cluster = cluster_of(size, make_cluster)
     assert cluster["n1"].call("RPUSH", "jobs", "a", "b") == 2
-    with suppress(Closed, OSError):
-        assert isinstance(cluster["n1"].call("INCR", TOKEN), Failure)
+    with suppress(ConnectionClosed, OSError):
+        assert isinstance(cluster["n1"].call("INCR", TOKEN), ErrorReply)
     eventually(lambda: sum(not node.running for node in cluster) > size // 2, "the end of most")
     for node in cluster:
         if node.running:  # it has not learned that the command is committed
@@ -248,13 +248,13 @@ def test_a_node_can_go_back(make_cluster: MakeCluster) -> None:
     assert cluster["n1"].call("ACL", "SETUSER", "team", "on", ">secret", "~*", "+@all") == "OK"
     assert cluster["n1"].call("RPUSH", "jobs", "a", "b") == 2
     assert isinstance(cluster["n1"].call("INCR", TOKEN), int)
-    cluster.wait_until_whole()  # once applied, it is in every node's snapshots
+    cluster.wait_until_healthy()  # once applied, it is in every node's snapshots
     for node in cluster:
         assert isinstance(node.call("RAFT.SNAPSHOT"), dict)
         assert node.terminate() == 0
         node.settings = RELEASED
         node.start()
-        cluster.wait_until_whole()
+        cluster.wait_until_healthy()
         if node.id != "n3":
             cluster["n3"].call("RAFT.TRANSFER", "n3")  # the last node that can reject it
             eventually(lambda: cluster.leader().id == "n3", "the leader")

@@ -10,18 +10,18 @@ Value = TypeVar("Value")
 
 DEADLINE_S = 20.0
 """The default timeout, which allows for a busy machine."""
-_POLL_EVERY_S = 0.005
+_POLL_INTERVAL_S = 0.005
 
 
 def eventually(
-    look: Callable[[], Value], what: str = "", *, deadline_s: float = DEADLINE_S
+    condition: Callable[[], Value], what: str = "", *, deadline_s: float = DEADLINE_S
 ) -> Value:
     """Poll until the function returns a true value, and return it. Fail after `deadline_s`."""
     until = time.monotonic() + deadline_s
-    while not (value := look()):
+    while not (value := condition()):
         if time.monotonic() > until:
-            raise AssertionError(f"not within {deadline_s} s: {what or look.__name__}")
-        time.sleep(_POLL_EVERY_S)
+            raise AssertionError(f"not within {deadline_s} s: {what or condition.__name__}")
+        time.sleep(_POLL_INTERVAL_S)
     return value
 
 

@@ -11,11 +11,11 @@ from typing import Any, BinaryIO
 from tests.e2e.waiting import DEADLINE_S
 
 
-class Status(str):
+class SimpleString(str):
     """A simple string."""
 
 
-class Failure(str):
+class ErrorReply(str):
     """An error reply. Its code is the first word."""
 
     @property
@@ -31,15 +31,15 @@ class Map(dict[Any, Any]):
     """A RESP3 map."""
 
 
-class Members(list[Any]):
+class SetReply(list[Any]):
     """A RESP3 set, in wire order."""
 
 
-class Pushed(list[Any]):
+class Push(list[Any]):
     """A RESP3 push."""
 
 
-class Closed(Exception):
+class ConnectionClosed(Exception):
     """The server has closed the connection."""
 
 
@@ -84,7 +84,7 @@ class Wire:
             hello = [*hello, "AUTH", "default", password] if hello else ["AUTH", password]
         try:
             answer = self.call(*hello) if hello else None
-            assert not isinstance(answer, Failure), answer
+            assert not isinstance(answer, ErrorReply), answer
         except BaseException:
             self.close()
             raise
@@ -122,21 +122,21 @@ class Wire:
     def send_bytes(self, data: bytes) -> None:
         self._socket.sendall(data)
 
-    def send_no_more(self) -> None:
+    def shutdown_write(self) -> None:
         """Half-close the connection."""
         self._socket.shutdown(socket.SHUT_WR)
 
     # --- receiving ---
 
     def receive(self) -> Any:
-        """Return the next reply. Raises `Closed` if the server has closed the connection."""
+        """Return the next reply. Raises `ConnectionClosed` if the server has closed the connection."""
         line = self._line()
         kind, rest = line[:1], line[1:]
         match kind:
             case b"+":
-                return Status(rest.decode())
+                return SimpleString(rest.decode())
             case b"-":
-                return Failure(rest.decode(errors="surrogateescape"))
+                return ErrorReply(rest.decode(errors="surrogateescape"))
             case b":":
                 return int(rest)
             case b"$":
@@ -160,9 +160,9 @@ class Wire:
                 assert text[:4] == b"txt:", text
                 return Verbatim(text[4:])
             case b"~":
-                return Members(self.receive() for _ in range(int(rest)))
+                return SetReply(self.receive() for _ in range(int(rest)))
             case b">":
-                return Pushed(self.receive() for _ in range(int(rest)))
+                return Push(self.receive() for _ in range(int(rest)))
             case _:
                 raise AssertionError(f"not RESP: {line!r}")
 
@@ -170,19 +170,19 @@ class Wire:
         try:
             line = self._file.readline()
         except ConnectionResetError:
-            raise Closed from None
+            raise ConnectionClosed from None
         if not line.endswith(b"\r\n"):
             assert not line, f"truncated reply: {line!r}"
-            raise Closed
+            raise ConnectionClosed
         return line[:-2]
 
     def _bulk(self, size: int) -> bytes:
         try:
             data = self._file.read(size + 2)
         except ConnectionResetError:
-            raise Closed from None
+            raise ConnectionClosed from None
         if len(data) < size + 2:
-            raise Closed
+            raise ConnectionClosed
         assert data.endswith(b"\r\n"), data
         return data[:-2]
 
@@ -192,7 +192,7 @@ class Wire:
         while True:
             try:
                 replies.append(self.receive())
-            except Closed:
+            except ConnectionClosed:
                 return replies
 
     # --- round trips ---

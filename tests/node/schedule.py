@@ -24,14 +24,15 @@ from collections.abc import Callable, Sequence
 from typing import Any
 
 from resplock import limits
-from resplock.node.administration import Transfer
+from resplock.node.admin_requests import TransferLeadership
 from resplock.node.messages import NodeMessage, decode, encode
 from resplock.operations import (
     Acquire,
+    AcquireOptions,
     Blocked,
     Break,
     Busy,
-    CheckVersion,
+    CheckFencingToken,
     ClientId,
     Disconnect,
     GetLock,
@@ -44,12 +45,11 @@ from resplock.operations import (
     Moved,
     NoLeader,
     Operation,
-    Options,
     Query,
     Renew,
     Result,
+    RevokeUndelivered,
     Unblock,
-    Undelivered,
     decode_batch,
     encode_batch,
 )
@@ -64,14 +64,14 @@ NAMES = ("n1", "n2", "n3")
 KEYS = ("a", "b", "c")
 CLIENTS = 3
 """The number of clients per server."""
-HEALED_MS_MAX = 3 * limits.ANSWER_MS_MAX
-GONE_MS_MAX = limits.WAITER_GRACE_MS + 2 * limits.NODE_GONE_MS
+HEALED_MS_MAX = 3 * limits.FORWARD_TIMEOUT_MS
+CLEANUP_MS_MAX = limits.WAITER_GRACE_MS + 2 * limits.NODE_GONE_MS
 """The time after healing within which all state of disconnected clients must be gone."""
-CERTAIN = (NoLeader, Busy, Moved, Loading)
+REJECTIONS = (NoLeader, Busy, Moved, Loading)
 """The errors that guarantee that a command had no effect."""
 
 
-class Asked:
+class Submission:
     """The commands that a client submitted together, and their results."""
 
     def __init__(
@@ -87,7 +87,7 @@ class Asked:
         """The commit index at the reply."""
 
 
-class Asker:
+class ScheduleClient:
     """A client. It disconnects when its server's process exits."""
 
     sender = b""
@@ -97,8 +97,8 @@ class Asker:
         self.label = label
         self.id = id
         self.has_left = False
-        self.outstanding: deque[Asked] = deque()
-        self.asked: list[Asked] = []
+        self.outstanding: deque[Submission] = deque()
+        self.asked: list[Submission] = []
 
     @property
     def may_submit(self) -> bool:
@@ -116,7 +116,7 @@ class Asker:
         return bool(self.outstanding) and self.outstanding[-1].waits
 
     def begin(self, commands: Sequence[Operation] | Query, *, waits: bool = False) -> None:
-        asked = Asked(commands, self.schedule.committed_index, waits)
+        asked = Submission(commands, self.schedule.committed_index, waits)
         self.asked.append(asked)
         self.outstanding.append(asked)
 
@@ -162,18 +162,18 @@ class Machine(Server):
         self.schedule = schedule
         self.member = member_of(id, uuid)
         self.files: dict[int, list[bytes]] = {}
-        self.clients: list[Asker] = []
+        self.clients: list[ScheduleClient] = []
         self.stands = False
         super().__init__(voters, id, uuid=uuid, incarnation=incarnation, **schedule.config)
-        self.meet_clients()
+        self.connect_clients()
 
-    def meet_clients(self) -> None:
-        self.clients = [self.meet_client() for _ in range(CLIENTS)]
+    def connect_clients(self) -> None:
+        self.clients = [self.connect_client() for _ in range(CLIENTS)]
 
-    def meet_client(self) -> Asker:
+    def connect_client(self) -> ScheduleClient:
         serial = self.schedule.next_serial()
         id = ClientId(self.id, self.incarnation, serial)
-        client = Asker(self.schedule, f"{self.id}/{self.incarnation}/{serial}", id)
+        client = ScheduleClient(self.schedule, f"{self.id}/{self.incarnation}/{serial}", id)
         self.schedule.clients.append(client)
         return client
 
@@ -186,14 +186,14 @@ class Machine(Server):
                 self.chunks = self.files[ready.installed.index]
             self.log.persist(ready)
             self.outbox.extend(ready.send_after_persist)
-            self.schedule.saw(ready.committed)
+            self.schedule.record_applied(ready.committed)
             node.advance(ready)
-            for id in ready.snapshots_wanted:
+            for id in ready.snapshot_requests:
                 self.schedule.transfers.append((self, id))
-        for client, results in node.take_answers():
+        for client, results in node.take_replies():
             if client is not None:
                 client.deliver(results)
-        self.mail.extend(node.take_messages())
+        self.node_outbox.extend(node.take_messages())
         self.stands = self.stands or node.core.take_early_campaign_ms() is not None
 
     def pass_tick(self, tick_ms: int = TICK_MS) -> None:
@@ -216,9 +216,9 @@ class Machine(Server):
         self.log.crash()
         self.incarnation += 1
         self.outbox.clear()
-        self.mail.clear()
+        self.node_outbox.clear()
         self.stands = False
-        self.meet_clients()
+        self.connect_clients()
         self.start()
 
 
@@ -234,20 +234,20 @@ class Schedule:
             "committed_bytes_max": rng.choice((1, 1 << 20)),
             "redirects": rng.random() < 0.15,
         }
-        self.clients: list[Asker] = []
+        self.clients: list[ScheduleClient] = []
         self.operators: list[Operator] = []
         self.history: dict[int, Entry] = {}
         self.committed_index = 0
         self.transfers: list[tuple[Machine, NodeId]] = []
-        self.met: Counter[str] = Counter()
+        self.coverage: Counter[str] = Counter()
         self.has_installed: set[str] = set()
         """The servers that installed a snapshot, and so skipped part of the log."""
         self.serial = 0
-        self.lives = 1
+        self.incarnations = 1
         self.servers = {id: Machine(self, id, NAMES, f"u-{id}") for id in NAMES}
         self.wires: dict[tuple[str, str], deque[Message | NodeMessage]] = {}
         """The messages in flight on each open link, by direction."""
-        self.mutes: set[str] = set()
+        self.muted: set[str] = set()
         """The servers whose outgoing messages are not delivered, although their links are up."""
         self.pairs = [("n1", "n2"), ("n1", "n3"), ("n2", "n3")]
         for pair in self.pairs:
@@ -264,13 +264,13 @@ class Schedule:
             (self.pass_time, 1),
             (self.lose, rng.choice((0, 0, 5))),
             (self.cut, rng.choice((0, 2, 5))),
-            (self.mend, rng.choice((4, 20))),
+            (self.reconnect, rng.choice((4, 20))),
             (self.mute, rng.choice((0, 0, 1))),
             (self.unmute, 2),
             (self.flap, rng.choice((0, 0, 1))),
             (self.campaign, rng.choice((0, 1, 3))),
             (self.step_down, rng.choice((0, 1, 3))),
-            (self.hand_over, rng.choice((0, 1))),
+            (self.transfer_leadership, rng.choice((0, 1))),
             (self.snapshot, rng.choice((0, 6))),
             (self.send_snapshot, 5),
             (self.restart, rng.choice((0, 0, 1))),
@@ -279,13 +279,13 @@ class Schedule:
 
     def run(self) -> Schedule:
         self.servers["n1"].node.core.campaign()
-        self.quieten()
+        self.settle()
         events, weights = zip(*self.events, strict=True)
         for _ in range(self.steps):
             self.rng.choices(events, weights)[0]()
         self.heal()
-        self.wait_for_the_gone()
-        self.judge()
+        self.wait_for_cleanup()
+        self.check()
         return self
 
     # --- clients ---------------------------------------------------------------------------------
@@ -324,7 +324,7 @@ class Schedule:
             return
         rng, serial = self.rng, self.next_serial()
         earlier = [each for other in self.clients for each in other.asked if each.waits]
-        options = Options(
+        options = AcquireOptions(
             wait_ms=rng.choice((50, 500, 5_000)),
             priority=rng.choice((0, 0, 1)),
             on_close=rng.random() < 0.3,
@@ -349,14 +349,14 @@ class Schedule:
         candidates = waiting if waiting and self.rng.random() < 0.5 else server.clients
         client = self.rng.choice(candidates)
         server.clients.remove(client)
-        server.clients.append(server.meet_client())
+        server.clients.append(server.connect_client())
         client.has_left = True
         if any(asked.waits for asked in client.asked):
-            self.met["leaves while it waits"] += client.waits
+            self.coverage["leaves while it waits"] += client.waits
             server.node.disconnect(client.id)
 
     def unblock(self) -> None:
-        waiting = [client for client in self.present() if client.waits]
+        waiting = [client for client in self.connected_clients() if client.waits]
         if waiting:
             operator, id = Operator(), self.rng.choice(waiting).id
             self.operators.append(operator)
@@ -368,9 +368,9 @@ class Schedule:
         if client.may_ask:
             key = name(self.rng.choice(KEYS))
             version = self.rng.randint(max(self.committed_index - 20, 1), self.committed_index + 1)
-            query = self.rng.choice((GetLock(key), CheckVersion(key, version)))
+            query = self.rng.choice((GetLock(key), CheckFencingToken(key, version)))
             client.begin(query)
-            server.node.ask(client, query)
+            server.node.submit_query(client, query)
 
     # --- nodes -----------------------------------------------------------------------------------
 
@@ -384,7 +384,7 @@ class Schedule:
         """Collect outgoing messages, and deliver some of those in flight."""
         for _ in range(self.rng.choice((1, 1, 4))):
             self.collect()
-            ways = [way for way, wire in self.wires.items() if wire and way[0] not in self.mutes]
+            ways = [way for way, wire in self.wires.items() if wire and way[0] not in self.muted]
             if not ways:
                 return
             way = self.rng.choice(ways)
@@ -399,8 +399,8 @@ class Schedule:
                 wire = self.wires.get((server.id, message.to_id))
                 if wire is not None:
                     wire.append(message)
-            while server.mail:
-                to_id, mail = server.mail.popleft()
+            while server.node_outbox:
+                to_id, mail = server.node_outbox.popleft()
                 wire = self.wires.get((server.id, to_id))
                 if wire is not None:
                     wire.append(decode(encode(mail)))
@@ -410,7 +410,7 @@ class Schedule:
         if isinstance(message, Message):
             node.step(message)
         else:
-            self.met[type(message).__name__] += 1
+            self.coverage[type(message).__name__] += 1
             node.receive(NodeId(from_id), message)
 
     def lose(self) -> None:
@@ -432,7 +432,7 @@ class Schedule:
             for server in servers:
                 server.pass_tick()
 
-    def saw(self, entries: Sequence[Entry]) -> None:
+    def record_applied(self, entries: Sequence[Entry]) -> None:
         """Record the entries that a server applies, and check that they match those of other servers."""
         for entry in entries:
             known = self.history.setdefault(entry.first, entry)
@@ -457,17 +457,17 @@ class Schedule:
     def cut(self) -> None:
         self.unlink(*self.rng.choice(self.pairs))
 
-    def mend(self) -> None:
+    def reconnect(self) -> None:
         down = [pair for pair in self.pairs if pair not in self.wires]
         if down:
             self.link(*self.rng.choice(down))
 
     def mute(self) -> None:
         """Stop delivering a server's outgoing messages until `unmute`. It still receives messages."""
-        self.mutes.add(self.server().id)
+        self.muted.add(self.server().id)
 
     def unmute(self) -> None:
-        self.mutes.clear()
+        self.muted.clear()
 
     def flap(self) -> None:
         """Break one connection of a link, with one end noticing much earlier than the other.
@@ -480,7 +480,7 @@ class Schedule:
             self.wires[one, two].clear()
             self.servers[one].node.link_down(NodeId(two))
             self.servers[one].node.link_up(NodeId(two), self.servers[two].incarnation)
-            self.met["flaps"] += 1
+            self.coverage["flaps"] += 1
 
     def campaign(self) -> None:
         self.server().node.core.campaign()
@@ -494,11 +494,13 @@ class Schedule:
     def leaders(self) -> list[Machine]:
         return [server for server in self.servers.values() if server.node.core.is_leader]
 
-    def hand_over(self) -> None:
+    def transfer_leadership(self) -> None:
         operator = Operator()
         self.operators.append(operator)
         server, wanted = self.server(), self.rng.choice((None, *NAMES))
-        server.node.administer(operator, Transfer(None if wanted is None else NodeId(wanted)))
+        server.node.submit_admin(
+            operator, TransferLeadership(None if wanted is None else NodeId(wanted))
+        )
 
     # --- disks -----------------------------------------------------------------------------------
 
@@ -518,7 +520,7 @@ class Schedule:
         if ok:
             receiver.files[meta.index] = sender.chunks
             if receiver.node.snapshot_received(meta, restore(iter(sender.chunks))):
-                self.met["snapshots"] += 1
+                self.coverage["snapshots"] += 1
                 self.has_installed.add(to_id)
             receiver.turn()
         sender.node.core.report_snapshot(to_id, Index(meta.index), ok)
@@ -543,15 +545,15 @@ class Schedule:
         pairs = self.pairs_of(server)
         for pair in pairs:
             self.unlink(*pair)
-        self.lives += 1
-        uuid = f"u-{server.id}-{self.lives}"
+        self.incarnations += 1
+        uuid = f"u-{server.id}-{self.incarnations}"
         wiped = Machine(self, server.id, (), uuid, server.incarnation + 1)
         wiped.now_ms, wiped.unix_ms = server.now_ms, server.unix_ms
         self.servers[server.id] = wiped
         self.operators.clear()
         for pair in pairs:
             self.link(*pair)
-        self.met["wipes"] += 1
+        self.coverage["wipes"] += 1
 
     @staticmethod
     def has_committed(leader: Machine, members: set[Member]) -> bool:
@@ -567,7 +569,7 @@ class Schedule:
 
     # --- final checks ----------------------------------------------------------------------------
 
-    def quieten(self) -> None:
+    def settle(self) -> None:
         """Run turns and deliver messages until the cluster is idle."""
         for _ in range(2_000):
             for server in self.servers.values():
@@ -580,7 +582,9 @@ class Schedule:
                 while wire:
                     moved = True
                     self.arrive(*way, wire.popleft())
-            if not moved and not any(server.node.busy for server in self.servers.values()):
+            if not moved and not any(
+                server.node.has_pending_work for server in self.servers.values()
+            ):
                 return
         raise AssertionError("the cluster never becomes idle")
 
@@ -594,39 +598,39 @@ class Schedule:
                 self.link(*pair)
         for _ in range(HEALED_MS_MAX // TICK_MS):
             self.tick()
-            self.quieten()
-            if self.is_at_rest():
+            self.settle()
+            if self.is_quiescent():
                 return
-        waiting = [client.label for client in self.present() if client.outstanding]
+        waiting = [client.label for client in self.connected_clients() if client.outstanding]
         leaders = [server.id for server in self.leaders()]
         raise AssertionError(f"the cluster does not recover: waiting {waiting}, leaders {leaders}")
 
-    def wait_for_the_gone(self) -> None:
+    def wait_for_cleanup(self) -> None:
         """Advance time until no state of disconnected clients and dead processes remains."""
-        for _ in range(GONE_MS_MAX // (10 * TICK_MS)):
+        for _ in range(CLEANUP_MS_MAX // (10 * TICK_MS)):
             for server in self.servers.values():
                 server.pass_tick(10 * TICK_MS)
-            self.quieten()
+            self.settle()
         self.heal()
         lives = {(server.id, server.incarnation) for server in self.servers.values()}
         for server in self.servers.values():
-            attached = set(server.node.table.attached_lives())
+            attached = set(server.node.table.attached_incarnations())
             assert attached <= lives, f"{server.id} has {attached - lives} attached"
 
-    def present(self) -> list[Asker]:
+    def connected_clients(self) -> list[ScheduleClient]:
         return [client for server in self.servers.values() for client in server.clients]
 
-    def is_at_rest(self) -> bool:
+    def is_quiescent(self) -> bool:
         cores = [server.node.core for server in self.servers.values()]
         return (
             len(self.leaders()) == 1
-            and not any(client.outstanding for client in self.present())
+            and not any(client.outstanding for client in self.connected_clients())
             and all(operator.answers for operator in self.operators)
             and len({(core.applied_index, core.last_index) for core in cores}) == 1
             and len(cores[0].configuration.voters) == len(NAMES)
         )
 
-    def judge(self) -> None:
+    def check(self) -> None:
         """Check the clients' results against the log."""
         tables = [image(server.node.table) for server in self.servers.values()]
         assert tables[0] == tables[1] == tables[2], "the replicas differ"
@@ -636,39 +640,41 @@ class Schedule:
         for client in self.clients:
             last = 0
             for asked in client.asked:
-                if asked.waits and (client.has_left or client not in self.present()):
-                    self.judge_the_gone(client, asked, replay)
+                if asked.waits and (client.has_left or client not in self.connected_clients()):
+                    self.check_disconnected(client, asked, replay)
                 if isinstance(asked.commands, Query):
-                    self.judge_query(client, asked, replay)
+                    self.check_query(client, asked, replay)
                 else:
-                    last = self.judge_commands(client, asked, replay, last)
+                    last = self.check_commands(client, asked, replay, last)
 
-    def judge_commands(self, client: Asker, asked: Asked, replay: Replay, last: int) -> int:
+    def check_commands(
+        self, client: ScheduleClient, asked: Submission, replay: Replay, last: int
+    ) -> int:
         assert not isinstance(asked.commands, Query)
         results = asked.results or [InDoubt()] * len(asked.commands)
         for command, result in zip(asked.commands, results, strict=True):
-            self.met[type(result).__name__] += 1
-            where = replay.places.get(encode_batch([command]), 0)
+            self.coverage[type(result).__name__] += 1
+            where = replay.positions.get(encode_batch([command]), 0)
             if where:
                 assert where > last, f"{client.label}: {command} overtook an earlier one"
                 last = where
-            if isinstance(result, CERTAIN):
+            if isinstance(result, REJECTIONS):
                 assert not where, f"{client.label}: {result} for {command}, which is at {where}"
             elif isinstance(result, Held) and not where:
-                self.judge_refusal(client, asked, command, result, replay, last)
+                self.check_rejection(client, asked, command, result, replay, last)
             elif not isinstance(result, InDoubt):
                 assert where, f"{client.label}: {result} for {command}, which never happened"
                 expected = replay.outcomes[where]
                 if isinstance(expected, Blocked):
                     expected = replay.ends.get(where, expected)
-                    self.met[f"wait ends {type(expected).__name__}"] += 1
+                    self.coverage[f"wait ends {type(expected).__name__}"] += 1
                 assert result == expected, f"{client.label}: {command} at {where}"
         return last
 
-    def judge_refusal(
+    def check_rejection(
         self,
-        client: Asker,
-        asked: Asked,
+        client: ScheduleClient,
+        asked: Submission,
         command: Operation,
         held: Held,
         replay: Replay,
@@ -676,7 +682,7 @@ class Schedule:
     ) -> None:
         """Check that a try without a log entry was rejected because of a hold or a waiter that existed
         then."""
-        self.met["refused by a read"] += 1
+        self.coverage["refused by a read"] += 1
         said = f"{client.label}: {held} for {command}, after {last}"
         assert isinstance(command, Acquire), said
         assert not command.request, said
@@ -686,13 +692,13 @@ class Schedule:
         else:
             assert held.waiters, said
 
-    def judge_the_gone(self, client: Asker, asked: Asked, replay: Replay) -> None:
+    def check_disconnected(self, client: ScheduleClient, asked: Submission, replay: Replay) -> None:
         """Check that the log records the client's disconnect, and that its grant was not delivered.
 
         A dead process cannot report this, and neither can one that saw the grant only in a snapshot.
         """
         assert not isinstance(asked.commands, Query)
-        where = replay.places.get(encode_batch(asked.commands), 0)
+        where = replay.positions.get(encode_batch(asked.commands), 0)
         present = self.servers[client.id.node].incarnation
         if where and client.has_left and client.id.incarnation == present:
             assert client.id in replay.gone, (
@@ -700,7 +706,7 @@ class Schedule:
             )
             end = replay.ends.get(where)
             if isinstance(end, Granted) and not asked.results:
-                self.met["given back"] += 1
+                self.coverage["given back"] += 1
                 is_known = client.id.node in self.has_installed or end.version in replay.undelivered
                 assert is_known, f"{client.label} has disconnected, but keeps {end}"
         [operation] = asked.commands
@@ -713,11 +719,11 @@ class Schedule:
                 f"{client.label} has disconnected, but its hold is never released"
             )
 
-    def judge_query(self, client: Asker, asked: Asked, replay: Replay) -> None:
-        if not asked.results or isinstance(asked.results[0], CERTAIN):
+    def check_query(self, client: ScheduleClient, asked: Submission, replay: Replay) -> None:
+        if not asked.results or isinstance(asked.results[0], REJECTIONS):
             return
         [result] = asked.results
-        self.met["queries"] += 1
+        self.coverage["queries"] += 1
         said = f"{client.label}: {result} for {asked.commands}"
         states = replay.between(asked.since, asked.until)
         match asked.commands:
@@ -726,7 +732,7 @@ class Schedule:
                 is_held = result is not None and result.owner is not None
                 found = (result.owner, result.version) if result and is_held else None
                 assert found in [state.get(lock) for state in states], said
-            case CheckVersion(lock, version):
+            case CheckFencingToken(lock, version):
                 assert result in (0, 1), said
                 held = [state.get(lock, (b"", 0))[1] == version for state in states]
                 assert bool(result) in held, said
@@ -737,7 +743,7 @@ class Replay:
 
     def __init__(self, history: dict[int, Entry]) -> None:
         self.table = LockTable()
-        self.places: dict[bytes, int] = {}
+        self.positions: dict[bytes, int] = {}
         """The log index of each command, by its encoding."""
         self.outcomes: dict[int, Result] = {}
         self.ends: dict[int, Result] = {}
@@ -757,7 +763,7 @@ class Replay:
     def _apply(self, entry: Entry) -> None:
         run = decode_batch(entry.payload) if entry.kind is EntryKind.BATCH else []
         outcomes = self.table.apply(Index(entry.first), entry.stamp_ms, run)
-        for ended in self.table.take_ended():
+        for ended in self.table.take_ended_waits():
             assert ended.ticket not in self.ends, f"{ended} is an end again"
             self.ends[ended.ticket] = ended.outcome
         for position, (command, outcome) in enumerate(zip(run, outcomes, strict=True)):
@@ -765,12 +771,14 @@ class Replay:
             self.outcomes[index] = outcome
             if isinstance(command, Disconnect):
                 self.gone.update(command.clients)
-            elif isinstance(command, Undelivered):
+            elif isinstance(command, RevokeUndelivered):
                 self.undelivered.add(command.version)
             if isinstance(command, Acquire | Break | Renew | KeepAlive):
                 key = encode_batch([command])
-                assert key not in self.places, f"{command} is at {self.places[key]} and {index}"
-                self.places[key] = index
+                assert key not in self.positions, (
+                    f"{command} is at {self.positions[key]} and {index}"
+                )
+                self.positions[key] = index
         self._ends.append(entry.last)
         self._states.append(
             {

@@ -74,16 +74,16 @@ class Server:
             redirects=config.pop("redirects", False),
             newest_level=config.pop("newest_level", levels.NEWEST),
             upgrade_after_ms=config.pop("upgrade_after_ms", -1),
-            compare_every_ms=config.pop("compare_every_ms", 0),
+            consistency_check_interval_ms=config.pop("compare_every_ms", 0),
         )
         self.unapplied_from = 0
-        """The persisted value of `Fitness.unapplied_from`."""
+        """The persisted value of `StateHealth.unapplied_from`."""
         self.takes_snapshots = config.pop("takes_snapshots", False)
         """Whether to take a snapshot as soon as one is due."""
         self.recipients: list[NodeId] = []
         """The peers that need the newest snapshot."""
         self.outbox: deque[Any] = deque()
-        self.mail: deque[tuple[NodeId, NodeMessage]] = deque()
+        self.node_outbox: deque[tuple[NodeId, NodeMessage]] = deque()
         self.incarnation = config.pop("incarnation", 1)
         self.release = config.pop("release", __version__)
         self.level = config.pop("level", levels.FIRST)
@@ -104,65 +104,65 @@ class Server:
             configuration=Configuration(voters=self.voters, level=self.level),
         )
         self.node = Node(core, table, self.settings, meta, self.incarnation)
-        self.node.fitness.recall(self.unapplied_from)
+        self.node.state_health.load_unapplied_from(self.unapplied_from)
         self.follows_users_at = 0
-        self.follow_users()
+        self.apply_user_changes()
 
-    def follow_users(self) -> None:
+    def apply_user_changes(self) -> None:
         """Withdraw commands that were authorized under outdated permissions, as the server does."""
         changed_at = self.node.table.users.changed_at
         if changed_at != self.follows_users_at:
             self.follows_users_at = changed_at
-            self.node.follow_rules(partial(rules_changed_at, self.node), by_present_rules)
+            self.node.on_acl_change(partial(rules_changed_at, self.node), apply_current_rules)
 
     def work(self) -> None:
         """Process each pending `Ready`, and deliver the results."""
         node = self.node
-        while node.has_ready() and not node.has_applied_enough:
+        while node.has_ready() and not node.is_apply_budget_spent:
             ready = node.ready()
             self.outbox.extend(ready.send_now)
             self.log.persist(ready)
             self.outbox.extend(ready.send_after_persist)
             node.advance(ready)
-        node.digester.work(lambda: False)
-        if (replaced := node.take_replaced()) is not None:
+        node.state_hasher.work(lambda: False)
+        if (replaced := node.take_resynced_snapshot()) is not None:
             self.log.compact(replaced, keep=1_000_000)
-        self.unapplied_from = node.fitness.unapplied_from
-        if node.needs_rebuilding:
+        self.unapplied_from = node.state_health.unapplied_from
+        if node.needs_rebuild:
             self.rebuild()
-        self.follow_users()
-        for caller, results in node.take_answers():
+        self.apply_user_changes()
+        for caller, results in node.take_replies():
             if caller is not None:
                 caller.deliver(results)
-        self.mail.extend(node.take_messages())
+        self.node_outbox.extend(node.take_messages())
         if self.takes_snapshots and node.snapshot_due and node.is_between_entries:
             self.snapshot()
-        self.recipients += node.take_recipients()
+        self.recipients += node.take_resync_recipients()
 
     def rebuild(self) -> None:
         """Rebuild the state machine synchronously."""
         meta = self.log.snapshot
         table = restore(iter(self.chunks)) if meta.index else LockTable()
         table.raise_level(max(table.feature_level, self.level))
-        rebuilding = self.node.rebuild(table, meta.index)
+        rebuilding = self.node.start_rebuild(table, meta.index)
         assert rebuilding.work(lambda: False)
-        self.node.rebuilt(rebuilding)
+        self.node.finish_rebuild(rebuilding)
 
     def sync(self) -> None:
         """Sync the log, although no `Ready` requires it."""
         self.log.sync()
-        self.node.core.synced()
+        self.node.core.mark_synced()
 
     def turn(self) -> None:
         """Run one turn of the event loop."""
-        self.node.gather(self.now_ms, self.unix_ms)
+        self.node.start_turn(self.now_ms, self.unix_ms)
         self.work()
 
     def settle(self) -> None:
         """Run turns until the node is idle."""
         self.turn()
         for _ in range(100):
-            if not self.node.busy:
+            if not self.node.has_pending_work:
                 return
             self.turn()
         raise AssertionError("always busy")
@@ -190,7 +190,7 @@ class Server:
 
     def look(self, query: Query) -> Result:
         caller = Caller()
-        self.node.ask(caller, query)
+        self.node.submit_query(caller, query)
         self.settle()
         [result] = caller.take()
         return result
@@ -209,9 +209,9 @@ class Server:
 
     def snapshot(self) -> None:
         """Take a snapshot synchronously."""
-        meta, chunks = self.node.begin_snapshot()
+        meta, chunks = self.node.start_snapshot()
         self.chunks = list(iter(chunks.next_chunk, None))
-        self.log.compact(meta, keep=meta.index - self.node.dispensable)
+        self.log.compact(meta, keep=meta.index - self.node.compactable_index)
         self.node.snapshot_taken(meta, sum(map(len, self.chunks)))
 
 
@@ -223,7 +223,7 @@ def rules_changed_at(node: Node, client: Any) -> int:
     return found.changed_at if found else users.changed_at if name else 0
 
 
-def by_present_rules(client: Any, operation: Operation) -> Operation:
+def apply_current_rules(client: Any, operation: Operation) -> Operation:
     """Restrict a KEEPALIVE to the permissions of the client's user."""
     if isinstance(operation, KeepAlive) and (user := getattr(client, "user", b"")):
         return replace(operation, user=user)
@@ -253,9 +253,9 @@ class Trio:
     def __init__(self, **config: Any) -> None:
         names = ("n1", "n2", "n3")
         self.servers = {name: Server(names, name, **config) for name in names}
-        self.alone: set[str] = set()
+        self.isolated: set[str] = set()
         """The servers whose messages are dropped in both directions, although their links are up."""
-        self.loses_entries = False
+        self.drops_entries = False
         for server in self.servers.values():
             self.link(server)
 
@@ -292,30 +292,32 @@ class Trio:
             if other is not server:
                 server.node.link_down(other.id)
                 other.node.link_down(server.id)
-                other.mail = deque(mail for mail in other.mail if mail[0] != server.id)
-        server.mail.clear()
+                other.node_outbox = deque(
+                    mail for mail in other.node_outbox if mail[0] != server.id
+                )
+        server.node_outbox.clear()
 
     def __getitem__(self, name: str) -> Server:
         return self.servers[name]
 
-    def carry(self) -> bool:
+    def deliver_all(self) -> bool:
         """Deliver all messages that were sent."""
         moved = False
         for name, server in self.servers.items():
             while server.outbox:
                 message = server.outbox.popleft()
                 moved = True
-                if self.loses_entries and getattr(message, "entries", ()):
+                if self.drops_entries and getattr(message, "entries", ()):
                     continue
-                if message.to_id in self.servers and not {name, message.to_id} & self.alone:
+                if message.to_id in self.servers and not {name, message.to_id} & self.isolated:
                     self.servers[message.to_id].node.step(message)
-            while server.recipients and name not in self.alone:
+            while server.recipients and name not in self.isolated:
                 self.send_snapshot(server, self.servers[server.recipients.pop()])
                 moved = True
-            while server.mail and name not in self.alone:
-                to_id, mail = server.mail.popleft()
+            while server.node_outbox and name not in self.isolated:
+                to_id, mail = server.node_outbox.popleft()
                 moved = True
-                if to_id not in self.alone:
+                if to_id not in self.isolated:
                     self.servers[to_id].node.receive(server.id, decode(encode(mail)))
         return moved
 
@@ -331,8 +333,9 @@ class Trio:
         for _ in range(1_000):
             for server in self.servers.values():
                 server.turn()
-            if not self.carry() and not any(
-                server.node.has_ready() or server.node.busy for server in self.servers.values()
+            if not self.deliver_all() and not any(
+                server.node.has_ready() or server.node.has_pending_work
+                for server in self.servers.values()
             ):
                 return
         raise AssertionError("the network never becomes idle")
@@ -345,7 +348,7 @@ class Trio:
                 server.sync()
                 server.node.tick(server.now_ms)
                 server.turn()
-            self.carry()
+            self.deliver_all()
 
     def elect(self, name: str) -> Server:
         server = self.servers[name]
@@ -365,10 +368,10 @@ def led_by_n1(**config: Any) -> Trio:
 
 def lose_leadership(trio: Trio, leader: Server) -> None:
     """Isolate all servers until the leader steps down. No new leader is elected in the meantime."""
-    trio.alone = {"n1", "n2", "n3"}
+    trio.isolated = {"n1", "n2", "n3"}
     while leader.node.core.is_leader:
         for server in trio.servers.values():
             server.node.core.tick()
     for server in trio.servers.values():
         server.outbox.clear()
-    trio.alone = set()
+    trio.isolated = set()

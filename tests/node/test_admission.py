@@ -6,21 +6,21 @@ import pytest
 
 from resplock import levels
 from resplock.errors import CommandError
-from resplock.node.administration import RaiseLevel
+from resplock.node.admin_requests import RaiseLevel
 from resplock.node.admission import LEVEL_UNKNOWN
-from resplock.node.messages import Forward
+from resplock.node.messages import ForwardCommands
 from resplock.operations import (
-    AcquireHold,
+    AcquireExtended,
     Bulk,
-    CallFunction,
     Done,
-    Evaluate,
-    Execute,
+    Eval,
+    Exec,
+    ExtendedOptions,
+    FCall,
     GetString,
     Granted,
-    HoldOptions,
-    Increment,
-    Look,
+    IncrBy,
+    LoggedQuery,
     Number,
     Operation,
     Result,
@@ -46,10 +46,10 @@ def ask(trio: Trio, at: str, *operations: Operation) -> list[Result]:
 
 
 @pytest.mark.parametrize("at", ["n1", "n2"])
-@pytest.mark.parametrize("refused", [IFNE, Execute((SetString(KEY, b"7"), IFNE))])
+@pytest.mark.parametrize("refused", [IFNE, Exec((SetString(KEY, b"7"), IFNE))])
 def test_only_the_command_that_is_too_new_is_refused(at: str, refused: Operation) -> None:
     trio = led_by_n1(upgrade_after_ms=-1)
-    first, second, third = ask(trio, at, SetString(KEY, b"1"), refused, Look(GetString(KEY)))
+    first, second, third = ask(trio, at, SetString(KEY, b"1"), refused, LoggedQuery(GetString(KEY)))
     assert isinstance(second, CommandError)
     assert str(second).startswith(f"SET with IFEQ or IFNE needs feature level {levels.RELEASE_0_3}")
     assert (type(first).__name__, third) == ("Done", Bulk(b"1"))
@@ -62,7 +62,7 @@ def test_only_the_command_that_is_too_new_is_refused(at: str, refused: Operation
 @pytest.mark.parametrize("at", ["n1", "n2"])
 def test_numbers_and_shortest_times_wait_until_all_nodes_run_0_4(at: str) -> None:
     trio = led_by_n1(level=levels.RELEASE_0_3, upgrade_after_ms=-1)
-    asked = AcquireHold(KEY, b"me", options=HoldOptions(at_least_ms=7))
+    asked = AcquireExtended(KEY, b"me", options=ExtendedOptions(at_least_ms=7))
     [refused] = ask(trio, at, asked)
     assert str(refused).startswith("LOCK.ACQUIRE with SLOT or ATLEAST needs feature level 14")
     assert asked not in trio["n1"].commands()
@@ -72,7 +72,7 @@ def test_the_leader_refuses_what_another_node_has_forwarded_unseen() -> None:
     """Release 0.3.0 forwards it without a look at the level."""
     trio = led_by_n1()
     follower = trio["n2"]
-    forward = Forward(trio["n1"].node.core.term, 1, [SetString(KEY, b"1"), IFNE])
+    forward = ForwardCommands(trio["n1"].node.core.term, 1, [SetString(KEY, b"1"), IFNE])
     trio["n1"].node.receive(follower.id, forward)
     trio["n1"].settle()
     trio.pass_time(100)
@@ -83,15 +83,15 @@ def test_the_leader_refuses_what_another_node_has_forwarded_unseen() -> None:
 @pytest.mark.parametrize("at", ["n1", "n2"])
 def test_it_is_there_from_the_level_on(at: str) -> None:
     trio = led_by_n1(level=levels.NEWEST)
-    assert ask(trio, at, IFNE, Look(GetString(KEY))) == [Done(), Bulk(b"x")]
+    assert ask(trio, at, IFNE, LoggedQuery(GetString(KEY))) == [Done(), Bulk(b"x")]
 
 
 CALLS = [
-    Increment(SHORT, 1),
-    Increment(name("redisson_lock_token:"), 1),
-    Evaluate(INCR, (SHORT,)),
-    CallFunction(b"f", (KEY, SHORT)),
-    Execute((SetString(KEY, b"7"), Increment(SHORT, 1))),
+    IncrBy(SHORT, 1),
+    IncrBy(name("redisson_lock_token:"), 1),
+    Eval(INCR, (SHORT,)),
+    FCall(b"f", (KEY, SHORT)),
+    Exec((SetString(KEY, b"7"), IncrBy(SHORT, 1))),
 ]
 
 
@@ -106,7 +106,7 @@ def test_a_token_that_ends_0_3_0_waits_until_all_nodes_are_updated(
         trio.update(updated, levels.NEWEST)
     trio.elect("n1")
     trio.pass_time(100)
-    others = Increment(name("redisson_lock_token:{a}"), 1), SetString(KEY, b"1")
+    others = IncrBy(name("redisson_lock_token:{a}"), 1), SetString(KEY, b"1")
     error, *rest = ask(trio, at, call, *others)
     assert isinstance(error, CommandError)
     assert "crashes 0.3.0 nodes, and n3 may run that release: upgrade all nodes first" in str(error)
@@ -116,17 +116,17 @@ def test_a_token_that_ends_0_3_0_waits_until_all_nodes_are_updated(
     trio.pass_time(100)
     [answer] = ask(trio, at, call)
     assert not isinstance(answer, CommandError)
-    if isinstance(call, Increment):
+    if isinstance(call, IncrBy):
         assert isinstance(answer, Number)
 
 
 def test_a_node_that_is_not_connected_may_come_back_with_0_3_0() -> None:
     trio = led_by_n1(level=levels.RELEASE_0_3)
     trio.unlink(trio["n3"])
-    [error] = ask(trio, "n1", Increment(SHORT, 1))
+    [error] = ask(trio, "n1", IncrBy(SHORT, 1))
     assert isinstance(error, CommandError)
     trio.link(trio["n3"])
-    [answer] = ask(trio, "n1", Increment(SHORT, 1))
+    [answer] = ask(trio, "n1", IncrBy(SHORT, 1))
     assert isinstance(answer, Number)
 
 
@@ -134,7 +134,7 @@ def test_the_token_is_allowed_from_level_14_although_a_node_is_down() -> None:
     """A 0.3.0 node cannot rejoin such a cluster."""
     trio = led_by_n1(level=levels.RELEASE_0_4)
     trio.unlink(trio["n3"])
-    [answer] = ask(trio, "n1", Increment(SHORT, 1))
+    [answer] = ask(trio, "n1", IncrBy(SHORT, 1))
     assert isinstance(answer, Number)
 
 
@@ -164,21 +164,21 @@ def forward(trio: Trio, caller: Caller, operation: Operation) -> list[Result]:
             server.outbox.clear()
             server.outbox.extend(to_others)
         trio["n1"].node.core.announce_commit()
-        trio.carry()
+        trio.deliver_all()
     assert follower.node.core.configuration.level == levels.FIRST
     return caller.take()
 
 
-AT_LEAST = AcquireHold(KEY, b"me", options=HoldOptions(at_least_ms=7))
+AT_LEAST = AcquireExtended(KEY, b"me", options=ExtendedOptions(at_least_ms=7))
 
 
 @pytest.mark.parametrize("level", [levels.RELEASE_0_4, levels.NEWEST])
-@pytest.mark.parametrize("operation", [AT_LEAST, IFNE, Execute((IFNE,))])
+@pytest.mark.parametrize("operation", [AT_LEAST, IFNE, Exec((IFNE,))])
 def test_an_empty_follower_forwards_new_commands(level: int, operation: Operation) -> None:
     trio = led_by_n1(level=level)
     empty_follower(trio, level, "0.4.0")
     [result] = forward(trio, Caller(), operation)
-    assert type(result).__name__ in ("Granted", "Done", "Executed")
+    assert type(result).__name__ in ("Granted", "Done", "ExecResult")
     assert operation in trio["n1"].commands()
 
 
@@ -198,7 +198,7 @@ def test_a_lock_acquired_through_an_empty_follower_names_its_client() -> None:
     assert isinstance(result, Granted)
     lock = trio["n1"].node.table.locks.get(KEY)
     assert lock is not None
-    assert lock.holds[0].by == caller.sender
+    assert lock.holds[0].sender == caller.sender
 
 
 @pytest.mark.parametrize("operation", [AT_LEAST, IFNE, *CALLS])
@@ -216,13 +216,13 @@ def test_a_follower_does_not_forward_what_its_leader_cannot_decode() -> None:
     follower, caller = trio["n2"], Caller()
     follower.node.submit(caller, [AT_LEAST])
     follower.turn()
-    assert not follower.mail
+    assert not follower.node_outbox
     assert "needs feature level 14" in str(caller.take()[0])
 
 
 def test_an_empty_follower_does_not_let_an_older_leader_confirm_an_upgrade() -> None:
     trio = led_by_n1(level=levels.RELEASE_0_4)
     follower, operator = empty_follower(trio, levels.RELEASE_0_4, "0.4.0"), Caller()
-    follower.node.administer(operator, RaiseLevel())
+    follower.node.submit_admin(operator, RaiseLevel())
     follower.turn()
     assert operator.take() == [LEVEL_UNKNOWN]

@@ -5,23 +5,23 @@ from __future__ import annotations
 from msgspec.structs import replace
 
 from resplock import limits
-from resplock.node.administration import AddServer, RemoveServer, Transfer
-from resplock.node.messages import Forward, NotProposed, Results, encode
+from resplock.node.admin_requests import AddServer, RemoveServer, TransferLeadership
+from resplock.node.messages import ForwardCommands, NotProposed, Results, encode
 from resplock.operations import (
-    Advised,
-    CheckVersion,
-    CountKeys,
-    CountLocks,
+    BackoffResult,
+    CheckFencingToken,
+    DbSize,
     Done,
-    Execute,
-    Executed,
+    Exec,
+    ExecResult,
+    Exists,
     GetBackoff,
     GetLock,
     Granted,
     Held,
     InDoubt,
     LockInfo,
-    Look,
+    LoggedQuery,
     Moved,
     NoLeader,
     Released,
@@ -62,7 +62,7 @@ def test_a_followers_turn_is_one_message(trio: Trio) -> None:
     for each in range(10):
         trio["n2"].node.submit(Caller(), [acquire(f"{each}")])
     trio["n2"].turn()
-    assert len(trio["n2"].mail) == 1
+    assert len(trio["n2"].node_outbox) == 1
 
 
 def test_a_pipeline_keeps_its_order(trio: Trio) -> None:
@@ -75,7 +75,11 @@ def test_a_pipeline_keeps_its_order(trio: Trio) -> None:
 
 
 def test_queries_among_operations_are_answered_in_their_place(trio: Trio) -> None:
-    looks = [Look(GetLock(name("a"))), Look(GetBackoff(name("a"))), Look(CountLocks(0))]
+    looks = [
+        LoggedQuery(GetLock(name("a"))),
+        LoggedQuery(GetBackoff(name("a"))),
+        LoggedQuery(DbSize(0)),
+    ]
     for server in ("n1", "n2"):
         caller = Caller()
         trio[server].node.submit(caller, [acquire("a"), *looks, release("a"), *looks])
@@ -83,7 +87,7 @@ def test_queries_among_operations_are_answered_in_their_place(trio: Trio) -> Non
         _, info, advice, one, released, nothing, _, none = caller.take()
         assert isinstance(info, LockInfo)
         assert info.owner == b"me"
-        assert isinstance(advice, Advised)
+        assert isinstance(advice, BackoffResult)
         assert isinstance(released, Released)
         assert (one, nothing, none) == (1, None, 0)
 
@@ -95,8 +99,10 @@ def test_reads_of_a_follower_are_linearizable(trio: Trio) -> None:
     [granted] = caller.take()
     assert isinstance(granted, Granted)
     for each in range(40):
-        trio["n2"].node.ask(caller, CheckVersion(name("a"), granted.version + each % 2))
-    trio["n2"].node.ask(caller, GetLock(name("a")))
+        trio["n2"].node.submit_query(
+            caller, CheckFencingToken(name("a"), granted.version + each % 2)
+        )
+    trio["n2"].node.submit_query(caller, GetLock(name("a")))
     trio.settle()
     *checks, info = caller.take()
     assert checks == [1, 0] * 20
@@ -107,7 +113,7 @@ def test_a_readonly_connection_sees_the_followers_own_state(trio: Trio) -> None:
     trio["n1"].node.submit(Caller(), [acquire("a")])
     trio.settle()
     trio.pass_time(100)
-    info = trio["n2"].node.peek(GetLock(name("a")))
+    info = trio["n2"].node.query_stale(GetLock(name("a")))
     assert isinstance(info, LockInfo)
     assert info.owner == b"me"
 
@@ -117,7 +123,7 @@ def test_what_a_lost_leader_refuses_is_proposed_by_the_next(trio: Trio) -> None:
     lose_leadership(trio, trio["n1"])
     trio["n2"].node.submit(caller, [acquire("a")])
     trio["n2"].turn()  # n2 still believes in n1
-    assert len(trio["n2"].mail) == 1
+    assert len(trio["n2"].node_outbox) == 1
     trio.settle()
     assert caller.take() == []
     trio.elect("n3")
@@ -129,9 +135,9 @@ def test_what_a_lost_leader_refuses_is_proposed_by_the_next(trio: Trio) -> None:
 def test_nobody_asks_again_who_has_just_said_no(trio: Trio) -> None:
     lose_leadership(trio, trio["n1"])
     trio["n2"].node.submit(Caller(), [acquire("a")])
-    trio["n2"].node.ask(Caller(), GetLock(name("a")))
+    trio["n2"].node.submit_query(Caller(), GetLock(name("a")))
     trio.settle()  # raises when messages go to and fro for ever
-    assert not trio["n2"].mail
+    assert not trio["n2"].node_outbox
 
 
 def test_a_refusal_that_comes_too_late_concerns_nobody(trio: Trio) -> None:
@@ -139,7 +145,7 @@ def test_a_refusal_that_comes_too_late_concerns_nobody(trio: Trio) -> None:
     old, new, follower = Caller(), Caller(), trio["n2"]
     follower.node.submit(old, [acquire("a")])
     follower.turn()
-    _, forwarded = follower.mail.popleft()
+    _, forwarded = follower.node_outbox.popleft()
     lose_leadership(trio, trio["n1"])
     trio.elect("n3")
     trio.pass_time(200)
@@ -162,16 +168,16 @@ def test_refusals_that_arrive_one_by_one_change_no_order(trio: Trio) -> None:
         follower.turn()
     lose_leadership(trio, trio["n1"])
     trio["n1"].turn()
-    forwarded = [message for _, message in follower.mail]
-    follower.mail.clear()
+    forwarded = [message for _, message in follower.node_outbox]
+    follower.node_outbox.clear()
     for message in forwarded:
         trio["n1"].node.receive(NodeId("n2"), message)
     trio["n1"].turn()
-    assert len(trio["n1"].mail) == 3
-    for _, refusal in trio["n1"].mail:
+    assert len(trio["n1"].node_outbox) == 3
+    for _, refusal in trio["n1"].node_outbox:
         follower.node.receive(NodeId("n1"), refusal)
         follower.turn()
-    trio["n1"].mail.clear()
+    trio["n1"].node_outbox.clear()
     trio.elect("n3")
     trio.pass_time(200)
     assert kinds(caller) == ["Granted", "Released", "Granted"]
@@ -180,7 +186,7 @@ def test_refusals_that_arrive_one_by_one_change_no_order(trio: Trio) -> None:
 def test_what_was_overwritten_is_proposed_again_in_order(trio: Trio) -> None:
     """Though the entries in its place are applied one by one, or never come."""
     caller = Caller()
-    trio.alone = {"n1"}
+    trio.isolated = {"n1"}
     for operation in (acquire("a"), release("a"), acquire("b")):
         trio["n1"].node.submit(caller, [operation])
         trio["n1"].turn()
@@ -195,16 +201,16 @@ def test_without_a_leader_what_was_given_back_is_refused_in_its_place(trio: Trio
     caller, follower = Caller(), trio["n2"]
     follower.node.submit(caller, [acquire("a")])
     follower.turn()
-    _, forwarded = follower.mail.popleft()
+    _, forwarded = follower.node_outbox.popleft()
     lose_leadership(trio, trio["n1"])
-    trio.alone = {"n1", "n2", "n3"}
+    trio.isolated = {"n1", "n2", "n3"}
     follower.node.link_down(NodeId("n3"))
     follower.node.receive(NodeId("n1"), NotProposed(forwarded.serial))
     follower.node.submit(caller, [acquire("b"), acquire("c")])
     trio.pass_time(2 * 500 + 100)
     assert caller.take() == [NoLeader()] * 3
     follower.node.receive(NodeId("n1"), NotProposed(forwarded.serial))
-    trio.alone = set()
+    trio.isolated = set()
     trio.pass_time(2 * 500)
     assert caller.take() == []
     assert acquire("a") not in trio["n1"].commands() + trio["n3"].commands()
@@ -215,13 +221,13 @@ def test_a_former_leader_that_was_busy_forwards(trio: Trio) -> None:
     trio.elect("n1")
     trio.pass_time(100)
     caller = Caller()
-    trio.alone = {"n1"}
+    trio.isolated = {"n1"}
     trio["n1"].node.submit(caller, [acquire("a")])
     trio["n1"].turn()
     assert trio["n1"].node.core.is_busy
     trio["n1"].node.submit(caller, [acquire("b")])
     trio.pass_time(3 * 500)
-    trio.alone = set()
+    trio.isolated = set()
     trio.pass_time(3 * 500)
     assert not trio["n1"].node.core.is_leader
     assert len(caller.take()) == 2
@@ -234,12 +240,12 @@ def test_a_question_of_another_term_is_not_served(trio: Trio) -> None:
     leader = trio["n1"].node
     trio["n2"].node.submit(Caller(), [acquire("a")])
     trio["n2"].turn()
-    _, question = trio["n2"].mail.popleft()
+    _, question = trio["n2"].node_outbox.popleft()
     lose_leadership(trio, trio["n1"])
     trio.elect("n1")
     leader.receive(NodeId("n2"), question)
     trio["n1"].turn()
-    assert [message for _, message in trio["n1"].mail] == [NotProposed(question.serial)]
+    assert [message for _, message in trio["n1"].node_outbox] == [NotProposed(question.serial)]
     trio.pass_time(100)
     assert trio["n1"].commands().count(acquire("a")) == 1, "only when it was asked again"
 
@@ -247,7 +253,7 @@ def test_a_question_of_another_term_is_not_served(trio: Trio) -> None:
 def test_a_broken_link_leaves_commands_in_doubt_and_repeats_reads(trio: Trio) -> None:
     writer, reader = Caller(), Caller()
     trio["n2"].node.submit(writer, [acquire("a")])
-    trio["n2"].node.ask(reader, CheckVersion(name("a"), 1))
+    trio["n2"].node.submit_query(reader, CheckFencingToken(name("a"), 1))
     trio["n2"].turn()
     trio.unlink(trio["n2"])
     trio["n2"].turn()
@@ -261,15 +267,15 @@ def test_a_broken_link_leaves_commands_in_doubt_and_repeats_reads(trio: Trio) ->
 def test_answers_for_an_earlier_link_go_nowhere(trio: Trio) -> None:
     trio["n2"].node.submit(Caller(), [acquire("a")])
     trio["n2"].turn()
-    trio.carry()
+    trio.deliver_all()
     trio.unlink(trio["n2"])
     trio["n2"].incarnation += 1
     trio.link(trio["n2"])
     for _ in range(20):
         for server in trio.servers.values():
             server.turn()
-        assert not trio["n1"].mail
-        trio.carry()
+        assert not trio["n1"].node_outbox
+        trio.deliver_all()
     assert acquire("a") in trio["n1"].commands()
     assert trio["n1"].node.unresolved == 0
 
@@ -278,15 +284,15 @@ def test_a_lost_answer_is_not_waited_for_for_ever(trio: Trio) -> None:
     """The link's other end broke before the question came, and nobody noticed here."""
     writer, reader, operator, follower = Caller(), Caller(), Caller(), trio["n2"]
     follower.node.submit(writer, [acquire("a")])
-    follower.node.ask(reader, CheckVersion(name("a"), 1))
-    follower.node.administer(operator, RemoveServer(NodeId("n9")))
+    follower.node.submit_query(reader, CheckFencingToken(name("a"), 1))
+    follower.node.submit_admin(operator, RemoveServer(NodeId("n9")))
     follower.turn()
-    for _, message in follower.mail:
+    for _, message in follower.node_outbox:
         trio["n1"].node.receive(NodeId("n2"), message)
-    follower.mail.clear()
+    follower.node_outbox.clear()
     trio["n1"].node.link_down(NodeId("n2"))
     trio["n1"].node.link_up(NodeId("n2"), follower.incarnation)
-    trio.pass_time(limits.ANSWER_MS_MAX - 500)
+    trio.pass_time(limits.FORWARD_TIMEOUT_MS - 500)
     assert [each.take() for each in (writer, reader, operator)] == [[]] * 3
     trio.pass_time(600)
     assert writer.take() == [InDoubt()]
@@ -304,13 +310,13 @@ def test_a_lost_answer_to_a_query_changes_no_order(trio: Trio) -> None:
         follower.node.submit(Caller(), [acquire(key)])
     trio.settle()
     for lost in (True, False):
-        follower.node.ask(reader, GetLock(name("a" if lost else "b")))
+        follower.node.submit_query(reader, GetLock(name("a" if lost else "b")))
         follower.turn()
-        while trio.carry():
+        while trio.deliver_all():
             for server in trio.servers.values():
                 server.turn()
             if lost:
-                trio["n1"].mail.clear()
+                trio["n1"].node_outbox.clear()
     trio.pass_time(100)
     assert [getattr(info, "name", None) for info in reader.take()] == [name("a"), name("b")]
 
@@ -320,15 +326,15 @@ def test_an_answer_that_does_not_fit_says_nothing(trio: Trio) -> None:
     callers = [Caller() for _ in range(4)]
     writer, one, two, operator = callers
     follower.node.submit(writer, [acquire("a")])
-    follower.node.ask(one, CheckVersion(name("a"), 1))
-    follower.node.ask(two, CheckVersion(name("a"), 2))
-    follower.node.administer(operator, RemoveServer(NodeId("n9")))
+    follower.node.submit_query(one, CheckFencingToken(name("a"), 1))
+    follower.node.submit_query(two, CheckFencingToken(name("a"), 2))
+    follower.node.submit_admin(operator, RemoveServer(NodeId("n9")))
     follower.turn()
-    assert len(follower.mail) == 3
-    for _, message in follower.mail:
+    assert len(follower.node_outbox) == 3
+    for _, message in follower.node_outbox:
         assert not isinstance(message, Results | NotProposed)
         follower.node.receive(NodeId("n1"), Results(message.serial, [0, 0, 0]))
-    follower.mail.clear()
+    follower.node_outbox.clear()
     follower.turn()
     assert [caller.take() for caller in callers] == [[InDoubt()]] * 4
 
@@ -356,15 +362,15 @@ def test_a_forwarded_message_has_so_many_commands_and_bytes(trio: Trio) -> None:
     assert all(kinds(caller) == ["Held"] * 100 for caller in callers)
 
 
-def forwards(server: Server) -> list[Forward]:
-    return [message for _, message in server.mail if isinstance(message, Forward)]
+def forwards(server: Server) -> list[ForwardCommands]:
+    return [message for _, message in server.node_outbox if isinstance(message, ForwardCommands)]
 
 
 def test_a_silent_leader_leaves_commands_in_doubt_once_another_leads(trio: Trio) -> None:
     caller, later = Caller(), Caller()
     trio["n2"].node.submit(caller, [acquire("a")])
     trio["n2"].turn()
-    trio.alone = {"n1"}
+    trio.isolated = {"n1"}
     trio["n2"].node.submit(later, [acquire("b")])
     trio.pass_time(3 * 500)
     assert caller.take() == [InDoubt()]
@@ -391,7 +397,7 @@ def test_a_former_leader_learns_what_became_of_its_proposals(trio: Trio) -> None
 
 def test_a_former_leader_proposes_again_what_was_overwritten(trio: Trio) -> None:
     caller = Caller()
-    trio.alone = {"n1"}
+    trio.isolated = {"n1"}
     trio["n1"].node.submit(caller, [acquire("a")])
     trio["n1"].turn()
     lose_leadership(trio, trio["n1"])
@@ -411,7 +417,7 @@ def test_a_follower_that_comes_to_lead_goes_on_in_order(trio: Trio) -> None:
     trio["n2"].node.submit(caller, [acquire("a")])
     trio["n2"].turn()
     trio.unlink(trio["n1"])
-    trio.alone = {"n1"}
+    trio.isolated = {"n1"}
     trio["n2"].node.submit(caller, [acquire("b")])
     trio.pass_time(3 * 500)
     assert kinds(caller) == ["InDoubt", "Granted"]
@@ -421,8 +427,8 @@ def test_without_a_link_to_the_leader_nothing_was_proposed(trio: Trio) -> None:
     trio["n2"].node.link_down(NodeId("n1"))
     caller = Caller()
     trio["n2"].node.submit(caller, [acquire("a")])
-    trio["n2"].node.ask(caller, GetLock(name("a")))
-    trio["n2"].node.administer(caller, RemoveServer(NodeId("n9")))
+    trio["n2"].node.submit_query(caller, GetLock(name("a")))
+    trio["n2"].node.submit_admin(caller, RemoveServer(NodeId("n9")))
     trio.pass_time(2 * 500 + 50)
     assert caller.take() == [NoLeader()] * 3
 
@@ -432,8 +438,10 @@ def test_redirection_names_the_leader() -> None:
     trio.elect("n1")
     trio.pass_time(100)
     caller = Caller()
-    trio["n2"].node.submit(caller, [acquire("foo"), Look(GetLock(name("foo"))), release("bar")])
-    trio["n2"].node.ask(caller, GetLock(name("foo")))
+    trio["n2"].node.submit(
+        caller, [acquire("foo"), LoggedQuery(GetLock(name("foo"))), release("bar")]
+    )
+    trio["n2"].node.submit_query(caller, GetLock(name("foo")))
     trio["n2"].turn()
     assert caller.take() == [
         Moved(12182, "host-n1:1"),
@@ -448,13 +456,13 @@ def test_a_transaction_is_redirected_by_the_first_key_that_it_names() -> None:
     trio.elect("n1")
     trio.pass_time(100)
     caller = Caller()
-    looks_first = Execute((Look(GetLock(name("foo"))), release("bar")))
-    watches = Execute((), ((name("bar"), 7),))
+    looks_first = Exec((LoggedQuery(GetLock(name("foo"))), release("bar")))
+    watches = Exec((), ((name("bar"), 7),))
     for transaction in (
         looks_first,
-        Execute((Look(CountKeys((name("foo"),))), release("bar"))),
+        Exec((LoggedQuery(Exists((name("foo"),))), release("bar"))),
         watches,
-        Execute(),
+        Exec(),
     ):
         trio["n2"].node.submit(caller, [transaction])
     trio["n2"].turn()
@@ -469,18 +477,18 @@ def test_a_follower_forwards_a_transaction_and_a_watch() -> None:
     trio["n2"].node.submit(caller, [Watch((name("foo"),))])
     trio.pass_time(50)
     [watched] = caller.take()
-    transaction = Execute(
-        (acquire("foo"), Look(GetBackoff(name("foo"))), Look(CountLocks(0))),
-        ((name("foo"), watched.numbers[0]),),
+    transaction = Exec(
+        (acquire("foo"), LoggedQuery(GetBackoff(name("foo"))), LoggedQuery(DbSize(0))),
+        ((name("foo"), watched.change_numbers[0]),),
     )
     trio["n2"].node.submit(caller, [transaction, transaction])
     trio.pass_time(50)
     done, given_up = caller.take()
     granted, advised, count = done.results
     assert isinstance(granted, Granted)
-    assert isinstance(advised, Advised)
+    assert isinstance(advised, BackoffResult)
     assert count == 1
-    assert given_up == Executed(None)
+    assert given_up == ExecResult(None)
 
 
 def test_nobody_is_redirected_before_the_earlier_commands_are_answered() -> None:
@@ -488,17 +496,17 @@ def test_nobody_is_redirected_before_the_earlier_commands_are_answered() -> None
     trio.elect("n1")
     trio.pass_time(100)
     caller = Caller()
-    trio.alone = {"n1"}
+    trio.isolated = {"n1"}
     trio["n1"].node.submit(caller, [acquire("a")])
     trio["n1"].turn()
     lose_leadership(trio, trio["n1"])
-    trio.loses_entries = True
+    trio.drops_entries = True
     trio.elect("n2")
     trio["n1"].node.submit(caller, [acquire("b")])
     trio.pass_time(50)
     assert trio["n1"].node.core.leader_id == "n2"
     assert caller.take() == [], "the first command may still be committed"
-    trio.loses_entries = False
+    trio.drops_entries = False
     trio.pass_time(200)
     assert kinds(caller) == ["Moved", "Moved"]
 
@@ -508,7 +516,7 @@ def test_operators_are_not_redirected() -> None:
     trio.elect("n1")
     trio.pass_time(100)
     operator = Caller()
-    trio["n2"].node.administer(operator, RemoveServer(NodeId("n3")))
+    trio["n2"].node.submit_admin(operator, RemoveServer(NodeId("n3")))
     trio.pass_time(200)
     assert operator.take() == [Done()]
 
@@ -526,16 +534,16 @@ def test_what_came_of_commands_is_counted(trio: Trio) -> None:
     trio.unlink(trio["n2"])
     assert follower.proposals.in_doubt == 1
     follower.submit(Caller(), [acquire("c")])
-    trio.alone = {"n2"}
+    trio.isolated = {"n2"}
     trio.pass_time(3 * 500)
     counts = follower.proposals
-    assert (counts.unserved, counts.refused, counts.returned, counts.added) == (1, 0, 0, 4)
+    assert (counts.unavailable, counts.rejected, counts.returned, counts.added) == (1, 0, 0, 4)
 
 
 def test_what_is_proposed_again_is_counted_as_given_back(trio: Trio) -> None:
     former = trio["n1"].node
     before = former.proposals.added - former.proposals.returned
-    trio.alone = {"n1"}
+    trio.isolated = {"n1"}
     former.submit(Caller(), [acquire("a")])
     trio["n1"].turn()
     lose_leadership(trio, trio["n1"])
@@ -551,19 +559,19 @@ def test_what_is_proposed_again_is_counted_as_given_back(trio: Trio) -> None:
 
 def test_a_server_is_removed_and_added_through_a_follower(trio: Trio) -> None:
     caller = Caller()
-    trio["n2"].node.administer(caller, RemoveServer(NodeId("n3")))
+    trio["n2"].node.submit_admin(caller, RemoveServer(NodeId("n3")))
     trio.pass_time(200)
     assert caller.take() == [Done()]
     assert [member.id for member in trio["n1"].node.core.configuration.voters] == ["n1", "n2"]
-    trio["n2"].node.administer(caller, RemoveServer(NodeId("n3")))
+    trio["n2"].node.submit_admin(caller, RemoveServer(NodeId("n3")))
     trio.pass_time(200)
     assert caller.take() == [Done()], "it is gone already"
     newcomer = member_of("n4")
-    trio["n2"].node.administer(caller, AddServer(newcomer))
+    trio["n2"].node.submit_admin(caller, AddServer(newcomer))
     trio.pass_time(200)
     assert caller.take() == [Done()]
     assert trio["n1"].node.core.configuration.learners == (newcomer,)
-    trio["n1"].node.administer(caller, AddServer(newcomer))
+    trio["n1"].node.submit_admin(caller, AddServer(newcomer))
     trio.pass_time(200)
     assert caller.take() == [Done()]
 
@@ -571,10 +579,10 @@ def test_a_server_is_removed_and_added_through_a_follower(trio: Trio) -> None:
 def test_the_last_voter_stays(trio: Trio) -> None:
     caller = Caller()
     for gone in ("n3", "n2"):
-        trio["n1"].node.administer(caller, RemoveServer(NodeId(gone)))
+        trio["n1"].node.submit_admin(caller, RemoveServer(NodeId(gone)))
         trio.pass_time(200)
     assert caller.take() == [Done(), Done()]
-    trio["n1"].node.administer(caller, RemoveServer(NodeId("n1")))
+    trio["n1"].node.submit_admin(caller, RemoveServer(NodeId("n1")))
     trio.pass_time(200)
     [refused] = caller.take()
     assert "the last voter" in str(refused)
@@ -600,9 +608,9 @@ def test_leadership_is_handed_over_and_nothing_is_in_doubt(trio: Trio) -> None:
         name = f"n{each % 3 + 1}"
         trio[name].node.submit(other, [acquire(f"{each}")])
         if each == 10:
-            trio["n3"].node.administer(caller, Transfer(NodeId("n2")))
+            trio["n3"].node.submit_admin(caller, TransferLeadership(NodeId("n2")))
         trio[name].turn()
-        trio.carry()
+        trio.deliver_all()
     trio.pass_time(200)
     assert caller.take() == [Done()]
     assert trio["n2"].node.core.is_leader
@@ -611,7 +619,7 @@ def test_leadership_is_handed_over_and_nothing_is_in_doubt(trio: Trio) -> None:
 
 def test_a_transfer_to_whomever_moves_the_leadership_once(trio: Trio) -> None:
     caller = Caller()
-    trio["n3"].node.administer(caller, Transfer())
+    trio["n3"].node.submit_admin(caller, TransferLeadership())
     trio.pass_time(200)
     assert caller.take() == [Done()]
     assert not trio["n1"].node.core.is_leader
@@ -622,7 +630,7 @@ def test_a_transfer_to_whomever_moves_the_leadership_once(trio: Trio) -> None:
 
 def test_a_transfer_to_nobody_is_refused(trio: Trio) -> None:
     caller = Caller()
-    trio["n1"].node.administer(caller, Transfer(NodeId("n9")))
+    trio["n1"].node.submit_admin(caller, TransferLeadership(NodeId("n9")))
     trio.pass_time(100)
     [refused] = caller.take()
     assert "only a voter can become the leader" in str(refused)
@@ -631,14 +639,14 @@ def test_a_transfer_to_nobody_is_refused(trio: Trio) -> None:
 def test_a_wiped_server_acknowledges_nothing_in_its_predecessors_name(trio: Trio) -> None:
     """Else the leader would commit with a server that may not remember what it has promised."""
     trio["n1"].node.member_seen(trio.wipe("n2"))
-    trio.alone = {"n3"}
+    trio.isolated = {"n3"}
     caller = Caller()
     trio["n1"].node.submit(caller, [acquire("a")])
     trio["n1"].turn()
     trio.settle()
     assert trio["n2"].commands()[-1:] == [acquire("a")], "it took it"
     assert caller.take() == [], "and did not count"
-    trio.alone = set()
+    trio.isolated = set()
     trio.pass_time(300)
     assert kinds(caller) == ["Granted"]
 
@@ -646,15 +654,15 @@ def test_a_wiped_server_acknowledges_nothing_in_its_predecessors_name(trio: Trio
 def test_a_wiped_server_that_cannot_be_replaced_yet_acknowledges_nothing(trio: Trio) -> None:
     """An earlier change is in flight, and would be committed with the stranger's help."""
     leader, operator, caller = trio["n1"], Caller(), Caller()
-    trio.alone = {"n2", "n3"}
-    leader.node.administer(operator, AddServer(member_of("n4")))
+    trio.isolated = {"n2", "n3"}
+    leader.node.submit_admin(operator, AddServer(member_of("n4")))
     trio.pass_time(50)
     leader.node.member_seen(trio.wipe("n2"))
-    trio.alone = {"n3"}
+    trio.isolated = {"n3"}
     leader.node.submit(caller, [acquire("a")])
     trio.pass_time(300)
     assert (operator.take(), caller.take()) == ([], [])
-    trio.alone = set()
+    trio.isolated = set()
     trio.pass_time(500)
     assert operator.take() == [Done()]
     assert kinds(caller) == ["Granted"]

@@ -6,7 +6,7 @@ import pytest
 
 from resplock import limits
 from resplock.node.messages import NodeMessage, NotProposed, Results
-from resplock.node.peers import AnswerTimeout, Peer, RemoteBatch, RemoteReads
+from resplock.node.peers import PeerLink, RemoteBatch, RemoteReads, ReplyTimeout
 from resplock.operations import Done, Granted
 from resplock.types import NodeId
 
@@ -16,7 +16,7 @@ N2 = NodeId("n2")
 class Fixture:
     def __init__(self) -> None:
         self.outbox: list[tuple[NodeId, NodeMessage]] = []
-        self.link = Peer(N2, 7, self.outbox)
+        self.link = PeerLink(N2, 7, self.outbox)
 
     def take(self) -> list[NodeMessage]:
         assert all(peer == N2 for peer, _ in self.outbox)
@@ -37,7 +37,7 @@ def test_a_run_is_answered_in_one_piece(fixture: Fixture) -> None:
 
 
 def test_a_run_of_which_nothing_comes_is_given_back(fixture: Fixture) -> None:
-    RemoteBatch(fixture.link, 9).give_back()
+    RemoteBatch(fixture.link, 9).reject()
     assert fixture.take() == [NotProposed(9)]
 
 
@@ -46,9 +46,9 @@ def test_what_is_sent_to_a_broken_link_goes_nowhere(fixture: Fixture) -> None:
     reads.expect(10, 1)
     fixture.link.is_up = False
     run.deliver([Done()])
-    run.give_back()
+    run.reject()
     reads.deliver([1])
-    fixture.link.give_back_reads()
+    fixture.link.reject_reads()
     assert fixture.take() == []
 
 
@@ -86,8 +86,8 @@ def test_unanswered_queries_are_given_back_once(fixture: Fixture) -> None:
     reads.expect(9, 1)
     reads.expect(10, 2)
     reads.deliver([1, 2])
-    fixture.link.give_back_reads()
-    fixture.link.give_back_reads()
+    fixture.link.reject_reads()
+    fixture.link.reject_reads()
     assert fixture.take() == [Results(9, [1]), NotProposed(10)]
 
 
@@ -96,7 +96,7 @@ def test_late_answers_to_what_was_given_back_are_not_taken_for_later_ones(
 ) -> None:
     before = fixture.link.reads
     before.expect(9, 1)
-    fixture.link.give_back_reads()
+    fixture.link.reject_reads()
     after: RemoteReads = fixture.link.reads
     after.expect(10, 1)
     before.deliver(["late"])
@@ -108,14 +108,14 @@ def test_late_answers_to_what_was_given_back_are_not_taken_for_later_ones(
 
 
 def test_a_question_is_overdue_when_it_was_the_oldest_for_too_long() -> None:
-    awaited, patience_ms = AnswerTimeout(), limits.ANSWER_MS_MAX
+    awaited, patience_ms = ReplyTimeout(), limits.FORWARD_TIMEOUT_MS
     assert not awaited.is_overdue(1, 5_000)
     assert not awaited.is_overdue(1, 5_000 + patience_ms - 1)
     assert awaited.is_overdue(1, 5_000 + patience_ms)
 
 
 def test_any_answer_begins_the_time_anew() -> None:
-    awaited, patience_ms = AnswerTimeout(), limits.ANSWER_MS_MAX
+    awaited, patience_ms = ReplyTimeout(), limits.FORWARD_TIMEOUT_MS
     assert not awaited.is_overdue(1, 5_000)
     assert not awaited.is_overdue(2, 5_000 + patience_ms)
     assert not awaited.is_overdue(0, 5_000 + 2 * patience_ms)

@@ -9,7 +9,7 @@ from tests.node.test_reads import late_turn
 
 
 def test_a_batch_that_times_out_halfway_is_answered_once(monkeypatch):
-    monkeypatch.setattr(limits, "OPERATIONS_PIECE", 1)
+    monkeypatch.setattr(limits, "OPERATIONS_PER_YIELD", 1)
     server = Server().lead()
     first, second = Caller(), Caller()
     server.node.submit(first, [acquire(key) for key in "abc"])

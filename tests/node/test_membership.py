@@ -9,9 +9,9 @@ from msgspec.structs import replace
 
 from resplock import limits
 from resplock.errors import CommandError
-from resplock.node.administration import AddServer, RemoveServer, Request, Transfer
+from resplock.node.admin_requests import AddServer, AdminRequest, RemoveServer, TransferLeadership
 from resplock.operations import Done, GetLock, InDoubt, NoLeader
-from resplock.raft.configurations import ids
+from resplock.raft.configurations import member_ids
 from resplock.raft.entries import Configuration, EntryKind
 from resplock.types import NodeId
 from tests.node.servers import Caller, Server, Trio, acquire, lose_leadership, member_of
@@ -20,9 +20,9 @@ N1, N2, N3, N4, N9 = map(NodeId, ("n1", "n2", "n3", "n4", "n9"))
 REMOVED = NoLeader("this node was removed from the cluster")
 
 
-def ask(trio: Trio, name: str, request: Request, duration_ms: int = 300) -> list[object]:
+def ask(trio: Trio, name: str, request: AdminRequest, duration_ms: int = 300) -> list[object]:
     operator = Caller()
-    trio[name].node.administer(operator, request)
+    trio[name].node.submit_admin(operator, request)
     trio.pass_time(duration_ms)
     return list(operator.take())
 
@@ -57,7 +57,7 @@ def test_a_server_is_a_learner_until_it_has_caught_up(trio: Trio) -> None:
     assert configuration(trio).learners == (member_of("n4"),), "it is not there"
     server = join(trio, "n4")
     trio.pass_time(500)
-    assert ids(configuration(trio).voters) == ("n1", "n2", "n3", "n4")
+    assert member_ids(configuration(trio).voters) == ("n1", "n2", "n3", "n4")
     assert server.commands() == trio["n1"].commands()
 
 
@@ -85,7 +85,7 @@ def test_a_server_that_moved_while_it_was_alone_is_found_by_whom_it_adds() -> No
     server.node.member_seen(moved)
     server.pass_time(100)
     assert server.node.core.configuration.voters == (known,), "nobody looks for it yet"
-    server.node.administer(operator, AddServer(member_of("n4")))
+    server.node.submit_admin(operator, AddServer(member_of("n4")))
     server.pass_time(300)
     assert operator.take() == [Done()]
     assert server.node.core.configuration.voters == (moved,)
@@ -122,7 +122,7 @@ def test_the_last_voter_is_not_removed() -> None:
     server = Server().lead()
     server.pass_time(100)
     operator = Caller()
-    server.node.administer(operator, RemoveServer(N1))
+    server.node.submit_admin(operator, RemoveServer(N1))
     server.pass_time(100)
     assert text(list(operator.take())) == (
         "the membership was not changed: the last voter cannot be removed"
@@ -135,7 +135,7 @@ def test_a_leader_that_is_removed_says_so_and_another_goes_on(trio: Trio, asked:
     assert ask(trio, asked, RemoveServer(N1), 2_000) == [Done()]
     assert not trio["n1"].node.core.is_leader
     [leader] = [server for server in trio.servers.values() if server.node.core.is_leader]
-    assert ids(leader.node.core.configuration.voters) == ("n2", "n3")
+    assert member_ids(leader.node.core.configuration.voters) == ("n2", "n3")
     caller = Caller()
     leader.node.submit(caller, [acquire("a")])
     trio.pass_time(100)
@@ -144,15 +144,15 @@ def test_a_leader_that_is_removed_says_so_and_another_goes_on(trio: Trio, asked:
 
 def test_a_follower_removes_itself(trio: Trio) -> None:
     assert ask(trio, "n3", RemoveServer(N3)) == [Done()]
-    assert ids(configuration(trio).voters) == ("n1", "n2")
+    assert member_ids(configuration(trio).voters) == ("n1", "n2")
 
 
 def test_a_server_that_is_removed_knows_it_though_the_leader_does_not_answer(trio: Trio) -> None:
     """The leader closes its links to whoever is no member, maybe before the answer has left."""
     operator, core = Caller(), trio["n3"].node.core
     core.config = replace(core.config, uuid=member_of("n3").uuid)
-    trio["n1"].mail = deque(maxlen=0)
-    trio["n3"].node.administer(operator, RemoveServer(N3))
+    trio["n1"].node_outbox = deque(maxlen=0)
+    trio["n3"].node.submit_admin(operator, RemoveServer(N3))
     trio.pass_time(200)
     assert operator.take() == [Done()]
     trio.unlink(trio["n3"])
@@ -167,7 +167,7 @@ def test_a_server_that_is_no_member_says_so_to_its_clients(trio: Trio) -> None:
     assert ask(trio, "n1", RemoveServer(N3)) == [Done()]
     trio.unlink(trio["n3"])
     trio["n3"].node.submit(removed, [acquire("a")])
-    trio["n3"].node.ask(removed, GetLock(acquire("a").name))
+    trio["n3"].node.submit_query(removed, GetLock(acquire("a").name))
     join(trio, "n4").node.submit(new, [acquire("a")])
     trio.pass_time(2_000)
     assert removed.take() == [REMOVED, REMOVED]
@@ -178,15 +178,15 @@ def test_a_server_that_is_no_member_says_so_to_its_clients(trio: Trio) -> None:
 
 def test_removing_what_is_being_added_waits_for_that(trio: Trio) -> None:
     """Done means that it is not there, nor will be."""
-    trio.loses_entries = True
+    trio.drops_entries = True
     operator, other = Caller(), Caller()
-    trio["n1"].node.administer(operator, AddServer(member_of("n4")))
+    trio["n1"].node.submit_admin(operator, AddServer(member_of("n4")))
     trio.pass_time(limits.MEMBERSHIP_CHANGE_MS_MAX + 100)
     assert text(list(operator.take())).startswith("the request timed out")
-    trio["n1"].node.administer(other, RemoveServer(N4))
+    trio["n1"].node.submit_admin(other, RemoveServer(N4))
     trio.pass_time(200)
     assert other.take() == [], "the configuration with it may still be committed"
-    trio.loses_entries = False
+    trio.drops_entries = False
     trio.pass_time(500)
     assert other.take() == [Done()]
     assert not configuration(trio).learners
@@ -197,34 +197,34 @@ def test_removing_what_is_being_added_waits_for_that(trio: Trio) -> None:
 
 def test_requests_are_carried_out_in_their_order(trio: Trio) -> None:
     operator, answered = Caller(), []
-    requests: list[Request] = [
+    requests: list[AdminRequest] = [
         AddServer(member_of("n4")),
         RemoveServer(N4),
         RemoveServer(N3),
-        Transfer(N2),
+        TransferLeadership(N2),
     ]
     for request in requests:
-        trio["n1"].node.administer(operator, request)
+        trio["n1"].node.submit_admin(operator, request)
     for _ in range(100):
         trio.pass_time(10)
         answered += operator.take()
     assert answered == [Done()] * 4
     assert "n4/u-n4" in configuration(trio, "n2").removed
-    assert ids(configuration(trio, "n2").voters) == ("n1", "n2")
+    assert member_ids(configuration(trio, "n2").voters) == ("n1", "n2")
     assert trio["n2"].node.core.is_leader
 
 
 def test_a_change_that_is_not_committed_in_time_may_still_be(trio: Trio) -> None:
-    trio.loses_entries = True
+    trio.drops_entries = True
     operator = Caller()
-    trio["n1"].node.administer(operator, RemoveServer(N3))
+    trio["n1"].node.submit_admin(operator, RemoveServer(N3))
     trio.pass_time(limits.MEMBERSHIP_CHANGE_MS_MAX - 100)
     assert operator.take() == []
     trio.pass_time(200)
     assert text(list(operator.take())) == (
         "the request timed out, but may still take effect: retry it"
     )
-    trio.loses_entries = False
+    trio.drops_entries = False
     assert ask(trio, "n1", RemoveServer(N3)) == [Done()]
 
 
@@ -238,43 +238,43 @@ def test_a_live_node_is_not_removed_from_a_dead_one(trio: Trio) -> None:
 
 
 def test_each_has_its_time_from_when_it_is_begun(trio: Trio) -> None:
-    trio.loses_entries = True
+    trio.drops_entries = True
     operator = Caller()
-    trio["n1"].node.administer(operator, RemoveServer(N3))
-    trio["n1"].node.administer(operator, RemoveServer(N2))
+    trio["n1"].node.submit_admin(operator, RemoveServer(N3))
+    trio["n1"].node.submit_admin(operator, RemoveServer(N2))
     trio.pass_time(limits.MEMBERSHIP_CHANGE_MS_MAX + 100)
     assert len(operator.take()) == 1
-    trio.loses_entries = False
+    trio.drops_entries = False
     trio.pass_time(500)
     assert operator.take() == [Done()]
 
 
 def test_a_request_outlives_the_leader_that_was_asked(trio: Trio) -> None:
     operators = {name: Caller() for name in ("n1", "n2", "n3")}
-    trio.loses_entries = True
+    trio.drops_entries = True
     for number, (name, operator) in enumerate(operators.items()):
-        trio[name].node.administer(operator, AddServer(member_of(f"n{number + 4}")))
+        trio[name].node.submit_admin(operator, AddServer(member_of(f"n{number + 4}")))
     trio.pass_time(100)
     lose_leadership(trio, trio["n1"])
-    trio.loses_entries = False
+    trio.drops_entries = False
     trio.elect("n2")
     trio.pass_time(500)
     assert [operator.take() for operator in operators.values()] == [[Done()]] * 3
-    assert ids(configuration(trio, "n2").learners) == ("n4", "n5", "n6")
+    assert member_ids(configuration(trio, "n2").learners) == ("n4", "n5", "n6")
 
 
 def test_without_a_leader_a_request_that_was_begun_is_in_doubt(trio: Trio) -> None:
     begun = {name: Caller() for name in ("n1", "n2")}
-    trio.loses_entries = True
+    trio.drops_entries = True
     for name, operator in begun.items():
-        trio[name].node.administer(operator, AddServer(member_of("n4")))
+        trio[name].node.submit_admin(operator, AddServer(member_of("n4")))
     trio.pass_time(100)
-    trio.alone = {"n1", "n2", "n3"}
+    trio.isolated = {"n1", "n2", "n3"}
     for server in trio.servers.values():
         trio.unlink(server)
     trio.pass_time(600)
     fresh = Caller()
-    trio["n1"].node.administer(fresh, AddServer(member_of("n5")))
+    trio["n1"].node.submit_admin(fresh, AddServer(member_of("n5")))
     trio.pass_time(3 * 500)
     assert [operator.take() for operator in begun.values()] == [[InDoubt()]] * 2
     assert fresh.take() == [NoLeader()]
@@ -282,13 +282,13 @@ def test_without_a_leader_a_request_that_was_begun_is_in_doubt(trio: Trio) -> No
 
 def test_a_request_in_the_turn_in_which_the_leader_falls_is_given_back(trio: Trio) -> None:
     operator, leader = Caller(), trio["n1"]
-    trio["n2"].node.administer(operator, RemoveServer(N3))
+    trio["n2"].node.submit_admin(operator, RemoveServer(N3))
     trio["n2"].turn()
-    _, request = trio["n2"].mail.popleft()
+    _, request = trio["n2"].node_outbox.popleft()
     leader.node.receive(N2, request)
     leader.node.core.step_down()
     leader.turn()
-    assert [type(message).__name__ for _, message in leader.mail] == ["NotProposed"]
+    assert [type(message).__name__ for _, message in leader.node_outbox] == ["NotProposed"]
     trio.elect("n2")
     trio.pass_time(200)
     assert operator.take() == [Done()]
@@ -299,20 +299,20 @@ def test_a_request_in_the_turn_in_which_the_leader_falls_is_given_back(trio: Tri
 
 def test_a_transfer_to_who_leads_is_done(trio: Trio) -> None:
     term = trio["n1"].node.core.term
-    assert ask(trio, "n1", Transfer(N1)) == [Done()]
-    assert ask(trio, "n3", Transfer(N1)) == [Done()]
+    assert ask(trio, "n1", TransferLeadership(N1)) == [Done()]
+    assert ask(trio, "n3", TransferLeadership(N1)) == [Done()]
     assert trio["n1"].node.core.term == term
 
 
 def test_a_transfer_away_from_who_leads_no_more_is_done(trio: Trio) -> None:
-    assert ask(trio, "n1", Transfer(None, away_from=N3)) == [Done()]
+    assert ask(trio, "n1", TransferLeadership(None, initial_leader=N3)) == [Done()]
     assert trio["n1"].node.core.is_leader
 
 
 def test_transfers_that_want_the_contrary_come_to_an_end(trio: Trio) -> None:
     operators = {"n1": Caller(), "n2": Caller(), "n3": Caller()}
     for name, target in (("n1", N2), ("n2", N1), ("n3", N3)):
-        trio[name].node.administer(operators[name], Transfer(target))
+        trio[name].node.submit_admin(operators[name], TransferLeadership(target))
     trio.pass_time(1_000)
     assert [operator.take() for operator in operators.values()] == [[Done()]] * 3
     terms = [server.node.core.term for server in trio.servers.values()]
@@ -321,19 +321,22 @@ def test_transfers_that_want_the_contrary_come_to_an_end(trio: Trio) -> None:
 
 
 def test_a_transfer_that_fails_says_so(trio: Trio) -> None:
-    trio.loses_entries = True
+    trio.drops_entries = True
     trio["n1"].node.submit(Caller(), [acquire("a")])
     trio["n1"].turn()
-    refused = text(ask(trio, "n1", Transfer(N2), 800))
+    refused = text(ask(trio, "n1", TransferLeadership(N2), 800))
     assert refused == "not transferred: the other node did not take over in time"
-    trio.loses_entries = False
-    assert ask(trio, "n1", Transfer(N2)) == [Done()]
+    trio.drops_entries = False
+    assert ask(trio, "n1", TransferLeadership(N2)) == [Done()]
     assert trio["n2"].node.core.is_leader
 
 
 def test_a_transfer_to_a_server_that_is_gone_is_refused(trio: Trio) -> None:
     trio.unlink(trio["n2"])
-    assert text(ask(trio, "n1", Transfer(N2), 50)) == "not transferred: that node is unreachable"
+    assert (
+        text(ask(trio, "n1", TransferLeadership(N2), 50))
+        == "not transferred: that node is unreachable"
+    )
 
 
 # --- what follows by itself ----------------------------------------------------------------------

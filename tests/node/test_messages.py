@@ -14,94 +14,94 @@ from resplock import limits
 from resplock import operations as ops
 from resplock.errors import CommandError
 from resplock.node import messages
-from resplock.node.administration import AddServer, RemoveServer, Transfer
+from resplock.node.admin_requests import AddServer, RemoveServer, TransferLeadership
 from resplock.node.messages import (
-    Administer,
-    Ask,
-    AskClients,
-    ClientsAnswer,
-    Forward,
+    AclOutdated,
+    FanoutMessage,
+    FanoutReply,
+    FanoutRequest,
+    ForwardAdminRequest,
+    ForwardCommands,
+    ForwardQueries,
     NodeMessage,
     NotProposed,
-    Outdated,
     Results,
-    SurveyMessage,
     pack,
     unpack,
 )
 from resplock.operations import (
     Acquire,
     AcquireAll,
-    AddRefusals,
-    Advice,
+    AcquireOptions,
+    AddRejections,
+    BackoffAdvice,
+    BatchOrigin,
     Blocked,
     Break,
     Broken,
     Busy,
     Cancel,
     Cancelled,
-    CheckVersion,
+    CheckFencingToken,
     ClientId,
-    CountLocks,
+    DbSize,
     Deadlock,
     Disconnect,
     Done,
+    ExpireOverdue,
     GetBackoff,
     GetLock,
     GetStats,
     Granted,
-    GrantedNumber,
+    GrantedWithSlot,
     Held,
     HoldInfo,
     InDoubt,
     KeepAlive,
-    Kept,
+    KeepAliveResult,
     ListLocks,
     Loading,
     LockInfo,
     LockPage,
     Lost,
     Moved,
-    NameOrigins,
     NodeGone,
     NoLeader,
     NotHeld,
     NotOwner,
     NotWaiting,
     Operation,
-    Options,
-    Origin,
     Query,
     Queued,
     QueueFull,
-    Refused,
+    RecordOrigins,
+    Rejected,
     Release,
     Released,
     Renew,
     Renewed,
     Result,
-    Settle,
+    RevokeUndelivered,
     SetUnixOffset,
     Stale,
     Stats,
     TimedOut,
     Unblock,
     Unblocked,
-    Undelivered,
     WaiterInfo,
 )
 from resplock.raft.entries import Member
 from resplock.raft.messages import PeerError
 from resplock.state import queries
 from resplock.state.table import LockTable
-from resplock.types import LockName, NodeId, StampMs, UnixMs
+from resplock.types import LockName, NodeId, TimestampMs, UnixMs
 
 A = LockName(b"\0a")
 N4 = NodeId("n4")
 INFO = LockInfo(A, b"me", "x", 7, UnixMs(1), UnixMs(2), UnixMs(3), 4, 1, 0, ((b"k", b"v"),))
-ADVICE = Advice(50)
+ADVICE = BackoffAdvice(50)
 CLIENT = ClientId(N4, 3, 17)
-OPTIONS = Options(5_000, 7, True, 4, 2, True, True, 900, False, CLIENT)
+OPTIONS = AcquireOptions(5_000, 7, True, 4, 2, True, True, 900, False, CLIENT)
 CROWDED = replace(
     INFO,
     holders=(HoldInfo(b"me", 7, UnixMs(1), UnixMs(2), 4, 1, 2, ()),),
@@ -114,7 +114,7 @@ OPERATIONS: list[Operation] = [
     Renew(A, b"me", 7, 9),
     KeepAlive(b"me", 9, ((A, 7),)),
     Break(A, 7, b"why"),
-    Settle((A,)),
+    ExpireOverdue((A,)),
     SetUnixOffset(-3),
     Acquire(A, b"me", options=OPTIONS),
     AcquireAll((A,), b"me", 5, b"r1", ((b"k", b"v"),), OPTIONS),
@@ -122,126 +122,132 @@ OPERATIONS: list[Operation] = [
     Disconnect((CLIENT,)),
     NodeGone(N4, 3),
     Unblock(CLIENT, True),
-    Undelivered((A,), b"me", 7, b"r1"),
-    AddRefusals(3),
-    NameOrigins((Origin(N4, 3, 7, 2, (0, 1)), Origin(N4, 3, 8, 5))),
+    RevokeUndelivered((A,), b"me", 7, b"r1"),
+    AddRejections(3),
+    RecordOrigins((BatchOrigin(N4, 3, 7, 2, (0, 1)), BatchOrigin(N4, 3, 8, 5))),
     ops.SetIf(LockName(b"\0k"), b"me", b"you", False, -1, 2**53, True),
 ]
 QUERIES: list[Query] = [
     GetLock(A, True),
     ListLocks(0, b"7", b"a*", b"m*", True, True, 8, 9, ((b"k", b"v"),), 3),
-    CheckVersion(A, 7),
+    CheckFencingToken(A, 7),
     GetBackoff(A),
     GetStats(),
-    CountLocks(3),
+    DbSize(3),
 ]
 STRING_OPERATIONS: list[Operation] = [
-    ops.AcquireHold(A, b"me", 5, b"r", options=ops.HoldOptions(3, at_least_ms=7, numbered=True)),
-    ops.Evaluate(b"return 1", (LockName(b"\0k"),), (b"me",), by_sha=True, read_only=True),
+    ops.AcquireExtended(
+        A, b"me", 5, b"r", options=ops.ExtendedOptions(3, at_least_ms=7, wants_slot=True)
+    ),
+    ops.Eval(b"return 1", (LockName(b"\0k"),), (b"me",), by_sha=True, read_only=True),
     ops.Watch((LockName(b"\0k"),)),
-    ops.Look(ops.GetString(LockName(b"\0k"))),
-    ops.Execute((ops.Delete(LockName(b"\0k")), ops.Look(ops.GetStats())), ((LockName(b"\0k"), 7),)),
-    ops.LoadScript(b"return 1"),
-    ops.FlushScripts(),
-    ops.LoadLibrary(b"#!lua name=l", True),
-    ops.DeleteLibrary(b"l"),
-    ops.FlushLibraries(),
-    ops.RestoreLibraries((b"#!lua name=l",), True, True),
-    ops.CallFunction(b"f", (LockName(b"\0k"),), (b"me",), read_only=True),
+    ops.LoggedQuery(ops.GetString(LockName(b"\0k"))),
+    ops.Exec(
+        (ops.Del(LockName(b"\0k")), ops.LoggedQuery(ops.GetStats())), ((LockName(b"\0k"), 7),)
+    ),
+    ops.ScriptLoad(b"return 1"),
+    ops.ScriptFlush(),
+    ops.FunctionLoad(b"#!lua name=l", True),
+    ops.FunctionDelete(b"l"),
+    ops.FunctionFlush(),
+    ops.FunctionRestore((b"#!lua name=l",), True, True),
+    ops.FCall(b"f", (LockName(b"\0k"),), (b"me",), read_only=True),
     ops.SetString(LockName(b"\0k"), b"me", 5, "NX", 7, True, True, True),
-    ops.Delete(LockName(b"\0k")),
-    ops.DeleteAll((LockName(b"\0k"),)),
-    ops.DeleteIf(LockName(b"\0k"), b"me", False),
-    ops.GetDelete(LockName(b"\0k")),
-    ops.GetExpire(LockName(b"\0k"), 5, 7),
+    ops.Del(LockName(b"\0k")),
+    ops.DelMany((LockName(b"\0k"),)),
+    ops.DelEx(LockName(b"\0k"), b"me", False),
+    ops.GetDel(LockName(b"\0k")),
+    ops.GetEx(LockName(b"\0k"), 5, 7),
     ops.Expire(LockName(b"\0k"), -5, True, ("GT",)),
     ops.Persist(LockName(b"\0k")),
-    ops.SetAll((LockName(b"\0k"),), (b"me",), True),
-    ops.Increment(LockName(b"\0k"), -(2**63)),
+    ops.MSet((LockName(b"\0k"),), (b"me",), True),
+    ops.IncrBy(LockName(b"\0k"), -(2**63)),
     ops.Append(LockName(b"\0k"), b"me"),
-    ops.IncrementDecimal(LockName(b"\0k"), b"0.5"),
-    ops.Overwrite(LockName(b"\0k"), 7, b"me"),
+    ops.IncrByFloat(LockName(b"\0k"), b"0.5"),
+    ops.SetRange(LockName(b"\0k"), 7, b"me"),
     ops.Rename((LockName(b"\0k"), LockName(b"\0l")), True),
     ops.Copy((LockName(b"\0k"), LockName(b"\1l")), True, True),
     ops.Restore(LockName(b"\0k"), b"me", 5, 7, True),
-    ops.Flush(),
-    ops.Flush(15),
-    ops.SetFields(LockName(b"\0k"), (b"f", b"v")),
-    ops.IncrementField(LockName(b"\0k"), b"f", 1),
-    ops.IncrementFieldDecimal(LockName(b"\0k"), b"f", b"1.5"),
+    ops.FlushDb(),
+    ops.FlushDb(15),
+    ops.HSet(LockName(b"\0k"), (b"f", b"v")),
+    ops.HIncrBy(LockName(b"\0k"), b"f", 1),
+    ops.HIncrByFloat(LockName(b"\0k"), b"f", b"1.5"),
     ops.RemoveElements(LockName(b"\0k"), "set", (b"m",)),
-    ops.AddMembers(LockName(b"\0k"), (b"m",)),
+    ops.SAdd(LockName(b"\0k"), (b"m",)),
     ops.Publish(b"c", b"text", True),
-    ops.AddScores(LockName(b"\0k"), ((1.5, b"m"),), "NX", "", True, True),
-    ops.RemoveByScore(LockName(b"\0k"), ops.Bound(1.0), ops.Bound(2.5, True)),
-    ops.RemoveByRank(LockName(b"\0k"), 0, -1),
-    ops.PopScores(LockName(b"\0k"), 2, True),
-    ops.PushItems(LockName(b"\0k"), (b"i",), True, True),
-    ops.PopItems(LockName(b"\0k"), True, 2),
-    ops.SetItem(LockName(b"\0k"), -1, b"i"),
-    ops.InsertItem(LockName(b"\0k"), b"p", b"i", True),
-    ops.RemoveItems(LockName(b"\0k"), -1, b"i"),
-    ops.TrimList(LockName(b"\0k"), 0, -1),
-    ops.MoveItem((LockName(b"\0k"), LockName(b"\0l")), True, False),
-    ops.TakeItem((LockName(b"\0k"),), True, 500, client=CLIENT),
-    ops.ReportItems((7,), (8, 9), ()),
-    ops.MoveMember((LockName(b"\0k"), LockName(b"\0l")), b"m"),
-    ops.PopMembers(LockName(b"\0k"), 2),
-    ops.StoreMembers((LockName(b"\0k"), LockName(b"\0l")), "diff"),
-    ops.StoreScores(
-        (LockName(b"\0k"), LockName(b"\0l")), "union", ops.Weighing((2.5,), aggregate="MAX")
+    ops.ZAdd(LockName(b"\0k"), ((1.5, b"m"),), "NX", "", True, True),
+    ops.ZRemRangeByScore(LockName(b"\0k"), ops.ScoreBound(1.0), ops.ScoreBound(2.5, True)),
+    ops.ZRemRangeByRank(LockName(b"\0k"), 0, -1),
+    ops.ZPop(LockName(b"\0k"), 2, True),
+    ops.ListPush(LockName(b"\0k"), (b"i",), True, True),
+    ops.ListPop(LockName(b"\0k"), True, 2),
+    ops.LSet(LockName(b"\0k"), -1, b"i"),
+    ops.LInsert(LockName(b"\0k"), b"p", b"i", True),
+    ops.LRem(LockName(b"\0k"), -1, b"i"),
+    ops.LTrim(LockName(b"\0k"), 0, -1),
+    ops.LMove((LockName(b"\0k"), LockName(b"\0l")), True, False),
+    ops.BlockingPop((LockName(b"\0k"),), True, 500, client=CLIENT),
+    ops.ReportDeliveries((7,), (8, 9), ()),
+    ops.SMove((LockName(b"\0k"), LockName(b"\0l")), b"m"),
+    ops.SPop(LockName(b"\0k"), 2),
+    ops.SCombineStore((LockName(b"\0k"), LockName(b"\0l")), "diff"),
+    ops.ZCombineStore(
+        (LockName(b"\0k"), LockName(b"\0l")), "union", ops.Aggregation((2.5,), aggregate="MAX")
     ),
-    ops.PopFirstScores((LockName(b"\0k"),), 2, True),
-    ops.RemoveByName(LockName(b"\0k"), ops.NameBound(None), ops.NameBound(b"m", True)),
-    ops.StoreRange(LockName(b"\0k"), ops.GetByRank(LockName(b"\0l"), 0, -1, True)),
-    ops.PopFirstItems((LockName(b"\0k"),), 2, True),
-    ops.RestoreElements(LockName(b"\0k"), "zset", (b"m",), (1.5,), 5, 7, True),
-    ops.PutUser(ops.User(b"team", selectors=(ops.Selector(keys=(ops.KeyRule(b"a*"),)),)), 7),
-    ops.DeleteUsers((b"team", b"other")),
-    ops.SortElements(
-        ops.GetSorted(LockName(b"\0k"), b"w_*", (b"#", b"*->f"), 1, 2, True, True), LockName(b"\0l")
+    ops.ZMPop((LockName(b"\0k"),), 2, True),
+    ops.ZRemRangeByLex(LockName(b"\0k"), ops.LexBound(None), ops.LexBound(b"m", True)),
+    ops.ZRangeStore(LockName(b"\0k"), ops.ZRange(LockName(b"\0l"), 0, -1, True)),
+    ops.LMPop((LockName(b"\0k"),), 2, True),
+    ops.RestoreCollection(LockName(b"\0k"), "zset", (b"m",), (1.5,), 5, 7, True),
+    ops.AclSetUser(ops.User(b"team", selectors=(ops.Selector(keys=(ops.KeyRule(b"a*"),)),)), 7),
+    ops.AclDelUser((b"team", b"other")),
+    ops.Sort(
+        ops.SortRo(LockName(b"\0k"), b"w_*", (b"#", b"*->f"), 1, 2, True, True), LockName(b"\0l")
     ),
 ]
 STRING_QUERIES: list[Query] = [
-    ops.ScriptsExist((b"e0e1", b"x")),
-    ops.GetScores(LockName(b"\0k"), (b"m",), True),
-    ops.GetSorted(LockName(b"\0k"), b"w_*", (b"#", b"*->f"), 1, 2, True, True),
-    ops.GetRank(LockName(b"\0k"), b"m", True),
-    ops.CountScores(LockName(b"\0k"), ops.Bound(0.5), ops.Bound(2.0, True)),
-    ops.GetByRank(LockName(b"\0k"), 0, -1, True, True),
-    ops.GetByScore(LockName(b"\0k"), ops.Bound(0.5), ops.Bound(2.0, True), True, True, 1, 2),
-    ops.GetItem(LockName(b"\0k"), -1),
-    ops.GetItems(LockName(b"\0k"), 0, -1),
+    ops.ScriptExists((b"e0e1", b"x")),
+    ops.ZScore(LockName(b"\0k"), (b"m",), True),
+    ops.SortRo(LockName(b"\0k"), b"w_*", (b"#", b"*->f"), 1, 2, True, True),
+    ops.ZRank(LockName(b"\0k"), b"m", True),
+    ops.ZCount(LockName(b"\0k"), ops.ScoreBound(0.5), ops.ScoreBound(2.0, True)),
+    ops.ZRange(LockName(b"\0k"), 0, -1, True, True),
+    ops.ZRangeByScore(
+        LockName(b"\0k"), ops.ScoreBound(0.5), ops.ScoreBound(2.0, True), True, True, 1, 2
+    ),
+    ops.LIndex(LockName(b"\0k"), -1),
+    ops.LRange(LockName(b"\0k"), 0, -1),
     ops.CountElements(LockName(b"\0k"), "hash"),
     ops.HasElements(LockName(b"\0k"), "set", (b"m",), True),
-    ops.GetFields(LockName(b"\0k"), (b"f",), True),
+    ops.HGet(LockName(b"\0k"), (b"f",), True),
     ops.GetElements(LockName(b"\0k"), "pairs"),
-    ops.GetFieldLength(LockName(b"\0k"), b"f"),
+    ops.HStrLen(LockName(b"\0k"), b"f"),
     ops.ScanElements(LockName(b"\0k"), "hash", 7, b"a*", 9),
-    ops.DrawElements(LockName(b"\0k"), "zset", -7, True, 9),
-    ops.CombineMembers((LockName(b"\0k"),), "inter"),
-    ops.CombineScores((LockName(b"\0k"),), "inter", ops.Weighing((2.5,), "MIN"), True),
-    ops.CountCommon((LockName(b"\0k"),), "set", 7),
-    ops.GetByName(LockName(b"\0k"), ops.NameBound(None), ops.NameBound(b"m", True), True, 1, 2),
-    ops.CountNames(LockName(b"\0k"), ops.NameBound(None), ops.NameBound(b"m", True)),
-    ops.GetRankedScore(LockName(b"\0k"), b"m", True),
-    ops.FindItems(LockName(b"\0k"), b"i", -1, 0, 9),
-    ops.ListLibraries(b"l*", True),
-    ops.CountLibraries(),
-    ops.DumpLibraries(),
+    ops.RandomElements(LockName(b"\0k"), "zset", -7, True, 9),
+    ops.SCombine((LockName(b"\0k"),), "inter"),
+    ops.ZCombine((LockName(b"\0k"),), "inter", ops.Aggregation((2.5,), "MIN"), True),
+    ops.InterCard((LockName(b"\0k"),), "set", 7),
+    ops.ZRangeByLex(LockName(b"\0k"), ops.LexBound(None), ops.LexBound(b"m", True), True, 1, 2),
+    ops.ZLexCount(LockName(b"\0k"), ops.LexBound(None), ops.LexBound(b"m", True)),
+    ops.ZRankWithScore(LockName(b"\0k"), b"m", True),
+    ops.LPos(LockName(b"\0k"), b"i", -1, 0, 9),
+    ops.FunctionList(b"l*", True),
+    ops.FunctionStats(),
+    ops.FunctionDump(),
     ops.GetString(LockName(b"\0k")),
-    ops.GetLength(LockName(b"\0k")),
+    ops.StrLen(LockName(b"\0k")),
     ops.GetType(LockName(b"\0k")),
     ops.GetTtl(LockName(b"\0k"), 1000, True),
-    ops.CountKeys((LockName(b"\0k"),)),
-    ops.GetStrings((LockName(b"\0k"),)),
-    ops.DumpString(LockName(b"\0k")),
+    ops.Exists((LockName(b"\0k"),)),
+    ops.MGet((LockName(b"\0k"),)),
+    ops.Dump(LockName(b"\0k")),
     ops.GetRange(LockName(b"\0k"), -(2**63), 2**63 - 1),
-    ops.ListKeys(3, b"*"),
-    ops.ScanKeys(-1, 2**53, b"a*", 7, b"string"),
+    ops.Keys(3, b"*"),
+    ops.Scan(-1, 2**53, b"a*", 7, b"string"),
     ops.RandomKey(3),
-    ops.DescribeKey(LockName(b"\0k"), "encoding"),
-    ops.CompareStrings((LockName(b"\0k"), LockName(b"\0l")), "IDX", 7, True),
+    ops.ObjectInfo(LockName(b"\0k"), "encoding"),
+    ops.Lcs((LockName(b"\0k"), LockName(b"\0l")), "IDX", 7, True),
 ]
 RESULTS: list[Result] = [
     Granted(7, 5, 1),
@@ -249,8 +255,8 @@ RESULTS: list[Result] = [
     Lost(7),
     Released(1, b"you"),
     Renewed(7, 5),
-    Kept(2, (A,)),
-    Kept(2),
+    KeepAliveResult(2, (A,)),
+    KeepAliveResult(2),
     Broken(b"me", 7),
     NotHeld(A),
     NotOwner(A, b"me", 7),
@@ -266,8 +272,8 @@ RESULTS: list[Result] = [
     0,
     -(2**63),
     2**63 - 1,
-    ops.Advised(ADVICE),
-    Stats(*range(1, 14), clock_ms=StampMs(14)),
+    ops.BackoffResult(ADVICE),
+    Stats(*range(1, 14), clock_ms=TimestampMs(14)),
     CommandError("no", "NOPERM"),
     Held(None, 0, 5, 3, ADVICE),
     Queued(3, 500),
@@ -278,48 +284,50 @@ RESULTS: list[Result] = [
     QueueFull(A, 10_000),
     Deadlock(((A, b"you"), (A, b"me"))),
     Cancelled(1),
-    Refused("not so"),
-    Refused("not so", "BUSYKEY"),
+    Rejected("not so"),
+    Rejected("not so", "BUSYKEY"),
     CROWDED,
     ops.Bulk(b"me"),
     ops.Bulk(None),
     ops.Values((b"me", None, b"")),
-    ops.LibraryPage((ops.LibraryInfo(b"l", (ops.FunctionInfo(b"f", b"d", ("x",)),), b"c"),)),
+    ops.LibraryList((ops.LibraryInfo(b"l", (ops.FunctionInfo(b"f", b"d", ("x",)),), b"c"),)),
     ops.LibraryCounts(1, 2),
     ops.KeyPage(2**53, (LockName(b"\0k"),)),
-    ops.Matches(((1, 2, 3, 4),), 2, True),
+    ops.LcsMatches(((1, 2, 3, 4),), 2, True),
     ops.Number(-2),
     ops.Numbers((1, 0)),
     ops.Pairs((b"f", b"v")),
     ops.Members((b"m",)),
     ops.FieldValues((b"f", b"v")),
     ops.ElementPage(7, (b"m",)),
-    ops.RankedScore(3, 1.5),
+    ops.RankAndScore(3, 1.5),
     ops.PoppedItems(LockName(b"\0k"), (b"i",)),
     ops.PoppedScores(LockName(b"\0k"), ((b"m", 1.5),)),
     ops.ScoredMember(b"m", 1.5),
     ops.Score(1.5),
     ops.Scores((None, 2.0)),
-    ops.Scored(((b"m", 1.5),)),
-    ops.Taken(A, b"i", 7),
-    ops.Taken(A, ticket=7, popped=ops.PoppedScores(A, ((b"m", 1.5),))),
+    ops.ScoredMembers(((b"m", 1.5),)),
+    ops.BlockingPopResult(A, b"i", 7),
+    ops.BlockingPopResult(A, ticket=7, popped=ops.PoppedScores(A, ((b"m", 1.5),))),
     ops.PoppedMember(A, b"m", 1.5),
-    ops.NoItem(),
+    ops.NullArray(),
     ops.Status("string"),
     ops.WrongType(),
-    ops.Scripted(b"$-1\r\n", b"_\r\n"),
+    ops.ScriptReply(b"$-1\r\n", b"_\r\n"),
     ops.Watched((7, 8)),
-    ops.Executed(None),
-    ops.Executed((Granted(7, 5, 1), ops.Executed(()), INFO, ops.Advised(ADVICE), 1, None)),
+    ops.ExecResult(None),
+    ops.ExecResult(
+        (Granted(7, 5, 1), ops.ExecResult(()), INFO, ops.BackoffResult(ADVICE), 1, None)
+    ),
     Loading(),
-    GrantedNumber(7, 5, 1, 3),
+    GrantedWithSlot(7, 5, 1, 3),
     ops.HeldAtHolderLimit(b"me", 7, 5, 0, ADVICE, 4096),
     ops.TimedOutAtHolderLimit(b"me", 7, 5, 0, ADVICE, 4096),
 ]
 
-RELEASED: list[tuple[NodeMessage | SurveyMessage, str]] = [
+RELEASED: list[tuple[NodeMessage | FanoutMessage, str]] = [
     (
-        Forward(5, 9, OPERATIONS[:7]),
+        ForwardCommands(5, 9, OPERATIONS[:7]),
         (
             "94010509979601c4020061c4026d6505c40272319192c4016bc401769402c4020061c4026d650795"
             "03c4020061c4026d6507099404c4026d65099192c4020061079405c402006107c403776879920691"
@@ -327,19 +335,19 @@ RELEASED: list[tuple[NodeMessage | SurveyMessage, str]] = [
         ),
     ),
     (
-        Ask(5, 9, QUERIES),
+        ForwardQueries(5, 9, QUERIES),
         (
             "94020509969301c4020061c39b0200c40137c402612ac4026d2ac3c308099192c4016bc401760393"
             "03c4020061079204c40200619105920603"
         ),
     ),
     (
-        Administer(5, 9, AddServer(Member(N4, "u", "a:1", "a:2"))),
+        ForwardAdminRequest(5, 9, AddServer(Member(N4, "u", "a:1", "a:2"))),
         "94030509920194a26e34a175a3613a31a3613a32",
     ),
-    (Administer(5, 9, RemoveServer(N4)), "940305099202a26e34"),
-    (Administer(5, 9, Transfer(N4, NodeId("n1"))), "940305099303a26e34a26e31"),
-    (Administer(5, 9, Transfer()), "940305099303c0c0"),
+    (ForwardAdminRequest(5, 9, RemoveServer(N4)), "940305099202a26e34"),
+    (ForwardAdminRequest(5, 9, TransferLeadership(N4, NodeId("n1"))), "940305099303a26e34a26e31"),
+    (ForwardAdminRequest(5, 9, TransferLeadership()), "940305099303c0c0"),
     (
         Results(9, pack(RESULTS[:12])),
         (
@@ -359,8 +367,8 @@ RELEASED: list[tuple[NodeMessage | SurveyMessage, str]] = [
         ),
     ),
     (NotProposed(9), "920509"),
-    (Outdated(9, 7), "93080907"),
-    (AskClients(9, [b"PUBSUB", b"NUMPAT"]), "93060992c406505542535542c4064e554d504154"),
+    (AclOutdated(9, 7), "93080907"),
+    (FanoutRequest(9, [b"PUBSUB", b"NUMPAT"]), "93060992c406505542535542c4064e554d504154"),
 ]
 
 
@@ -386,7 +394,7 @@ def starts_with(longer: object, shorter: object) -> bool:
 @pytest.mark.parametrize(
     ("message", "released"), RELEASED, ids=lambda value: str(value)[:14].replace("(", "")
 )
-def test_the_bytes_of_earlier_releases(message: NodeMessage | SurveyMessage, released: str) -> None:
+def test_the_bytes_of_earlier_releases(message: NodeMessage | FanoutMessage, released: str) -> None:
     """A peer of an earlier release sends these, and reads what we send: fields come at the end."""
     assert messages.decode(bytes.fromhex(released)) == message
     assert starts_with(msgspec.msgpack.decode(messages.encode(message)), decoded(released))
@@ -396,13 +404,13 @@ def test_the_bytes_of_earlier_releases(message: NodeMessage | SurveyMessage, rel
     "operation", OPERATIONS + STRING_OPERATIONS, ids=lambda each: type(each).__name__
 )
 def test_an_operation_goes_through_unchanged(operation: Operation) -> None:
-    message = Forward(5, 9, [operation, operation])
+    message = ForwardCommands(5, 9, [operation, operation])
     assert messages.decode(messages.encode(message)) == message
 
 
 @pytest.mark.parametrize("query", QUERIES + STRING_QUERIES, ids=lambda each: type(each).__name__)
 def test_a_query_goes_through_unchanged(query: Query) -> None:
-    message = Ask(5, 9, [query, query])
+    message = ForwardQueries(5, 9, [query, query])
     assert messages.decode(messages.encode(message)) == message
 
 
@@ -439,18 +447,18 @@ def test_serials_of_any_size(serial: int) -> None:
 def test_a_message_has_at_most_so_much_in_it() -> None:
     commands, queries = limits.BATCH_COMMANDS_MAX, limits.READS_FORWARDED_MAX
     full: list[NodeMessage] = [
-        Forward(5, 9, [Settle(())] * commands),
-        Ask(5, 9, [GetStats()] * queries),
+        ForwardCommands(5, 9, [ExpireOverdue(())] * commands),
+        ForwardQueries(5, 9, [GetStats()] * queries),
         Results(9, [None] * commands),
     ]
     for message in full:
         assert messages.decode(messages.encode(message)) == message
     too_much: list[NodeMessage] = [
-        Forward(5, 9, [Settle(())] * (commands + 1)),
-        Ask(5, 9, [GetStats()] * (queries + 1)),
+        ForwardCommands(5, 9, [ExpireOverdue(())] * (commands + 1)),
+        ForwardQueries(5, 9, [GetStats()] * (queries + 1)),
         Results(9, [None] * (commands + 1)),
-        Forward(5, 9, []),
-        Ask(5, 9, []),
+        ForwardCommands(5, 9, []),
+        ForwardQueries(5, 9, []),
         Results(9, []),
     ]
     for message in too_much:
@@ -468,18 +476,18 @@ LONGEST_VALUE = b"v" * limits.ARGUMENT_BYTES_MAX
 ANSWERED_LONG: list[Operation] = [
     Acquire(LONGEST_KEY, b"you"),
     Acquire(LONGEST_KEY, b"you", request=b"1"),
-    Acquire(LONGEST_KEY, b"you", options=Options(wait_ms=0, priority=1)),
+    Acquire(LONGEST_KEY, b"you", options=AcquireOptions(wait_ms=0, priority=1)),
     Release(LONGEST_KEY, b"you"),
     Renew(LONGEST_KEY, b"you"),
-    ops.GetExpire(LONGEST_KEY),
-    ops.SetString(LONGEST_KEY, LONGEST_VALUE, gives_old=True),
-    ops.SetString(LONGEST_KEY, b"v", condition="NX", gives_old=True),
-    ops.Evaluate(b"return redis.call('GET', KEYS[1])", (LONGEST_KEY,)),
-    ops.Look(ops.GetString(LONGEST_KEY)),
-    ops.Look(ops.GetLock(LONGEST_KEY)),
-    ops.Execute((ops.Look(ops.GetStrings((LONGEST_KEY,) * 15)),) * 2),
-    ops.Execute((ops.GetExpire(LONGEST_KEY),) * 20),
-    ops.Evaluate(b"local v = redis.call('GET', KEYS[1]) return {v, false}", (LONGEST_KEY,)),
+    ops.GetEx(LONGEST_KEY),
+    ops.SetString(LONGEST_KEY, LONGEST_VALUE, returns_old_value=True),
+    ops.SetString(LONGEST_KEY, b"v", condition="NX", returns_old_value=True),
+    ops.Eval(b"return redis.call('GET', KEYS[1])", (LONGEST_KEY,)),
+    ops.LoggedQuery(ops.GetString(LONGEST_KEY)),
+    ops.LoggedQuery(ops.GetLock(LONGEST_KEY)),
+    ops.Exec((ops.LoggedQuery(ops.MGet((LONGEST_KEY,) * 15)),) * 2),
+    ops.Exec((ops.GetEx(LONGEST_KEY),) * 20),
+    ops.Eval(b"local v = redis.call('GET', KEYS[1]) return {v, false}", (LONGEST_KEY,)),
 ]
 
 
@@ -506,7 +514,7 @@ def test_values_that_are_taken_away_fit_into_one_message() -> None:
     names = [LockName(b"\0%d" % number) for number in range(limits.FORWARDED_COMMANDS_MAX)]
     table.apply(1, 1, [ops.SetString(name, LONGEST_VALUE) for name in names])
     outcomes = table.apply(5_000, 1, [Break(name) for name in names[:1000]])
-    outcomes += table.apply(9_000, 1, [ops.GetDelete(name) for name in names[1000:]])
+    outcomes += table.apply(9_000, 1, [ops.GetDel(name) for name in names[1000:]])
     assert len(messages.encode(Results(1, messages.pack(outcomes)))) < limits.BATCH_BYTES_MAX * 2
     refused = sum(isinstance(outcome, Busy) for outcome in outcomes)
     assert table.locks_by_db[0] == refused > 0, "what was refused was not done"
@@ -514,7 +522,7 @@ def test_values_that_are_taken_away_fit_into_one_message() -> None:
 
 def test_the_queries_of_one_message_and_their_answers_fit_into_one() -> None:
     names = tuple([LONGEST_KEY] * (limits.COMMAND_BYTES_MAX // limits.KEY_BYTES_MAX))
-    longest = Ask(5, 9, [ops.GetStrings(names)] * limits.READS_FORWARDED_MAX)
+    longest = ForwardQueries(5, 9, [ops.MGet(names)] * limits.READS_FORWARDED_MAX)
     assert len(messages.encode(longest)) <= limits.PEER_COMMANDS_BYTES_MAX
     table = LockTable()
     keys = limits.VALUES_BYTES_MAX // 2_000
@@ -528,12 +536,12 @@ def test_the_queries_of_one_message_and_their_answers_fit_into_one() -> None:
     )
     values = tuple(name for name, _ in table.locks)
     for query in (
-        ops.GetStrings(values),
-        ops.ListKeys(0, b"*"),
-        ops.ScanKeys(0, count=1_000),
+        ops.MGet(values),
+        ops.Keys(0, b"*"),
+        ops.Scan(0, count=1_000),
         ListLocks(0, count=1_000),
     ):
-        answer = queries.answer(table, query, 1)
+        answer = queries.evaluate(table, query, 1)
         answers = messages.encode(Results(9, messages.pack([answer] * limits.READS_FORWARDED_MAX)))
         assert len(answers) <= limits.PEER_COMMANDS_BYTES_MAX
 
@@ -567,15 +575,15 @@ def test_bytes_that_are_no_message_are_a_peer_error(data: bytes) -> None:
         messages.decode(data)
 
 
-def a_good_one(rng: random.Random) -> NodeMessage | SurveyMessage:
-    kinds: list[NodeMessage | SurveyMessage] = [
-        Forward(5, 9, rng.sample(OPERATIONS, 3)),
-        Ask(5, 9, rng.sample(QUERIES, 3)),
-        Administer(5, 9, AddServer(Member(N4, "u", "a:1", "a:2"))),
+def a_good_one(rng: random.Random) -> NodeMessage | FanoutMessage:
+    kinds: list[NodeMessage | FanoutMessage] = [
+        ForwardCommands(5, 9, rng.sample(OPERATIONS, 3)),
+        ForwardQueries(5, 9, rng.sample(QUERIES, 3)),
+        ForwardAdminRequest(5, 9, AddServer(Member(N4, "u", "a:1", "a:2"))),
         Results(9, pack(rng.sample(RESULTS, 6))),
         NotProposed(9),
-        AskClients(9, [b"CLIENT", b"LIST"]),
-        ClientsAnswer(9, msgspec.Raw(msgspec.msgpack.encode([1, b"a"]))),
+        FanoutRequest(9, [b"CLIENT", b"LIST"]),
+        FanoutReply(9, msgspec.Raw(msgspec.msgpack.encode([1, b"a"]))),
     ]
     return rng.choice(kinds)
 
@@ -592,7 +600,7 @@ def test_damaged_bytes_are_a_message_or_a_peer_error() -> None:
         except PeerError:
             continue
         taken += 1
-        assert isinstance(message, NodeMessage | SurveyMessage)
+        assert isinstance(message, NodeMessage | FanoutMessage)
         if isinstance(message, Results):
             unpack(message.packed)
     assert taken > 10

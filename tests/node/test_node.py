@@ -14,7 +14,7 @@ from resplock import limits
 from resplock.operations import (
     Acquire,
     Busy,
-    CheckVersion,
+    CheckFencingToken,
     Done,
     GetLock,
     GetTtl,
@@ -155,8 +155,8 @@ def test_the_clock_is_logged_while_something_ends_with_time(server: Server) -> N
     assert set(server.kinds()[before:]) == {EntryKind.CLOCK}
     gaps = [later - earlier for earlier, later in pairwise(stamps)]
     assert len(gaps) == 6
-    assert max(gaps) <= limits.STAMP_LOGGED_EVERY_MS + TICK_MS
-    assert min(gaps) >= limits.STAMP_LOGGED_EVERY_MS
+    assert max(gaps) <= limits.TIMESTAMP_LOG_INTERVAL_MS + TICK_MS
+    assert min(gaps) >= limits.TIMESTAMP_LOG_INTERVAL_MS
     assert len(server.node.table.locks) == 1
 
     server.pass_time(200)
@@ -189,7 +189,7 @@ def test_a_hold_ends_in_time_and_never_early(server: Server) -> None:
 
 
 def test_one_entry_ends_a_bounded_number_and_the_next_go_on(server: Server) -> None:
-    count = limits.ENDS_PER_ENTRY + 500
+    count = limits.EXPIRATIONS_PER_ENTRY + 500
     for begin in range(0, count, 1_000):
         server.do(*(acquire(f"{each}", ttl_ms=60_000) for each in range(begin, begin + 1_000)))
     left = server.node.table.locks_by_db[0]
@@ -259,19 +259,19 @@ def test_an_expiry_in_unix_time_that_waited_for_the_first_leader_ends_in_time() 
 def test_an_expiry_in_unix_time_that_the_first_leader_gives_back_ends_in_time() -> None:
     """After the next one has come to lead."""
     trio, caller = Trio(), Caller()
-    trio.loses_entries = True
+    trio.drops_entries = True
     trio.elect("n1")
     trio.pass_time(100)  # a heartbeat says who leads
     trio["n2"].node.submit(caller, [SetString(name("a"), b"me", at_ms=UNIX_MS + 10_000)])
     trio["n2"].turn()
-    forwarded, trio["n2"].mail = trio["n2"].mail, deque()
+    forwarded, trio["n2"].node_outbox = trio["n2"].node_outbox, deque()
     lose_leadership(trio, trio["n1"])
-    trio.loses_entries = False
+    trio.drops_entries = False
     leader = trio.elect("n2")
-    leader.mail = forwarded
+    leader.node_outbox = forwarded
     trio.settle()
     assert caller.take() == [Done()]
-    assert leader.node.peek(GetTtl(name("a"), 1)) == Number(9_900)
+    assert leader.node.query_stale(GetTtl(name("a"), 1)) == Number(9_900)
 
 
 @pytest.mark.parametrize("jump_ms", [5_000, -5_000, 86_400_000, 1_001, -1_001])
@@ -330,8 +330,8 @@ def test_reads_show_what_was_decided_before(server: Server) -> None:
     assert server.look(GetLock(name("a"))) is None
     [granted] = server.do(acquire("a"))
     assert isinstance(granted, Granted)
-    assert server.look(CheckVersion(name("a"), granted.version)) == 1
-    assert server.look(CheckVersion(name("a"), granted.version + 1)) == 0
+    assert server.look(CheckFencingToken(name("a"), granted.version)) == 1
+    assert server.look(CheckFencingToken(name("a"), granted.version + 1)) == 0
     before = len(server.entries)
     for _ in range(50):
         server.look(GetLock(name("a")))
@@ -357,21 +357,21 @@ def test_an_overdue_hold_is_shown_as_ended_only_once_the_log_has_ended_it(server
     deadline_ms = server.node.table.clock_ms + 100
     server.now_ms += 150  # and no tick, no turn: nobody has noticed yet
     one, two = Caller(), Caller()
-    server.node.ask(one, GetLock(name("a")))
-    server.node.ask(one, CheckVersion(name("a"), granted.version))
-    server.node.ask(one, GetLock(name("b")))
-    server.node.ask(two, GetLock(name("b")))
+    server.node.submit_query(one, GetLock(name("a")))
+    server.node.submit_query(one, CheckFencingToken(name("a"), granted.version))
+    server.node.submit_query(one, GetLock(name("b")))
+    server.node.submit_query(two, GetLock(name("b")))
 
     node = server.node
-    node.gather(server.now_ms, server.unix_ms)
+    node.start_turn(server.now_ms, server.unix_ms)
     answered_at: list[int] = []
-    while node.has_ready() or node.busy:
+    while node.has_ready() or node.has_pending_work:
         if not node.has_ready():
-            node.gather(server.now_ms, server.unix_ms)
+            node.start_turn(server.now_ms, server.unix_ms)
         ready = node.ready()
         server.log.persist(ready)
         node.advance(ready)
-        for caller, results in node.take_answers():
+        for caller, results in node.take_replies():
             if caller is not None:
                 caller.deliver(results)
             if caller is one and not answered_at:
@@ -390,13 +390,13 @@ def test_other_clients_do_not_wait_for_an_overdue_hold(server: Server) -> None:
     server.do(acquire("a", ttl_ms=100), acquire("b"))
     server.now_ms += 150
     one, two = Caller(), Caller()
-    server.node.ask(one, GetLock(name("a")))
-    server.node.ask(two, GetLock(name("b")))
-    server.node.gather(server.now_ms, server.unix_ms)
+    server.node.submit_query(one, GetLock(name("a")))
+    server.node.submit_query(two, GetLock(name("b")))
+    server.node.start_turn(server.now_ms, server.unix_ms)
     ready = server.node.ready()
     server.log.persist(ready)
     server.node.advance(ready)
-    answers = server.node.take_answers()
+    answers = server.node.take_replies()
     assert [caller for caller, _ in answers if caller is not None] == [two]
     server.settle()
     assert one.take() == [None]
@@ -434,7 +434,7 @@ def test_a_quorum_decides(trio: Trio) -> None:
 def test_a_read_waits_for_a_quorum(trio: Trio) -> None:
     leader = trio.elect("n1")
     caller = Caller()
-    leader.node.ask(caller, GetLock(name("a")))
+    leader.node.submit_query(caller, GetLock(name("a")))
     leader.turn()
     assert caller.take() == []
     trio.settle()
@@ -443,7 +443,7 @@ def test_a_read_waits_for_a_quorum(trio: Trio) -> None:
 
 def test_what_was_proposed_is_in_doubt_when_the_leadership_is_lost(trio: Trio) -> None:
     leader = trio.elect("n1")
-    trio.alone = {"n1"}
+    trio.isolated = {"n1"}
     one, two = Caller(), Caller()
     leader.node.submit(one, [acquire("a"), acquire("b")])
     leader.turn()
@@ -459,16 +459,16 @@ def test_what_was_proposed_is_in_doubt_when_the_leadership_is_lost(trio: Trio) -
 
 def test_what_was_not_proposed_waits_then_certainly_was_not(trio: Trio) -> None:
     server = trio["n1"]
-    trio.alone = {"n1"}
+    trio.isolated = {"n1"}
     trio.pass_time(100)
     caller = Caller()
     server.node.submit(caller, [acquire("a"), acquire("b")])
-    server.node.ask(caller, GetLock(name("a")))
+    server.node.submit_query(caller, GetLock(name("a")))
     server.turn()
     assert caller.take() == []
     trio.pass_time(2 * server.settings.election_timeout_ms)
     assert caller.take() == [NoLeader(), NoLeader(), NoLeader()]
-    trio.alone = set()
+    trio.isolated = set()
     trio.elect("n2")
     trio.pass_time(1_000)
     assert acquire("a") not in trio["n2"].commands()
@@ -478,7 +478,7 @@ def test_what_was_not_proposed_is_proposed_by_a_leader_in_time(trio: Trio) -> No
     server = trio["n1"]
     caller = Caller()
     server.node.submit(caller, [acquire("a")])
-    server.node.ask(caller, CheckVersion(name("a"), 1))
+    server.node.submit_query(caller, CheckFencingToken(name("a"), 1))
     trio.elect("n1")
     trio.pass_time(100)
     assert sorted(type(result).__name__ for result in caller.take()) == ["Granted", "int"]
@@ -489,10 +489,10 @@ def test_a_leader_that_comes_back_starts_at_the_logs_clock(trio: Trio) -> None:
     caller = Caller()
     leader.node.submit(caller, [acquire("a", ttl_ms=3_000)])
     trio.settle()
-    trio.alone = {"n1"}
+    trio.isolated = {"n1"}
     trio.pass_time(2_000)
     assert trio["n2"].node.core.is_leader or trio["n3"].node.core.is_leader
-    trio.alone = set()
+    trio.isolated = set()
     trio.pass_time(500)
     for server in trio.servers.values():
         check_stamps(server)
@@ -507,14 +507,14 @@ def test_time_without_a_leader_belongs_to_the_holders(trio: Trio) -> None:
     leader.node.submit(Caller(), [acquire("a", ttl_ms=3_000)])
     trio.settle()
     lose_leadership(trio, leader)
-    trio.alone = {"n1", "n2", "n3"}
+    trio.isolated = {"n1", "n2", "n3"}
     trio.pass_time(5_000)
-    trio.alone = set()
+    trio.isolated = set()
     for server in trio.servers.values():
         server.outbox.clear()
     trio.elect("n1")
     trio.pass_time(1_000)
-    info = leader.node.peek(GetLock(name("a")))
+    info = leader.node.query_stale(GetLock(name("a")))
     assert isinstance(info, LockInfo)
     assert 1_900 <= info.ttl_ms <= 2_000
     check_stamps(leader)
@@ -525,10 +525,10 @@ def test_reads_of_a_lost_leadership_are_answered_later(trio: Trio) -> None:
     leader.node.submit(Caller(), [acquire("a")])
     trio.settle()
     caller = Caller()
-    trio.alone = {"n1"}
-    leader.node.ask(caller, CheckVersion(name("a"), 1))
+    trio.isolated = {"n1"}
+    leader.node.submit_query(caller, CheckFencingToken(name("a"), 1))
     leader.turn()
-    leader.node.ask(caller, GetLock(name("a")))
+    leader.node.submit_query(caller, GetLock(name("a")))
     leader.turn()
     lose_leadership(trio, leader)
     assert caller.take() == []
@@ -542,11 +542,11 @@ def test_reads_of_a_lost_leadership_keep_their_order(trio: Trio) -> None:
     leader.node.submit(Caller(), [acquire("a")])
     trio.settle()
     caller = Caller()
-    trio.alone = {"n1"}
-    leader.node.ask(caller, CheckVersion(name("a"), 1))
+    trio.isolated = {"n1"}
+    leader.node.submit_query(caller, CheckFencingToken(name("a"), 1))
     leader.turn()
     lose_leadership(trio, leader)
-    leader.node.ask(caller, GetLock(name("a")))
+    leader.node.submit_query(caller, GetLock(name("a")))
     trio.elect("n1")
     trio.settle()
     assert [type(result) for result in caller.take()] == [int, LockInfo]
@@ -558,13 +558,13 @@ def test_reads_of_an_overdue_hold_keep_their_order(trio: Trio) -> None:
     trio.settle()
     leader.now_ms += 200
     caller = Caller()
-    leader.node.ask(caller, CheckVersion(name("a"), 1))
-    trio.loses_entries = True  # but no heartbeats: the read's round succeeds
+    leader.node.submit_query(caller, CheckFencingToken(name("a"), 1))
+    trio.drops_entries = True  # but no heartbeats: the read's round succeeds
     trio.pass_time(100)
     assert caller.take() == []
-    trio.loses_entries = False
+    trio.drops_entries = False
     lose_leadership(trio, leader)
-    leader.node.ask(caller, GetLock(name("b")))
+    leader.node.submit_query(caller, GetLock(name("b")))
     trio.elect("n1")
     trio.settle()
     trio.pass_time(100)
@@ -580,11 +580,11 @@ def test_a_read_of_an_overdue_hold_is_answered_though_its_settle_was_refused() -
     leader.now_ms += 200
     leader.unix_ms += 200
     caller = Caller()
-    leader.node.ask(caller, GetLock(name("a")))
-    trio.loses_entries = True  # but no heartbeats: the read's round succeeds
+    leader.node.submit_query(caller, GetLock(name("a")))
+    trio.drops_entries = True  # but no heartbeats: the read's round succeeds
     trio.pass_time(100)
     assert caller.take() == []
-    trio.loses_entries = False
+    trio.drops_entries = False
     trio.pass_time(60_000)
     assert len(leader.node.table.locks) == 0
     assert caller.take() == [None]
@@ -593,14 +593,14 @@ def test_a_read_of_an_overdue_hold_is_answered_though_its_settle_was_refused() -
 def test_what_is_too_much_to_be_uncommitted_waits_for_its_turn() -> None:
     trio = Trio(uncommitted_bytes_max=2_000)
     leader = trio.elect("n1")
-    trio.alone = {"n1"}
+    trio.isolated = {"n1"}
     callers = [Caller() for _ in range(40)]
     for position, caller in enumerate(callers):
         leader.node.submit(caller, [acquire(f"{position}", "o" * 500)])
         leader.turn()
     assert leader.node.core.is_busy
     assert len(leader.commands()) < 20
-    trio.alone = set()
+    trio.isolated = set()
     trio.pass_time(200)
     results = [result for caller in callers for result in caller.take()]
     assert [type(result) for result in results] == [Granted] * 40
@@ -609,7 +609,7 @@ def test_what_is_too_much_to_be_uncommitted_waits_for_its_turn() -> None:
 
 # --- how many commands an entry has --------------------------------------------------------------
 
-ENOUGH = limits.GATHERED_ENOUGH
+ENOUGH = limits.BATCH_COMMANDS_TARGET
 
 
 def entries_of(server: Server) -> list[int]:
@@ -624,7 +624,7 @@ def entries_of(server: Server) -> list[int]:
 
 def test_commands_gather_while_others_are_under_way(trio: Trio) -> None:
     leader = trio.elect("n1")
-    trio.alone = {"n1"}
+    trio.isolated = {"n1"}
     for key in "abcdefghi":
         leader.node.submit(Caller(), [acquire(key)])
         leader.turn()
@@ -633,7 +633,7 @@ def test_commands_gather_while_others_are_under_way(trio: Trio) -> None:
 
 def test_what_has_gathered_is_enough_however_much_is_under_way(trio: Trio) -> None:
     leader = trio.elect("n1")
-    trio.alone = {"n1"}
+    trio.isolated = {"n1"}
     leader.node.submit(Caller(), [acquire(f"first-{n}") for n in range(ENOUGH)])
     leader.turn()
     for n in range(ENOUGH + 1):
@@ -650,7 +650,7 @@ def test_what_has_gathered_goes_once_nothing_is_under_way(trio: Trio) -> None:
     for position, caller in enumerate(callers[1:4], 1):
         leader.node.submit(caller, [acquire(f"{position}")])
         leader.turn()
-    assert not leader.node.busy, "it waits for the followers"
+    assert not leader.node.has_pending_work, "it waits for the followers"
     trio.settle()
     assert [len(caller.take()) for caller in callers[:4]] == [2, 1, 1, 1]
     assert entries_of(leader) == [2, 3]
@@ -659,26 +659,26 @@ def test_what_has_gathered_goes_once_nothing_is_under_way(trio: Trio) -> None:
 def test_commands_gather_for_a_millisecond_while_commits_are_slow(trio: Trio) -> None:
     leader = trio.elect("n1")
     for number in range(limits.SLOW_COMMITS):
-        trio.alone = {"n1"}
+        trio.isolated = {"n1"}
         leader.node.submit(Caller(), [acquire(f"slow-{number}")])
         leader.turn()
         for server in trio.servers.values():
             server.now_ms += limits.SLOW_COMMIT_MS
-        trio.alone = set()
+        trio.isolated = set()
         trio.settle()
-    trio.alone = {"n1"}
+    trio.isolated = {"n1"}
     before = len(entries_of(leader))
     callers = [Caller() for _ in range(6)]
     for position, caller in enumerate(callers):
         leader.node.submit(caller, [acquire(f"{position}")])
         leader.turn()
     assert entries_of(leader)[before:] == [1, 2]
-    assert leader.node.gathers_briefly
+    assert leader.node.is_batching
     leader.now_ms += 1
     leader.turn()
     assert entries_of(leader)[before:] == [1, 2, 3], "though three are under way"
-    assert not leader.node.gathers_briefly
-    trio.alone = set()
+    assert not leader.node.is_batching
+    trio.isolated = set()
     trio.settle()
     assert [len(caller.take()) for caller in callers] == [1] * 6
 
@@ -761,7 +761,7 @@ def test_a_snapshot_is_due_after_so_many_bytes(monkeypatch: pytest.MonkeyPatch) 
 
 def test_a_snapshot_is_the_table_as_it_was_when_it_began(server: Server) -> None:
     server.do(*(acquire(f"{each}") for each in range(2_000)))
-    meta, chunks = server.node.begin_snapshot()
+    meta, chunks = server.node.start_snapshot()
     frozen = image_of_copy(server)
     given = [chunks.next_chunk()]
     server.do(*(release(f"{each}") for each in range(2_000)), acquire("new"))
@@ -833,7 +833,7 @@ def test_any_sequence_keeps_the_rules(script: list[tuple[str, Any]]) -> None:
                 server.node.submit(caller, argument)
                 asked += len(argument)
             case "ask":
-                server.node.ask(caller, GetLock(name(argument)))
+                server.node.submit_query(caller, GetLock(name(argument)))
                 asked += 1
             case "turn":
                 server.turn()

@@ -9,25 +9,25 @@ from typing import cast
 import pytest
 
 from resplock.node.backlog import Backlog
-from resplock.node.batches import Answers, Batch, Client
+from resplock.node.batches import Batch, Client, Replies
 from resplock.node.disconnects import Disconnects
 from resplock.node.pipeline import Pipeline
-from resplock.node.replaying import NOTHING
+from resplock.node.recovery.replay import NO_OP
 from resplock.node.waiters import Waiters
 from resplock.operations import (
+    AcquireOptions,
     Bulk,
     Busy,
     ClientId,
     Granted,
     InDoubt,
     NoLeader,
-    Options,
     Released,
     Result,
 )
 from resplock.raft.core import RaftCore
 from resplock.raft.entries import Entry, EntryKind, noop
-from resplock.types import Index, NodeId, StampMs, Term
+from resplock.types import Index, NodeId, Term, TimestampMs
 from tests.node.servers import acquire, release
 
 N1, N2 = NodeId("n1"), NodeId("n2")
@@ -75,7 +75,7 @@ class Fixture:
     """A pipeline and where its answers go."""
 
     def __init__(self) -> None:
-        self.answers: Answers = []
+        self.answers: Replies = []
         self.pipeline = Pipeline(self.answers, cast(Waiters, None))  # none of these may block
 
     def propose(
@@ -83,30 +83,30 @@ class Fixture:
     ) -> Batch:
         run = run_of(*clients, commands=commands)
         entry = entry_of(first, term, commands * len(clients))
-        self.pipeline.proposed(run, N1, entry)
+        self.pipeline.add_proposed(run, N1, entry)
         return run
 
     def forward(self, serial: int, *clients: Client | None, commands: int = 1) -> Batch:
         run = run_of(*clients, commands=commands)
-        self.pipeline.forwarded(run, N2, Term(5), serial)
+        self.pipeline.add_forwarded(run, N2, Term(5), serial)
         return run
 
     def read(self, read_id: int, *clients: Client | None, result: Result = HELD) -> Batch:
         """All of it is refused, provided that a round proves it."""
         run = run_of(*clients)
-        run.refused = dict.fromkeys(range(len(clients)), result)
-        self.pipeline.refused_without_entry(run, N1, Term(5), read_id)
+        run.rejections = dict.fromkeys(range(len(clients)), result)
+        self.pipeline.add_fast_rejected(run, N1, Term(5), read_id)
         return run
 
     def refuse(self, *clients: Client | None, result: Result = BUSY) -> Batch:
         run = run_of(*clients)
-        self.pipeline.refused(run, result)
+        self.pipeline.reject(run, result)
         return run
 
     def apply(self, entry: Entry, *results: Result) -> None:
         run = self.pipeline.take(entry)
         assert run is not None
-        self.pipeline.applied(run, results)
+        self.pipeline.on_applied(run, results)
 
     def take(self) -> list[tuple[Client | None, list[Result]]]:
         answers = [(client, list(results)) for client, results in self.answers]
@@ -145,7 +145,7 @@ def test_entries_of_others_before_it_concern_it_not(fixture: Fixture) -> None:
 
 def test_a_run_whose_place_another_entry_has_taken_is_given_back(fixture: Fixture) -> None:
     run = fixture.propose(10, ONE)
-    assert fixture.pipeline.take(noop(Term(6), Index(10), StampMs(70))) is None
+    assert fixture.pipeline.take(noop(Term(6), Index(10), TimestampMs(70))) is None
     assert fixture.pipeline.returned == [run]
     assert fixture.take() == []
     assert not fixture.pipeline
@@ -165,7 +165,7 @@ def test_nothing_behind_it_can_be_in_the_log_either(fixture: Fixture) -> None:
         fixture.refuse(ONE),
         fixture.propose(13, ONE),
     ]
-    fixture.pipeline.take(noop(Term(6), Index(10), StampMs(70)))
+    fixture.pipeline.take(noop(Term(6), Index(10), TimestampMs(70)))
     assert fixture.pipeline.returned == runs
     assert fixture.take() == [], "one client's answers would come before earlier ones"
     assert not fixture.pipeline
@@ -181,9 +181,9 @@ def test_newer_commands_stay_until_what_has_come_back_is_in_front_of_them(fixtur
     backlog.batch = run_of(TWO, ONE)
     fixture.pipeline.mark_in_doubt_through(Index(10))
     assert not fixture.pipeline
-    assert not backlog.may_leave()
-    backlog.take_back()
-    assert backlog.may_leave()
+    assert not backlog.can_dispatch()
+    backlog.requeue_returned()
+    assert backlog.can_dispatch()
     assert [client for client, _ in backlog.take_batch().clients] == [TWO, TWO, ONE]
 
 
@@ -195,12 +195,12 @@ def test_who_has_disconnected_gets_nothing_out_of_what_comes_back(fixture: Fixtu
     gone = ClientId(NodeId("n1"), 1, 7)
     disconnects.add(gone)
     lost = Batch()
-    tied = acquire("a", options=Options(on_close=True, client=gone))
+    tied = acquire("a", options=AcquireOptions(on_close=True, client=gone))
     lost.add(ONE, [tied, release("b")])
-    fixture.pipeline.forwarded(lost, N2, Term(5), 3)
+    fixture.pipeline.add_forwarded(lost, N2, Term(5), 3)
     fixture.pipeline.return_from(0)
-    backlog.take_back()
-    assert backlog.batch.operations == [NOTHING, release("b")]
+    backlog.requeue_returned()
+    assert backlog.batch.operations == [NO_OP, release("b")]
     assert backlog.batch.clients == [(ONE, 2)], "who is still there would count its answers"
 
 
@@ -219,42 +219,42 @@ def test_what_a_snapshot_covers_is_in_doubt_and_the_rest_is_not(fixture: Fixture
 def test_answers_come_in_order(fixture: Fixture) -> None:
     for serial in (1, 2, 3):
         fixture.forward(serial, ONE)
-        fixture.pipeline.answered(serial, [granted(serial)])
+        fixture.pipeline.on_leader_reply(serial, [granted(serial)])
         assert fixture.take() == [(ONE, [granted(serial)])]
 
 
 def test_an_answer_without_the_earlier_ones_shows_that_they_were_lost(fixture: Fixture) -> None:
     for serial in (1, 2, 3):
         fixture.forward(serial, ONE)
-    fixture.pipeline.answered(2, [granted(11)])
+    fixture.pipeline.on_leader_reply(2, [granted(11)])
     assert fixture.take() == [(ONE, [InDoubt()]), (ONE, [granted(11)])]
-    fixture.pipeline.answered(1, [granted(10)])
-    fixture.pipeline.answered(3, [granted(12)])
+    fixture.pipeline.on_leader_reply(1, [granted(10)])
+    fixture.pipeline.on_leader_reply(3, [granted(12)])
     assert fixture.take() == [(ONE, [granted(12)])]
 
 
 def test_only_the_first_answer_counts(fixture: Fixture) -> None:
     fixture.forward(1, ONE)
     fixture.forward(2, ONE)
-    fixture.pipeline.answered(1, [granted(10)])
-    fixture.pipeline.answered(1, [Released()])
-    assert fixture.pipeline.rejected(1) is None
-    fixture.pipeline.answered(2, [granted(11)])
+    fixture.pipeline.on_leader_reply(1, [granted(10)])
+    fixture.pipeline.on_leader_reply(1, [Released()])
+    assert fixture.pipeline.on_not_proposed(1) is None
+    fixture.pipeline.on_leader_reply(2, [granted(11)])
     assert fixture.take() == [(ONE, [granted(10)]), (ONE, [granted(11)])]
 
 
 def test_an_answer_to_nothing_is_nothing(fixture: Fixture) -> None:
     fixture.propose(10, ONE)
     for serial in (0, 7):
-        fixture.pipeline.answered(serial, [granted(11)])
-        assert fixture.pipeline.rejected(serial) is None
+        fixture.pipeline.on_leader_reply(serial, [granted(11)])
+        assert fixture.pipeline.on_not_proposed(serial) is None
     assert fixture.take() == []
     assert fixture.pipeline.commands == 1
 
 
 def test_an_answer_of_another_length_says_nothing(fixture: Fixture) -> None:
     fixture.forward(1, ONE, TWO)
-    fixture.pipeline.answered(1, [granted(10)])
+    fixture.pipeline.on_leader_reply(1, [granted(10)])
     assert fixture.take() == [(ONE, [InDoubt()]), (TWO, [InDoubt()])]
 
 
@@ -262,18 +262,18 @@ def test_what_the_leader_did_not_propose_is_given_back_with_all_behind_it(fixtur
     """Its refusals may be on their way one by one: each given back when it arrives, what came
     first would be proposed last."""
     first, second, third = (fixture.forward(serial, ONE) for serial in (1, 2, 3))
-    assert fixture.pipeline.rejected(1) is first
+    assert fixture.pipeline.on_not_proposed(1) is first
     assert fixture.pipeline.returned == [first, second, third]
-    assert fixture.pipeline.rejected(2) is None
+    assert fixture.pipeline.on_not_proposed(2) is None
     assert fixture.pipeline.returned == [first, second, third]
 
 
 def test_it_waits_for_those_before_it(fixture: Fixture) -> None:
     fixture.forward(1, ONE)
     second, third = fixture.forward(2, ONE), fixture.forward(3, ONE)
-    fixture.pipeline.rejected(2)
+    fixture.pipeline.on_not_proposed(2)
     assert fixture.pipeline.returned == []
-    fixture.pipeline.answered(1, [granted(10)])
+    fixture.pipeline.on_leader_reply(1, [granted(10)])
     assert fixture.pipeline.returned == [second, third]
     assert fixture.take() == [(ONE, [granted(10)])]
 
@@ -281,7 +281,7 @@ def test_it_waits_for_those_before_it(fixture: Fixture) -> None:
 def test_what_is_not_proposed_is_not_in_doubt(fixture: Fixture) -> None:
     fixture.forward(1, ONE)
     second, third = fixture.forward(2, ONE), fixture.forward(3, ONE)
-    fixture.pipeline.rejected(2)
+    fixture.pipeline.on_not_proposed(2)
     fixture.pipeline.mark_in_doubt()
     assert fixture.take() == [(ONE, [InDoubt()])]
     assert fixture.pipeline.returned == [second, third]
@@ -291,7 +291,7 @@ def test_a_broken_link_leaves_what_is_unanswered_in_doubt(fixture: Fixture) -> N
     fixture.forward(1, ONE)
     fixture.forward(2, TWO)
     fixture.refuse(ONE)
-    fixture.pipeline.answered(1, [granted(11)])
+    fixture.pipeline.on_leader_reply(1, [granted(11)])
     fixture.pipeline.mark_in_doubt()
     assert fixture.take() == [(ONE, [granted(11)]), (TWO, [InDoubt()]), (ONE, [BUSY])]
 
@@ -316,10 +316,10 @@ def test_a_refusal_waits_for_what_came_before(fixture: Fixture) -> None:
 def test_what_waits_to_be_given_back_is_refused_with_what_comes_after_it(fixture: Fixture) -> None:
     fixture.forward(1, ONE)
     fixture.forward(2, ONE)
-    fixture.pipeline.rejected(2)
+    fixture.pipeline.on_not_proposed(2)
     fixture.refuse(ONE, result=NoLeader())
     assert fixture.take() == []
-    fixture.pipeline.answered(1, [granted(10)])
+    fixture.pipeline.on_leader_reply(1, [granted(10)])
     assert fixture.take() == [(ONE, [granted(10)]), (ONE, [NoLeader()]), (ONE, [NoLeader()])]
     assert fixture.pipeline.returned == []
 
@@ -339,11 +339,11 @@ def test_a_refusal_belongs_to_the_view_of_what_it_waits_for(fixture: Fixture) ->
 def test_it_is_answered_once_its_round_has_proved_it(fixture: Fixture) -> None:
     fixture.read(1, ONE, TWO)
     fixture.read(2, ONE)
-    fixture.pipeline.confirmed(0)
+    fixture.pipeline.on_read_confirmed(0)
     assert fixture.take() == []
-    fixture.pipeline.confirmed(1)
+    fixture.pipeline.on_read_confirmed(1)
     assert fixture.take() == [(ONE, [HELD]), (TWO, [HELD])]
-    fixture.pipeline.confirmed(2)
+    fixture.pipeline.on_read_confirmed(2)
     assert fixture.take() == [(ONE, [HELD])]
     assert not fixture.pipeline
 
@@ -351,7 +351,7 @@ def test_it_is_answered_once_its_round_has_proved_it(fixture: Fixture) -> None:
 def test_it_waits_for_what_was_proposed_before_it(fixture: Fixture) -> None:
     fixture.propose(10, ONE)
     fixture.read(1, TWO)
-    fixture.pipeline.confirmed(1)
+    fixture.pipeline.on_read_confirmed(1)
     assert fixture.take() == []
     fixture.apply(entry_of(10), granted(10))
     assert fixture.take() == [(ONE, [granted(10)]), (TWO, [HELD])]
@@ -366,13 +366,13 @@ def test_an_entry_that_was_proposed_behind_it_proves_it(fixture: Fixture) -> Non
     assert fixture.take() == []
     fixture.apply(entry_of(10), granted(10))
     assert fixture.take() == [(ONE, [HELD]), (TWO, [BUSY]), (ONE, [granted(10)])]
-    fixture.pipeline.confirmations_lost()
+    fixture.pipeline.on_reads_lost()
     assert fixture.pipeline.returned == [late]
 
 
 def test_with_an_entry_that_was_overwritten_it_is_given_back(fixture: Fixture) -> None:
     runs = [fixture.read(1, ONE), fixture.propose(10, ONE), fixture.read(2, TWO)]
-    assert fixture.pipeline.take(noop(Term(6), Index(10), StampMs(70))) is None
+    assert fixture.pipeline.take(noop(Term(6), Index(10), TimestampMs(70))) is None
     assert fixture.pipeline.returned == runs
     assert fixture.take() == []
 
@@ -381,9 +381,9 @@ def test_a_lost_round_gives_back_what_has_nothing_proposed_behind_it(fixture: Fi
     fixture.read(1, ONE)
     fixture.propose(10, ONE)
     lost = [fixture.read(2, TWO), fixture.refuse(TWO)]
-    fixture.pipeline.confirmations_lost()
+    fixture.pipeline.on_reads_lost()
     assert fixture.pipeline.returned == []
-    fixture.pipeline.confirmed(2)
+    fixture.pipeline.on_read_confirmed(2)
     fixture.apply(entry_of(10), granted(10))
     assert fixture.pipeline.returned == lost
     assert fixture.take() == [(ONE, [HELD]), (ONE, [granted(10)])]
@@ -392,18 +392,18 @@ def test_a_lost_round_gives_back_what_has_nothing_proposed_behind_it(fixture: Fi
 def test_a_lost_round_gives_back_nothing_that_was_forwarded(fixture: Fixture) -> None:
     """In an earlier view: the leader of that time may have proposed it."""
     fixture.forward(1, ONE)
-    fixture.pipeline.confirmations_lost()
-    fixture.pipeline.answered(1, [granted(10)])
+    fixture.pipeline.on_reads_lost()
+    fixture.pipeline.on_leader_reply(1, [granted(10)])
     assert fixture.take() == [(ONE, [granted(10)])]
     assert fixture.pipeline.returned == []
 
 
 def test_who_has_only_been_refused_changes_nothing(fixture: Fixture) -> None:
     fixture.read(1, ONE)
-    assert fixture.pipeline.changing_clients == set()
+    assert fixture.pipeline.writing_clients == set()
     fixture.propose(10, TWO)
     fixture.forward(1, None)
-    assert fixture.pipeline.changing_clients == {TWO, None}
+    assert fixture.pipeline.writing_clients == {TWO, None}
 
 
 def test_in_doubt_are_refusals_that_are_not_proved(fixture: Fixture) -> None:
@@ -423,9 +423,9 @@ def test_every_command_is_counted_once_by_what_came_of_it(fixture: Fixture) -> N
     fixture.apply(entry_of(10, commands=2), granted(10), granted(11))
     fixture.refuse(ONE, TWO, result=NoLeader())
     fixture.propose(12, ONE)
-    fixture.pipeline.take(noop(Term(6), Index(12), StampMs(70)))
+    fixture.pipeline.take(noop(Term(6), Index(12), TimestampMs(70)))
     fixture.forward(1, ONE, TWO)
     pipeline.mark_in_doubt()
-    counts = pipeline.counts
+    counts = pipeline.counters
     assert (counts.added, counts.successful, counts.in_doubt) == (8, 2, 2)
-    assert (counts.refused, counts.unserved, counts.returned) == (1, 2, 1)
+    assert (counts.rejected, counts.unavailable, counts.returned) == (1, 2, 1)

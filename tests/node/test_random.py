@@ -12,7 +12,7 @@ from tests.node.schedule import Schedule
 SEEDS_A_PART, PARTS = 25, 2
 MET = {
     "Granted", "InDoubt", "NoLeader", "Moved", "NotProposed", "refused by a read", "queries",
-    "Forward", "Ask", "Administer", "flaps", "wipes", "snapshots",
+    "ForwardCommands", "ForwardQueries", "ForwardAdminRequest", "flaps", "wipes", "snapshots",
 }  # fmt: skip
 """What each part has to come across: a checker that sees nothing finds nothing."""
 
@@ -22,7 +22,7 @@ def test_clients_are_answered_truthfully_and_in_order(part: int) -> None:
     met: Counter[str] = Counter()
     for seed in range(part * SEEDS_A_PART, (part + 1) * SEEDS_A_PART):
         try:
-            met += Schedule(seed).run().met
+            met += Schedule(seed).run().coverage
         except AssertionError as error:
             raise AssertionError(f"Schedule({seed}).run() fails: {error}") from error
     assert MET - set(met) == set()

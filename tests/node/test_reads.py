@@ -8,28 +8,28 @@ import pytest
 
 from resplock import limits
 from resplock.errors import CommandError
-from resplock.node.batches import Answers, Client
-from resplock.node.reads import Reads, answer
+from resplock.node.batches import Client, Replies
+from resplock.node.reads import Reads, evaluate
 from resplock.operations import (
     Acquire,
-    CheckVersion,
-    CountKeys,
-    CountLocks,
-    DumpString,
+    CheckFencingToken,
+    DbSize,
+    Dump,
+    Exists,
+    ExpireOverdue,
     GetBackoff,
     GetLock,
     GetStats,
     GetString,
-    GetStrings,
     GetTtl,
     GetType,
     KeepAlive,
-    Kept,
+    KeepAliveResult,
     ListLocks,
+    MGet,
     Operation,
     Query,
     Result,
-    Settle,
     Stats,
     encode_batch,
 )
@@ -37,7 +37,7 @@ from resplock.raft.core import RaftCore
 from resplock.raft.messages import PAYLOAD_BYTES_MAX
 from resplock.raft.ready import ReadState
 from resplock.state.table import LockTable
-from resplock.types import Index, StampMs
+from resplock.types import Index, TimestampMs
 from tests.node.servers import Caller, Server, acquire, name
 
 
@@ -68,19 +68,19 @@ class Fixture:
     def __init__(self) -> None:
         self.core: RaftCore = Server().lead().node.core
         self.reads = Reads()
-        self.answers: Answers = []
+        self.answers: Replies = []
         self.table = LockTable()
         self.last_index = 0
         self.apply(0, acquire("a", ttl_ms=100), acquire("b", ttl_ms=0))
 
     def apply(self, stamp_ms: int, *operations: Operation) -> None:
-        self.table.apply(Index(self.last_index + 1), StampMs(stamp_ms), operations)
+        self.table.apply(Index(self.last_index + 1), TimestampMs(stamp_ms), operations)
         self.last_index += max(len(operations), 1)
 
     def ask(self, *asked: tuple[Client, Query]) -> ReadState:
-        self.reads.asked += asked
+        self.reads.queued += asked
         self.reads.start(self.core)
-        assert self.reads.asked == []
+        assert self.reads.queued == []
         return ReadState(self.round(), Index(2))
 
     def round(self) -> int:
@@ -89,13 +89,13 @@ class Fixture:
         return read.read_id
 
     def finish(self, read: ReadState, stamp_ms: int) -> list[bytes] | None:
-        names = self.reads.finish(read, self.table, StampMs(stamp_ms), self.answers)
+        names = self.reads.finish(read, self.table, TimestampMs(stamp_ms), self.answers)
         return None if names is None else [bytes(each) for each in names]
 
     def settle(self, stamp_ms: int) -> None:
         """An entry is applied that ends what is due."""
         self.apply(stamp_ms)
-        self.reads.finish_deferred(self.table, StampMs(stamp_ms), self.answers)
+        self.reads.finish_deferred(self.table, TimestampMs(stamp_ms), self.answers)
 
     def take(self) -> list[tuple[Client | None, Result]]:
         answers = [(client, result) for client, [result] in self.answers]
@@ -108,8 +108,8 @@ def fixture() -> Fixture:
     return Fixture()
 
 
-def version(key: str, number: int) -> CheckVersion:
-    return CheckVersion(name(key), number)
+def version(key: str, number: int) -> CheckFencingToken:
+    return CheckFencingToken(name(key), number)
 
 
 # --- rounds --------------------------------------------------------------------------------------
@@ -131,17 +131,17 @@ def test_a_round_is_answered_once(fixture: Fixture) -> None:
 
 def test_what_cannot_be_asked_now_waits(fixture: Fixture) -> None:
     fixture.core.step_down()
-    fixture.reads.asked.append((ONE, version("a", 1)))
+    fixture.reads.queued.append((ONE, version("a", 1)))
     fixture.reads.start(fixture.core)
-    assert fixture.reads.asked == [(ONE, version("a", 1))]
+    assert fixture.reads.queued == [(ONE, version("a", 1))]
 
 
 def test_a_lost_round_is_asked_again_before_what_was_asked_since(fixture: Fixture) -> None:
     first = fixture.ask((ONE, version("a", 1)), (TWO, version("a", 2)))
     second = fixture.ask((ONE, version("a", 3)))
-    fixture.reads.asked.append((ONE, version("a", 4)))
-    fixture.reads.lose([first.read_id, second.read_id])
-    assert fixture.reads.asked == [
+    fixture.reads.queued.append((ONE, version("a", 4)))
+    fixture.reads.requeue([first.read_id, second.read_id])
+    assert fixture.reads.queued == [
         (ONE, version("a", 1)),
         (TWO, version("a", 2)),
         (ONE, version("a", 3)),
@@ -152,7 +152,7 @@ def test_a_lost_round_is_asked_again_before_what_was_asked_since(fixture: Fixtur
 
 
 def test_a_refused_query_is_answered_with_the_error(fixture: Fixture) -> None:
-    result = answer(fixture.table, ListLocks(0, cursor=b"nonsense"), StampMs(1))
+    result = evaluate(fixture.table, ListLocks(0, cursor=b"nonsense"), TimestampMs(1))
     assert isinstance(result, CommandError)
 
 
@@ -168,14 +168,14 @@ def test_a_refused_query_is_answered_with_the_error(fixture: Fixture) -> None:
         (GetString(name("a")), [name("a")]),
         (GetTtl(name("a"), 1), [name("a")]),
         (GetType(name("a")), [name("a")]),
-        (DumpString(name("a")), [name("a")]),
-        (CountKeys((name("b"), name("a"))), [name("a")]),
+        (Dump(name("a")), [name("a")]),
+        (Exists((name("b"), name("a"))), [name("a")]),
         (GetLock(name("b")), None),
         (version("b", 2), None),
         (GetBackoff(name("b")), None),
         (ListLocks(0), []),
         (GetStats(), []),
-        (CountLocks(0), []),
+        (DbSize(0), []),
     ],
 )
 def test_what_meets_an_overdue_hold_is_answered_once_the_log_has_ended_it(
@@ -186,17 +186,17 @@ def test_what_meets_an_overdue_hold_is_answered_once_the_log_has_ended_it(
     assert client is ONE
     assert fixture.finish(fixture.ask((ONE, query)), 100) == names
     if names is None:
-        assert not fixture.reads.are_deferred
+        assert not fixture.reads.has_deferred
         assert len(fixture.take()) == 1
         return
-    assert fixture.reads.are_deferred
+    assert fixture.reads.has_deferred
     assert fixture.take() == []
     fixture.settle(100)
     [(client, after)] = fixture.take()
     assert client is ONE
-    assert after == answer(fixture.table, query, StampMs(100))
+    assert after == evaluate(fixture.table, query, TimestampMs(100))
     assert after != before
-    assert not fixture.reads.are_deferred
+    assert not fixture.reads.has_deferred
 
 
 def test_an_entry_that_ends_nothing_of_it_answers_nothing(fixture: Fixture) -> None:
@@ -216,7 +216,7 @@ def test_one_clients_queries_wait_for_those_before_them(fixture: Fixture) -> Non
     )
     assert fixture.finish(read, 100) == [name("a")]
     assert fixture.take() == [(ONE, 1), (TWO, 1)]
-    assert fixture.finish(fixture.ask((ONE, CountLocks(1)), (TWO, version("b", 9))), 101) == []
+    assert fixture.finish(fixture.ask((ONE, DbSize(1)), (TWO, version("b", 9))), 101) == []
     assert fixture.take() == [(TWO, 0)], "of a later round too"
     fixture.settle(101)
     assert fixture.take() == [(ONE, 0), (ONE, 1), (ONE, 0)]
@@ -235,11 +235,13 @@ def test_each_overdue_hold_is_settled_once(fixture: Fixture) -> None:
 
 def test_so_many_overdue_holds_are_settled_at_once(fixture: Fixture) -> None:
     """The entry has to fit into a message. The other holds end with time, as all do."""
-    names = [name(f"{at:0{limits.KEY_BYTES_MAX}}") for at in range(limits.SETTLED_AT_ONCE + 1)]
+    names = [
+        name(f"{at:0{limits.KEY_BYTES_MAX}}") for at in range(limits.OVERDUE_LOCKS_PER_ENTRY + 1)
+    ]
     fixture.apply(0, *(Acquire(each, b"me", 50) for each in names))
-    every = GetStrings(tuple(names))
+    every = MGet(tuple(names))
     assert fixture.finish(fixture.ask((ONE, every), (TWO, every)), 99) == names[:-1]
-    settle = Settle(tuple(names[:-1]))
+    settle = ExpireOverdue(tuple(names[:-1]))
     assert len(encode_batch([settle])) <= PAYLOAD_BYTES_MAX
     fixture.apply(99, settle)
     fixture.settle(99)
@@ -251,9 +253,9 @@ def test_when_the_leadership_is_lost_all_is_asked_again_in_the_old_order(fixture
     fixture.finish(fixture.ask(*deferred), 100)
     first = fixture.ask((ONE, version("b", 3)), (TWO, version("b", 4)))
     second = fixture.ask((ONE, version("b", 5)))
-    fixture.reads.asked.append((ONE, GetStats()))
-    fixture.reads.lose_all()
-    assert fixture.reads.asked == [
+    fixture.reads.queued.append((ONE, GetStats()))
+    fixture.reads.requeue_all()
+    assert fixture.reads.queued == [
         *deferred,
         (ONE, version("b", 3)),
         (TWO, version("b", 4)),
@@ -278,19 +280,19 @@ def test_a_read_waits_for_an_entry_that_is_applied_in_pieces(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     """A turn that has applied for long leaves the rest to the next one, with the reads behind it."""
-    monkeypatch.setattr(limits, "KEEPALIVE_PIECE", 1)
+    monkeypatch.setattr(limits, "KEEPALIVE_HOLDS_PER_YIELD", 1)
     server = Server().lead()
     server.do(*(acquire(key) for key in "abc"))
     owner, reader = Caller(), Caller()
     server.node.submit(owner, [KeepAlive(b"me", 60_000)])
     late_turn(server)
-    server.node.ask(reader, GetLock(name("c")))
+    server.node.submit_query(reader, GetLock(name("c")))
     late_turn(server)
     late_turn(server)
     assert (owner.take(), reader.take()) == ([], [])
     late_turn(server)
     late_turn(server)
-    assert owner.take() == [Kept(3)]
+    assert owner.take() == [KeepAliveResult(3)]
     [lock] = reader.take()
     assert lock.ttl_ms == 60_000
 
@@ -298,12 +300,12 @@ def test_a_read_waits_for_an_entry_that_is_applied_in_pieces(
 def late_turn(server: Server) -> None:
     """A turn that applies as little as it can."""
     node = server.node
-    node.gather(server.now_ms, server.unix_ms)
-    while node.has_ready() and not node.has_applied_enough:
+    node.start_turn(server.now_ms, server.unix_ms)
+    while node.has_ready() and not node.is_apply_budget_spent:
         ready = node.ready()
         server.log.persist(ready)
         node.advance(ready, lambda: True)
-    for caller, results in node.take_answers():
+    for caller, results in node.take_replies():
         if caller is not None:
             caller.deliver(results)
 
@@ -314,11 +316,11 @@ def test_an_unexpected_error_is_that_of_one_query(monkeypatch: pytest.MonkeyPatc
 
     server = Server().lead()
     server.do(acquire("a"))
-    monkeypatch.setattr("resplock.node.reads.queries.answer", fail)
-    for found in (server.look(GetLock(name("a"))), server.node.peek(GetLock(name("a")))):
+    monkeypatch.setattr("resplock.node.reads.queries.evaluate", fail)
+    for found in (server.look(GetLock(name("a"))), server.node.query_stale(GetLock(name("a")))):
         assert isinstance(found, CommandError)
         assert found.text == "internal error (this is a bug, please report it): KeyError: 'a fault'"
-    assert [type(fault) for fault in server.node.take_faults()] == [KeyError, KeyError]
-    assert server.node.take_faults() == []
+    assert [type(fault) for fault in server.node.take_query_errors()] == [KeyError, KeyError]
+    assert server.node.take_query_errors() == []
     monkeypatch.undo()
     assert not isinstance(server.look(GetLock(name("a"))), CommandError)

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from resplock import limits
-from resplock.operations import Acquire, CountLocks, GetLock, Granted, Loading, LockInfo
+from resplock.operations import Acquire, DbSize, GetLock, Granted, Loading, LockInfo
 from resplock.types import lock_name
 from tests.node.servers import Caller, Server, Trio
 
@@ -15,7 +15,7 @@ COMMANDS = 300
 @pytest.fixture(autouse=True)
 def _a_short_log_is_long(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(limits, "APPLIED_PER_TURN", 1)
-    monkeypatch.setattr(limits, "BEHIND_MAX", 50)
+    monkeypatch.setattr(limits, "APPLY_LAG_MAX", 50)
 
 
 def acquire(number: int) -> Acquire:
@@ -56,7 +56,7 @@ def test_a_leader_that_starts_keeps_its_leadership_and_says_that_it_is_loading(t
     callers = {name: Caller() for name in ("n1", "n2")}
     for name, caller in callers.items():
         trio[name].node.submit(caller, [acquire(COMMANDS)])
-        trio[name].node.ask(caller, CountLocks(0))
+        trio[name].node.submit_query(caller, DbSize(0))
     assert leader.node.is_loading
     trio.pass_time(2 * leader.settings.election_timeout_ms + 100)
     assert leader.node.is_loading
@@ -77,7 +77,7 @@ def test_a_leader_that_starts_keeps_its_leadership_and_says_that_it_is_loading(t
 def test_what_is_asked_a_moment_too_early_waits(
     trio: Trio, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(limits, "BEHIND_MAX", COMMANDS - 50)
+    monkeypatch.setattr(limits, "APPLY_LAG_MAX", COMMANDS - 50)
     restart(trio, "n1", "n2", "n3")
     leader, caller = elect(trio, "n2"), Caller()
     leader.node.submit(caller, [acquire(COMMANDS)])
@@ -92,14 +92,14 @@ def test_a_follower_that_starts_has_the_leader_answer(trio: Trio) -> None:
     trio.pass_time(100)
     follower = trio["n3"]
     assert follower.node.is_loading
-    assert follower.node.peek(GetLock(acquire(1).name)) == Loading()
+    assert follower.node.query_stale(GetLock(acquire(1).name)) == Loading()
     caller = Caller()
     follower.node.submit(caller, [acquire(COMMANDS)])
     trio.pass_time(100)
     assert [type(result) for result in caller.take()] == [Granted]
     assert follower.node.is_loading
     trio.pass_time(10 * COMMANDS)
-    assert isinstance(follower.node.peek(GetLock(acquire(1).name)), LockInfo)
+    assert isinstance(follower.node.query_stale(GetLock(acquire(1).name)), LockInfo)
 
 
 def test_a_turn_ends_before_a_long_log_is_applied() -> None:
@@ -110,7 +110,7 @@ def test_a_turn_ends_before_a_long_log_is_applied() -> None:
     server.node.core.campaign()
     server.turn()
     assert 0 < server.node.core.applied_index < 5
-    assert server.node.busy
+    assert server.node.has_pending_work
 
 
 def test_no_snapshot_holds_it_up(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from resplock import levels
 from resplock.node.batches import Batch
-from resplock.node.messages import Forward
+from resplock.node.messages import ForwardCommands
 from resplock.node.senders import senders_of
-from resplock.operations import Busy, Senders, decode_sent
+from resplock.operations import Busy, Senders, decode_batch_with_senders
 from resplock.raft.entries import EntryKind
 from resplock.types import NodeId
 from tests.node.servers import Caller, Server, acquire, led_by_n1, release
@@ -21,7 +21,7 @@ def caller(sender: bytes) -> Caller:
 def last_senders(server: Server) -> Senders | None:
     """Who has sent the commands of the last entry that has any."""
     runs = [entry for entry in server.entries if entry.kind is EntryKind.BATCH]
-    return decode_sent(runs[-1].payload)[1]
+    return decode_batch_with_senders(runs[-1].payload)[1]
 
 
 def test_an_entry_says_who_has_sent_its_commands() -> None:
@@ -41,14 +41,14 @@ def test_those_of_other_nodes_come_with_their_commands() -> None:
     for server in trio.servers.values():
         lock = server.node.table.locks.get(acquire("b").name)
         assert lock is not None
-        assert lock.holds[0].by == b"two"
+        assert lock.holds[0].sender == b"two"
 
 
 def test_nothing_is_counted_if_each_has_sent_one_command() -> None:
     """Whether they have come from another node or not."""
     leader = led_by_n1(level=levels.NEWEST)["n1"]
     two = Senders((b"one", b"two"))
-    forwarded = Forward(leader.node.core.term, 9, [acquire("a"), acquire("b")], senders=two)
+    forwarded = ForwardCommands(leader.node.core.term, 9, [acquire("a"), acquire("b")], senders=two)
     leader.node.receive(NodeId("n2"), forwarded)
     leader.node.submit(caller(b"three"), [acquire("c")])
     leader.turn()
@@ -70,7 +70,7 @@ def test_senders_that_do_not_fit_the_commands_are_left_out() -> None:
     leader = trio["n1"]
     wrong = Senders((b"one", b"two"), (1, 1_000))
     term = leader.node.core.term
-    leader.node.receive(NodeId("n2"), Forward(term, 9, [acquire("a")], senders=wrong))
+    leader.node.receive(NodeId("n2"), ForwardCommands(term, 9, [acquire("a")], senders=wrong))
     trio.settle()
     assert acquire("a") in leader.commands()
     assert last_senders(leader) is None
@@ -88,5 +88,5 @@ def test_commands_that_are_refused_without_an_entry_have_no_sender_in_it() -> No
     batch = Batch()
     batch.add(caller(b"one"), [acquire("a"), acquire("b")])
     batch.add(caller(b"two"), [acquire("c")])
-    batch.refused = {1: Busy("")}
+    batch.rejections = {1: Busy("")}
     assert senders_of(batch) == Senders((b"one", b"two"))

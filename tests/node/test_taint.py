@@ -5,14 +5,14 @@ from __future__ import annotations
 import pytest
 
 from resplock import levels, limits
-from resplock.node.administration import SkipCommand
+from resplock.node.admin_requests import SkipCommand
 from resplock.operations import Done, GetString, NoLeader, SetString
-from resplock.raft.entries import EntryKind, skipped_by
+from resplock.raft.entries import EntryKind, skipped_range_of
 from resplock.state.snapshots import restore
 from resplock.state.table import LockTable
 from tests.node.servers import Caller, Server, Trio, name
-from tests.node.test_comparison import pass_until
-from tests.node.test_skipping import (
+from tests.node.test_consistency_check import pass_until
+from tests.node.test_poison_entries import (
     POISON,
     WORSE,
     Bug,
@@ -58,11 +58,11 @@ def with_tainted_snapshot(bug: Bug, level: int = levels.NEWEST) -> Trio:
 
 def isolate(trio: Trio, id: str) -> None:
     trio.unlink(trio[id])
-    trio.alone = {id}
+    trio.isolated = {id}
 
 
 def reconnect(trio: Trio, id: str) -> None:
-    trio.alone = set()
+    trio.isolated = set()
     trio.link(trio[id])
 
 
@@ -72,8 +72,8 @@ def check_recovery(trio: Trio, id: str) -> None:
 
     def has_recovered() -> bool:
         core = server.node.core
-        if core.skips.between(1, core.last_index, core.commit_index) and has_poison(server):
-            assert isinstance(server.node.peek(GetString(POISON.name)), NoLeader)
+        if core.skips.indexes_between(1, core.last_index, core.commit_index) and has_poison(server):
+            assert isinstance(server.node.query_stale(GetString(POISON.name)), NoLeader)
         return are_well(trio) and not has_poison(server)
 
     pass_until(trio, has_recovered)
@@ -106,12 +106,15 @@ def test_a_restart_after_the_skip_entry_has_arrived_does_not_hide_it(bug: Bug) -
     with pytest.MonkeyPatch.context() as patch:
         stop_snapshots(trio, patch)
         reconnect(trio, "n3")
-        pass_until(trio, lambda: trio["n3"].node.core.is_unfit)
+        pass_until(trio, lambda: trio["n3"].node.core.is_degraded)
     node = trio["n3"].node
-    assert node.fitness.why == f"its snapshot contains the skipped command at log index {index}"
+    assert (
+        node.state_health.reason
+        == f"its snapshot contains the skipped command at log index {index}"
+    )
     assert not node.may_send_snapshot
     assert not node.is_between_entries
-    assert not node.needs_rebuilding
+    assert not node.needs_rebuild
     trio.update("n3", levels.NEWEST)
     check_recovery(trio, "n3")
 
@@ -119,7 +122,7 @@ def test_a_restart_after_the_skip_entry_has_arrived_does_not_hide_it(bug: Bug) -
 def propose_skip(trio: Trio) -> tuple[Server, Server]:
     """Have the leader append the SKIP entry without sending it. Return the leader and its follower."""
     leader = leader_of(trio)
-    leader.node.administer(Caller(), SkipCommand(failed_index(trio)))
+    leader.node.submit_admin(Caller(), SkipCommand(failed_index(trio)))
     while EntryKind.SKIP not in leader.kinds():
         leader.pass_time(10)
     return leader, trio["n2" if leader.id == "n1" else "n1"]
@@ -149,7 +152,7 @@ def test_an_uncommitted_skip_entry_keeps_its_proposer_from_a_tainted_snapshot(bu
     leader.node.core.commit_to(index)
     leader.turn()
     assert has_poison(leader)
-    assert not leader.node.core.is_unfit
+    assert not leader.node.core.is_degraded
     assert not leader.node.is_between_entries
 
 
@@ -174,9 +177,9 @@ def test_a_tainted_leader_makes_way_for_stuck_nodes(bug: Bug) -> None:
         trio.pass_time(100)
         reconnect(trio, "n3")
         pass_until(trio, lambda: n3.node.core.last_index == trio["n1"].node.core.last_index)
-        pass_until(trio, lambda: bool(n3.node.fitness.tainted))
+        pass_until(trio, lambda: bool(n3.node.state_health.taint_reason))
         leader_of(trio).node.core.step_down()
-        n3.node.core.now += limits.UNFIT_TIMEOUTS * n3.config.election_ticks
+        n3.node.core.now += limits.DEGRADED_CAMPAIGN_TIMEOUTS * n3.config.election_ticks
         n3.node.core.campaign()
         trio.settle()
         assert n3.node.core.is_leader
@@ -189,7 +192,7 @@ def test_a_tainted_leader_makes_way_for_stuck_nodes(bug: Bug) -> None:
 def test_a_tainted_snapshot_that_is_finished_late_is_replaced(bug: Bug) -> None:
     trio = applied_by_n3_alone(bug)
     n3 = trio["n3"]
-    meta, snapshot = n3.node.begin_snapshot()
+    meta, snapshot = n3.node.start_snapshot()
     chunks = list(iter(snapshot.next_chunk, None))
     assert skip(trio, failed_index(trio)) == Done()
     reconnect(trio, "n3")
@@ -211,14 +214,14 @@ def test_a_rebuild_from_a_snapshot_that_was_replaced_while_it_was_read_is_droppe
     server.lead()
     server.node.submit(Caller(), [POISON])
     server.pass_time(1_000)
-    meta, _ = server.node.begin_snapshot()
+    meta, _ = server.node.start_snapshot()
     monkeypatch.setattr(server, "rebuild", lambda: None)
     server.do(WORSE)
     server.node.snapshot_taken(meta, 1)
-    rebuilding = server.node.rebuild(LockTable(), 0)
+    rebuilding = server.node.start_rebuild(LockTable(), 0)
     assert rebuilding.work(lambda: False)
-    assert not server.node.rebuilt(rebuilding)
-    assert server.node.needs_rebuilding
+    assert not server.node.finish_rebuild(rebuilding)
+    assert server.node.needs_rebuild
 
 
 def snapshot_before_skip_entry(server: Server, patch: pytest.MonkeyPatch) -> None:
@@ -230,7 +233,10 @@ def snapshot_before_skip_entry(server: Server, patch: pytest.MonkeyPatch) -> Non
         real()
         applied = server.node.core.applied_index
         for entry in server.entries:
-            if entry.kind is EntryKind.SKIP and skipped_by(entry).last <= applied < entry.first:
+            if (
+                entry.kind is EntryKind.SKIP
+                and skipped_range_of(entry).last <= applied < entry.first
+            ):
                 server.snapshot()
 
     patch.setattr(server, "work", work)

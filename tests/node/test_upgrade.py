@@ -6,7 +6,7 @@ import pytest
 
 from resplock import levels
 from resplock.errors import CommandError
-from resplock.node.administration import RaiseLevel, RemoveServer
+from resplock.node.admin_requests import RaiseLevel, RemoveServer
 from resplock.operations import Done
 from resplock.raft.entries import EntryKind
 from resplock.types import NodeId
@@ -37,7 +37,7 @@ def in_force(trio: Trio) -> list[int]:
 
 def upgrade(trio: Trio, name: str) -> object:
     operator = Caller()
-    trio[name].node.administer(operator, RaiseLevel())
+    trio[name].node.submit_admin(operator, RaiseLevel())
     trio.pass_time(300)
     [answer] = operator.take()
     return answer.text if isinstance(answer, CommandError) else answer
@@ -73,12 +73,12 @@ def test_a_node_of_an_older_release_holds_it_back(older: str) -> None:
 def test_a_node_that_is_down_holds_it_back_for_it_may_return_as_it_was() -> None:
     trio = trio_of(NEW, NEW, NEW)
     trio.unlink(trio["n3"])
-    trio.alone = {"n3"}
+    trio.isolated = {"n3"}
     trio.pass_time(2 * WAIT_MS)
     assert in_force(trio) == [OLD] * 3
     assert said(trio) == f"feature level {NEW} is waiting for n3 to be connected"
     trio.update("n3", OLD)
-    trio.alone = set()
+    trio.isolated = set()
     trio.pass_time(2 * WAIT_MS)
     assert in_force(trio) == [OLD] * 3
 
@@ -135,7 +135,7 @@ def test_it_stays_through_restarts_snapshots_removals_and_elections() -> None:
     trio.pass_time(200)
     assert in_force(trio) == [NEW] * 3
     operator = Caller()
-    trio["n1"].node.administer(operator, RemoveServer(NodeId("n3")))
+    trio["n1"].node.submit_admin(operator, RemoveServer(NodeId("n3")))
     trio.pass_time(300)
     assert operator.take() == [Done()]
     lose_leadership(trio, trio["n1"])

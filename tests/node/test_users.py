@@ -11,16 +11,16 @@ from collections.abc import Sequence
 import pytest
 
 from resplock import levels
-from resplock.node.messages import Forward, NodeMessage, NotProposed, Outdated
+from resplock.node.messages import AclOutdated, ForwardCommands, NodeMessage, NotProposed
 from resplock.operations import (
+    AclDelUser,
+    AclSetUser,
     Busy,
-    DeleteUsers,
     GetLock,
     KeepAlive,
     LockInfo,
     Numbers,
     Operation,
-    PutUser,
     Result,
     User,
 )
@@ -51,7 +51,8 @@ def change(trio: Trio, *names: bytes, at: str = "n1") -> None:
     """Change the rules of these users, on all nodes."""
     caller, users = Caller(), trio[at].node.table.users
     changes = [
-        PutUser(User(name), user.changed_at if (user := users.get(name)) else 0) for name in names
+        AclSetUser(User(name), user.changed_at if (user := users.get(name)) else 0)
+        for name in names
     ]
     trio[at].node.submit(caller, changes)
     trio.settle()
@@ -71,8 +72,8 @@ def ask(server: Server, user: bytes, *operations: Operation) -> Caller:
 
 def intercept(server: Server) -> list[NodeMessage]:
     """Take the messages that are on their way from this server."""
-    messages = [message for _, message in server.mail]
-    server.mail.clear()
+    messages = [message for _, message in server.node_outbox]
+    server.node_outbox.clear()
     return messages
 
 
@@ -114,7 +115,7 @@ def test_what_may_go_on_is_asked_by_the_present_rules(
     change(trio, b"ann")
     deliver(late, N2, trio["n1"])
     trio.settle()
-    assert kinds(ann.take()) == ["Kept"]
+    assert kinds(ann.take()) == ["KeepAliveResult"]
     assert times(trio, KeepAlive(b"ann")) == 0
     assert times(trio, KeepAlive(b"ann", user=b"ann")) == 1
 
@@ -123,7 +124,7 @@ def test_who_was_deleted_gets_nothing_done(trio: Trio) -> None:
     change(trio, b"ann")
     ann = ask(trio["n3"], b"ann", acquire("a"))
     late = intercept(trio["n3"])
-    trio["n1"].do(DeleteUsers((b"ann",)))
+    trio["n1"].do(AclDelUser((b"ann",)))
     trio.settle()
     trio.pass_time(100)
     deliver(late, N3, trio["n1"])
@@ -138,12 +139,12 @@ def test_commands_wait_until_their_node_follows_the_change(trio: Trio) -> None:
     follower = trio["n2"]
     ann, bob = ask(follower, b"ann", acquire("a")), ask(follower, b"bob", acquire("b"))
     [first, second] = intercept(follower)
-    users_at = follower.node.table.users.changed_at
-    follower.node.receive(N1, Outdated(first.serial, users_at + 1))
-    follower.node.receive(N1, Outdated(second.serial, users_at + 1))
+    acl_index = follower.node.table.users.changed_at
+    follower.node.receive(N1, AclOutdated(first.serial, acl_index + 1))
+    follower.node.receive(N1, AclOutdated(second.serial, acl_index + 1))
     follower.turn()
-    assert not follower.mail
-    assert not follower.node.busy, "it has nothing to do but to wait"
+    assert not follower.node_outbox
+    assert not follower.node.has_pending_work, "it has nothing to do but to wait"
     change(trio, b"ann")
     assert ann.take() == [WITHDRAWN]
     assert kinds(bob.take()) == ["Granted"]
@@ -162,11 +163,11 @@ def test_later_commands_of_a_round_are_sent_back_with_the_first(trio: Trio) -> N
     follower.node.submit(bob, [acquire("b")])
     follower.turn()
     late += intercept(follower)
-    assert len({message.users_at for message in late if isinstance(message, Forward)}) == 2
+    assert len({message.acl_index for message in late if isinstance(message, ForwardCommands)}) == 2
     deliver(late, N2, trio["n1"])
     trio["n1"].turn()
     answers = intercept(trio["n1"])
-    assert kinds(answers) == ["Outdated"] * 3
+    assert kinds(answers) == ["AclOutdated"] * 3
     deliver(answers, N1, follower)
     trio.settle()
     assert kinds(bob.take()) == ["Granted", "Released", "Granted"]
@@ -184,7 +185,7 @@ def test_each_node_has_rounds_of_its_own(trio: Trio) -> None:
     [forwarded] = intercept(trio["n3"])
     deliver([forwarded], N3, trio["n1"])
     trio["n1"].turn()
-    assert kinds(intercept(trio["n1"])) == ["Outdated"], "for n2; n3 was not behind"
+    assert kinds(intercept(trio["n1"])) == ["AclOutdated"], "for n2; n3 was not behind"
     trio.settle()
     assert kinds(again.take()) == ["Granted"]
     assert kinds(bobs[1].take()) == ["Granted"]
@@ -196,7 +197,9 @@ def test_commands_that_the_leader_gathers_are_sent_back_when_users_change(trio: 
     leader, busy = trio["n1"], Caller()
     user = leader.node.table.users.get(b"ann")
     assert user is not None
-    leader.node.submit(busy, [PutUser(User(b"ann"), user.changed_at), acquire("x"), acquire("y")])
+    leader.node.submit(
+        busy, [AclSetUser(User(b"ann"), user.changed_at), acquire("x"), acquire("y")]
+    )
     leader.turn()
     ann, bob = ask(trio["n2"], b"ann", acquire("a")), ask(trio["n3"], b"bob", acquire("b"))
     for id in (N2, N3):
@@ -214,7 +217,8 @@ def test_several_changes_at_once_concern_everybody_whom_they_name(trio: Trio) ->
     change(trio, b"ann", b"bob", b"cid")
     leader, users = trio["n1"], trio["n1"].node.table.users
     changes = [
-        PutUser(User(name), users.all()[at].changed_at) for at, name in enumerate((b"ann", b"bob"))
+        AclSetUser(User(name), users.all()[at].changed_at)
+        for at, name in enumerate((b"ann", b"bob"))
     ]
     leader.node.submit(Caller(), [*changes, acquire("x"), acquire("y")])
     leader.turn()
@@ -240,7 +244,7 @@ def test_a_late_answer_does_not_disturb_commands_that_came_back(trio: Trio) -> N
     late = intercept(follower)
     trio["n1"].turn()
     for id in ("n2", "n3", "n1"):
-        trio.carry()
+        trio.deliver_all()
         trio[id].turn()
     answers = intercept(trio["n1"])
     assert kinds(answers) == ["Results"]
@@ -261,7 +265,7 @@ def test_what_another_leader_has_not_taken_is_checked_again(trio: Trio) -> None:
     """The commands come back long after their node has followed the change."""
     change(trio, b"ann", b"bob")
     ann, bob = ask(trio["n2"], b"ann", acquire("a")), ask(trio["n2"], b"bob", acquire("b"))
-    late = [message for message in intercept(trio["n2"]) if isinstance(message, Forward)]
+    late = [message for message in intercept(trio["n2"]) if isinstance(message, ForwardCommands)]
     change(trio, b"ann")
     lose_leadership(trio, trio["n1"])
     deliver([NotProposed(message.serial) for message in late], N1, trio["n2"])
@@ -275,13 +279,13 @@ def test_what_another_leader_has_not_taken_is_checked_again(trio: Trio) -> None:
 def test_what_a_former_leader_proposed_in_vain_is_checked_again(trio: Trio) -> None:
     change(trio, b"ann", b"bob")
     former = trio["n1"]
-    trio.alone = {"n1"}
+    trio.isolated = {"n1"}
     ann, bob = ask(former, b"ann", acquire("a")), ask(former, b"bob", acquire("b"))
     lose_leadership(trio, former)
-    trio.alone = {"n1"}
+    trio.isolated = {"n1"}
     trio.elect("n2")
     change(trio, b"ann", at="n2")
-    trio.alone = set()
+    trio.isolated = set()
     trio.pass_time(300)
     assert ann.take() == [WITHDRAWN]
     assert kinds(bob.take()) == ["Granted"]
@@ -295,27 +299,27 @@ def test_a_new_leader_applies_the_changes_in_its_log_first(trio: Trio) -> None:
     former, new, admin = trio["n1"], trio["n2"], Caller()
     user = former.node.table.users.get(b"ann")
     assert user is not None
-    former.node.submit(admin, [PutUser(User(b"ann"), user.changed_at)])
+    former.node.submit(admin, [AclSetUser(User(b"ann"), user.changed_at)])
     former.turn()
-    trio.carry()
+    trio.deliver_all()
     new.turn()
     trio["n3"].turn()
-    trio.carry()
+    trio.deliver_all()
     former.turn()
     assert kinds(admin.take()) == ["Numbers"]
     lose_leadership(trio, former)
-    trio.alone = {"n1"}
+    trio.isolated = {"n1"}
     assert new.node.table.users.changed_at == user.changed_at + 1, "that of bob"
     callers = [Caller(b"ann"), Caller(b"bob")]
     new.node.core.campaign()
     for server in (new, trio["n3"], new, trio["n3"], new):
         server.work()
-        trio.carry()
+        trio.deliver_all()
     assert new.node.core.is_leader
     for caller in callers:
         new.node.submit(caller, [acquire(caller.user.decode())])
     late = ask(trio["n3"], b"ann", acquire("late"))
-    trio.carry()
+    trio.deliver_all()
     trio.settle()
     trio.pass_time(100)
     assert kinds(callers[0].take()) == ["Busy"]
@@ -334,25 +338,25 @@ def test_a_node_that_redirects_does_not_insist(trio: Trio) -> None:
     follower.node.disconnect(follower.node.client_id(1))
     follower.turn()
     [forwarded] = intercept(follower)
-    follower.node.receive(N1, Outdated(forwarded.serial, 1000))
+    follower.node.receive(N1, AclOutdated(forwarded.serial, 1000))
     follower.turn()
     follower.turn()
-    assert not follower.mail
+    assert not follower.node_outbox
 
 
 def test_a_node_that_was_restarted_waits_for_what_it_has_missed(trio: Trio) -> None:
     change(trio, b"ann")
     restarted = trio["n3"]
-    trio.alone = {"n3"}
+    trio.isolated = {"n3"}
     change(trio, b"ann")
     trio.unlink(restarted)
     restarted.incarnation += 1
     restarted.start()
-    trio.alone = set()
+    trio.isolated = set()
     trio.link(restarted)
-    assert not restarted.node.is_abreast
+    assert not restarted.node.is_caught_up
     trio.pass_time(200)
-    assert restarted.node.is_abreast
+    assert restarted.node.is_caught_up
     assert restarted.node.table.users.changed_at == trio["n1"].node.table.users.changed_at
 
 
@@ -362,12 +366,12 @@ def test_a_new_leader_does_not_know_yet_what_a_restarted_node_has_missed(trio: T
     restarted.start()
     core = trio["n1"].node.core
     old = core.term, core.commit_index
-    for commit_term, is_abreast in ((old[0], False), (old[0] + 1, True)):
+    for commit_term, is_caught_up in ((old[0], False), (old[0] + 1, True)):
         known = Heartbeat(old[0] + 1, N2, N3, old[1], commit_term, 0, 0)
         restarted.node.step(known)
         restarted.turn()
         assert restarted.node.core.applied_index == old[1]
-        assert restarted.node.is_abreast == is_abreast
+        assert restarted.node.is_caught_up == is_caught_up
 
 
 def test_queries_go_by_the_present_rules_too(trio: Trio) -> None:
@@ -375,22 +379,22 @@ def test_queries_go_by_the_present_rules_too(trio: Trio) -> None:
     change(trio, b"ann", b"bob")
     follower, ann, bob = trio["n2"], Caller(b"ann"), Caller(b"bob")
     for caller in (ann, bob):
-        follower.node.ask(caller, GetLock(name("a")))
+        follower.node.submit_query(caller, GetLock(name("a")))
     follower.turn()
     [late] = intercept(follower)
     trio["n1"].do(acquire("a"))
-    trio.alone = {"n2"}
+    trio.isolated = {"n2"}
     change(trio, b"ann")
     trio["n1"].node.receive(N2, late)
     trio["n1"].turn()
     [rejection] = intercept(trio["n1"])
-    assert isinstance(rejection, Outdated)
+    assert isinstance(rejection, AclOutdated)
     follower.node.receive(N1, rejection)
     follower.turn()
-    assert not follower.mail, "it waits until it knows the rules"
-    trio.alone = set()
+    assert not follower.node_outbox, "it waits until it knows the rules"
+    trio.isolated = set()
     trio.pass_time(200)
-    assert [str(result) for result in ann.take()] == [WITHDRAWN.what]
+    assert [str(result) for result in ann.take()] == [WITHDRAWN.reason]
     [info] = bob.take()
     assert isinstance(info, LockInfo)
 
@@ -400,18 +404,18 @@ def test_queries_that_wait_on_the_leader_are_withdrawn(trio: Trio) -> None:
     leader, ann, bob = trio["n1"], Caller(b"ann"), Caller(b"bob")
     user = leader.node.table.users.get(b"ann")
     assert user is not None
-    leader.node.submit(Caller(), [PutUser(User(b"ann"), user.changed_at)])
+    leader.node.submit(Caller(), [AclSetUser(User(b"ann"), user.changed_at)])
     leader.turn()
-    trio.carry()
+    trio.deliver_all()
     trio["n2"].turn()
     trio["n3"].turn()
-    trio.carry()
+    trio.deliver_all()
     for caller in (ann, bob, ann):
-        leader.node.ask(caller, GetLock(name("a")))
+        leader.node.submit_query(caller, GetLock(name("a")))
     leader.turn()
     assert leader.node.table.users.changed_at > user.changed_at + 1
     trio.settle()
-    assert [str(result) for result in ann.take()] == [WITHDRAWN.what] * 2
+    assert [str(result) for result in ann.take()] == [WITHDRAWN.reason] * 2
     assert bob.take() == [None]
 
 
@@ -426,12 +430,12 @@ def test_nothing_overtakes_commands_that_are_coming_back(trio: Trio) -> None:
         late += intercept(follower)
     change(trio, b"ann")
     [first, second] = late
-    assert isinstance(second, Forward)
-    follower.node.receive(N1, Outdated(second.serial, 0))
+    assert isinstance(second, ForwardCommands)
+    follower.node.receive(N1, AclOutdated(second.serial, 0))
     follower.node.submit(bob, [acquire("b")])
     follower.turn()
-    assert not follower.mail
-    assert not follower.node.busy
+    assert not follower.node_outbox
+    assert not follower.node.has_pending_work
     deliver([first], N2, trio["n1"])
     trio.settle()
     assert kinds(bob.take()) == ["Granted", "Released", "Granted"]

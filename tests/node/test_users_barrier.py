@@ -11,9 +11,9 @@ import pytest
 
 from resplock import levels, limits
 from resplock.node import leader as leader_module
-from resplock.operations import DeleteUsers, GetLock, Operation, PutUser, User
+from resplock.operations import AclDelUser, AclSetUser, GetLock, Operation, User
 from tests.node.servers import Caller, Server, Trio, acquire, led_by_n1, name
-from tests.node.test_skipping import POISON, Bug, trio_with
+from tests.node.test_poison_entries import POISON, Bug, trio_with
 from tests.node.test_users import WITHDRAWN, change, kinds, times
 
 BACKLOG = 6
@@ -25,40 +25,40 @@ def trio(monkeypatch: pytest.MonkeyPatch) -> Trio:
     trio = led_by_n1(level=levels.NEWEST, committed_bytes_max=1)
     change(trio, b"ann", b"bob")
     monkeypatch.setattr(limits, "APPLIED_PER_TURN", 1)
-    monkeypatch.setattr(limits, "GATHERED_ENOUGH", 1)
-    monkeypatch.setattr(limits, "FEW_CLIENTS", 0)
+    monkeypatch.setattr(limits, "BATCH_COMMANDS_TARGET", 1)
+    monkeypatch.setattr(limits, "QUORUM_ONLY_CLIENTS_MAX", 0)
     return trio
 
 
-def revocation(trio: Trio) -> PutUser:
+def revocation(trio: Trio) -> AclSetUser:
     ann = trio["n1"].node.table.users.get(b"ann")
     assert ann is not None
-    return PutUser(User(b"ann"), ann.changed_at)
+    return AclSetUser(User(b"ann"), ann.changed_at)
 
 
 def acknowledge_at_n2(trio: Trio, operation: Operation) -> Server:
     """Have n2 apply and acknowledge an operation that the leader and n3 have not applied. Return the
     leader."""
     leader, follower, admin = trio["n1"], trio["n2"], Caller()
-    users_at = leader.node.table.users.changed_at
+    acl_index = leader.node.table.users.changed_at
     for number in range(BACKLOG):
         leader.node.submit(Caller(), [acquire(f"load{number}")])
         leader.turn()
     follower.node.submit(admin, [operation])
     follower.turn()
-    trio.carry()
+    trio.deliver_all()
     leader.turn()
     for id in ("n2", "n3"):
-        trio.carry()
+        trio.deliver_all()
         trio[id].settle()
-    trio.carry()
+    trio.deliver_all()
     leader.node.core.announce_commit()
     leader.turn()
-    trio.carry()
+    trio.deliver_all()
     follower.settle()
     assert len(admin.take()) == 1
     assert leader.node.core.applied_index < follower.node.core.applied_index
-    assert leader.node.table.users.changed_at == trio["n3"].node.table.users.changed_at == users_at
+    assert leader.node.table.users.changed_at == trio["n3"].node.table.users.changed_at == acl_index
     return leader
 
 
@@ -72,7 +72,7 @@ def submit(trio: Trio, at: str, user: bytes) -> Caller:
 
 
 def forward(trio: Trio, follower: Server) -> None:
-    follower.node.gather(follower.now_ms, follower.unix_ms)
+    follower.node.start_turn(follower.now_ms, follower.unix_ms)
     for _, message in follower.node.take_messages():
         trio["n1"].node.receive(follower.id, message)
 
@@ -80,7 +80,7 @@ def forward(trio: Trio, follower: Server) -> None:
 @pytest.mark.parametrize("at", ["n1", "n3"])
 @pytest.mark.parametrize("deletes", [False, True])
 def test_a_write_after_the_acknowledgement_is_rejected(trio: Trio, at: str, deletes: bool) -> None:
-    acknowledge_at_n2(trio, DeleteUsers((b"ann",)) if deletes else revocation(trio))
+    acknowledge_at_n2(trio, AclDelUser((b"ann",)) if deletes else revocation(trio))
     ann, bob = submit(trio, at, b"ann"), submit(trio, at, b"bob")
     trio.pass_time(300)
     assert ann.take() == [WITHDRAWN]
@@ -93,21 +93,21 @@ def test_a_read_after_the_acknowledgement_is_rejected(trio: Trio, at: str) -> No
     leader = acknowledge_at_n2(trio, revocation(trio))
     ann, bob = Caller(b"ann"), Caller(b"bob")
     for caller in (ann, bob):
-        trio[at].node.ask(caller, GetLock(name("a")))
+        trio[at].node.submit_query(caller, GetLock(name("a")))
     if at != "n1":
         forward(trio, trio[at])
     for _ in range(2 * BACKLOG):  # n3 receives the leader's replies, but applies nothing
         leader.turn()
-        trio.carry()
+        trio.deliver_all()
         trio["n2"].settle()
-        trio.carry()
+        trio.deliver_all()
     trio.pass_time(300)
-    assert [str(result) for result in ann.take()] == [WITHDRAWN.what]
+    assert [str(result) for result in ann.take()] == [WITHDRAWN.reason]
     assert bob.take() == [None]
 
 
 def test_commands_continue_after_a_change_that_had_no_effect(trio: Trio) -> None:
-    acknowledge_at_n2(trio, DeleteUsers((b"nobody",)))
+    acknowledge_at_n2(trio, AclDelUser((b"nobody",)))
     ann = submit(trio, "n1", b"ann")
     trio.pass_time(300)
     assert kinds(ann.take()) == ["Granted"]
@@ -160,7 +160,7 @@ def test_a_leader_that_resyncs_checks_its_backlog_against_the_new_users(
     trio.settle()
     leader.node.core.announce_commit()
     trio.settle()
-    assert leader.node.core.is_unfit
+    assert leader.node.core.is_degraded
     follower.snapshot()
     trio.send_snapshot(follower, leader)
     ann = submit(trio, "n1", b"ann")
@@ -178,9 +178,9 @@ def test_a_change_whose_batch_was_given_up_still_holds_commands_back(
     change(trio, b"ann")
     leader, admin = trio["n1"], Caller()
     trio.unlink(trio["n3"])  # so that only an operator can skip the command
-    trio.alone = {"n3"}
+    trio.isolated = {"n3"}
     leader.node.submit(admin, [POISON, revocation(trio)])
-    trio.pass_time(limits.ANSWER_MS_MAX + 500)
+    trio.pass_time(limits.FORWARD_TIMEOUT_MS + 500)
     assert leader.node.core.is_leader
     assert kinds(admin.take()) == ["InDoubt"] * 2
-    assert leader.node.backlog.lacks_users
+    assert leader.node.backlog.awaits_acl_barrier

@@ -8,32 +8,32 @@ from typing import Any
 import pytest
 
 from resplock import limits
-from resplock.node.batches import Answers, Batch, Client
+from resplock.node.batches import Batch, Client, Replies
 from resplock.node.disconnects import Disconnects
 from resplock.node.failure_detector import FailureDetector
-from resplock.node.peers import Peer, RemoteBatch
+from resplock.node.peers import PeerLink, RemoteBatch
 from resplock.node.waiters import Waiters
 from resplock.operations import (
     Acquire,
     AcquireAll,
+    AcquireOptions,
     Answer,
     Blocked,
     Busy,
     ClientId,
     Disconnect,
     Done,
-    Ended,
     Granted,
     InDoubt,
     Moved,
     NodeGone,
     NoLeader,
-    Options,
+    RevokeUndelivered,
     Unblocked,
-    Undelivered,
+    WaitEnded,
     encode_batch,
 )
-from resplock.state.item_waits import ItemWaits
+from resplock.state.blocked_pops import BlockedPops
 from resplock.types import LockName, NodeId
 from tests.node.servers import name
 
@@ -62,26 +62,28 @@ ONE, TWO = Somebody(1), Somebody(2)
 
 
 def wait_of(somebody: Somebody, wait_ms: int = 5_000, request: bytes = b"") -> Acquire:
-    options = Options(wait_ms=wait_ms, client=somebody.id)
+    options = AcquireOptions(wait_ms=wait_ms, client=somebody.id)
     return Acquire(name("a"), b"me", request=request, options=options)
 
 
 def end_of(
     ticket: int, somebody: Somebody | None, outcome: Answer = GRANTED, request: bytes = b""
-) -> Ended:
-    return Ended(ticket, somebody.id if somebody else None, outcome, (name("a"),), b"me", request)
+) -> WaitEnded:
+    return WaitEnded(
+        ticket, somebody.id if somebody else None, outcome, (name("a"),), b"me", request
+    )
 
 
-def given_back(request: bytes = b"") -> Undelivered:
-    return Undelivered((name("a"),), b"me", GRANTED.version, request)
+def given_back(request: bytes = b"") -> RevokeUndelivered:
+    return RevokeUndelivered((name("a"),), b"me", GRANTED.version, request)
 
 
 class Fixture:
     """Waits whose table is a set of tickets."""
 
     def __init__(self) -> None:
-        self.answers: Answers = []
-        self.core: Any = SimpleNamespace(id=N1, applied_index=10, is_unfit=False)
+        self.answers: Replies = []
+        self.core: Any = SimpleNamespace(id=N1, applied_index=10, is_degraded=False)
         self.disconnects = Disconnects()
         self.waiters = Waiters(
             self.core, LIFE, self.table(), PATIENCE_MS, self.disconnects, self.answers
@@ -93,23 +95,23 @@ class Fixture:
         return SimpleNamespace(
             is_waiting=lambda _, ticket: ticket in tickets,
             unconfirmed_version=lambda _, ticket: 0,
-            item_waits=ItemWaits(),
+            blocked_pops=BlockedPops(),
         )
 
     def blocks(self, somebody: Somebody, ticket: int, *, is_applied: bool = True) -> None:
         """A client's operation has this ticket."""
         run = Batch()
         run.add(somebody, [wait_of(somebody)])
-        self.answers += self.waiters.answers(run, [Blocked(ticket)], is_applied=is_applied)
+        self.answers += self.waiters.route_results(run, [Blocked(ticket)], is_applied=is_applied)
 
-    def take(self) -> Answers:
+    def take(self) -> Replies:
         answers = self.answers[:]
         self.answers.clear()
         return answers
 
     def leave(self, somebody: Somebody) -> None:
         self.disconnects.add(somebody.id)
-        self.waiters.disconnected(somebody.id)
+        self.waiters.on_disconnect(somebody.id)
 
     def told(self) -> list[Any]:
         """What the log is to be told."""
@@ -129,9 +131,9 @@ def test_a_wait_is_answered_by_the_end_of_its_ticket(node: Fixture) -> None:
     node.blocks(TWO, 12)
     assert node.take() == []
     assert len(node.waiters) == 2
-    assert not node.waiters.ended([end_of(12, TWO, Unblocked())], asked=0)
+    assert not node.waiters.on_waits_ended([end_of(12, TWO, Unblocked())], last_serial=0)
     assert node.take() == [(TWO, [Unblocked()])]
-    node.waiters.ended([end_of(12, TWO), end_of(11, ONE)], asked=0)
+    node.waiters.on_waits_ended([end_of(12, TWO), end_of(11, ONE)], last_serial=0)
     assert node.take() == [(ONE, [GRANTED])], "once"
 
 
@@ -141,7 +143,7 @@ def test_results_that_are_no_waits_pass_through_in_order(node: Fixture) -> None:
     run.add(ONE, [wait_of(ONE)])
     run.add(TWO, [wait_of(TWO)])
     results = [Granted(1, 5), Granted(2, 5), Blocked(13), GRANTED]
-    assert list(node.waiters.answers(run, results, is_applied=True)) == [
+    assert list(node.waiters.route_results(run, results, is_applied=True)) == [
         (TWO, results[:2]),
         (TWO, [GRANTED]),
     ]
@@ -150,27 +152,29 @@ def test_results_that_are_no_waits_pass_through_in_order(node: Fixture) -> None:
 def test_a_follower_is_told_that_its_client_waits(node: Fixture) -> None:
     """The end comes from its own apply."""
     outbox: list[Any] = []
-    remote: Client = RemoteBatch(Peer(N2, 1, outbox), 5)
+    remote: Client = RemoteBatch(PeerLink(N2, 1, outbox), 5)
     run = Batch()
     run.add(remote, [wait_of(ONE)])
     run.add(ONE, [wait_of(ONE)])
-    [(client, results)] = node.waiters.answers(run, [Blocked(13), Blocked(14)], is_applied=True)
+    [(client, results)] = node.waiters.route_results(
+        run, [Blocked(13), Blocked(14)], is_applied=True
+    )
     assert (client, results) == (remote, [Blocked(13)])
     assert len(node.waiters) == 1
 
 
 def test_ends_of_other_nodes_clients_are_for_them(node: Fixture) -> None:
-    elsewhere = Ended(11, ClientId(N2, 5, 1), GRANTED, (name("a"),), b"me", b"")
-    former = Ended(12, ClientId(N1, LIFE - 1, 1), GRANTED, (name("a"),), b"me", b"")
+    elsewhere = WaitEnded(11, ClientId(N2, 5, 1), GRANTED, (name("a"),), b"me", b"")
+    former = WaitEnded(12, ClientId(N1, LIFE - 1, 1), GRANTED, (name("a"),), b"me", b"")
     nobody = end_of(13, None)
-    assert node.waiters.ended([elsewhere], asked=9)
-    assert not node.waiters.ended([former, nobody], asked=9)
+    assert node.waiters.on_waits_ended([elsewhere], last_serial=9)
+    assert not node.waiters.on_waits_ended([former, nobody], last_serial=9)
     node.blocks(ONE, 12, is_applied=False)
     assert node.take() == [], "the end of a former life's wait is none of this one's"
 
 
 def test_an_end_is_applied_before_the_leader_has_answered(node: Fixture) -> None:
-    node.waiters.ended([end_of(9, ONE)], asked=4)
+    node.waiters.on_waits_ended([end_of(9, ONE)], last_serial=4)
     assert node.take() == []
     node.blocks(ONE, 9, is_applied=False)
     assert node.take() == [(ONE, [GRANTED])]
@@ -178,12 +182,12 @@ def test_an_end_is_applied_before_the_leader_has_answered(node: Fixture) -> None
 
 
 def test_an_end_is_kept_until_no_answer_can_name_it(node: Fixture) -> None:
-    node.waiters.ended([end_of(9, ONE)], asked=4)
+    node.waiters.on_waits_ended([end_of(9, ONE)], last_serial=4)
     node.waiters.tick(NOW_MS, oldest=4)
     node.waiters.tick(NOW_MS + 1_000, oldest=5)  # what was asked up to 4 has its answers
     node.blocks(ONE, 9, is_applied=False)
     assert node.take() == [(ONE, [InDoubt()])]
-    node.waiters.ended([end_of(10, ONE)], asked=0)  # and nothing is asked here
+    node.waiters.on_waits_ended([end_of(10, ONE)], last_serial=0)  # and nothing is asked here
     node.blocks(ONE, 10, is_applied=False)
     assert node.take() == [(ONE, [InDoubt()])]
 
@@ -191,18 +195,18 @@ def test_an_end_is_kept_until_no_answer_can_name_it(node: Fixture) -> None:
 def test_the_leaders_answer_is_ahead_of_what_is_applied_here(node: Fixture) -> None:
     node.blocks(ONE, 11, is_applied=False)
     assert node.take() == []
-    node.waiters.ended([end_of(11, ONE)], asked=1)
+    node.waiters.on_waits_ended([end_of(11, ONE)], last_serial=1)
     assert node.take() == [(ONE, [GRANTED])]
 
 
 def test_an_end_that_came_in_a_snapshot_is_in_doubt(node: Fixture) -> None:
     node.blocks(ONE, 8)
     node.blocks(TWO, 9)
-    node.waiters.use(node.table(9), asked=0)
+    node.waiters.set_table(node.table(9), last_serial=0)
     assert node.take() == [(ONE, [InDoubt()])]
     node.blocks(ONE, 7, is_applied=False)
     assert node.take() == [(ONE, [InDoubt()])], "the answer comes after the snapshot"
-    node.waiters.ended([end_of(9, TWO)], asked=0)
+    node.waiters.on_waits_ended([end_of(9, TWO)], last_serial=0)
     assert node.take() == [(TWO, [GRANTED])]
 
 
@@ -212,7 +216,7 @@ def test_a_wait_without_an_end_is_in_doubt_at_last(node: Fixture) -> None:
     assert node.take() == []
     node.waiters.tick(NOW_MS + 5_000 + PATIENCE_MS + 1_000, oldest=0)
     assert node.take() == [(ONE, [InDoubt()])]
-    node.waiters.ended([end_of(11, ONE)], asked=0)
+    node.waiters.on_waits_ended([end_of(11, ONE)], last_serial=0)
     assert node.take() == []
 
 
@@ -223,7 +227,7 @@ def test_who_has_left_is_told_nothing_and_gives_the_grant_back(node: Fixture) ->
     node.blocks(ONE, 11)
     node.leave(ONE)
     assert node.told() == [Disconnect((ONE.id,))]
-    node.waiters.ended([end_of(11, ONE, request=b"r")], asked=0)
+    node.waiters.on_waits_ended([end_of(11, ONE, request=b"r")], last_serial=0)
     assert node.take() == []
     node.disconnects.deliver([Done()])
     node.disconnects.tick(NOW_MS)
@@ -233,7 +237,7 @@ def test_who_has_left_is_told_nothing_and_gives_the_grant_back(node: Fixture) ->
 def test_who_has_left_has_nothing_to_give_back(node: Fixture) -> None:
     node.blocks(ONE, 11)
     node.leave(ONE)
-    node.waiters.ended([end_of(11, ONE, Unblocked("disconnected"))], asked=0)
+    node.waiters.on_waits_ended([end_of(11, ONE, Unblocked("disconnected"))], last_serial=0)
     assert node.take() == []
     assert node.told() == [Disconnect((ONE.id,))]
 
@@ -242,16 +246,16 @@ def test_who_leaves_before_the_wait_is_known_gives_the_grant_back(node: Fixture)
     """In each order of: it leaves, its wait ends, the leader's answer comes."""
     node.leave(ONE)
     node.blocks(ONE, 11, is_applied=False)
-    node.waiters.ended([end_of(11, ONE)], asked=1)
+    node.waiters.on_waits_ended([end_of(11, ONE)], last_serial=1)
     assert node.told() == [Disconnect((ONE.id,)), given_back()]
     early = Fixture()
-    early.waiters.ended([end_of(9, ONE)], asked=1)
+    early.waiters.on_waits_ended([end_of(9, ONE)], last_serial=1)
     early.leave(ONE)
     early.blocks(ONE, 9, is_applied=False)
     assert early.told() == [Disconnect((ONE.id,)), given_back()]
     late = Fixture()
     late.leave(ONE)
-    late.waiters.ended([end_of(9, ONE)], asked=1)
+    late.waiters.on_waits_ended([end_of(9, ONE)], last_serial=1)
     late.blocks(ONE, 9, is_applied=False)
     assert late.told() == [Disconnect((ONE.id,)), given_back()]
     assert node.take() == early.take() == late.take() == []
@@ -264,9 +268,9 @@ def test_a_follower_that_is_behind_still_knows_who_has_left(node: Fixture) -> No
     node.told()
     node.disconnects.deliver([Done()])
     node.disconnects.tick(NOW_MS)
-    node.waiters.ended([end_of(11, ONE)], asked=0)
+    node.waiters.on_waits_ended([end_of(11, ONE)], last_serial=0)
     assert node.told() == [given_back()]
-    node.disconnects.tick(NOW_MS + 2 * limits.ANSWER_MS_MAX)
+    node.disconnects.tick(NOW_MS + 2 * limits.FORWARD_TIMEOUT_MS)
     assert ONE.id not in node.disconnects
 
 
@@ -296,13 +300,13 @@ def test_the_log_is_told_of_a_bounded_number_of_departures_at_once(node: Fixture
     somebodies = [Somebody(serial) for serial in range(limits.DISCONNECTS_PER_COMMAND + 1)]
     for somebody in somebodies:
         node.leave(somebody)
-    for _ in range(limits.UNDELIVERED_AT_ONCE):
+    for _ in range(limits.UNDELIVERED_PER_ENTRY):
         node.disconnects.add_undelivered(given_back())
     first, *rest = node.told()
     assert len(first.clients) == limits.DISCONNECTS_PER_COMMAND
-    assert len(rest) == limits.UNDELIVERED_AT_ONCE - 1
+    assert len(rest) == limits.UNDELIVERED_PER_ENTRY - 1
     assert len(node.disconnects) == len(somebodies)
-    node.disconnects.deliver([Done()] * limits.UNDELIVERED_AT_ONCE)
+    node.disconnects.deliver([Done()] * limits.UNDELIVERED_PER_ENTRY)
     node.disconnects.tick(NOW_MS)
     assert node.told() == [Disconnect((somebodies[-1].id,)), given_back()]
 
@@ -312,27 +316,27 @@ def test_the_log_is_told_of_a_bounded_number_of_bytes_at_once(node: Fixture) -> 
     names = tuple(
         name(f"{at:0{limits.KEY_BYTES_MAX}}") for at in range(limits.ACQUIRE_ALL_KEYS_MAX)
     )
-    long = Undelivered(names, b"me", GRANTED.version)
-    for _ in range(limits.UNDELIVERED_AT_ONCE):
+    long = RevokeUndelivered(names, b"me", GRANTED.version)
+    for _ in range(limits.UNDELIVERED_PER_ENTRY):
         node.disconnects.add_undelivered(long)
     told = []
     while node.disconnects.is_due:
         told.append(node.told())
-        assert len(encode_batch(told[-1])) < 2 * limits.UNDELIVERED_BYTES_AT_ONCE
+        assert len(encode_batch(told[-1])) < 2 * limits.UNDELIVERED_BYTES_PER_ENTRY
         node.disconnects.deliver([Done()] * len(told[-1]))
-    assert sum(map(len, told)) == limits.UNDELIVERED_AT_ONCE
+    assert sum(map(len, told)) == limits.UNDELIVERED_PER_ENTRY
 
 
 def test_a_grant_of_several_locks_is_given_back_as_one() -> None:
     names: tuple[LockName, ...] = (name("a"), name("b"))
-    operation = AcquireAll(names, b"me", options=Options(wait_ms=5, client=ONE.id))
+    operation = AcquireAll(names, b"me", options=AcquireOptions(wait_ms=5, client=ONE.id))
     node = Fixture()
     run = Batch()
     run.add(ONE, [operation])
-    assert list(node.waiters.answers(run, [Blocked(11)], is_applied=True)) == []
+    assert list(node.waiters.route_results(run, [Blocked(11)], is_applied=True)) == []
     node.leave(ONE)
-    node.waiters.ended([Ended(11, ONE.id, GRANTED, names, b"me", b"")], asked=0)
-    assert node.told()[1:] == [Undelivered(names, b"me", GRANTED.version)]
+    node.waiters.on_waits_ended([WaitEnded(11, ONE.id, GRANTED, names, b"me", b"")], last_serial=0)
+    assert node.told()[1:] == [RevokeUndelivered(names, b"me", GRANTED.version)]
 
 
 # --- nodes that are gone -------------------------------------------------------------------------
@@ -342,7 +346,7 @@ def gone(
     failure_detector: FailureDetector, now_ms: int, *attached: tuple[str, int], **linked: int
 ) -> list[Any]:
     lives = [(NodeId(node), life) for node, life in attached]
-    return failure_detector.find_gone(
+    return failure_detector.find_failed(
         lives, {NodeId(node): life for node, life in linked.items()}, now_ms
     )
 
@@ -370,7 +374,7 @@ def test_a_link_that_comes_back_in_time_ends_nothing() -> None:
 def test_another_life_is_known_to_have_followed() -> None:
     failure_detector = FailureDetector(N1, LIFE)
     assert gone(failure_detector, 0, ("n2", 5)) == []
-    failure_detector.restarted(N2, 5)
+    failure_detector.on_restart(N2, 5)
     assert gone(failure_detector, 10, ("n2", 5), ("n2", 6), n2=6) == [NodeGone(N2, 6)]
 
 

@@ -9,6 +9,7 @@ import pytest
 from resplock import limits
 from resplock.node.messages import Results
 from resplock.operations import (
+    AcquireOptions,
     Blocked,
     Disconnect,
     GetLock,
@@ -17,12 +18,11 @@ from resplock.operations import (
     LockInfo,
     NodeGone,
     NoLeader,
-    Options,
     Released,
+    RevokeUndelivered,
     TimedOut,
     Unblock,
     Unblocked,
-    Undelivered,
 )
 from resplock.raft.entries import EntryKind
 from resplock.state.snapshots import restore
@@ -55,7 +55,7 @@ class Waiter(Caller):
 
     def wait(self, key: str = "a", ttl_ms: int = 30_000, **more: Any) -> Waiter:
         request = more.pop("request", b"")
-        options = Options(**{"wait_ms": 5_000, "client": self.id, **more})
+        options = AcquireOptions(**{"wait_ms": 5_000, "client": self.id, **more})
         operation = acquire(key, self.owner, ttl_ms, request=request, options=options)
         self.server.node.submit_waiting(self, operation)
         return self
@@ -79,7 +79,7 @@ def do(trio: Trio, server: str, *operations: Any) -> list[Any]:
 
 
 def holder_of(server: Server, key: str = "a") -> bytes | None:
-    info = server.node.peek(GetLock(name(key)))
+    info = server.node.query_stale(GetLock(name(key)))
     assert info is None or isinstance(info, LockInfo)
     return info.owner if info else None
 
@@ -145,10 +145,10 @@ def test_a_restart_ends_what_was_attached_to_the_former_process() -> None:
     server.incarnation += 1
     server.start()
     server.lead()
-    assert server.node.table.attached_lives() == [("n1", 1)]
+    assert server.node.table.attached_incarnations() == [("n1", 1)]
     server.pass_time(1_000)
     assert NodeGone(NodeId("n1"), 2) in server.commands()
-    assert server.node.table.attached_lives() == []
+    assert server.node.table.attached_incarnations() == []
     assert holder_of(server) is None
 
 
@@ -173,7 +173,7 @@ def test_a_grant_that_races_with_the_leaving_is_given_back() -> None:
     first.leave()
     server.settle()
     assert first.take() == []
-    assert any(isinstance(each, Undelivered) for each in server.commands())
+    assert any(isinstance(each, RevokeUndelivered) for each in server.commands())
     assert isinstance(second.answer, Granted)
 
 
@@ -185,7 +185,7 @@ def test_what_could_not_be_delivered_is_given_back() -> None:
     server.do(release("a"))
     granted = first.answer
     assert isinstance(granted, Granted)
-    server.node.give_back(acquire("a", "first"), granted)
+    server.node.release_undelivered(acquire("a", "first"), granted)
     server.settle()
     assert isinstance(second.answer, Granted)
 
@@ -227,17 +227,17 @@ def test_an_end_comes_before_the_leader_has_answered(trio: Trio) -> None:
     leader, follower = trio["n1"], trio["n2"]
     waiter = Waiter(follower, "you").wait()
     follower.turn()
-    trio.carry()
-    trio.carry()
+    trio.deliver_all()
+    trio.deliver_all()
     leader.turn()
-    trio.carry()
+    trio.deliver_all()
     for _ in range(3):
         for server in trio.servers.values():
             server.turn()
-        late = [mail for mail in leader.mail if isinstance(mail[1], Results)]
+        late = [mail for mail in leader.node_outbox if isinstance(mail[1], Results)]
         for mail in late:
-            leader.mail.remove(mail)
-        trio.carry()
+            leader.node_outbox.remove(mail)
+        trio.deliver_all()
         if late:
             break
     [(_, results)] = late
@@ -262,7 +262,7 @@ def test_places_survive_the_leader(trio: Trio) -> None:
     """Also those of its own clients, while its process lives."""
     former, second, third = every(trio)
     trio.unlink(trio["n1"])
-    trio.alone = {"n1"}
+    trio.isolated = {"n1"}
     trio.pass_time(2 * ELECTION_TIMEOUT_MS)
     leader = next(each for each in trio.servers.values() if each.node.core.is_leader)
     assert leader is not trio["n1"]
@@ -270,7 +270,7 @@ def test_places_survive_the_leader(trio: Trio) -> None:
     assert former.answer is None, "it is cut off"
     assert do(trio, leader.id, release("a", "n1")) == [Released(promoted=b"n2")]
     assert isinstance(second.answer, Granted)
-    trio.alone = set()
+    trio.isolated = set()
     trio.link(trio["n1"])
     trio.pass_time(ELECTION_TIMEOUT_MS)
     assert isinstance(former.answer, Granted), "as it was, at that place in the log"
@@ -289,7 +289,7 @@ def test_a_wait_whose_fate_is_unknown_is_in_doubt(trio: Trio) -> None:
 
 def test_a_wait_that_nobody_took_has_no_leader() -> None:
     trio = Trio()
-    trio.alone = {"n1", "n2", "n3"}
+    trio.isolated = {"n1", "n2", "n3"}
     waiter = Waiter(trio["n2"], "you").wait()
     trio.pass_time(3 * ELECTION_TIMEOUT_MS)
     assert waiter.answer == NoLeader()
@@ -299,7 +299,7 @@ def test_a_wait_without_an_end_is_in_doubt_after_its_time(trio: Trio) -> None:
     do(trio, "n1", acquire("a"))
     waiter = Waiter(trio["n2"], "you").wait(wait_ms=1_000)
     trio.settle()
-    trio.alone = {"n2"}
+    trio.isolated = {"n2"}
     trio.pass_time(1_000 + 2 * ELECTION_TIMEOUT_MS - 100)
     assert waiter.answer is None
     trio.pass_time(1_000)
@@ -337,11 +337,11 @@ def test_places_are_in_snapshots_and_an_end_that_is_not_seen_is_in_doubt(trio: T
     do(trio, "n1", acquire("a"), acquire("b"))
     ended, waits = Waiter(follower, "one").wait("a"), Waiter(follower, "two").wait("b")
     trio.settle()
-    trio.alone = {"n3"}
+    trio.isolated = {"n3"}
     do(trio, "n1", release("a"))
     leader.snapshot()
     meta = leader.log.snapshot
-    trio.alone = set()
+    trio.isolated = set()
     assert follower.node.snapshot_received(meta, restore(iter(leader.chunks)))
     trio.settle()
     assert ended.answer == InDoubt()
@@ -357,11 +357,11 @@ def test_a_grant_in_a_snapshot_is_given_back_when_its_client_has_left(trio: Trio
     do(trio, "n1", acquire("a"))
     waiter = Waiter(follower, "you").wait(ttl_ms=0)
     trio.settle()
-    trio.alone = {"n3"}
+    trio.isolated = {"n3"}
     do(trio, "n1", release("a"))
     waiter.leave()
     leader.snapshot()
-    trio.alone = set()
+    trio.isolated = set()
     assert follower.node.snapshot_received(leader.log.snapshot, restore(iter(leader.chunks)))
     trio.settle()
     trio.pass_time(3_000)
@@ -374,13 +374,13 @@ def test_a_grant_in_a_snapshot_stays_when_its_owner_has_it_elsewhere(trio: Trio)
     do(trio, "n1", acquire("a"))
     former = Waiter(follower, "you").wait()
     trio.settle()
-    trio.alone = {"n3"}
+    trio.isolated = {"n3"}
     former.leave()
     present = Waiter(leader, "you").wait()
     do(trio, "n1", release("a"))
     assert isinstance(present.answer, Granted)
     leader.snapshot()
-    trio.alone = set()
+    trio.isolated = set()
     assert follower.node.snapshot_received(leader.log.snapshot, restore(iter(leader.chunks)))
     trio.settle()
     trio.pass_time(3_000)
@@ -392,16 +392,16 @@ def test_a_grant_in_a_snapshot_stays_when_its_owner_has_it_elsewhere(trio: Trio)
 
 def test_leaving_is_told_when_there_is_a_leader_again(trio: Trio) -> None:
     _, second, third = every(trio)
-    trio.alone = {"n1", "n2", "n3"}
+    trio.isolated = {"n1", "n2", "n3"}
     trio.pass_time(100)
     second.leave()
     trio.pass_time(5 * ELECTION_TIMEOUT_MS)
-    assert trio["n2"].node.departing == 1
+    assert trio["n2"].node.pending_disconnects == 1
     assert not any(server.node.core.is_leader for server in trio.servers.values())
-    trio.alone = set()
+    trio.isolated = set()
     trio.pass_time(6 * ELECTION_TIMEOUT_MS)
-    assert trio["n2"].node.departing == 0
-    [info] = [trio["n1"].node.peek(GetLock(name("a"), waiters=True))]
+    assert trio["n2"].node.pending_disconnects == 0
+    [info] = [trio["n1"].node.query_stale(GetLock(name("a"), waiters=True))]
     assert isinstance(info, LockInfo)
     assert b"n2" not in [waiter.owner for waiter in info.waiters or ()]
     assert second.take() == []
@@ -414,14 +414,14 @@ def test_leaving_is_told_again_when_the_leader_is_lost(trio: Trio, lost: str) ->
     second.leave()
     trio["n2"].turn()
     if lost == "answer":
-        trio.carry()
+        trio.deliver_all()
         trio["n1"].turn()
     trio.unlink(trio["n1"])
-    trio.alone = {"n1"}
+    trio.isolated = {"n1"}
     trio.pass_time(4 * ELECTION_TIMEOUT_MS)
     leader = next(trio[each] for each in ("n2", "n3") if trio[each].node.core.is_leader)
     assert Disconnect((second.id,)) in leader.commands()
-    assert trio["n2"].node.departing == 0
+    assert trio["n2"].node.pending_disconnects == 0
 
 
 def test_leaving_is_told_although_clients_are_sent_elsewhere() -> None:
@@ -477,20 +477,20 @@ def behind_a_client_of_n3(trio: Trio) -> Waiter:
 def test_a_node_that_is_gone_leaves_nothing_behind(trio: Trio) -> None:
     waiter = behind_a_client_of_n3(trio)
     trio.unlink(trio["n3"])
-    trio.alone = {"n3"}
+    trio.isolated = {"n3"}
     trio.pass_time(limits.NODE_GONE_MS - 500)
     assert waiter.answer is None
-    assert not trio["n3"].node.is_cut_off
+    assert not trio["n3"].node.is_partitioned
     trio.pass_time(1_000)
     assert isinstance(waiter.answer, Granted)
-    assert trio["n3"].node.is_cut_off
+    assert trio["n3"].node.is_partitioned
     assert trio["n1"].commands().count(NodeGone(NodeId("n3"), 0)) == 1
 
 
 def test_a_node_that_hangs_leaves_nothing_behind_either(trio: Trio) -> None:
     """Its links stay up: its machine acknowledges what comes, and nobody reads it."""
     waiter = behind_a_client_of_n3(trio)
-    trio.alone = {"n3"}
+    trio.isolated = {"n3"}
     trio.pass_time(limits.NODE_GONE_MS)
     assert waiter.answer is None
     trio.pass_time(ELECTION_TIMEOUT_MS + 1_000)
@@ -523,7 +523,7 @@ def test_the_next_leader_ends_what_the_last_one_could_not(trio: Trio) -> None:
     trio.settle()
     assert isinstance(tied.answer, Granted)
     trio.unlink(trio["n1"])
-    trio.alone = {"n1"}
+    trio.isolated = {"n1"}
     trio.pass_time(limits.NODE_GONE_MS + 4 * ELECTION_TIMEOUT_MS)
     assert holder_of(trio["n2"]) is None
 

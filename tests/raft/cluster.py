@@ -2,7 +2,7 @@
 
 The cluster is deterministic. The test supplies ticks, and one seeded generator decides which messages are
 lost, duplicated or reordered. Only synced writes survive `crash`. Every message is encoded and decoded, and
-`safety.Safety` checks every step.
+`safety.SafetyChecker` checks every step.
 
     cluster = Cluster(3, seed=1)
     cluster.elect("n1")
@@ -31,9 +31,9 @@ from resplock.raft.entries import (
 )
 from resplock.raft.messages import Message
 from resplock.raft.ready import Ready
-from resplock.types import Index, NodeId, StampMs, Term
+from resplock.types import Index, NodeId, Term, TimestampMs
 from tests.raft.memory import MemoryLog
-from tests.raft.safety import Safety
+from tests.raft.safety import SafetyChecker
 
 
 class Snapshot(msgspec.Struct, frozen=True):
@@ -62,7 +62,7 @@ class Server:
         """A Ready whose batch is being written."""
         self.applied: list[Entry] = []
         self.checked = 0
-        """The number of applied entries that `Safety` has checked."""
+        """The number of applied entries that `SafetyChecker` has checked."""
         self.answered: dict[int, Index] = {}
         self.lost: list[int] = []
 
@@ -89,12 +89,12 @@ class Cluster:
         members = tuple(Member(name, f"u-{name}") for name in names)
         self.bootstrap = Configuration(members[:voters], members[voters:])
         self.servers = {name: Server(name, self.bootstrap) for name in names}
-        self.safety = Safety(self)
-        self.flying: list[Message | Snapshot] = []
+        self.safety = SafetyChecker(self)
+        self.in_flight: list[Message | Snapshot] = []
         self.sent: list[Message] = []
         """Every message ever sent, for tests to inspect."""
         self.cut: set[tuple[NodeId, NodeId]] = set()
-        self.loses: Callable[[Message | Snapshot], bool] = lambda _: False
+        self.should_drop: Callable[[Message | Snapshot], bool] = lambda _: False
         self.loss = self.repeat = self.reorder = 0.0
         self.payloads = 0
         self.read_ids = 0
@@ -126,14 +126,16 @@ class Cluster:
     def log_of(self, id: str) -> list[Entry]:
         """Return the whole log as the core sees it: the entries on disk, followed by the in-memory tail."""
         log = self.core(id).log
-        before = self.disk(id).kept if not log._replaced else []
+        before = self.disk(id).kept if not log._is_reader_stale else []
         return [entry for entry in before if entry.first < log.tail_first] + log.tail
 
     def shape(self, id: str) -> list[tuple[int, int, int]]:
         """Return the log as (term, first, last) tuples, for assertions."""
         return [(entry.term, entry.first, entry.last) for entry in self.log_of(id)]
 
-    def of_kind(self, kind: type[Message], from_id: str = "", to_id: str = "") -> list[Message]:
+    def sent_messages(
+        self, kind: type[Message], from_id: str = "", to_id: str = ""
+    ) -> list[Message]:
         """Return the sent messages of one type, optionally filtered by sender and recipient."""
         return [
             message
@@ -157,7 +159,7 @@ class Cluster:
         server.disk.crash()
         server.received.clear()
 
-    def restart(self, id: str, voting_mark: tuple[Term, Index] = (Term(0), Index(0))) -> None:
+    def restart(self, id: str, ack_watermark: tuple[Term, Index] = (Term(0), Index(0))) -> None:
         server = self.servers[NodeId(id)]
         assert server.core is None
         server.applied = list(server.saved)
@@ -167,7 +169,7 @@ class Cluster:
             server.disk,
             random.Random(self.rng.random()),
             Index(server.disk.snapshot.index),
-            voting_mark=voting_mark,
+            ack_watermark=ack_watermark,
         )
         server.core.quorum_first = self.quorum_first
 
@@ -189,9 +191,9 @@ class Cluster:
         meta = SnapshotMeta(index, term, core.clock_ms, server.applied_configuration)
         server.saved = tuple(server.applied)
         server.disk.compact(meta, keep)
-        core.compacted(meta)
+        core.compact(meta)
 
-    def take_over(self, server: Server, other: Server) -> bool:
+    def copy_state(self, server: Server, other: Server) -> bool:
         """Replace a server's state machine with a copy of another's, if its log reaches that far."""
         core, source = server.core, other.core
         assert core is not None
@@ -199,7 +201,7 @@ class Cluster:
         index, term = source.applied_index, source.log.term_at(source.applied_index)
         assert term is not None
         meta = SnapshotMeta(index, term, source.clock_ms, other.applied_configuration)
-        if not core.resume(meta):
+        if not core.resume_applying(meta):
             return False
         server.applied, server.saved, server.checked = list(other.applied), tuple(other.applied), 0
         server.disk.compact(meta, keep=index)
@@ -237,7 +239,7 @@ class Cluster:
             server.answered[read.read_id] = read.index
             self.safety.read_answered(read.read_id, read.index)
         server.lost.extend(ready.reads_lost)
-        for to_id in ready.snapshots_wanted:
+        for to_id in ready.snapshot_requests:
             self.send_snapshot(id, to_id)
         self.safety.check(server)
         return None
@@ -263,29 +265,29 @@ class Cluster:
     def send(self, outgoing: Iterable[Message]) -> None:
         for message in outgoing:
             self.sent.append(message)
-            self._launch(message)
+            self._transmit(message)
 
-    def _launch(self, message: Message | Snapshot) -> None:
+    def _transmit(self, message: Message | Snapshot) -> None:
         lost = (
             (message.from_id, message.to_id) in self.cut
-            or self.loses(message)
+            or self.should_drop(message)
             or self.rng.random() < self.loss
         )
         if not lost:
-            self.flying.append(message)
+            self.in_flight.append(message)
             if self.rng.random() < self.repeat:
-                self.flying.append(message)
+                self.in_flight.append(message)
         elif isinstance(message, Snapshot):
             self._report(message, False)
 
     def send_snapshot(self, id: str, to_id: NodeId) -> None:
         """Start sending the server's newest snapshot."""
         server = self.servers[NodeId(id)]
-        self._launch(Snapshot(server.id, to_id, server.disk.snapshot, server.saved))
+        self._transmit(Snapshot(server.id, to_id, server.disk.snapshot, server.saved))
 
     def deliver(self, position: int = 0) -> None:
         """Deliver one message, even if its recipient is writing a batch."""
-        message = self.flying.pop(position)
+        message = self.in_flight.pop(position)
         server = self.servers.get(message.to_id)
         is_cut = (message.from_id, message.to_id) in self.cut
         if server is None or server.core is None or is_cut:
@@ -297,7 +299,7 @@ class Cluster:
             server.core.step(messages.decode(messages.encode(message)))
 
     def _receive_snapshot(self, server: Server, core: RaftCore, snapshot: Snapshot) -> None:
-        if core.restore(snapshot.meta):
+        if core.install_snapshot(snapshot.meta):
             server.received[snapshot.meta.index] = snapshot
         self._report(snapshot, True)
 
@@ -310,8 +312,8 @@ class Cluster:
         """Deliver one message: the oldest, unless the network reorders or its recipient is paused."""
         position = 0
         if self.rng.random() < self.reorder:
-            position = self.rng.randrange(len(self.flying))
-        if self.flying[position].to_id not in paused:
+            position = self.rng.randrange(len(self.in_flight))
+        if self.in_flight[position].to_id not in paused:
             self.deliver(position)
 
     def settle(self, limit: int = 10_000) -> None:
@@ -320,7 +322,7 @@ class Cluster:
             for server in self.servers.values():
                 if server.core is not None:
                     self.work(server.id)
-            if not self.flying:
+            if not self.in_flight:
                 return
             self.deliver_some()
         raise AssertionError("the cluster never becomes idle")
@@ -352,7 +354,7 @@ class Cluster:
                 if other != id:
                     down.report_link_down(other)
 
-    def stand_early(self, limit: int = 50) -> int:
+    def run_early_pre_votes(self, limit: int = 50) -> int:
         """Trigger the early pre-votes in order, settling after each. Return the elapsed milliseconds."""
         now_ms = 0
         due_ms: dict[NodeId, int] = {}
@@ -382,12 +384,12 @@ class Cluster:
     def sync(self, id: str) -> None:
         """Sync the log, although no `Ready` requires it."""
         self.servers[NodeId(id)].disk.sync()
-        self.core(id).synced()
+        self.core(id).mark_synced()
 
     def advance_clocks(self, by_ms: int) -> None:
         """Advance the replicated clock on each leader."""
         for core in self.leaders():
-            core.clock_ms = StampMs(core.clock_ms + by_ms)
+            core.clock_ms = TimestampMs(core.clock_ms + by_ms)
 
     def elect(self, id: str) -> RaftCore:
         """Make a server the leader, as if the others' election timeouts had elapsed.
@@ -397,7 +399,7 @@ class Cluster:
         for core in self.cores():
             if not core.is_leader:
                 core.election_elapsed = core.config.election_ticks
-                core.leader_heard_at = core.now - core.config.election_ticks
+                core.last_leader_contact = core.now - core.config.election_ticks
         for _ in range(2):
             self.core(id).campaign()
             self.settle()

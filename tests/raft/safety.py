@@ -18,7 +18,7 @@ class Violation(AssertionError):
     """A Raft safety property was violated."""
 
 
-class Safety:
+class SafetyChecker:
     """An omniscient record of the cluster's history, and the checks against it."""
 
     def __init__(self, cluster: Cluster) -> None:
@@ -66,7 +66,7 @@ class Safety:
         self.leaders[core.term] = core.id
         for entry, term in zip(self.history, self.applied_in, strict=True):
             if term < core.term and entry.last > core.log.base.index:
-                if not core.log.has(Index(entry.last), Term(entry.term)):
+                if not core.log.matches(Index(entry.last), Term(entry.term)):
                     raise Violation(f"leader {core.id} lacks the committed entry {entry.first}")
 
     def check_logs(self) -> None:

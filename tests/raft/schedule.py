@@ -68,7 +68,7 @@ class Schedule:
             (self.transfer, rng.choice((0, 1, 3))),
             (self.pause, rng.choice((0, 0, 2, 4))),
             (self.break_links, rng.choice((0, 1, 4))),
-            (self.mend_links, 4),
+            (self.restore_links, 4),
             (self.campaign_early, 4),
             (self.wipe, rng.choice((0, 0, 2))),
             (self.suspend, random.Random(f"suspend/{seed}").choice((0, 0, 0, 2))),
@@ -106,7 +106,7 @@ class Schedule:
                 self.cluster.finish(core.id)
 
     def deliver(self) -> None:
-        flying = self.cluster.flying
+        flying = self.cluster.in_flight
         for _ in range(self.rng.randrange(len(flying) + 2)):
             if flying and flying[0].to_id in self.paused:
                 flying.append(flying.pop(0))
@@ -169,17 +169,17 @@ class Schedule:
     def start(self, id: NodeId) -> None:
         """Start a server without links. Some of its peers notice the restart."""
         self.cluster.restart(id)
-        self.began(id)
+        self.on_started(id)
         started = self.cluster.core(id)
         for core in self.cluster.cores():
             if core.id != id and self.rng.random() < 0.5:
-                started.take_log_report(core.config.uuid, core.report_log())
-                core.take_log_report(started.config.uuid, started.report_log())
-                assert not started.has_forgotten, "its disk has everything"
+                started.on_log_report(core.config.uuid, core.log_report())
+                core.on_log_report(started.config.uuid, started.log_report())
+                assert not started.has_stale_log, "its disk has everything"
                 core.report_link_up(id, same_incarnation=False)
                 self.down.discard((core.id, id))
 
-    def began(self, id: NodeId) -> None:
+    def on_started(self, id: NodeId) -> None:
         self.incarnations[id] += 1
         self.down = {(observer, peer) for observer, peer in self.down if observer != id}
 
@@ -210,15 +210,15 @@ class Schedule:
         if core.is_suspended:
             self.resume(id)
         else:
-            core.is_suspended = core.is_unfit = True
+            core.is_suspended = core.is_degraded = True
 
     def resume(self, id: NodeId) -> None:
         """Resume with another server's state machine, or with the server's own."""
         server, core = self.cluster.servers[id], self.cluster.core(id)
         if server.open is None:
             other = self.cluster.servers[self.up()]
-            self.cluster.take_over(server, other)
-            core.is_suspended = core.is_unfit = False
+            self.cluster.copy_state(server, other)
+            core.is_suspended = core.is_degraded = False
 
     def transfer(self) -> None:
         """Request a leadership transfer to any server, even an ineligible one."""
@@ -244,7 +244,7 @@ class Schedule:
                 core.report_link_down(peer)
                 self.down.add((core.id, peer))
 
-    def mend_links(self) -> None:
+    def restore_links(self) -> None:
         for observer, peer in sorted(self.down):
             core = self.cluster.servers[observer].core
             if core is not None and self.rng.random() < 0.5:
@@ -263,19 +263,19 @@ class Schedule:
         The old server's links and messages in flight are dropped.
         """
         id = self.up()
-        if self.wiped is not None or not self.can_do_without(id):
+        if self.wiped is not None or not self.is_expendable(id):
             return
         self.wiped = id
         self.paused.discard(id)
         self.cluster.wipe(id)
-        self.began(id)
-        flying = self.cluster.flying
+        self.on_started(id)
+        flying = self.cluster.in_flight
         flying[:] = [message for message in flying if message.from_id != id]
         for core in self.cluster.cores():
             if core.id != id:
                 core.report_link_up(id, same_incarnation=False)
 
-    def can_do_without(self, id: NodeId) -> bool:
+    def is_expendable(self, id: NodeId) -> bool:
         """Return whether every configuration that may be active has at least three voters, including this
         one.
         """
@@ -283,8 +283,9 @@ class Schedule:
         return all(
             core is not None
             and all(
-                len(configuration.voters) >= 3 and id in configurations.ids(configuration.voters)
-                for _, configuration in core.membership.steps
+                len(configuration.voters) >= 3
+                and id in configurations.member_ids(configuration.voters)
+                for _, configuration in core.membership.history
                 if configuration.voters
             )
             for core in cores
@@ -296,13 +297,13 @@ class Schedule:
 
     def next_configuration(self, leader: RaftCore) -> Configuration:
         old = leader.configuration
-        members = configurations.ids(old.voters + old.learners)
+        members = configurations.member_ids(old.voters + old.learners)
         if self.wiped is not None:
             return self.with_wiped(old, self.wiped)
         if old.learners and self.rng.random() < 0.6:
             return configurations.with_voter(old, self.rng.choice(old.learners).id)
         if len(members) > 1 and self.rng.random() < 0.4:
-            return configurations.without(old, self.rng.choice(members))
+            return configurations.without_member(old, self.rng.choice(members))
         if len(self.cluster.servers) >= SERVERS_MAX:
             return old
         id = NodeId(f"n{len(self.cluster.servers) + 1}")
@@ -332,17 +333,19 @@ class Schedule:
             if server.core is None:
                 self.start(server.id)
         for core in cluster.cores():
-            core.is_suspended = core.is_unfit = False
+            core.is_suspended = core.is_degraded = False
             for id in cluster.servers:
                 if id != core.id:
                     core.report_link_up(id, same_incarnation=True)
-        self.pass_time(rounds, self.is_even)
-        assert self.is_even(), "the cluster does not recover"
+        self.pass_time(rounds, self.is_converged)
+        assert self.is_converged(), "the cluster does not recover"
         for core in cluster.cores():
             core.quorum_first = False  # all followers must now catch up without a tick
         goal = cluster.leader().last_index
-        self.pass_time(rounds, lambda: self.go_on(goal))
-        assert self.go_on(goal), "the cluster has recovered, but makes no progress"
+        self.pass_time(rounds, lambda: self.propose_until_replicated(goal))
+        assert self.propose_until_replicated(goal), (
+            "the cluster has recovered, but makes no progress"
+        )
         cluster.safety.check_logs()
 
     def pass_time(self, rounds: int, is_done: Callable[[], bool]) -> None:
@@ -361,7 +364,7 @@ class Schedule:
             if self.wiped is not None and leader.id != self.wiped:
                 leader.propose_configuration(self.with_wiped(leader.configuration, self.wiped))
 
-    def go_on(self, goal: Index) -> bool:
+    def propose_until_replicated(self, goal: Index) -> bool:
         """Propose an entry, and return whether all members have an entry after `goal`.
 
         A removed server may depose the leader in the meantime, unless voters ignore it.
@@ -371,14 +374,14 @@ class Schedule:
             self.cluster.settle()
             leader.announce_commit()
             self.cluster.settle()
-        return self.is_even() and self.cluster.leader().last_index > goal
+        return self.is_converged() and self.cluster.leader().last_index > goal
 
-    def is_even(self) -> bool:
+    def is_converged(self) -> bool:
         """Return whether there is a leader, and every member has applied the leader's whole log."""
         if not self.cluster.leaders():
             return False
         leader = self.cluster.leader()
         configuration = leader.configuration
-        members = configurations.ids(configuration.voters + configuration.learners)
+        members = configurations.member_ids(configuration.voters + configuration.learners)
         applied = {self.cluster.core(id).applied_index for id in members}
         return applied == {leader.last_index}

@@ -29,7 +29,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator
 
 from resplock.raft import configurations
-from resplock.raft.configurations import ids
+from resplock.raft.configurations import member_ids
 from resplock.raft.entries import Configuration, Entry, EntryKind, Member
 from resplock.raft.messages import (
     AppendReply,
@@ -43,7 +43,7 @@ from resplock.raft.messages import (
     VoteReply,
     VoteRequest,
 )
-from resplock.types import NodeId, StampMs
+from resplock.types import NodeId, TimestampMs
 from tests.raft.cluster import Cluster, Server, Snapshot
 
 KINDS: dict[str, type[Message | Snapshot]] = {
@@ -104,7 +104,7 @@ class _Runner:
         if name not in ("begin", "deliver", "drop", "copy", "show", "flying", "log"):
             self._work()
         lines = [said] if isinstance(said, str) else said or []
-        return [*lines, *self._news()] or ["nothing"]
+        return [*lines, *self._changes()] or ["nothing"]
 
     # --- servers and time ------------------------------------------------------------------------
 
@@ -132,27 +132,27 @@ class _Runner:
             self.cluster.work(id)
 
     def do_clock(self, id: str, clock_ms: str) -> None:
-        self.cluster.core(id).clock_ms = StampMs(int(clock_ms))
+        self.cluster.core(id).clock_ms = TimestampMs(int(clock_ms))
 
     def do_crash(self, id: str) -> None:
         self.cluster.crash(id)
 
     def do_restart(self, id: str) -> None:
         self.cluster.restart(id)
-        self._begins_with(self.cluster.servers[NodeId(id)])
+        self._set_baseline(self.cluster.servers[NodeId(id)])
 
     def do_wipe(self, id: str) -> None:
         self.cluster.wipe(id)
-        self._begins_with(self.cluster.servers[NodeId(id)])
+        self._set_baseline(self.cluster.servers[NodeId(id)])
 
     def do_join(self, id: str) -> None:
         self.cluster.add_server(id)
 
     def do_compact(self, id: str) -> None:
         self.cluster.compact(id)
-        self._begins_with(self.cluster.servers[NodeId(id)])
+        self._set_baseline(self.cluster.servers[NodeId(id)])
 
-    def _begins_with(self, server: Server) -> None:
+    def _set_baseline(self, server: Server) -> None:
         """Exclude the state in the server's snapshot from the reported changes."""
         self.applied[server.id] = list(server.applied)
         self.bases[server.id] = server.disk.snapshot.index
@@ -184,7 +184,7 @@ class _Runner:
             case "voter":
                 return configurations.with_voter(old, id)
             case "remove":
-                return configurations.without(old, id)
+                return configurations.without_member(old, id)
             case "replace":
                 member = Member(id, self.cluster.servers[id].uuid)
                 return configurations.with_replacement(old, member)
@@ -226,18 +226,18 @@ class _Runner:
     def do_drop(self, from_id: str, to_id: str, kind: str) -> None:
         positions = self._positions(from_id, to_id, kind)
         for position in reversed(positions if kind == "all" else positions[:1]):
-            del self.cluster.flying[position]
+            del self.cluster.in_flight[position]
 
     def do_copy(self, from_id: str, to_id: str, kind: str) -> None:
         position = self._positions(from_id, to_id, kind)[0]
-        self.cluster.flying.append(self.cluster.flying[position])
+        self.cluster.in_flight.append(self.cluster.in_flight[position])
 
     def _positions(self, from_id: str, to_id: str, kind: str) -> list[int]:
         """Return the positions of the matching messages in flight. There must be at least one."""
         kinds = tuple(KINDS.values()) if kind == "all" else (KINDS[kind],)
         found = [
             position
-            for position, message in enumerate(self.cluster.flying)
+            for position, message in enumerate(self.cluster.in_flight)
             if (message.from_id, message.to_id) == (from_id, to_id) and isinstance(message, kinds)
         ]
         if not found:
@@ -245,13 +245,13 @@ class _Runner:
         return found
 
     def do_lose(self, kind: str, to_id: str = "") -> None:
-        lost, earlier = KINDS.get(kind), self.cluster.loses
+        lost, earlier = KINDS.get(kind), self.cluster.should_drop
         if kind == "nothing":
-            self.cluster.loses = lambda _: False
+            self.cluster.should_drop = lambda _: False
         elif lost is None:
             raise ValueError(f"no such kind of message: {kind}")
         else:
-            self.cluster.loses = lambda message: (
+            self.cluster.should_drop = lambda message: (
                 (isinstance(message, lost) and message.to_id == to_id) or earlier(message)
             )
 
@@ -301,7 +301,7 @@ class _Runner:
         return " ".join(words)
 
     def do_flying(self) -> list[str]:
-        return [_message(message) for message in self.cluster.flying]
+        return [_message(message) for message in self.cluster.in_flight]
 
     def do_log(self, id: str) -> str:
         entries = map(_entry, self.cluster.log_of(id))
@@ -315,19 +315,19 @@ class _Runner:
             if server.core is not None and server.id not in self.held:
                 self.cluster.work(server.id)
 
-    def _news(self) -> list[str]:
+    def _changes(self) -> list[str]:
         """Describe the state changes, sent messages, applied entries and completed reads."""
         cluster, lines = self.cluster, []
         for message in cluster.sent[self.seen :]:
             is_cut = (message.from_id, message.to_id) in cluster.cut
-            is_lost = is_cut or cluster.loses(message)
+            is_lost = is_cut or cluster.should_drop(message)
             lines.append(_message(message) + (" lost" if is_lost else ""))
         self.seen = len(cluster.sent)
         for server in cluster.servers.values():
-            lines += self._news_of(server)
+            lines += self._changes_of(server)
         return lines
 
-    def _news_of(self, server: Server) -> list[str]:
+    def _changes_of(self, server: Server) -> list[str]:
         id, core, lines = server.id, server.core, []
         state = "down" if core is None else f"{core.role.value} t{core.term}"
         if core is not None and core.is_transferring:
@@ -364,9 +364,9 @@ def _entry(entry: Entry) -> str:
 
 
 def _configuration(configuration: Configuration) -> str:
-    text = ",".join(ids(configuration.voters)) or "-"
+    text = ",".join(member_ids(configuration.voters)) or "-"
     if configuration.learners:
-        text += "+" + ",".join(ids(configuration.learners))
+        text += "+" + ",".join(member_ids(configuration.learners))
     return text
 
 
@@ -404,9 +404,9 @@ def _content(message: Message) -> str:
             by_transfer = " by transfer" if message.transfer else ""
             return f" last {message.last_index}/t{message.last_term}{by_transfer}"
         case PreVoteReply(removed=True):
-            return f" for t{message.asked_term}: removed"
+            return f" for t{message.request_term}: removed"
         case PreVoteReply():
-            return f" for t{message.asked_term}: {'yes' if message.granted else 'no'}"
+            return f" for t{message.request_term}: {'yes' if message.granted else 'no'}"
         case VoteReply():
             return f" {'yes' if message.granted else 'no'}"
         case TimeoutNow():

@@ -23,8 +23,8 @@ from resplock.raft.messages import (
     VoteRequest,
 )
 from resplock.raft.ready import Ready
-from resplock.raft.roles import LEGAL_STEPS, Role
-from resplock.types import Index, NodeId, StampMs, Term
+from resplock.raft.roles import LEGAL_TRANSITIONS, Role
+from resplock.types import Index, NodeId, Term, TimestampMs
 from tests.raft.cluster import Cluster
 from tests.raft.memory import MemoryLog
 
@@ -88,7 +88,7 @@ def test_a_leader_or_a_granted_vote_restarts_the_election_timer_and_nothing_else
     assert core.election_elapsed == 0
 
     core = Cluster(3).core("n1")
-    core.append(noop(Term(0), Index(1), StampMs(0)))
+    core.append(noop(Term(0), Index(1), TimestampMs(0)))
     core.tick()
     core.step(VoteRequest(3, N2, N1, 0, 0))  # its log is too short
     assert (core.term, core.vote, core.election_elapsed) == (3, "", 1)
@@ -218,7 +218,7 @@ def test_a_vote_goes_only_to_a_log_that_is_at_least_as_new(
         cluster = Cluster(3)
         disk = cluster.disk("n1")
         disk.hard_state = HardState(2)
-        disk.kept = [noop(Term(2), Index(index), StampMs(0)) for index in range(1, 6)]
+        disk.kept = [noop(Term(2), Index(index), TimestampMs(0)) for index in range(1, 6)]
         cluster.crash("n1")
         cluster.restart("n1")
         cluster.core("n1").step(asks)
@@ -466,7 +466,7 @@ def test_a_server_that_may_have_lost_entries_neither_votes_nor_stands_until_it_h
     cluster.commit("n1")
     cluster.crash("n3")
     cluster.disk("n3").cut(Index(3))
-    cluster.restart("n3", voting_mark=(Term(1), Index(3)))
+    cluster.restart("n3", ack_watermark=(Term(1), Index(3)))
     damaged = cluster.core("n3")
     damaged.step(VoteRequest(5, N2, N3, 99, 4))
     damaged.step(PreVoteRequest(5, N2, N3, 99, 4))
@@ -490,12 +490,12 @@ def test_roles_change_only_along_the_drawing() -> None:
         for new in Role:
             core = Cluster(3).core("n1")
             core.role = old
-            if new is old or new in LEGAL_STEPS[old]:
+            if new is old or new in LEGAL_TRANSITIONS[old]:
                 core.set_role(new)
             else:
                 with pytest.raises(AssertionError, match="from"):
                     core.set_role(new)
-    assert [role.shown for role in Role] == [
+    assert [role.display_name for role in Role] == [
         "follower",
         "candidate",
         "candidate",
@@ -508,7 +508,7 @@ def test_roles_change_only_along_the_drawing() -> None:
 def test_heartbeats_must_fit_into_an_election_timeout(election: int, heartbeat: int) -> None:
     with pytest.raises(ConfigError, match="heartbeat_ticks"):
         RaftConfig(N1, election_ticks=election, heartbeat_ticks=heartbeat)
-    with pytest.raises(ConfigError, match="id"):
+    with pytest.raises(ConfigError, match="node ID"):
         RaftConfig(NodeId(""))
 
 
@@ -521,24 +521,24 @@ def test_a_follower_keeps_the_newest_clock_of_the_newest_leader() -> None:
     heard = []
     for term, clock_ms in ((1, 500), (1, 700), (1, 600), (2, 300), (2, 350)):
         core.step(Heartbeat(term, N2, N1, 0, 0, clock_ms, 0))
-        heard.append((core.heard_clock_term, core.heard_clock_ms))
+        heard.append((core.leader_clock_term, core.leader_clock_ms))
     assert heard == [(1, 500), (1, 700), (1, 700), (2, 300), (2, 350)]
     core.step(AppendRequest(2, N2, N1, 0, 0, 0, 400, ()))
-    assert core.heard_clock_ms == 400
+    assert core.leader_clock_ms == 400
 
 
 def test_a_new_leader_goes_on_from_the_later_of_its_last_stamp_and_what_it_heard() -> None:
     cluster = Cluster(3)
     leader = cluster.elect("n1")
     assert leader.clock_ms == 0
-    leader.clock_ms = StampMs(1000)
+    leader.clock_ms = TimestampMs(1000)
     cluster.commit("n1")
-    leader.clock_ms = StampMs(1500)
+    leader.clock_ms = TimestampMs(1500)
     cluster.tick()
-    assert {core.heard_clock_ms for core in cluster.cores() if not core.is_leader} == {1500}
+    assert {core.leader_clock_ms for core in cluster.cores() if not core.is_leader} == {1500}
     heard = cluster.elect("n2")
     assert heard.clock_ms == 1500
-    assert heard.log.last_stamp_ms == 1500
+    assert heard.log.last_timestamp_ms == 1500
 
     cluster.crash("n3")
     cluster.restart("n3")
@@ -548,10 +548,10 @@ def test_a_new_leader_goes_on_from_the_later_of_its_last_stamp_and_what_it_heard
 
 def test_a_leader_that_steps_down_has_heard_its_own_clock() -> None:
     leader = Cluster(3).elect("n1")
-    leader.clock_ms = StampMs(900)
+    leader.clock_ms = TimestampMs(900)
     leader.step(Heartbeat(1 + leader.term, N2, N1, 0, 0, 200, 0))
-    assert (leader.heard_clock_term, leader.heard_clock_ms) == (2, 200)
+    assert (leader.leader_clock_term, leader.leader_clock_ms) == (2, 200)
     leader = Cluster(3).elect("n1")
-    leader.clock_ms = StampMs(900)
+    leader.clock_ms = TimestampMs(900)
     leader.step_down()
-    assert (leader.heard_clock_term, leader.heard_clock_ms) == (1, 900)
+    assert (leader.leader_clock_term, leader.leader_clock_ms) == (1, 900)

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import pytest
 
-from resplock.raft.configurations import ChangeRefusal, with_learner, without
+from resplock.raft.configurations import ChangeRejection, with_learner, without_member
 from resplock.raft.entries import Entry, Member
-from resplock.raft.leadership_transfer import TransferRefusal
+from resplock.raft.leadership_transfer import TransferRejection
 from resplock.raft.messages import AppendRequest, PreVoteRequest, TimeoutNow, VoteRequest
 from resplock.raft.roles import Role
-from resplock.types import Index, NodeId, StampMs
+from resplock.types import Index, NodeId, TimestampMs
 from tests.raft.cluster import Cluster
 from tests.raft.test_membership import N1, N2, N3, N4, change
 
@@ -29,8 +29,8 @@ def test_a_server_that_is_up_to_date_leads_after_a_round_trip_and_a_vote() -> No
     cluster.settle()
     assert cluster.core("n2").is_leader
     assert (leader.role, leader.term, leader.is_transferring) == (Role.FOLLOWER, 2, False)
-    assert all(request.transfer for request in cluster.of_kind(VoteRequest, "n2"))
-    assert cluster.of_kind(PreVoteRequest) == []
+    assert all(request.transfer for request in cluster.sent_messages(VoteRequest, "n2"))
+    assert cluster.sent_messages(PreVoteRequest) == []
 
 
 def test_a_server_that_lags_is_brought_up_to_date_first() -> None:
@@ -38,12 +38,12 @@ def test_a_server_that_lags_is_brought_up_to_date_first() -> None:
     cluster = Cluster(3)
     leader = cluster.elect("n1")
     cluster.tick()
-    cluster.loses = lambda message: isinstance(message, AppendRequest) and message.to_id == N2
+    cluster.should_drop = lambda message: isinstance(message, AppendRequest) and message.to_id == N2
     cluster.commit("n1")
     assert leader.transfer(N2) is None
     cluster.settle()
-    assert cluster.of_kind(TimeoutNow) == []
-    cluster.loses = lambda _: False
+    assert cluster.sent_messages(TimeoutNow) == []
+    cluster.should_drop = lambda _: False
     cluster.tick(count=3)
     assert cluster.leader().id == "n2"
     assert cluster.core("n2").log.entry_at(Index(2)) in cluster.servers[N2].applied
@@ -57,9 +57,9 @@ def test_a_leader_takes_nothing_new_while_it_hands_over() -> None:
     end = leader.last_index
     assert leader.transfer(N2) is None
     assert cluster.propose("n1") is None
-    assert leader.propose_clock(StampMs(9)) is None
-    change_now = without(leader.configuration, N3)
-    assert leader.propose_configuration(change_now) is ChangeRefusal.TRANSFERRING
+    assert leader.propose_clock(TimestampMs(9)) is None
+    change_now = without_member(leader.configuration, N3)
+    assert leader.propose_configuration(change_now) is ChangeRejection.TRANSFERRING
     assert (leader.last_index, leader.is_busy, leader.is_transferring) == (end, False, True)
 
 
@@ -68,15 +68,17 @@ def test_a_transfer_that_fails_ends_after_an_election_timeout() -> None:
     cluster = Cluster(3)
     leader = cluster.elect("n1")
     cluster.tick()
-    cluster.loses = lambda message: isinstance(message, TimeoutNow)
+    cluster.should_drop = lambda message: isinstance(message, TimeoutNow)
     assert leader.transfer(N2) is None
     cluster.tick(count=9)
     assert leader.is_transferring
-    assert len(cluster.of_kind(TimeoutNow)) == 10, "asked again at each tick: messages may be lost"
+    assert len(cluster.sent_messages(TimeoutNow)) == 10, (
+        "asked again at each tick: messages may be lost"
+    )
     cluster.tick()
     assert (leader.is_leader, leader.is_transferring, leader.term) == (True, False, 1)
     cluster.commit("n1")
-    cluster.loses = lambda _: False
+    cluster.should_drop = lambda _: False
     assert leader.transfer(N2) is None
     cluster.settle()
     assert cluster.leader().id == "n2"
@@ -87,7 +89,7 @@ def test_the_voter_that_has_most_of_the_log_is_chosen() -> None:
     cluster = Cluster(5)
     leader = cluster.elect("n1")
     cluster.tick()
-    cluster.loses = lambda message: message.to_id in (N2, N3)
+    cluster.should_drop = lambda message: message.to_id in (N2, N3)
     cluster.commit("n1")
     leader.report_link_down(N4)
     assert leader.transfer(None) is None
@@ -99,26 +101,26 @@ def test_who_cannot_take_over_is_refused_at_once() -> None:
     """A transfer stops the world for an election timeout, so it is not begun in vain."""
     cluster = Cluster(3, learners=1)
     leader = cluster.elect("n1")
-    assert cluster.core("n2").transfer(N1) is TransferRefusal.NOT_LEADER
-    assert leader.transfer(N4) is TransferRefusal.NOT_A_VOTER
-    assert leader.transfer(NodeId("n9")) is TransferRefusal.NOT_A_VOTER
+    assert cluster.core("n2").transfer(N1) is TransferRejection.NOT_LEADER
+    assert leader.transfer(N4) is TransferRejection.NOT_A_VOTER
+    assert leader.transfer(NodeId("n9")) is TransferRejection.NOT_A_VOTER
     assert leader.transfer(N1) is None
     assert not leader.is_transferring, "it leads already"
     leader.report_link_down(N2)
-    assert leader.transfer(N2) is TransferRefusal.NOT_THERE
+    assert leader.transfer(N2) is TransferRejection.UNREACHABLE
     leader.report_link_down(N3)
-    assert leader.transfer(None) is TransferRefusal.NOBODY_THERE
+    assert leader.transfer(None) is TransferRejection.NO_REACHABLE_VOTER
     leader.report_link_up(N2, same_incarnation=True)
     leader.progress[N2].await_snapshot()
-    assert leader.transfer(N2) is TransferRefusal.NOT_CAUGHT_UP
+    assert leader.transfer(N2) is TransferRejection.NOT_CAUGHT_UP
     leader.report_link_up(N3, same_incarnation=True)
     assert leader.transfer(N3) is None
-    assert leader.transfer(N2) is TransferRefusal.UNDER_WAY
+    assert leader.transfer(N2) is TransferRejection.IN_PROGRESS
 
 
 def test_a_sole_voter_has_nobody_to_hand_over_to() -> None:
     cluster = Cluster(1)
-    assert cluster.elect("n1").transfer(None) is TransferRefusal.NOBODY_THERE
+    assert cluster.elect("n1").transfer(None) is TransferRejection.NO_REACHABLE_VOTER
 
 
 @pytest.mark.parametrize(
@@ -145,7 +147,7 @@ def test_a_learner_and_a_server_with_losses_do_not_stand_when_they_are_told_to()
     cluster.elect("n1")
     cluster.core("n4").step(TimeoutNow(1, N1, N4))
     assert cluster.core("n4").role is Role.LEARNER
-    cluster.core("n3").has_forgotten = True
+    cluster.core("n3").has_stale_log = True
     cluster.core("n3").step(TimeoutNow(1, N1, N3))
     assert cluster.core("n3").role is Role.FOLLOWER
 
@@ -154,7 +156,7 @@ def test_a_leader_that_removes_itself_asks_another_to_stand() -> None:
     """Thesis 4.2.2 and 3.10: the others need not notice that it has gone."""
     cluster = Cluster(3)
     leader = cluster.elect("n1")
-    change(cluster, "n1", without(leader.configuration, N1))
+    change(cluster, "n1", without_member(leader.configuration, N1))
     cluster.settle()
     assert cluster.leader().id in ("n2", "n3")
     assert leader.role is Role.LEARNER

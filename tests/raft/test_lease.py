@@ -19,7 +19,7 @@ from resplock.raft.messages import (
 )
 from resplock.raft.reads import ReadQueue
 from resplock.raft.roles import Role
-from resplock.types import Index, NodeId, StampMs
+from resplock.types import Index, NodeId, TimestampMs
 from tests.raft.cluster import Cluster
 from tests.raft.test_elections import take
 from tests.raft.test_membership import N1, N2, N3
@@ -32,7 +32,7 @@ def leased(**settings: bool) -> tuple[Cluster, RaftCore]:
     """A cluster whose leader has a lease since its clock showed 50."""
     cluster = Cluster(3, lease=True, **settings)
     leader = cluster.elect("n1")
-    leader.clock_ms = StampMs(50)
+    leader.clock_ms = TimestampMs(50)
     cluster.tick()
     return cluster, leader
 
@@ -52,11 +52,11 @@ def test_a_leader_with_a_lease_answers_without_a_round() -> None:
 def test_reads_whose_round_is_under_way_are_answered_before_those_of_the_lease() -> None:
     """A lease may come while a round is under way; a client takes its answers in its order."""
     reads = ReadQueue()
-    reads.ask(1)
-    reads.begin_round(Index(5))
-    reads.ask(2)
-    reads.answer_asked(Index(6))
-    assert [(read.read_id, read.index) for read in reads.take_answered(Index(6))] == [
+    reads.enqueue(1)
+    reads.start_round(Index(5))
+    reads.enqueue(2)
+    reads.confirm_by_lease(Index(6))
+    assert [(read.read_id, read.index) for read in reads.take_confirmed(Index(6))] == [
         (1, 5),
         (2, 6),
     ]
@@ -67,11 +67,11 @@ def test_a_lease_lasts_for_less_than_an_election_timeout_by_any_clock() -> None:
     assert LEASE_MS == (10 - 2) * 50 * 100 // 110
     cluster, leader = leased()
     cluster.isolate("n1")
-    leader.clock_ms = StampMs(50 + LEASE_MS - 1)
+    leader.clock_ms = TimestampMs(50 + LEASE_MS - 1)
     read_id = cluster.read("n1")
     cluster.work("n1")
     assert read_id in cluster.servers[N1].answered
-    leader.clock_ms = StampMs(50 + LEASE_MS)
+    leader.clock_ms = TimestampMs(50 + LEASE_MS)
     late = cluster.read("n1")
     cluster.work("n1")
     assert late not in cluster.servers[N1].answered
@@ -83,25 +83,27 @@ def test_a_lease_lasts_for_less_than_an_election_timeout_by_any_clock() -> None:
 def test_it_counts_from_when_the_heartbeats_left() -> None:
     """Not from when they were answered: the voters count from when they came."""
     cluster, leader = leased()
-    cluster.loses = lambda message: isinstance(message, HeartbeatReply)
-    leader.clock_ms = StampMs(200)
+    cluster.should_drop = lambda message: isinstance(message, HeartbeatReply)
+    leader.clock_ms = TimestampMs(200)
     leader.tick()
     cluster.settle()
-    leader.clock_ms = StampMs(300)
+    leader.clock_ms = TimestampMs(300)
     leader.step(HeartbeatReply(1, N2, N1, 1, leader.reads.round, PROMISE_MS))
     assert leader.lease is not None
-    assert leader.lease.holds(StampMs(200 + LEASE_MS - 1))
-    assert not leader.lease.holds(StampMs(200 + LEASE_MS))
+    assert leader.lease.is_valid(TimestampMs(200 + LEASE_MS - 1))
+    assert not leader.lease.is_valid(TimestampMs(200 + LEASE_MS))
 
 
 def test_an_answer_of_one_voter_of_five_is_no_quorum() -> None:
     cluster = Cluster(5, lease=True)
     leader = cluster.elect("n1")
-    leader.clock_ms = StampMs(50)
-    cluster.loses = lambda message: isinstance(message, HeartbeatReply) and message.from_id != N2
+    leader.clock_ms = TimestampMs(50)
+    cluster.should_drop = lambda message: (
+        isinstance(message, HeartbeatReply) and message.from_id != N2
+    )
     cluster.tick()
     assert leader.lease is not None
-    assert not leader.lease.holds(leader.clock_ms)
+    assert not leader.lease.is_valid(leader.clock_ms)
 
 
 def test_a_clock_that_the_node_has_not_started_yet_measures_nothing() -> None:
@@ -110,7 +112,7 @@ def test_a_clock_that_the_node_has_not_started_yet_measures_nothing() -> None:
     leader = cluster.elect("n1")
     cluster.tick(count=2)
     assert leader.lease is not None
-    assert not leader.lease.holds(leader.clock_ms)
+    assert not leader.lease.is_valid(leader.clock_ms)
     read_id = cluster.read("n1")
     assert read_id not in cluster.servers[N1].answered
     cluster.settle()
@@ -125,7 +127,7 @@ def test_a_process_that_stood_still_has_no_lease() -> None:
     new = cluster.leader()
     assert new.id != "n1"
     cluster.commit(new.id)
-    leader.clock_ms = StampMs(50 + 2000)
+    leader.clock_ms = TimestampMs(50 + 2000)
     leader.tick()
     read_id = cluster.read("n1")
     assert read_id is not None
@@ -136,18 +138,18 @@ def test_a_process_that_stood_still_has_no_lease() -> None:
 def test_a_transfer_ends_the_lease_for_the_term() -> None:
     """Pitfall 10: voters break it for who was asked to stand, and TimeoutNow may be late."""
     cluster, leader = leased()
-    cluster.loses = lambda message: isinstance(message, TimeoutNow)
+    cluster.should_drop = lambda message: isinstance(message, TimeoutNow)
     assert leader.transfer(N2) is None
     read_id = cluster.read("n1")
     cluster.work("n1")
     assert read_id not in cluster.servers[N1].answered
     for clock_ms in range(100, 1200, 50):
-        leader.clock_ms = StampMs(clock_ms)
+        leader.clock_ms = TimestampMs(clock_ms)
         cluster.tick()
     assert (leader.is_leader, leader.is_transferring) == (True, False)
     assert leader.lease is not None
-    assert not leader.lease.holds(leader.clock_ms)
-    cluster.loses = lambda _: False
+    assert not leader.lease.is_valid(leader.clock_ms)
+    cluster.should_drop = lambda _: False
     cluster.core("n2").step(TimeoutNow(1, N1, N2))
     cluster.settle()
     assert cluster.core("n2").is_leader
@@ -173,19 +175,19 @@ def test_a_lease_counts_only_on_voters_whose_settings_cover_it(settings: dict[st
         restart(cluster, id, **settings)
     leader = cluster.elect("n1")
     for clock_ms in (50, 100, 150):
-        leader.clock_ms = StampMs(clock_ms)
+        leader.clock_ms = TimestampMs(clock_ms)
         cluster.tick()
     assert leader.lease is not None
-    assert not leader.lease.holds(leader.clock_ms)
+    assert not leader.lease.is_valid(leader.clock_ms)
     assert leader.voters_without_promise() == others
     read_id = cluster.read("n1")
     cluster.settle()
     assert read_id in cluster.servers[N1].answered, "by a round"
 
     restart(cluster, "n3", lease=True)
-    leader.clock_ms = StampMs(200)
+    leader.clock_ms = TimestampMs(200)
     cluster.tick(count=2)
-    assert leader.lease.holds(leader.clock_ms), "one of the others is enough"
+    assert leader.lease.is_valid(leader.clock_ms), "one of the others is enough"
 
 
 @pytest.mark.parametrize(
@@ -195,7 +197,7 @@ def test_a_voter_keeps_its_promise_when_it_is_started_with_other_settings(
     settings: dict[str, object], ticks: int
 ) -> None:
     cluster, _ = leased()
-    core = restart(cluster, "n2", kept_promise_ms=PROMISE_MS, **settings)
+    core = restart(cluster, "n2", previous_promise_ms=PROMISE_MS, **settings)
     for _ in range(ticks):
         core.step(VoteRequest(2, N3, N2, 99, 7))
         core.campaign()
@@ -269,20 +271,20 @@ def test_a_lease_needs_check_quorum_and_time() -> None:
 def test_a_lease_remembers_one_round_for_a_millisecond() -> None:
     """Reads bring a round in every turn; what is remembered is bounded by time."""
     lease = Lease(100)
-    lease.begin(StampMs(10))
+    lease.start_term(TimestampMs(10))
     for round in range(1, 50):
-        lease.sent(round, StampMs(11))
-    lease.sent(50, StampMs(12))
+        lease.record_round(round, TimestampMs(11))
+    lease.record_round(50, TimestampMs(12))
     assert len(lease._rounds) == 2
     lease.confirm(49)
-    assert lease.holds(StampMs(110))
-    assert not lease.holds(StampMs(111))
+    assert lease.is_valid(TimestampMs(110))
+    assert not lease.is_valid(TimestampMs(111))
     lease.confirm(50)
-    assert lease.holds(StampMs(111))
-    lease.end()
-    lease.sent(51, StampMs(13))
+    assert lease.is_valid(TimestampMs(111))
+    lease.revoke()
+    lease.record_round(51, TimestampMs(13))
     lease.confirm(51)
-    assert not lease.holds(StampMs(50))
+    assert not lease.is_valid(TimestampMs(50))
 
 
 def test_heartbeats_have_a_round_each_only_with_a_lease() -> None:
@@ -295,7 +297,7 @@ def test_heartbeats_have_a_round_each_only_with_a_lease() -> None:
             cluster.work("n1")
         sent = [
             message.round
-            for message in cluster.of_kind(Heartbeat, "n1", NodeId("n2"))
+            for message in cluster.sent_messages(Heartbeat, "n1", NodeId("n2"))
             if isinstance(message, Heartbeat)
         ]
         assert sent == rounds

@@ -40,7 +40,7 @@ def test_a_broken_link_to_the_leader_makes_the_others_elect_one_of_them_at_once(
     """No tick passes: all saw the same, so they grant the pre-vote and the vote."""
     for seed in range(20):
         cluster = after_a_crash_of_the_leader(seed, servers)
-        assert cluster.stand_early() < 2 * EARLY_VOTE_JITTER_MS
+        assert cluster.run_early_pre_votes() < 2 * EARLY_VOTE_JITTER_MS
         assert cluster.leader().term == 2
         cluster.commit(cluster.leader().id)
 
@@ -84,7 +84,7 @@ def test_a_new_incarnation_of_the_leader_leads_no_more() -> None:
     assert core.leader_id is None
     core.step(PreVoteRequest(1, N3, N2, 99, 1))
     assert take(cluster, "n2").send_after_persist == (PreVoteReply(1, N2, N3, 1, True),)
-    cluster.stand_early()
+    cluster.run_early_pre_votes()
     assert cluster.core("n2").is_leader
 
 
@@ -94,7 +94,7 @@ def test_the_others_ignore_a_server_that_lost_only_its_own_link() -> None:
     leader = cluster.elect("n1")
     cluster.core("n3").report_link_down(N1)
     cluster.cut = {(N1, N3), (N3, N1)}
-    cluster.stand_early()
+    cluster.run_early_pre_votes()
     assert cluster.core("n3").role is Role.PRE_CANDIDATE
     assert (leader.is_leader, leader.term) == (True, 1)
     cluster.heal()
@@ -136,7 +136,7 @@ def test_a_split_vote_is_tried_again_soon() -> None:
     cluster.settle()
     assert [cluster.core(id).term for id in ("n2", "n3")] == [2, 2]
     assert cluster.leaders() == []
-    assert cluster.stand_early() < 3 * EARLY_VOTE_JITTER_MS
+    assert cluster.run_early_pre_votes() < 3 * EARLY_VOTE_JITTER_MS
     assert cluster.leader().term == 3
 
 
@@ -145,15 +145,15 @@ def test_whose_log_is_newer_stands_when_another_is_heard_to_miss_the_leader() ->
     cluster = Cluster(3)
     leader = cluster.elect("n1")
     cluster.tick()
-    cluster.loses = lambda message: isinstance(message, AppendRequest) and message.to_id == N3
+    cluster.should_drop = lambda message: isinstance(message, AppendRequest) and message.to_id == N3
     cluster.commit("n1")
     assert leader.commit_index == 2
     cluster.crash("n1")
     cluster.core("n2").report_link_down(N1)
-    cluster.stand_early()
+    cluster.run_early_pre_votes()
     assert cluster.core("n2").role is Role.PRE_CANDIDATE
     cluster.core("n3").report_link_down(N1)
-    cluster.stand_early()
+    cluster.run_early_pre_votes()
     assert cluster.core("n2").is_leader
 
 
@@ -166,9 +166,9 @@ def test_it_ends_and_leaves_the_rest_to_the_election_timeout() -> None:
         cluster.crash(id)
         cluster.break_links(id)
     cluster.sent.clear()
-    cluster.stand_early()
+    cluster.run_early_pre_votes()
     assert cluster.leaders() == []
-    assert len(cluster.of_kind(PreVoteRequest)) <= 2 * EARLY_VOTES_MAX * 4
+    assert len(cluster.sent_messages(PreVoteRequest)) <= 2 * EARLY_VOTES_MAX * 4
     cluster.restart("n4")
     for id in ("n2", "n3"):
         cluster.core(id).report_link_up(cluster.core("n4").id, same_incarnation=False)
@@ -186,7 +186,7 @@ def test_a_link_to_somebody_else_is_no_reason_to_stand() -> None:
     assert [core.take_early_campaign_ms() for core in cluster.cores()] == [None] * 4
     for core in cluster.cores():
         core.campaign_early()
-    assert [core.role.shown for core in cluster.cores()] == [
+    assert [core.role.display_name for core in cluster.cores()] == [
         "leader",
         "follower",
         "follower",

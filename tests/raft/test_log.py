@@ -40,22 +40,22 @@ def test_an_index_finds_the_entry_that_covers_it(log: RaftLog) -> None:
         for index in range(entry.first, entry.last + 1):
             assert log.entry_at(Index(index)) == entry
             assert log.term_at(Index(index)) == entry.term
-            assert log.is_end(Index(index)) == (index == entry.last)
+            assert log.is_entry_end(Index(index)) == (index == entry.last)
             assert log.start_of(Index(index)) == entry.first
-            assert log.has(Index(index), Term(entry.term)) == (index == entry.last)
-            assert not log.has(Index(index), Term(entry.term + 1))
+            assert log.matches(Index(index), Term(entry.term)) == (index == entry.last)
+            assert not log.matches(Index(index), Term(entry.term + 1))
     assert log.entry_at(Index(21)) is log.term_at(Index(21)) is None
     assert log.start_of(Index(21)) == 21
     assert log.term_at(Index(0)) == 0
-    assert log.is_end(Index(0))
-    assert (log.last_index, log.last_term, log.last_stamp_ms) == (20, 4, 20)
+    assert log.is_entry_end(Index(0))
+    assert (log.last_index, log.last_term, log.last_timestamp_ms) == (20, 4, 20)
 
 
 def test_terms_are_searched_by_halves(log: RaftLog) -> None:
     """For conflict hints (Raft paper, end of 5.3)."""
     for term, last in ((0, 0), (1, 4), (2, 9), (3, 9), (4, 20), (9, 20)):
-        assert log.last_of_terms_up_to(Term(term), Index(0), Index(20)) == last
-    assert log.last_of_terms_up_to(Term(1), Index(9), Index(20)) == 9
+        assert log.last_index_with_term_at_most(Term(term), Index(0), Index(20)) == last
+    assert log.last_index_with_term_at_most(Term(1), Index(9), Index(20)) == 9
 
 
 def test_entries_are_read_in_pages_of_bytes(log: RaftLog) -> None:
@@ -79,13 +79,13 @@ def test_truncation_drops_whole_entries_and_what_was_durable_of_them(
     kept = [entry for entry in RUNS if entry.last < first]
     assert log.last_index == first - 1
     assert log.last_term == (kept[-1].term if kept else 0)
-    assert log.last_stamp_ms == (kept[-1].last if kept else 0)
+    assert log.last_timestamp_ms == (kept[-1].last if kept else 0)
     assert log.stable_index == min(stable_before, first - 1)
     log.append(run(5, first, 30))
     assert log.entry_at(Index(25)) == run(5, first, 30)
     assert log.unwritten()[-1] == run(5, first, 30)
-    log.written(log.unwritten())
-    log.synced()
+    log.mark_written(log.unwritten())
+    log.mark_synced()
     assert log.stable_index == 30
 
 
@@ -117,7 +117,7 @@ def test_committed_entries_are_applied_once_and_in_order(log: RaftLog) -> None:
     applied: list[Entry] = []
     while entries := log.to_apply(bytes_max=1):
         assert len(entries) == 1
-        log.applied(entries)
+        log.mark_applied(entries)
         applied.extend(entries)
     assert applied == RUNS[:3]
     assert log.applied_index == 9
@@ -131,8 +131,8 @@ def test_an_overwritten_entry_is_not_durable_when_its_old_version_is() -> None:
     writing = log.unwritten()
     log.truncate(Index(5))
     log.append(run(3, 5, 9))
-    log.written(writing)
-    log.synced()
+    log.mark_written(writing)
+    log.mark_synced()
     assert log.stable_index == 0
     assert log.unwritten() == (*RUNS[:2], run(3, 5, 9))
 
@@ -144,8 +144,8 @@ def test_an_entry_that_came_back_is_durable() -> None:
     log.truncate(Index(5))
     log.append(RUNS[2])
     log.append(RUNS[3])
-    log.written(writing)
-    log.synced()
+    log.mark_written(writing)
+    log.mark_synced()
     assert log.stable_index == 9
     assert log.unwritten() == (RUNS[3],)
 
@@ -155,8 +155,8 @@ def test_a_shorter_log_is_not_durable_beyond_its_end() -> None:
     writing = log.unwritten()
     log.truncate(Index(5))
     log.append(run(5, 5, 5))
-    log.written(writing)
-    log.synced()
+    log.mark_written(writing)
+    log.mark_synced()
     assert log.stable_index == 0
 
 
@@ -168,16 +168,16 @@ def test_the_tail_is_bounded_and_keeps_what_is_needed() -> None:
         log.append(run(1, index, index, size=68))
     assert len(log.tail) == 100
     log.commit_to(Index(50))
-    log.applied(log.to_apply(10**6))
+    log.mark_applied(log.to_apply(10**6))
     assert len(log.tail) == 100, "nothing of it is durable"
     reader.kept = list(log.unwritten())
-    log.written(log.unwritten())
-    log.synced()
+    log.mark_written(log.unwritten())
+    log.mark_synced()
     log.commit_to(Index(51))
-    log.applied(log.to_apply(10**6))
+    log.mark_applied(log.to_apply(10**6))
     assert log.tail_first == 52, "the rest is not applied"
     log.commit_to(Index(100))
-    log.applied(log.to_apply(10**6))
+    log.mark_applied(log.to_apply(10**6))
     assert len(log.tail) == 9
     assert log.first_index == 1
     reader.reads = 0
@@ -190,7 +190,7 @@ def test_the_tail_is_bounded_and_keeps_what_is_needed() -> None:
 def test_what_was_compacted_is_gone() -> None:
     log = log_of(RUNS, [])
     log.commit_to(Index(20))
-    log.applied(log.to_apply(10**6))
+    log.mark_applied(log.to_apply(10**6))
     meta = SnapshotMeta(9, 2, 9)
     log.compact(meta)
     reader = log._reader
@@ -198,11 +198,13 @@ def test_what_was_compacted_is_gone() -> None:
     reader.compact(meta)
     assert (log.base.index, log.first_index) == (9, 10)
     assert log.term_at(Index(9)) == 2
-    assert log.has(Index(9), Term(2))
+    assert log.matches(Index(9), Term(2))
     assert log.term_at(Index(8)) is None
     assert log.entries_from(Index(5), 1) is None
     assert log.entries_from(Index(10), 1) == (RUNS[3],)
-    assert log.last_of_terms_up_to(Term(1), Index(0), Index(20)) == 8, "the past counts as old"
+    assert log.last_index_with_term_at_most(Term(1), Index(0), Index(20)) == 8, (
+        "the past counts as old"
+    )
 
 
 def test_a_log_that_is_missing_applied_entries_is_refused() -> None:
@@ -241,8 +243,8 @@ def test_the_log_agrees_with_a_plain_list() -> None:
                 else:
                     reader.cut(Index(writing[0].first))
                     reader.kept.extend(writing)
-                    log.written(writing)
-                    log.synced()
+                    log.mark_written(writing)
+                    log.mark_synced()
                     writing = ()
             elif action == 4 and model:
                 stable = [n for n, entry in enumerate(model, 1) if entry.last <= log.stable_index]
@@ -251,7 +253,7 @@ def test_the_log_agrees_with_a_plain_list() -> None:
                     log.commit_to(Index(model[committed - 1].last))
             elif action == 5 and (entries := log.to_apply(rng.choice((1, 10_000)))):
                 assert list(entries) == model[applied : applied + len(entries)]
-                log.applied(entries)
+                log.mark_applied(entries)
                 applied += len(entries)
             assert log.last_index == (model[-1].last if model else 0)
             probe = rng.randrange(1, log.last_index + 3)
@@ -261,7 +263,7 @@ def test_the_log_agrees_with_a_plain_list() -> None:
 
 def test_the_tail_stays_within_its_bound_while_nothing_is_applied() -> None:
     log = log_of([], RUNS, tail_bytes_max=1)
-    log.written(log.unwritten())
+    log.mark_written(log.unwritten())
     log._reader.kept = list(RUNS)  # type: ignore[attr-defined]
     log.commit_to(Index(20))
     log.shrink()
@@ -269,7 +271,7 @@ def test_the_tail_stays_within_its_bound_while_nothing_is_applied() -> None:
     applied = []
     while entries := log.to_apply(bytes_max=1):
         applied += entries
-        log.applied(entries)
+        log.mark_applied(entries)
     assert applied == RUNS
 
 
@@ -280,5 +282,5 @@ def test_entries_are_skipped(log: RaftLog, index: int) -> None:
     assert list(log.to_apply(1 << 20)) or index == 20
     while entries := log.to_apply(bytes_max=1):
         assert entries[0].first == log.applied_index + 1
-        log.applied(entries)
+        log.mark_applied(entries)
     assert log.applied_index == 20

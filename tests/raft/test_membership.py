@@ -10,20 +10,20 @@ from resplock.limits import TOMBSTONES_MAX
 from resplock.raft import configurations
 from resplock.raft.config import RaftConfig
 from resplock.raft.configurations import (
-    ChangeRefusal,
+    ChangeRejection,
     with_addresses,
     with_learner,
     with_replacement,
     with_voter,
-    without,
+    without_member,
 )
 from resplock.raft.core import RaftCore
 from resplock.raft.entries import Configuration, Entry, Member, SnapshotMeta, config
 from resplock.raft.membership import Membership, read_membership
 from resplock.raft.messages import AppendRequest, Heartbeat, PreVoteReply, PreVoteRequest
 from resplock.raft.roles import Role
-from resplock.raft.skips import Skips
-from resplock.types import Index, NodeId, StampMs, Term
+from resplock.raft.skips import SkipTracker
+from resplock.types import Index, NodeId, Term, TimestampMs
 from tests.raft.cluster import Cluster
 from tests.raft.memory import MemoryLog
 
@@ -75,9 +75,9 @@ def test_a_configuration_is_in_effect_as_soon_as_it_is_in_the_log() -> None:
     """Thesis 4.1: on the leader at once, on a follower on append, committed or not."""
     cluster = Cluster(3)
     leader = cluster.elect("n1")
-    new = without(leader.configuration, N3)
+    new = without_member(leader.configuration, N3)
     cluster.partition(["n1", "n2"])
-    cluster.loses = lambda message: message.from_id == N2
+    cluster.should_drop = lambda message: message.from_id == N2
     change(cluster, "n1", new)
     assert leader.configuration == new
     assert list(leader.progress) == ["n2"]
@@ -92,7 +92,7 @@ def test_a_truncated_configuration_is_taken_back() -> None:
     old = cluster.elect("n1")
     before = old.configuration
     cluster.partition(["n1", "n4"])
-    change(cluster, "n1", without(before, N4))
+    change(cluster, "n1", without_member(before, N4))
     cluster.work("n1")
     assert old.configuration != before
     cluster.elect("n2")
@@ -109,13 +109,13 @@ def test_a_restart_finds_the_configuration_in_the_log() -> None:
     cluster = Cluster(3)
     leader = cluster.elect("n1")
     cluster.tick()
-    change(cluster, "n1", without(leader.configuration, N3))
+    change(cluster, "n1", without_member(leader.configuration, N3))
     cluster.settle()
     now = leader.configuration
     cluster.crash("n2")
     cluster.restart("n2")
     assert cluster.core("n2").configuration == now
-    assert [index for index, _ in cluster.core("n2").membership.steps] == [0, 2]
+    assert [index for index, _ in cluster.core("n2").membership.history] == [0, 2]
 
 
 def test_the_bootstrap_configuration_is_for_a_log_that_has_none() -> None:
@@ -123,7 +123,7 @@ def test_the_bootstrap_configuration_is_for_a_log_that_has_none() -> None:
     disk = MemoryLog()
     core = RaftCore(RaftConfig(N1), disk, random.Random(1), configuration=voters("n1", "n2"))
     assert core.configuration == voters("n1", "n2")
-    disk.kept.append(config(Term(1), Index(1), StampMs(0), voters("n1", "n2", "n3")))
+    disk.kept.append(config(Term(1), Index(1), TimestampMs(0), voters("n1", "n2", "n3")))
     core = RaftCore(RaftConfig(N1), disk, random.Random(1), configuration=voters("n1"))
     assert core.configuration == voters("n1", "n2", "n3")
     disk = MemoryLog(voters("n1", "n2", "n3"))
@@ -138,7 +138,7 @@ def test_a_leader_removes_itself_and_steps_down_once_that_is_committed() -> None
     """Thesis 4.2.2: until then it leads on, and counts only the others."""
     cluster = Cluster(3)
     leader = cluster.elect("n1")
-    change(cluster, "n1", without(leader.configuration, N1))
+    change(cluster, "n1", without_member(leader.configuration, N1))
     assert (leader.is_leader, leader.is_voter) == (True, False)
     cluster.partition(["n1", "n2"])
     cluster.settle()
@@ -155,10 +155,10 @@ def test_a_removed_server_that_may_still_be_needed_stands() -> None:
     """Thesis 4.2.2, figure 4.6: only its log may be new enough to win."""
     cluster = Cluster(2)
     leader = cluster.elect("n2")
-    change(cluster, "n2", without(leader.configuration, N2))
+    change(cluster, "n2", without_member(leader.configuration, N2))
     cluster.begin("n2")
     cluster.finish("n2")
-    cluster.flying.clear()
+    cluster.in_flight.clear()
     cluster.crash("n2")
     cluster.restart("n2")
     assert (cluster.core("n2").is_voter, cluster.core("n2").role) == (False, Role.FOLLOWER)
@@ -175,7 +175,7 @@ def test_a_removed_server_does_not_disturb_the_others() -> None:
     cluster = Cluster(3, pre_vote=False)
     leader = cluster.elect("n1")
     cluster.isolate("n3")
-    change(cluster, "n1", without(leader.configuration, N3))
+    change(cluster, "n1", without_member(leader.configuration, N3))
     cluster.settle()
     cluster.heal()
     cluster.tick(count=100)
@@ -188,7 +188,7 @@ def test_a_removed_server_is_told_as_soon_as_its_removal_is_committed() -> None:
     cluster = Cluster(3)
     leader = cluster.elect("n1")
     cluster.partition(["n1", "n3"])
-    change(cluster, "n1", without(leader.configuration, N3))
+    change(cluster, "n1", without_member(leader.configuration, N3))
     cluster.settle()
     removed = cluster.core("n3")
     assert not removed.status().removed, "n1 alone is no majority of n1 and n2"
@@ -214,7 +214,7 @@ def test_a_removed_server_that_missed_its_removal_is_told() -> None:
     cluster = Cluster(3)
     leader = cluster.elect("n1")
     cluster.isolate("n3")
-    change(cluster, "n1", without(leader.configuration, N3))
+    change(cluster, "n1", without_member(leader.configuration, N3))
     cluster.settle()
     removed = cluster.core("n3")
     cluster.tick(count=30)
@@ -225,7 +225,7 @@ def test_a_removed_server_that_missed_its_removal_is_told() -> None:
     assert removed.configuration.voters[2] == member("n3"), "its own log does not say so"
     cluster.sent.clear()
     cluster.tick(count=100)
-    assert cluster.of_kind(PreVoteRequest) == []
+    assert cluster.sent_messages(PreVoteRequest) == []
     cluster.crash("n3")
     cluster.restart("n3")
     cluster.tick(count=30)
@@ -237,7 +237,7 @@ def test_a_removed_learner_is_told_too() -> None:
     cluster = Cluster(3, learners=1)
     leader = cluster.elect("n1")
     cluster.isolate("n4")
-    change(cluster, "n1", without(leader.configuration, N4))
+    change(cluster, "n1", without_member(leader.configuration, N4))
     cluster.settle()
     cluster.heal()
     learner = cluster.core("n4")
@@ -251,7 +251,7 @@ def test_a_server_that_has_its_removal_in_its_log_knows() -> None:
     cluster = Cluster(3)
     leader = cluster.elect("n1")
     cluster.tick()
-    entry = change(cluster, "n1", without(leader.configuration, N3))
+    entry = change(cluster, "n1", without_member(leader.configuration, N3))
     removed = cluster.core("n3")
     removed.step(AppendRequest(1, N1, N3, 1, 1, 1, 0, (entry,)))
     assert (removed.is_voter, removed.role) == (False, Role.FOLLOWER)
@@ -265,7 +265,7 @@ def test_a_removal_that_is_not_committed_is_told_to_nobody() -> None:
     cluster = Cluster(3)
     leader = cluster.elect("n1")
     cluster.isolate("n1")
-    change(cluster, "n1", without(leader.configuration, N3))
+    change(cluster, "n1", without_member(leader.configuration, N3))
     cluster.work("n1")
     leader.step(PreVoteRequest(1, N3, N1, 9, 9, uuid="u-n3"))
     leader.step(PreVoteRequest(1, N3, N1, 9, 9))
@@ -276,7 +276,7 @@ def test_a_server_of_the_same_id_is_not_the_removed_one() -> None:
     """Pitfall 19: it was made on an empty directory, and may be taken in."""
     cluster = Cluster(3)
     leader = cluster.elect("n1")
-    change(cluster, "n1", without(leader.configuration, N3))
+    change(cluster, "n1", without_member(leader.configuration, N3))
     cluster.settle()
     leader.step(PreVoteRequest(1, N3, N1, 9, 9, uuid="u-n3+"))
     assert leader.to_send_after_persist == []
@@ -291,8 +291,8 @@ def test_tombstones_are_bounded_and_the_oldest_goes_first() -> None:
     configuration = voters("a")
     for number in range(TOMBSTONES_MAX + 2):
         added = with_learner(configuration, Member(NodeId("b"), f"u{number}"))
-        configuration = without(added, NodeId("b"))
-        assert configurations.refusal_of_change(added, configuration) is None
+        configuration = without_member(added, NodeId("b"))
+        assert configurations.validate_change(added, configuration) is None
     assert len(configuration.removed) == TOMBSTONES_MAX
     assert (configuration.removed[0], configuration.removed[-1]) == (
         "b/u2",
@@ -300,7 +300,7 @@ def test_tombstones_are_bounded_and_the_oldest_goes_first() -> None:
     )
     forgotten = Configuration(configuration.voters, (), configuration.removed[1:])
     again = with_learner(forgotten, member("c"))
-    assert configurations.refusal_of_change(configuration, again) is ChangeRefusal.REMOVED
+    assert configurations.validate_change(configuration, again) is ChangeRejection.REMOVED
     too_many = Configuration(configuration.voters, (), ("x/x", *configuration.removed))
     assert not configurations.is_well_formed(too_many)
 
@@ -310,7 +310,7 @@ def test_a_follower_takes_entries_from_a_leader_that_it_does_not_know() -> None:
     core = RaftCore(RaftConfig(N1), MemoryLog(), random.Random(1))
     core.step(Heartbeat(1, NodeId("n8"), N1, 0, 0, 0, 0))
     new = voters("n1", "n8")
-    entry = config(Term(1), Index(1), StampMs(0), new)
+    entry = config(Term(1), Index(1), TimestampMs(0), new)
     core.step(AppendRequest(1, NodeId("n8"), N1, 0, 0, 0, 0, (entry,)))
     assert (core.leader_id, core.configuration, core.role) == ("n8", new, Role.FOLLOWER)
 
@@ -323,9 +323,9 @@ def test_changes_are_made_one_at_a_time() -> None:
     cluster = Cluster(4)
     leader = cluster.elect("n1")
     cluster.isolate("n1")
-    change(cluster, "n1", without(leader.configuration, N4))
-    again = without(leader.configuration, N3)
-    assert leader.propose_configuration(again) is ChangeRefusal.CHANGE_IN_FLIGHT
+    change(cluster, "n1", without_member(leader.configuration, N4))
+    again = without_member(leader.configuration, N3)
+    assert leader.propose_configuration(again) is ChangeRejection.CHANGE_IN_FLIGHT
     cluster.heal()
     cluster.tick(count=2)
     change(cluster, "n1", again)
@@ -335,11 +335,11 @@ def test_no_change_before_the_leader_has_committed_in_its_term() -> None:
     """Pitfall 14: the bug in the thesis's single-server changes, as its errata mend it."""
     cluster = Cluster(3)
     cluster.elect("n1")
-    cluster.loses = lambda message: isinstance(message, AppendRequest)
+    cluster.should_drop = lambda message: isinstance(message, AppendRequest)
     leader = cluster.elect("n2")
-    new = without(leader.configuration, N3)
-    assert leader.propose_configuration(new) is ChangeRefusal.TERM_NOT_COMMITTED
-    cluster.loses = lambda _: False
+    new = without_member(leader.configuration, N3)
+    assert leader.propose_configuration(new) is ChangeRejection.TERM_NOT_COMMITTED
+    cluster.should_drop = lambda _: False
     cluster.tick(count=2)
     change(cluster, "n2", new)
 
@@ -348,8 +348,8 @@ def test_only_a_leader_changes_the_membership() -> None:
     cluster = Cluster(3)
     cluster.elect("n1")
     core = cluster.core("n2")
-    new = without(core.configuration, N3)
-    assert core.propose_configuration(new) is ChangeRefusal.NOT_LEADER
+    new = without_member(core.configuration, N3)
+    assert core.propose_configuration(new) is ChangeRejection.NOT_LEADER
 
 
 def test_a_voter_must_have_been_a_learner_that_has_caught_up() -> None:
@@ -359,10 +359,10 @@ def test_a_voter_must_have_been_a_learner_that_has_caught_up() -> None:
     cluster.isolate("n4")
     old = leader.configuration
     at_once = configurations.replace(old, voters=(*old.voters, member("n5")))
-    assert leader.propose_configuration(at_once) is ChangeRefusal.NOT_CAUGHT_UP
+    assert leader.propose_configuration(at_once) is ChangeRejection.NOT_CAUGHT_UP
     leader.progress[N4].probe_from(Index(1))
     leader.progress[N4].match_index = Index(0)
-    assert leader.propose_configuration(with_voter(old, N4)) is ChangeRefusal.NOT_CAUGHT_UP
+    assert leader.propose_configuration(with_voter(old, N4)) is ChangeRejection.NOT_CAUGHT_UP
     cluster.heal()
     cluster.tick(count=2)
     change(cluster, "n1", with_voter(old, N4))
@@ -374,14 +374,16 @@ def test_those_who_would_be_left_must_be_able_to_decide() -> None:
     leader = cluster.elect("n1")
     leader.report_link_down(N3)
     assert (
-        leader.propose_configuration(without(leader.configuration, N2)) is ChangeRefusal.NO_MAJORITY
+        leader.propose_configuration(without_member(leader.configuration, N2))
+        is ChangeRejection.NO_QUORUM
     )
     assert (
-        leader.propose_configuration(without(leader.configuration, N1)) is ChangeRefusal.NO_MAJORITY
+        leader.propose_configuration(without_member(leader.configuration, N1))
+        is ChangeRejection.NO_QUORUM
     )
-    change(cluster, "n1", without(leader.configuration, N3))
+    change(cluster, "n1", without_member(leader.configuration, N3))
     cluster.settle()
-    change(cluster, "n1", without(leader.configuration, N2))
+    change(cluster, "n1", without_member(leader.configuration, N2))
 
 
 OLD = Configuration((member("a"), member("b"), member("c")), (member("d"),), ("x/u-x",))
@@ -392,43 +394,46 @@ OLD = Configuration((member("a"), member("b"), member("c")), (member("d"),), ("x
     [
         (with_learner(OLD, member("e")), None),
         (with_voter(OLD, NodeId("d")), None),
-        (without(OLD, NodeId("a")), None),
-        (without(OLD, NodeId("d")), None),
+        (without_member(OLD, NodeId("a")), None),
+        (without_member(OLD, NodeId("d")), None),
         (with_learner(OLD, Member(NodeId("d"), "u-d", "new:1")), None),
-        (OLD, ChangeRefusal.NOT_ONE_SERVER),
-        (with_learner(with_learner(OLD, member("e")), member("f")), ChangeRefusal.NOT_ONE_SERVER),
-        (without(without(OLD, NodeId("a")), NodeId("b")), ChangeRefusal.NOT_ONE_SERVER),
-        (with_learner(OLD, Member(NodeId("d"), "another")), ChangeRefusal.REMOVED),
+        (OLD, ChangeRejection.NOT_ONE_SERVER),
+        (with_learner(with_learner(OLD, member("e")), member("f")), ChangeRejection.NOT_ONE_SERVER),
+        (
+            without_member(without_member(OLD, NodeId("a")), NodeId("b")),
+            ChangeRejection.NOT_ONE_SERVER,
+        ),
+        (with_learner(OLD, Member(NodeId("d"), "another")), ChangeRejection.REMOVED),
         (with_replacement(OLD, Member(NodeId("d"), "another")), None),
         (with_replacement(OLD, Member(NodeId("a"), "another")), None),
         (with_addresses(OLD, Member(NodeId("a"), "u-a", "new:1")), None),
         (
             with_voter(with_replacement(OLD, Member(NodeId("a"), "another")), NodeId("a")),
-            ChangeRefusal.NOT_ONE_SERVER,
+            ChangeRejection.NOT_ONE_SERVER,
         ),
-        (with_learner(OLD, member("x")), ChangeRefusal.REMOVED),
+        (with_learner(OLD, member("x")), ChangeRejection.REMOVED),
         (with_learner(OLD, Member(NodeId("x"), "another")), None),
-        (Configuration(OLD.voters[1:], OLD.learners, OLD.removed), ChangeRefusal.REMOVED),
-        (Configuration(OLD.voters, (*OLD.learners, member("e"))), ChangeRefusal.REMOVED),
-        (Configuration((), OLD.learners, OLD.removed), ChangeRefusal.NO_VOTER),
-        (Configuration(OLD.voters[::-1], OLD.learners, OLD.removed), ChangeRefusal.MALFORMED),
-        (Configuration(OLD.voters, (member("a"),), OLD.removed), ChangeRefusal.MALFORMED),
-        (Configuration(OLD.voters, (member("d"),) * 2, OLD.removed), ChangeRefusal.MALFORMED),
-        (Configuration((member(""), *OLD.voters), (), OLD.removed), ChangeRefusal.MALFORMED),
+        (Configuration(OLD.voters[1:], OLD.learners, OLD.removed), ChangeRejection.REMOVED),
+        (Configuration(OLD.voters, (*OLD.learners, member("e"))), ChangeRejection.REMOVED),
+        (Configuration((), OLD.learners, OLD.removed), ChangeRejection.NO_VOTER),
+        (Configuration(OLD.voters[::-1], OLD.learners, OLD.removed), ChangeRejection.MALFORMED),
+        (Configuration(OLD.voters, (member("a"),), OLD.removed), ChangeRejection.MALFORMED),
+        (Configuration(OLD.voters, (member("d"),) * 2, OLD.removed), ChangeRejection.MALFORMED),
+        (Configuration((member(""), *OLD.voters), (), OLD.removed), ChangeRejection.MALFORMED),
     ],
 )
 def test_a_change_touches_one_server_and_never_a_removed_one(
-    new: Configuration, refusal: ChangeRefusal | None
+    new: Configuration, refusal: ChangeRejection | None
 ) -> None:
     """Thesis 4.1; an id is never used again with the uuid that was removed with it."""
-    assert configurations.refusal_of_change(OLD, new) is refusal
+    assert configurations.validate_change(OLD, new) is refusal
 
 
 def test_next_configurations_are_made_from_members_that_are_there() -> None:
-    for make in (with_voter, without):
+    for make in (with_voter, without_member):
         with pytest.raises(KeyError):
             make(OLD, NodeId("nobody"))
-    assert without(OLD, NodeId("a")).removed == ("x/u-x", "a/u-a")
+    assert without_member(OLD, NodeId("a")).removed == ("x/u-x", "a/u-a")
 
 
 # --- the steps -----------------------------------------------------------------------------------
@@ -437,27 +442,27 @@ def test_next_configurations_are_made_from_members_that_are_there() -> None:
 def test_membership_goes_back_step_by_step_and_forgets_what_cannot_come_back() -> None:
     membership = Membership(Index(0), voters("a"))
     for index, names in ((3, "ab"), (5, "abc"), (9, "bc")):
-        membership.put(Index(index), voters(*names))
+        membership.append(Index(index), voters(*names))
     assert (membership.quorum, membership.index) == (2, 9)
     membership.truncate(Index(10))
     assert membership.index == 9
     membership.truncate(Index(4))
     assert (membership.voter_ids, membership.quorum, membership.index) == (("a", "b"), 2, 3)
-    membership.put(Index(6), voters("b"))
+    membership.append(Index(6), voters("b"))
     membership.compact(Index(5))
-    assert [index for index, _ in membership.steps] == [3, 6]
-    assert membership.may_need(NodeId("a"), "u-a", Index(5))
-    assert not membership.may_need(NodeId("a"), "u-a", Index(6))
-    membership.restart(Index(20), voters("z"))
-    assert membership.steps == [(20, voters("z"))]
+    assert [index for index, _ in membership.history] == [3, 6]
+    assert membership.may_be_voter(NodeId("a"), "u-a", Index(5))
+    assert not membership.may_be_voter(NodeId("a"), "u-a", Index(6))
+    membership.reset(Index(20), voters("z"))
+    assert membership.history == [(20, voters("z"))]
 
 
 def test_membership_is_read_from_behind_the_snapshot() -> None:
     disk = MemoryLog()
     disk.snapshot = SnapshotMeta(4, 1, 0, voters("a", "b"))
     disk.kept = [
-        config(Term(1), Index(4), StampMs(0), voters("a", "b")),  # kept for slow followers
-        config(Term(1), Index(5), StampMs(0), voters("a", "b", "c")),
+        config(Term(1), Index(4), TimestampMs(0), voters("a", "b")),  # kept for slow followers
+        config(Term(1), Index(5), TimestampMs(0), voters("a", "b", "c")),
     ]
-    membership = read_membership(disk, None, Skips())
-    assert [index for index, _ in membership.steps] == [4, 5]
+    membership = read_membership(disk, None, SkipTracker())
+    assert [index for index, _ in membership.history] == [4, 5]

@@ -31,7 +31,7 @@ from resplock.raft.messages import (
     VoteReply,
     VoteRequest,
 )
-from resplock.types import Index, NodeId, StampMs, Term
+from resplock.types import Index, NodeId, Term, TimestampMs
 from tests.raft.cluster import Cluster
 
 N1, N2 = NodeId("n1"), NodeId("n2")
@@ -102,7 +102,7 @@ def test_bytes_that_are_no_message_are_a_peer_error(data: bytes) -> None:
 
 
 def no_voters() -> Entry:
-    return config(Term(3), Index(8), StampMs(70), Configuration())
+    return config(Term(3), Index(8), TimestampMs(70), Configuration())
 
 
 @pytest.mark.parametrize(
@@ -132,7 +132,7 @@ def test_a_stamp_that_falls_is_a_peer_error() -> None:
 
 def test_a_configuration_goes_through_an_entry_unchanged() -> None:
     configuration = Configuration((Member(N1, "u", "a:1", "b:2"),), (Member(N2),), ("n9/u9",))
-    entry = config(Term(1), Index(1), StampMs(0), configuration)
+    entry = config(Term(1), Index(1), TimestampMs(0), configuration)
     assert configuration_of(entry) == configuration
 
 

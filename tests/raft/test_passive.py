@@ -8,7 +8,7 @@ from __future__ import annotations
 import random
 
 from resplock.raft.config import RaftConfig
-from resplock.raft.configurations import with_learner, with_replacement, with_voter, without
+from resplock.raft.configurations import with_learner, with_replacement, with_voter, without_member
 from resplock.raft.core import RaftCore
 from resplock.raft.entries import Configuration, Entry, EntryKind, HardState, Member, SnapshotMeta
 from resplock.raft.messages import (
@@ -133,7 +133,7 @@ def test_a_vote_is_asked_of_a_server_not_of_an_id() -> None:
     leader = cluster.elect("n1")
     cluster.wipe("n3")
     leader.report_link_up(N3, same_incarnation=False)
-    cluster.loses = lambda message: message.to_id == N2
+    cluster.should_drop = lambda message: message.to_id == N2
     change(cluster, "n1", with_replacement(leader.configuration, Member(N3, "u-n3+")))
     cluster.settle()
     wiped = cluster.core("n3")
@@ -159,7 +159,7 @@ def test_a_wiped_server_comes_back_as_a_learner_and_then_votes() -> None:
     leader = cluster.elect("n1")
     cluster.wipe("n3")
     leader.report_link_up(N3, same_incarnation=False)
-    change(cluster, "n1", without(leader.configuration, N3))
+    change(cluster, "n1", without_member(leader.configuration, N3))
     cluster.settle()
     change(cluster, "n1", with_learner(leader.configuration, Member(N3, "u-n3+")))
     cluster.tick(count=2)
@@ -201,7 +201,7 @@ def test_a_snapshot_brings_its_term_with_it() -> None:
     """A log never ends in a term that is to come (section 5.1): it could be led twice."""
     core = RaftCore(RaftConfig(N1, "u"), MemoryLog(), random.Random(1))
     voters = Configuration((Member(N1, "u"), Member(N2, "v")))
-    assert core.restore(SnapshotMeta(9, 4, 0, voters))
+    assert core.install_snapshot(SnapshotMeta(9, 4, 0, voters))
     assert (core.term, core.vote, core.role) == (4, "", Role.FOLLOWER)
     ready = core.ready()
     assert (ready.installed, ready.hard_state) == (SnapshotMeta(9, 4, 0, voters), HardState(4))
@@ -224,7 +224,7 @@ def test_a_snapshot_and_what_follows_it_in_one_ready() -> None:
     meta = SnapshotMeta(9, 4, 0, Configuration((Member(N1, "u"), Member(N2, "v"))))
     run = Entry(4, 10, 12, EntryKind.BATCH, 0, b"abc")
     core.step(Heartbeat(4, N2, N1, 0, 0, 0, 0))
-    assert core.restore(meta)
+    assert core.install_snapshot(meta)
     core.step(AppendRequest(4, N2, N1, 9, 4, 12, 0, (run,)))
     ready = core.ready()
     assert (ready.installed, ready.entries, ready.committed) == (meta, (run,), (run,))
@@ -241,11 +241,11 @@ def test_a_second_snapshot_comes_while_the_first_and_its_entries_are_written() -
     configuration = Configuration((Member(N1, "u"), Member(N2, "v")))
     first, second = (SnapshotMeta(index, 4, 0, configuration) for index in (9, 20))
     core.step(Heartbeat(4, N2, N1, 0, 0, 0, 0))
-    core.restore(first)
+    core.install_snapshot(first)
     run = Entry(4, 10, 12, EntryKind.BATCH, 0, b"abc")
     core.step(AppendRequest(4, N2, N1, 9, 4, 12, 0, (run,)))
     written = core.ready()
-    assert core.restore(second)
+    assert core.install_snapshot(second)
     later = Entry(4, 21, 21, EntryKind.BATCH, 0, b"d")
     core.step(AppendRequest(4, N2, N1, 20, 4, 21, 0, (later,)))
     disk.persist(written)

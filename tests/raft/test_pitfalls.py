@@ -11,7 +11,7 @@ from pathlib import Path
 
 from resplock.raft.messages import AppendReply, AppendRequest, Message
 from resplock.raft.roles import Role
-from resplock.types import Index, NodeId, StampMs
+from resplock.types import Index, NodeId, TimestampMs
 from tests.raft.cluster import Cluster, Snapshot
 
 N1, N2, N3, N4, N5 = (NodeId(f"n{number}") for number in range(1, 6))
@@ -53,7 +53,7 @@ def test_figure_8_an_entry_of_an_earlier_term_is_not_committed_by_counting() -> 
 
     # (b) n5 leads the next term with n3 and n4, and its no-op reaches nobody.
     cluster.partition(["n3", "n4", "n5"])
-    cluster.loses = lambda message: isinstance(message, AppendRequest)
+    cluster.should_drop = lambda message: isinstance(message, AppendRequest)
     cluster.elect("n5")
     cluster.crash("n5")
 
@@ -65,7 +65,7 @@ def test_figure_8_an_entry_of_an_earlier_term_is_not_committed_by_counting() -> 
 
     cluster.restart("n1")
     cluster.heal()
-    cluster.loses = is_of_term_3
+    cluster.should_drop = is_of_term_3
     assert cluster.elect("n1").term == 3
     cluster.tick(count=2)
     assert [core.last_index >= early.last for core in cluster.cores()] == [True] * 4
@@ -74,7 +74,7 @@ def test_figure_8_an_entry_of_an_earlier_term_is_not_committed_by_counting() -> 
     # (d) n1 crashes, n5 comes back, wins with its later term, and overwrites the early entry.
     cluster.crash("n1")
     cluster.restart("n5")
-    cluster.loses = lambda _: False
+    cluster.should_drop = lambda _: False
     cluster.elect("n5")
     cluster.commit("n5")
     assert early not in cluster.servers[N5].applied
@@ -84,13 +84,13 @@ def test_a_later_short_append_does_not_shorten_the_log() -> None:
     """Pitfall 3: delayed by the network, it finds its entries there and drops nothing."""
     cluster = Cluster(3)
     cluster.elect("n1")
-    cluster.loses = lambda message: isinstance(message, AppendReply)
+    cluster.should_drop = lambda message: isinstance(message, AppendReply)
     for _ in range(3):
         cluster.propose("n1")
         cluster.work("n1")
-    late = next(message for message in cluster.flying if message.to_id == N2)
+    late = next(message for message in cluster.in_flight if message.to_id == N2)
     cluster.settle()
-    cluster.flying.append(late)
+    cluster.in_flight.append(late)
     cluster.settle()
     core = cluster.core("n2")
     assert (core.last_index, core.log.stable_index, core.commit_index) == (4, 4, 1)
@@ -174,7 +174,7 @@ def test_lost_time_counts_as_no_more_than_the_ticks_that_are_given() -> None:
     for _ in range(3):
         cluster.core("n1").tick()
         cluster.work("n1")
-    while cluster.flying:
+    while cluster.in_flight:
         cluster.deliver()
     follower.tick()
     assert follower.role is Role.FOLLOWER
@@ -185,10 +185,10 @@ def test_a_follower_holds_no_more_than_its_leader_may_propose() -> None:
     """Pitfall 30: what is not committed is bounded everywhere by the leader's bound."""
     cluster = Cluster(3, uncommitted_bytes_max=500, tail_bytes_max=1)
     leader = cluster.elect("n1")
-    cluster.loses = lambda message: isinstance(message, AppendReply)
+    cluster.should_drop = lambda message: isinstance(message, AppendReply)
     while cluster.propose("n1", size=50):
         cluster.work("n1")
-    while cluster.flying:
+    while cluster.in_flight:
         cluster.deliver()
     cluster.work("n2")
     assert leader.commit_index == 1
@@ -200,17 +200,17 @@ def test_an_entry_of_the_term_commits_what_earlier_leaders_left() -> None:
     cluster = Cluster(3)
     cluster.elect("n1")
     cluster.tick()
-    cluster.loses = lambda message: message.to_id == N1
+    cluster.should_drop = lambda message: message.to_id == N1
     left = cluster.propose("n1")
     assert left is not None
     cluster.settle()
     assert cluster.core("n1").commit_index == 1
-    cluster.loses = lambda _: False
+    cluster.should_drop = lambda _: False
     cluster.crash("n1")
     leader = cluster.elect("n2")
     assert leader.commit_index == leader.term_start == 3
     assert left in cluster.servers[N2].applied
-    assert leader.log.last_stamp_ms == StampMs(0)
+    assert leader.log.last_timestamp_ms == TimestampMs(0)
     assert leader.last_index == Index(3)
 
 

@@ -27,7 +27,7 @@ def test_nothing_forbidden_happens_and_everything_recovers() -> None:
     assert sum(len(server.lost) for run in runs for server in run.servers.values()) > 50
     assert sum(len(server.received) for run in runs for server in run.servers.values()) > 2
     assert sum(len(run.servers) > 5 for run in runs) > 5
-    assert sum(len(run.of_kind(TimeoutNow)) for run in runs) > 30
+    assert sum(len(run.sent_messages(TimeoutNow)) for run in runs) > 30
     assert sum(run.settings["lease"] is True for run in runs) > 20
     assert sum(_is_wiped_and_back(run) for run in runs) > 5
 

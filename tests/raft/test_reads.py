@@ -45,14 +45,14 @@ def test_no_read_before_the_no_op_is_committed() -> None:
     cluster = Cluster(3)
     cluster.elect("n1")
     cluster.commit("n1")
-    cluster.loses = lambda message: (
+    cluster.should_drop = lambda message: (
         not isinstance(message, Heartbeat | HeartbeatReply)
         and (message.from_id == N2 and hasattr(message, "entries"))
     )
     leader = cluster.elect("n2")
     assert leader.commit_index < leader.term_start
     assert cluster.read("n2") is None
-    cluster.loses = lambda _: False
+    cluster.should_drop = lambda _: False
     cluster.tick(count=2)
     assert cluster.read("n2") is not None
 
@@ -80,10 +80,10 @@ def test_an_old_answer_proves_nothing_for_a_newer_read() -> None:
     cluster.read("n1")
     cluster.work("n1")
     first = leader.reads.round
-    cluster.flying.clear()
+    cluster.in_flight.clear()
     second_read = cluster.read("n1")
     cluster.work("n1")
-    cluster.flying.clear()
+    cluster.in_flight.clear()
     leader.step(HeartbeatReply(1, N2, N1, 1, first))
     cluster.work("n1")
     assert second_read not in cluster.servers[N1].answered
@@ -98,7 +98,7 @@ def test_a_lost_round_is_made_up_for_by_the_next_heartbeat() -> None:
     cluster.elect("n1")
     read_id = cluster.read("n1")
     cluster.work("n1")
-    cluster.flying.clear()
+    cluster.in_flight.clear()
     cluster.tick()
     assert read_id in cluster.servers[N1].answered
 
@@ -111,11 +111,11 @@ def test_a_read_waits_until_its_index_is_applied() -> None:
         cluster.propose("n1")
     cluster.begin("n1")
     cluster.finish("n1")
-    while cluster.flying:
+    while cluster.in_flight:
         cluster.deliver()
     cluster.work("n2")
     cluster.work("n3")
-    while cluster.flying:
+    while cluster.in_flight:
         cluster.deliver()
     assert (leader.commit_index, leader.applied_index) == (6, 1)
     cluster.read("n1")
@@ -160,12 +160,12 @@ def test_every_read_that_was_taken_is_answered_or_lost_once() -> None:
 def test_what_a_quorum_has_confirmed_stays_true_after_the_leadership() -> None:
     """Only the application is missing."""
     queue = ReadQueue()
-    queue.ask(1)
-    queue.begin_round(Index(5))
+    queue.enqueue(1)
+    queue.start_round(Index(5))
     queue.confirm(1)
-    queue.lose()
-    assert not queue.can_answer(Index(4))
-    assert answered(queue.take_answered(Index(5))) == [(1, 5)]
+    queue.fail_unconfirmed()
+    assert not queue.has_results(Index(4))
+    assert answered(queue.take_confirmed(Index(5))) == [(1, 5)]
     assert queue.take_lost() == ()
 
 

@@ -130,7 +130,7 @@ def test_a_leader_does_not_count_a_write_of_entries_that_it_lost_meanwhile() -> 
     leader = cluster.elect("n1")
     cluster.propose("n1")
     cluster.begin("n1")
-    cluster.flying.clear()
+    cluster.in_flight.clear()
     leader.step(AppendRequest(2, N2, N1, 1, 1, 0, 0, (run(2, 2),)))
     leader.step(VoteRequest(3, N3, N1, 0, 0, transfer=True))
     leader.campaign()
@@ -214,12 +214,12 @@ def test_a_batch_that_was_not_written_leaves_nothing_behind() -> None:
         cluster.begin("n1")
         cluster.deliver()
         cluster.begin("n2")
-        cluster.flying.clear()
+        cluster.in_flight.clear()
         if moment:
             cluster.finish("n2", crash_after=moment)
         else:
             cluster.crash("n2")
-        sent = len(cluster.flying)
+        sent = len(cluster.in_flight)
         cluster.restart("n2")
         assert (cluster.core("n2").last_index == 2) is durable
         assert sent == (moment == "send")

@@ -18,8 +18,8 @@ from resplock.raft.messages import (
     HeartbeatReply,
     encode,
 )
-from resplock.raft.progress import PeerState, Progress, Window
-from resplock.types import Index, NodeId, StampMs, Term
+from resplock.raft.progress import InflightWindow, PeerState, Progress
+from resplock.types import Index, NodeId, Term, TimestampMs
 from tests.raft.cluster import Cluster
 
 N1, N2, N3 = NodeId("n1"), NodeId("n2"), NodeId("n3")
@@ -121,7 +121,7 @@ def test_the_leader_counts_itself_only_for_what_its_own_disk_has() -> None:
     cluster.cut = {("n1", "n3")}
     cluster.deliver()
     cluster.work("n2")
-    while cluster.flying:
+    while cluster.in_flight:
         cluster.deliver()
     assert leader.progress[N2].match_index == 2
     assert leader.commit_index == 1, "one disk is no majority of three"
@@ -135,7 +135,7 @@ def test_the_leader_counts_itself_only_for_what_its_own_disk_has() -> None:
     for id in ("n2", "n3"):
         cluster.deliver()
         cluster.work(id)
-    while cluster.flying:
+    while cluster.in_flight:
         cluster.deliver()
     assert leader.commit_index == 3, "the two others are a majority"
     assert leader.log.stable_index == 2
@@ -158,12 +158,12 @@ def test_the_commit_index_travels_with_the_next_message_or_at_once_if_asked() ->
 def test_the_clock_entry_and_the_stamps() -> None:
     cluster = Cluster(3)
     leader = cluster.elect("n1")
-    assert cluster.core("n2").propose_clock(StampMs(5)) is None
-    leader.clock_ms = StampMs(70)
-    proposed = leader.propose_clock(StampMs(70))
+    assert cluster.core("n2").propose_clock(TimestampMs(5)) is None
+    leader.clock_ms = TimestampMs(70)
+    proposed = leader.propose_clock(TimestampMs(70))
     assert proposed == Entry(1, 2, 2, EntryKind.CLOCK, 70)
     with pytest.raises(AssertionError, match="clock"):
-        leader.propose(b"", 1, StampMs(69))
+        leader.propose(b"", 1, TimestampMs(69))
 
 
 def test_a_leader_takes_no_more_than_its_bound() -> None:
@@ -310,7 +310,7 @@ def test_agreement_is_found_a_term_at_a_time() -> None:
     cluster.elect("n1")
     cluster.tick(count=3)
     assert cluster.shape("n3") == cluster.shape("n1")
-    rejections = [m for m in cluster.of_kind(AppendReply, "n3") if not m.accepted]
+    rejections = [m for m in cluster.sent_messages(AppendReply, "n3") if not m.accepted]
     assert len(rejections) <= 3
 
 
@@ -323,7 +323,7 @@ def test_the_leader_skips_to_its_own_end_of_the_conflicting_term() -> None:
     )
     cluster.elect("n1")
     cluster.tick(count=3)
-    appends = cluster.of_kind(AppendRequest, "n1", "n3")
+    appends = cluster.sent_messages(AppendRequest, "n1", "n3")
     assert 51 in [message.prev_index for message in appends]
     assert min(message.prev_index for message in appends) == 51
     assert cluster.shape("n3") == cluster.shape("n1")
@@ -396,7 +396,7 @@ def test_a_probe_is_one_message_until_it_is_answered() -> None:
     assert leader.progress[N3].state is PeerState.PROBE
     for _ in range(5):
         cluster.commit("n1")
-    assert len(cluster.of_kind(AppendRequest, "n1", "n3")) == 2, "the no-op's, and one probe"
+    assert len(cluster.sent_messages(AppendRequest, "n1", "n3")) == 2, "the no-op's, and one probe"
     cluster.heal()
     cluster.tick(count=2)
     assert leader.progress[N3].state is PeerState.REPLICATE
@@ -407,10 +407,10 @@ def test_a_lost_append_is_found_out_by_heartbeats() -> None:
     """By two that find the pipeline in the same place: the leader retries for ever (section 5.3)."""
     cluster = Cluster(3)
     leader = cluster.elect("n1")
-    cluster.loses = lambda message: isinstance(message, AppendRequest) and message.to_id == N3
+    cluster.should_drop = lambda message: isinstance(message, AppendRequest) and message.to_id == N3
     for _ in range(3):
         cluster.commit("n1")
-    cluster.loses = lambda _: False
+    cluster.should_drop = lambda _: False
     cluster.tick(count=3)
     assert cluster.core("n3").last_index == leader.last_index == leader.progress[N3].match_index
 
@@ -419,19 +419,19 @@ def test_a_pipeline_that_moves_is_not_asked_where_it_is() -> None:
     """Reads bring a heartbeat in every turn; they must not double the messages under load."""
     cluster = Cluster(3)
     leader = cluster.elect("n1")
-    sent = len(cluster.of_kind(AppendRequest, "n1", "n2"))
+    sent = len(cluster.sent_messages(AppendRequest, "n1", "n2"))
     for _ in range(10):
         cluster.read("n1")
         cluster.propose("n1")
         cluster.settle()
     assert leader.commit_index == 11
-    assert len(cluster.of_kind(AppendRequest, "n1", "n2")) == sent + 10
+    assert len(cluster.sent_messages(AppendRequest, "n1", "n2")) == sent + 10
 
 
 def test_a_lost_acknowledgement_is_made_up_for_by_the_next_heartbeat() -> None:
     cluster = Cluster(3)
     leader = cluster.elect("n1")
-    cluster.loses = lambda message: isinstance(message, AppendReply)
+    cluster.should_drop = lambda message: isinstance(message, AppendReply)
     cluster.propose("n1")
     cluster.settle()
     assert leader.commit_index == 1
@@ -495,7 +495,7 @@ def test_a_peer_that_restarted_with_less_is_caught_up_again() -> None:
         cluster.commit("n1")
     cluster.crash("n3")
     cluster.disk("n3").cut(Index(3))
-    cluster.restart("n3", voting_mark=(Term(1), Index(6)))
+    cluster.restart("n3", ack_watermark=(Term(1), Index(6)))
     leader.report_link_up(N3, same_incarnation=False)
     assert leader.progress[N3].match_index == 0
     cluster.commit("n1")
@@ -527,7 +527,7 @@ def test_status_shows_every_peer() -> None:
 
 
 def test_the_window_frees_what_has_arrived() -> None:
-    window = Window(bytes_max=100, messages_max=3)
+    window = InflightWindow(bytes_max=100, messages_max=3)
     window.add(Index(5), 60)
     window.add(Index(9), 60)
     assert window.is_full
@@ -540,10 +540,10 @@ def test_the_window_frees_what_has_arrived() -> None:
 
 
 def test_progress_never_sends_while_paused() -> None:
-    progress = Progress(N2, Index(4), 0, Window(10, 1))
-    progress.sent(Index(6), 5)
+    progress = Progress(N2, Index(4), 0, InflightWindow(10, 1))
+    progress.on_sent(Index(6), 5)
     with pytest.raises(AssertionError):
-        progress.sent(Index(6), 5)
+        progress.on_sent(Index(6), 5)
     progress.await_snapshot()
     assert progress.is_paused
-    assert noop(Term(1), Index(1), StampMs(0)).last == 1
+    assert noop(Term(1), Index(1), TimestampMs(0)).last == 1

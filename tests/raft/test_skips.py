@@ -5,9 +5,9 @@ from __future__ import annotations
 import pytest
 
 from resplock.raft import messages
-from resplock.raft.entries import Entry, Skipped, SnapshotMeta, skip, skipped_by
+from resplock.raft.entries import Entry, SkippedRange, SnapshotMeta, skip, skipped_range_of
 from resplock.raft.messages import AppendRequest, PeerError
-from resplock.types import Index, NodeId, StampMs, Term
+from resplock.types import Index, NodeId, Term, TimestampMs
 from tests.raft.cluster import Cluster
 
 
@@ -17,7 +17,7 @@ def led_by_n1(**settings: object) -> Cluster:
     return cluster
 
 
-def skip_command(cluster: Cluster, skipped: Skipped, id: str = "n1") -> Entry:
+def skip_command(cluster: Cluster, skipped: SkippedRange, id: str = "n1") -> Entry:
     entry = cluster.core(id).propose_skip(skipped)
     assert entry is not None
     return entry
@@ -26,7 +26,7 @@ def skip_command(cluster: Cluster, skipped: Skipped, id: str = "n1") -> Entry:
 def test_all_know_what_is_skipped_also_after_a_restart() -> None:
     cluster = led_by_n1()
     entry = cluster.commit("n1", commands=3)
-    skipped = Skipped(entry.first + 1, entry.first + 1)
+    skipped = SkippedRange(entry.first + 1, entry.first + 1)
     skip_command(cluster, skipped)
     cluster.settle()
     cluster.tick(count=2)
@@ -34,7 +34,7 @@ def test_all_know_what_is_skipped_also_after_a_restart() -> None:
     cluster.restart("n3")
     cluster.tick(count=2)
     for core in cluster.cores():
-        assert core.skips.within(entry, core.commit_index) == [1]
+        assert core.skips.offsets_in(entry, core.commit_index) == [1]
 
 
 def test_it_counts_once_it_is_committed() -> None:
@@ -42,10 +42,10 @@ def test_it_counts_once_it_is_committed() -> None:
     entry = cluster.commit("n1")
     cluster.tick()
     cluster.isolate("n1")
-    skip_command(cluster, Skipped(entry.first, entry.last))
+    skip_command(cluster, SkippedRange(entry.first, entry.last))
     core = cluster.core("n1")
-    assert core.skips.has(entry.first, core.last_index)
-    assert not core.skips.has(entry.first, core.commit_index)
+    assert core.skips.is_skipped(entry.first, core.last_index)
+    assert not core.skips.is_skipped(entry.first, core.commit_index)
     cluster.elect("n2")
     cluster.heal()
     cluster.commit("n2")
@@ -56,19 +56,19 @@ def test_it_counts_once_it_is_committed() -> None:
 def test_a_busy_leader_can_skip_too() -> None:
     cluster = led_by_n1(uncommitted_bytes_max=1)
     core = cluster.core("n1")
-    core.is_suspended = core.is_unfit = True
+    core.is_suspended = core.is_degraded = True
     entry = cluster.propose("n1")
     assert entry is not None
     cluster.settle()
     assert core.is_busy
     assert core.propose_clock(core.clock_ms) is None
-    skip_command(cluster, Skipped(entry.first, entry.last))
+    skip_command(cluster, SkippedRange(entry.first, entry.last))
 
 
 def test_only_a_leader_that_stays_skips() -> None:
     cluster = led_by_n1()
     entry = cluster.commit("n1")
-    skipped = Skipped(entry.first, entry.last)
+    skipped = SkippedRange(entry.first, entry.last)
     assert cluster.core("n2").propose_skip(skipped) is None
     cluster.core("n1").transfer(NodeId("n2"))
     assert cluster.core("n1").propose_skip(skipped) is None
@@ -77,25 +77,25 @@ def test_only_a_leader_that_stays_skips() -> None:
 def test_a_snapshot_takes_it_into_account() -> None:
     cluster = led_by_n1()
     entry = cluster.commit("n1")
-    skip_command(cluster, Skipped(entry.first, entry.last))
+    skip_command(cluster, SkippedRange(entry.first, entry.last))
     cluster.settle()
     core = cluster.core("n1")
     kept = core.skips.copy()
-    core.compacted(SnapshotMeta(core.applied_index, core.term))
+    core.compact(SnapshotMeta(core.applied_index, core.term))
     assert not core.skips
     assert kept
 
 
-def appended(skipped: Skipped) -> bytes:
-    entry = skip(Term(1), Index(8), StampMs(0), skipped)
+def appended(skipped: SkippedRange) -> bytes:
+    entry = skip(Term(1), Index(8), TimestampMs(0), skipped)
     request = AppendRequest(1, NodeId("n1"), NodeId("n2"), 7, 1, 7, 0, (entry,))
     return messages.encode(request)
 
 
 def test_one_that_skips_what_is_not_before_it_is_refused() -> None:
-    good = messages.decode(appended(Skipped(5, 7)))
+    good = messages.decode(appended(SkippedRange(5, 7)))
     assert isinstance(good, AppendRequest)
-    assert skipped_by(good.entries[0]) == (5, 7)
-    for wrong in (Skipped(0, 3), Skipped(5, 4), Skipped(5, 8)):
+    assert skipped_range_of(good.entries[0]) == (5, 7)
+    for wrong in (SkippedRange(0, 3), SkippedRange(5, 4), SkippedRange(5, 8)):
         with pytest.raises(PeerError, match="the entry at index 8 skips"):
             messages.decode(appended(wrong))

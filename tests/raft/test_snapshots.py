@@ -56,16 +56,16 @@ def test_nothing_else_is_sent_while_a_snapshot_is_under_way() -> None:
     """And it is asked for once."""
     cluster = fallen_behind()
     leader = cluster.core("n1")
-    cluster.loses = lambda message: isinstance(message, Snapshot)
+    cluster.should_drop = lambda message: isinstance(message, Snapshot)
     cluster._report = lambda snapshot, ok: None  # type: ignore[method-assign]
     cluster.heal()
     cluster.tick(count=3)
     assert leader.status().peers[1].snapshot_in_progress
-    sent = len(cluster.of_kind(AppendRequest, "n1", "n3"))
+    sent = len(cluster.sent_messages(AppendRequest, "n1", "n3"))
     cluster.commit("n1")
     cluster.tick(count=3)
-    assert len(cluster.of_kind(AppendRequest, "n1", "n3")) == sent
-    assert leader.snapshots_wanted == []
+    assert len(cluster.sent_messages(AppendRequest, "n1", "n3")) == sent
+    assert leader.snapshot_requests == []
 
     leader.report_snapshot(N2, Index(1), True)  # nobody asked
     leader.report_snapshot(NodeId("n9"), Index(1), True)
@@ -77,12 +77,12 @@ def test_a_failed_snapshot_is_tried_again_once_the_follower_shows_itself() -> No
     cluster = fallen_behind()
     cluster.tick("n1", "n2", count=3)
     leader = cluster.core("n1")
-    cluster.loses = lambda message: isinstance(message, Snapshot)
+    cluster.should_drop = lambda message: isinstance(message, Snapshot)
     cluster.heal()
     cluster.tick()
     assert leader.progress[N3].state is PeerState.PROBE
     assert not leader.has_ready()
-    cluster.loses = lambda _: False
+    cluster.should_drop = lambda _: False
     cluster.tick(count=3)
     assert cluster.core("n3").applied_index == leader.commit_index
 
@@ -125,9 +125,9 @@ def test_a_snapshot_replaces_the_log_in_the_next_ready() -> None:
     ready = core.ready()
     cluster.disk("n2").persist(ready)
     core.advance()
-    assert core.restore(meta(10, 2))
+    assert core.install_snapshot(meta(10, 2))
     assert (core.commit_index, core.applied_index, core.last_index) == (10, 10, 10)
-    assert (core.last_term, core.log.last_stamp_ms) == (2, 77)
+    assert (core.last_term, core.log.last_timestamp_ms) == (2, 77)
     assert core.log.entry_at(Index(2)) is None, "the reader's old log is not looked at"
     assert core.log.term_at(Index(2)) is None
     assert core.log.first_index == 11
@@ -152,9 +152,9 @@ def test_a_snapshot_that_is_not_newer_is_ignored() -> None:
     core = cluster.core("n2")
     assert core.commit_index == 5
     for index in (3, 5):
-        assert not core.restore(meta(index, 1))
+        assert not core.install_snapshot(meta(index, 1))
     assert not core.has_ready()
-    assert not cluster.core("n1").restore(meta(99, 9)), "a leader has everything"
+    assert not cluster.core("n1").install_snapshot(meta(99, 9)), "a leader has everything"
 
 
 def test_a_snapshot_of_what_the_log_has_only_commits() -> None:
@@ -163,7 +163,7 @@ def test_a_snapshot_of_what_the_log_has_only_commits() -> None:
     core = cluster.core("n2")
     entries = tuple(Entry(1, index, index, EntryKind.BATCH, 0) for index in (1, 2, 3))
     core.step(AppendRequest(1, N1, N2, 0, 0, 0, 0, entries))
-    assert not core.restore(meta(2, 1))
+    assert not core.install_snapshot(meta(2, 1))
     assert (core.commit_index, core.last_index) == (2, 3)
     ready = core.ready()
     assert (ready.installed, len(ready.committed)) == (None, 2)
@@ -174,11 +174,11 @@ def test_two_snapshots_in_quick_succession() -> None:
     cluster = Cluster(3)
     core, disk = cluster.core("n2"), cluster.disk("n2")
     core.step(Heartbeat(3, N1, N2, 0, 0, 0, 0))
-    assert core.restore(meta(10, 1))
-    assert core.restore(meta(20, 2))
+    assert core.install_snapshot(meta(10, 1))
+    assert core.install_snapshot(meta(20, 2))
     first = core.ready()
     assert first.installed == meta(20, 2)
-    assert core.restore(meta(30, 3))
+    assert core.install_snapshot(meta(30, 3))
     disk.persist(first)
     core.advance()
     assert core.log.term_at(Index(20)) is None, "the reader still has the second one"
@@ -187,7 +187,7 @@ def test_two_snapshots_in_quick_succession() -> None:
     disk.persist(second)
     core.advance()
     assert (disk.snapshot.index, core.applied_index, core.last_term) == (30, 30, 3)
-    assert not core.restore(meta(20, 2))
+    assert not core.install_snapshot(meta(20, 2))
 
 
 def test_entries_that_are_being_written_when_a_snapshot_comes_do_not_count() -> None:
@@ -198,7 +198,7 @@ def test_entries_that_are_being_written_when_a_snapshot_comes_do_not_count() -> 
     core.step(AppendRequest(1, N1, N2, 0, 0, 2, 0, entries[:3]))
     ready = core.ready()
     assert len(ready.committed) == 2
-    assert core.restore(meta(4, 1))
+    assert core.install_snapshot(meta(4, 1))
     core.step(AppendRequest(1, N1, N2, 4, 1, 4, 0, entries[4:]))
     disk.persist(ready)
     core.advance()
@@ -214,9 +214,9 @@ def test_the_configuration_of_a_snapshot_is_in_effect() -> None:
     """Thesis 4.1 and pitfall 17: the membership as of the snapshot, tombstones and all."""
     cluster = Cluster(3)
     core = cluster.core("n2")
-    assert core.restore(meta(10, 1, "n1", "n3"))
+    assert core.install_snapshot(meta(10, 1, "n1", "n3"))
     assert core.role is Role.LEARNER
-    assert core.restore(meta(12, 1, "n1", "n2", "n3"))
+    assert core.install_snapshot(meta(12, 1, "n1", "n2", "n3"))
     assert core.role is Role.FOLLOWER
     assert core.configuration == meta(12, 1).configuration
 
@@ -249,5 +249,5 @@ def test_an_older_snapshot_compacts_nothing() -> None:
     cluster.commit("n1")
     cluster.compact("n1")
     before = core.log.base
-    core.compacted(SnapshotMeta(1, 1, 0, cluster.bootstrap))
+    core.compact(SnapshotMeta(1, 1, 0, cluster.bootstrap))
     assert core.log.base == before

@@ -6,7 +6,7 @@ from resplock.raft.entries import HardState
 from resplock.raft.messages import AppendReply, Heartbeat, PreVoteRequest, VoteRequest
 from resplock.raft.ready import Ready
 from resplock.raft.roles import Role
-from resplock.types import Index, NodeId, StampMs
+from resplock.types import Index, NodeId, TimestampMs
 from tests.raft.cluster import Cluster
 
 N1, N2 = NodeId("n1"), NodeId("n2")
@@ -16,7 +16,7 @@ def work_of(ready: Ready) -> dict[str, object]:
     """What a Ready asks for."""
     names = (
         *("send_now", "installed", "hard_state", "entries", "sync", "send_after_persist"),
-        *("committed", "reads", "reads_lost", "snapshots_wanted"),
+        *("committed", "reads", "reads_lost", "snapshot_requests"),
     )
     return {name: getattr(ready, name) for name in names if getattr(ready, name)}
 
@@ -25,7 +25,7 @@ def test_an_entry_takes_two_readys() -> None:
     """propose, ready with entries, advance, ready with committed, advance."""
     cluster = Cluster(1)
     core = cluster.elect("n1")
-    entry = core.propose(b"abc", 3, StampMs(0))
+    entry = core.propose(b"abc", 3, TimestampMs(0))
     assert core.has_ready()
     assert work_of(core.ready()) == {"entries": (entry,), "sync": True}
     assert core.commit_index == 1
@@ -41,11 +41,11 @@ def test_new_entries_and_committed_ones_share_a_ready() -> None:
     """Under load there is one Ready a turn."""
     cluster = Cluster(1)
     core = cluster.elect("n1")
-    previous = core.propose(b"1", 1, StampMs(0))
+    previous = core.propose(b"1", 1, TimestampMs(0))
     core.ready()
     core.advance()
     for number in range(5):
-        entry = core.propose(b"%d" % number, 1, StampMs(0))
+        entry = core.propose(b"%d" % number, 1, TimestampMs(0))
         expected = {"entries": (entry,), "committed": (previous,), "sync": True}
         assert work_of(core.ready()) == expected
         core.advance()
@@ -116,7 +116,7 @@ def test_a_term_is_durable_before_it_is_led_in_front_of_a_learner() -> None:
     assert [message.to_id for message in ready.send_after_persist] == ["n2"]
     cluster.disk("n1").persist(ready)
     core.advance()
-    core.propose(b"", 1, StampMs(0))
+    core.propose(b"", 1, TimestampMs(0))
     assert core.ready().send_now == (), "a probe is under way"
     core.advance()
     core.step(AppendReply(1, N2, N1, True, 1))

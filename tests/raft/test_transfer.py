@@ -23,8 +23,8 @@ from resplock.raft.snapshot_transfer import (
     Failed,
     Offer,
     Outcome,
-    Receiving,
-    Sending,
+    SnapshotReceiver,
+    SnapshotSender,
     TransferError,
 )
 from resplock.types import NodeId
@@ -36,14 +36,14 @@ def offer_of(data: bytes, index: int = 9) -> Offer:
     return Offer(SnapshotMeta(index, 2, 5, CONFIGURATION), len(data), zlib.crc32(data))
 
 
-def begun(data: bytes) -> tuple[Sending, Receiving]:
+def begun(data: bytes) -> tuple[SnapshotSender, SnapshotReceiver]:
     """Both sides, after the offer was accepted."""
-    sending, receiving = Sending(offer_of(data)), Receiving()
-    sending.receive(receiving.offered(sending.offer, wanted=True))
+    sending, receiving = SnapshotSender(offer_of(data)), SnapshotReceiver()
+    sending.receive(receiving.on_offer(sending.offer, wanted=True))
     return sending, receiving
 
 
-def next_chunk(sending: Sending, data: bytes) -> Chunk | None:
+def next_chunk(sending: SnapshotSender, data: bytes) -> Chunk | None:
     wanted = sending.next_range()
     if wanted is None:
         return None
@@ -59,24 +59,24 @@ class Receiver:
     """A receiver with its file: what it is told to write, it writes."""
 
     def __init__(self) -> None:
-        self.state = Receiving()
+        self.state = SnapshotReceiver()
         self.file = bytearray()
 
     def offered(self, offer: Offer, wanted: bool = True) -> Accept | Decline:
-        answer = self.state.offered(offer, wanted)
+        answer = self.state.on_offer(offer, wanted)
         if isinstance(answer, Accept):
             del self.file[answer.offset :]
         return answer
 
     def take(self, chunk: Chunk) -> Acknowledge:
-        self.state.take(chunk)
+        self.state.on_chunk(chunk)
         assert len(self.file) == chunk.offset
         self.file += chunk.data
-        return self.state.wrote(chunk)
+        return self.state.on_chunk_written(chunk)
 
 
 def test_a_whole_file() -> None:
-    sending, receiver = Sending(offer_of(FILE)), Receiver()
+    sending, receiver = SnapshotSender(offer_of(FILE)), Receiver()
     assert sending.next_range() is None
     sending.receive(receiver.offered(sending.offer))
     while (chunk := next_chunk(sending, FILE)) is not None:
@@ -99,7 +99,7 @@ def test_whenever_the_link_breaks_the_file_arrives_whole(
     rng = random.Random(seed)
     wanted, receiver, resent = rng.randbytes(size), Receiver(), 0
     for attempt in range(40):
-        sending, before = Sending(offer_of(wanted)), receiver.state.offset
+        sending, before = SnapshotSender(offer_of(wanted)), receiver.state.offset
         answer = receiver.offered(sending.offer)
         assert answer == Accept(before)
         sending.receive(answer)
@@ -129,12 +129,12 @@ def test_no_more_than_the_window_is_under_way() -> None:
         chunks.append(chunk)
     assert sum(len(chunk.data) for chunk in chunks) == SNAPSHOT_WINDOW_BYTES
     for chunk in chunks[:2]:
-        receiving.take(chunk)
-    sending.receive(receiving.wrote(chunks[0]))
+        receiving.on_chunk(chunk)
+    sending.receive(receiving.on_chunk_written(chunks[0]))
     assert sending.next_range() == (SNAPSHOT_WINDOW_BYTES, CHUNK)
     assert next_chunk(sending, FILE) is not None
     assert sending.next_range() is None
-    sending.receive(receiving.wrote(chunks[1]))
+    sending.receive(receiving.on_chunk_written(chunks[1]))
     assert next_chunk(sending, FILE) is not None
 
 
@@ -143,23 +143,23 @@ def test_what_was_taken_but_not_written_is_sent_again_after_a_break() -> None:
     first, second = next_chunk(sending, FILE), next_chunk(sending, FILE)
     assert first is not None
     assert second is not None
-    receiving.take(first)
-    receiving.take(second)
-    receiving.wrote(first)
-    assert receiving.offered(offer_of(FILE), wanted=True) == Accept(CHUNK)
-    receiving.take(second)
+    receiving.on_chunk(first)
+    receiving.on_chunk(second)
+    receiving.on_chunk_written(first)
+    assert receiving.on_offer(offer_of(FILE), wanted=True) == Accept(CHUNK)
+    receiving.on_chunk(second)
 
 
 def test_a_newer_snapshot_replaces_an_older_one_and_not_the_other_way_round() -> None:
     sending, receiving = begun(FILE)
     chunk = next_chunk(sending, FILE)
     assert chunk is not None
-    receiving.take(chunk)
-    receiving.wrote(chunk)
-    assert receiving.offered(offer_of(FILE, index=8), wanted=True) == Decline(has_it=False)
+    receiving.on_chunk(chunk)
+    receiving.on_chunk_written(chunk)
+    assert receiving.on_offer(offer_of(FILE, index=8), wanted=True) == Decline(has_snapshot=False)
     assert receiving.offset == CHUNK
     newer = offer_of(FILE, index=10)
-    assert receiving.offered(newer, wanted=True) == Accept(0)
+    assert receiving.on_offer(newer, wanted=True) == Accept(0)
     assert receiving.offer == newer
 
 
@@ -170,13 +170,13 @@ def test_an_older_snapshot_is_taken_once_the_newer_one_does_not_go_on() -> None:
     for _ in range(2):
         chunk = next_chunk(sending, FILE)
         assert chunk is not None
-        assert receiving.offered(older, wanted=True) == Decline(has_it=False)
-        receiving.take(chunk)
-        receiving.wrote(chunk)
-    assert receiving.offered(older, wanted=True) == Decline(has_it=False)
-    assert receiving.offered(sending.offer, wanted=True) == Accept(2 * CHUNK), "it is back"
-    assert receiving.offered(older, wanted=True) == Decline(has_it=False)
-    assert receiving.offered(older, wanted=True) == Accept(0)
+        assert receiving.on_offer(older, wanted=True) == Decline(has_snapshot=False)
+        receiving.on_chunk(chunk)
+        receiving.on_chunk_written(chunk)
+    assert receiving.on_offer(older, wanted=True) == Decline(has_snapshot=False)
+    assert receiving.on_offer(sending.offer, wanted=True) == Accept(2 * CHUNK), "it is back"
+    assert receiving.on_offer(older, wanted=True) == Decline(has_snapshot=False)
+    assert receiving.on_offer(older, wanted=True) == Accept(0)
     assert receiving.offer == older
 
 
@@ -185,19 +185,19 @@ def test_another_file_of_the_same_place_begins_anew() -> None:
     sending, receiving = begun(FILE)
     chunk = next_chunk(sending, FILE)
     assert chunk is not None
-    receiving.take(chunk)
-    receiving.wrote(chunk)
-    assert receiving.offered(replace(sending.offer, crc=1), wanted=True) == Accept(0)
+    receiving.on_chunk(chunk)
+    receiving.on_chunk_written(chunk)
+    assert receiving.on_offer(replace(sending.offer, crc=1), wanted=True) == Accept(0)
 
 
 def test_one_that_is_not_wanted_counts_as_arrived() -> None:
-    sending, receiving = Sending(offer_of(FILE)), Receiving()
-    answer = receiving.offered(sending.offer, wanted=False)
-    assert answer == Decline(has_it=True)
+    sending, receiving = SnapshotSender(offer_of(FILE)), SnapshotReceiver()
+    answer = receiving.on_offer(sending.offer, wanted=False)
+    assert answer == Decline(has_snapshot=True)
     sending.receive(answer)
     assert sending.outcome is Outcome.DONE
-    other = Sending(offer_of(FILE))
-    other.receive(Decline(has_it=False))
+    other = SnapshotSender(offer_of(FILE))
+    other.receive(Decline(has_snapshot=False))
     assert other.outcome is Outcome.DECLINED
     assert other.next_range() is None
 
@@ -207,12 +207,12 @@ def test_a_damaged_chunk_is_refused_and_the_rest_kept() -> None:
     first, second = next_chunk(sending, FILE), next_chunk(sending, FILE)
     assert first is not None
     assert second is not None
-    receiving.take(first)
-    receiving.wrote(first)
+    receiving.on_chunk(first)
+    receiving.on_chunk_written(first)
     damaged = replace(second, data=second.data[:-1] + bytes([second.data[-1] ^ 1]))
     with pytest.raises(TransferError, match="does not match its checksum"):
-        receiving.take(damaged)
-    assert receiving.offered(sending.offer, wanted=True) == Accept(CHUNK)
+        receiving.on_chunk(damaged)
+    assert receiving.on_offer(sending.offer, wanted=True) == Accept(CHUNK)
 
 
 @pytest.mark.parametrize("offset", [0, CHUNK - 1, CHUNK + 1, 2 * CHUNK, 2**62])
@@ -220,19 +220,19 @@ def test_a_chunk_out_of_order_is_refused(offset: int) -> None:
     sending, receiving = begun(FILE)
     first = next_chunk(sending, FILE)
     assert first is not None
-    receiving.take(first)
+    receiving.on_chunk(first)
     with pytest.raises(
         TransferError, match=f"chunk at offset {offset}: the next offset is {CHUNK}"
     ):
-        receiving.take(Chunk(offset, zlib.crc32(b"x"), b"x"))
+        receiving.on_chunk(Chunk(offset, zlib.crc32(b"x"), b"x"))
 
 
 def test_a_chunk_past_the_end_or_of_nothing_is_refused() -> None:
     with pytest.raises(TransferError, match="not offered"):
-        Receiving().take(Chunk(0, zlib.crc32(b"x"), b"x"))
+        SnapshotReceiver().on_chunk(Chunk(0, zlib.crc32(b"x"), b"x"))
     _, receiving = begun(b"four")
     with pytest.raises(TransferError):
-        receiving.take(Chunk(0, zlib.crc32(b"fours"), b"fours"))
+        receiving.on_chunk(Chunk(0, zlib.crc32(b"fours"), b"fours"))
 
 
 @pytest.mark.parametrize(
@@ -245,14 +245,14 @@ def test_a_chunk_past_the_end_or_of_nothing_is_refused() -> None:
         ([], Acknowledge(1)),
         ([], Done()),
         ([Accept(0)], Done()),
-        ([Decline(has_it=True)], Accept(0)),
+        ([Decline(has_snapshot=True)], Accept(0)),
         ([Accept(4), Done()], Done()),
     ],
 )
 def test_what_a_receiver_may_not_say(
-    before: list[snapshot_transfer.FromReceiver], message: snapshot_transfer.FromReceiver
+    before: list[snapshot_transfer.ReceiverMessage], message: snapshot_transfer.ReceiverMessage
 ) -> None:
-    sending = Sending(offer_of(b"four"))
+    sending = SnapshotSender(offer_of(b"four"))
     for said in before:
         sending.receive(said)
     with pytest.raises(TransferError):
@@ -270,19 +270,19 @@ def test_an_adopted_one_is_forgotten() -> None:
     sending, receiving = begun(b"four")
     chunk = next_chunk(sending, b"four")
     assert chunk is not None
-    receiving.take(chunk)
-    receiving.wrote(chunk)
+    receiving.on_chunk(chunk)
+    receiving.on_chunk_written(chunk)
     assert receiving.is_complete
     receiving.reset()
     assert not receiving.is_complete
-    assert receiving.offered(offer_of(b"four"), wanted=True) == Accept(0)
+    assert receiving.on_offer(offer_of(b"four"), wanted=True) == Accept(0)
 
 
 MESSAGES = [
     offer_of(FILE),
     Chunk(7, 1, b"data"),
     Accept(3),
-    Decline(has_it=True),
+    Decline(has_snapshot=True),
     Acknowledge(4),
     Done(),
     Failed("why"),
@@ -325,7 +325,7 @@ def test_the_bytes_of_version_1() -> None:
         Accept(0),
     ],
 )
-def test_what_no_sender_sends(message: snapshot_transfer.FromSender) -> None:
+def test_what_no_sender_sends(message: snapshot_transfer.SenderMessage) -> None:
     with pytest.raises(PeerError):
         snapshot_transfer.decode_from_sender(snapshot_transfer.encode(message))
 

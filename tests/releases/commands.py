@@ -56,15 +56,15 @@ UNUSUAL_KEYS = (
 )
 """Very short keys, and keys that `apply` treats specially."""
 ELEMENT_KEYS = {
-    b"h": "SetFields IncrementField IncrementFieldDecimal GetFields GetFieldLength",
-    b"s": "AddMembers MoveMember PopMembers StoreMembers CombineMembers CountCommon",
-    b"z": """AddScores RemoveByScore RemoveByRank PopScores PopFirstScores RemoveByName GetScores GetRank
-        CountScores GetByRank GetByScore GetByName CountNames GetRankedScore StoreRange StoreScores
-        CombineScores""",
-    b"l": """PushItems PopItems SetItem InsertItem RemoveItems TrimList MoveItem PopFirstItems GetItem
-        GetItems FindItems TakeItem""",
-    b"hsz": "RemoveElements CountElements HasElements GetElements ScanElements DrawElements",
-    b"slz": "SortElements GetSorted",
+    b"h": "HSet HIncrBy HIncrByFloat HGet HStrLen",
+    b"s": "SAdd SMove SPop SCombineStore SCombine InterCard",
+    b"z": """ZAdd ZRemRangeByScore ZRemRangeByRank ZPop ZMPop ZRemRangeByLex ZScore ZRank
+        ZCount ZRange ZRangeByScore ZRangeByLex ZLexCount ZRankWithScore ZRangeStore ZCombineStore
+        ZCombine""",
+    b"l": """ListPush ListPop LSet LInsert LRem LTrim LMove LMPop LIndex
+        LRange LPos BlockingPop""",
+    b"hsz": "RemoveElements CountElements HasElements GetElements ScanElements RandomElements",
+    b"slz": "Sort SortRo",
 }
 """Key prefixes for some data types, and the operations that mostly use them. Otherwise, almost every call
 would get WRONGTYPE.
@@ -85,15 +85,15 @@ SCRIPTS_OF_NUMBERS = tuple(
     )
     for template in (b"return redis.call('set', KEYS[1], %b)", b"return tostring(%b)", b"return %b")
 )
-_FREQUENT = ("Acquire", "Release", "SetString", "Evaluate")
-_RARE = ("Flush", "FlushLibraries", "FlushScripts", "NodeGone", "DeleteLibrary")
+_FREQUENT = ("Acquire", "Release", "SetString", "Eval")
+_RARE = ("FlushDb", "FunctionFlush", "ScriptFlush", "NodeGone", "FunctionDelete")
 _NEVER_WITHIN = (
-    "Execute",
+    "Exec",
     "Watch",
     "Disconnect",
     "NodeGone",
     "Unblock",
-    "Undelivered",
+    "RevokeUndelivered",
     "SetUnixOffset",
 )
 """The operations that cannot be part of a transaction."""
@@ -237,7 +237,7 @@ class Commands:
         shared = rng.random() < 0.3
         limit = 0 if shared or rng.random() < 0.5 else rng.randint(1, 4)
         waits = rng.random() < 0.6
-        return operations.Options(
+        return operations.AcquireOptions(
             wait_ms=rng.choice((50, 5_000, 60_000)) if waits else 0,
             priority=rng.choice((0, 0, 3)),
             shared=shared,
@@ -255,7 +255,7 @@ class Commands:
         former = values.get("options")
         if former is not None:
             numbered = bool(former.limit) and former.permits == 1 and self.rng.random() < 0.7
-            values["options"] = operations.HoldOptions(
+            values["options"] = operations.ExtendedOptions(
                 *msgspec.structs.astuple(former), self.rng.choice((50, 2_000)), numbered
             )
 
@@ -340,32 +340,32 @@ class Commands:
             )
 
     _by_kind: ClassVar[dict[str, Callable[[Commands, dict[str, Any]], None]]] = {
-        "AcquireHold": _with_more_options,
-        "SetAll": _set_all,
+        "AcquireExtended": _with_more_options,
+        "MSet": _set_all,
         "Rename": _two_names,
         "Copy": _two_names,
-        "MoveItem": _two_names,
-        "MoveMember": _two_names,
-        "StoreMembers": _two_names,
-        "StoreScores": _two_names,
-        "RestoreElements": lambda self, values: values.update(
+        "LMove": _two_names,
+        "SMove": _two_names,
+        "SCombineStore": _two_names,
+        "ZCombineStore": _two_names,
+        "RestoreCollection": lambda self, values: values.update(
             words=tuple(self.rng.sample(OWNERS, 4)), scores=(-1.5, 0.0, 2.0, 3.25)
         ),
-        "CompareStrings": _two_names,
-        "AddScores": lambda self, values: values.update(
+        "Lcs": _two_names,
+        "ZAdd": lambda self, values: values.update(
             pairs=tuple(
                 (self.rng.choice((-1.5, 0.0, 2.0)), each) for each in self.rng.choices(OWNERS, k=2)
             )
         ),
-        "IncrementDecimal": _add_decimal,
-        "IncrementFieldDecimal": _add_decimal,
-        "Evaluate": _evaluate,
-        "TakeItem": _take,
+        "IncrByFloat": _add_decimal,
+        "HIncrByFloat": _add_decimal,
+        "Eval": _evaluate,
+        "BlockingPop": _take,
         "AcquireAll": _acquire_all,
         "Unblock": lambda self, values: values.update(error=self.rng.random() < 0.5),
-        "DrawElements": lambda self, values: values.update(
+        "RandomElements": lambda self, values: values.update(
             kind=self.rng.choice(("hash", "set", "zset"))
         ),
-        "ScanKeys": lambda _, values: values.update(cursor=0),
+        "Scan": lambda _, values: values.update(cursor=0),
         "ListLocks": lambda _, values: values.update(cursor=b"0"),
     }

@@ -62,7 +62,7 @@ def ended_waits(table: Any) -> list[tuple[Any, ...]]:
         (end.ticket, end.client, end.outcome, end.names, end.owner, end.request)
         if hasattr(end, "outcome")
         else (end.ticket, end.client, None, (), b"", b"")  # a blocked pop that was offered an item
-        for end in table.take_ended()
+        for end in table.take_ended_waits()
     ]
 
 

@@ -18,11 +18,11 @@ from resplock.node.messages import pack
 from resplock.operations import (
     Answer,
     ClientId,
-    Executed,
+    ExecResult,
     LockInfo,
     LockPage,
     decode_batch,
-    decode_sent,
+    decode_batch_with_senders,
 )
 from resplock.state.snapshots import restore
 from resplock.state.table import LockTable
@@ -37,27 +37,27 @@ UNUSED = ("SCRIPT_ELEMENTS_STEPS_MAX", "SCRIPT_SEARCHED_MAX", "SCRIPT_UNDECLARED
 """Bounds that only levels between those of the releases had."""
 
 RENAMED = {
-    "catch_up_ms": limits.CATCH_UP_MS,
-    "compared_keys_bytes_max": limits.COMPARED_KEYS_BYTES_MAX,
-    "ends_per_entry": limits.ENDS_PER_ENTRY,
-    "ends_prepared": limits.ENDS_PREPARED,
-    "holds_tied_per_client": limits.HOLDS_TIED_PER_CLIENT,
-    "hold_means_max": limits.HOLD_MEANS_MAX,
-    "keepalive_piece": limits.KEEPALIVE_PIECE,
-    "keys_looked_at_max": limits.KEYS_LOOKED_AT_MAX,
-    "library_told_bytes_max": limits.LIBRARY_TOLD_BYTES_MAX,
-    "list_looked_at_max": limits.LIST_LOOKED_AT_MAX,
-    "operations_piece": limits.OPERATIONS_PIECE,
-    "place_end_cost": limits.PLACE_END_COST,
-    "request_remembered_ms": limits.REQUEST_REMEMBERED_MS,
-    "scan_looked_at_max": limits.SCAN_LOOKED_AT_MAX,
-    "script_steps_in_all_max": limits.SCRIPT_STEPS_IN_ALL_MAX,
-    "script_steps_piece": limits.SCRIPT_STEPS_PIECE,
-    "script_steps_tried": limits.SCRIPT_STEPS_TRIED,
-    "script_unwound_steps": limits.SCRIPT_UNWOUND_STEPS,
-    "script_word_steps": limits.SCRIPT_WORD_STEPS,
-    "sort_looked_at_max": limits.SORT_LOOKED_AT_MAX,
-    "transaction_step_in_script_steps": limits.TRANSACTION_STEP_IN_SCRIPT_STEPS,
+    "catch_up_ms": limits.CLOCK_SLEW_INTERVAL_MS,
+    "compared_keys_bytes_max": limits.DIGEST_KEYS_BYTES_MAX,
+    "ends_per_entry": limits.EXPIRATIONS_PER_ENTRY,
+    "ends_prepared": limits.DEADLINES_PRESORTED_PER_TICK,
+    "holds_tied_per_client": limits.ONCLOSE_HOLDS_PER_CLIENT,
+    "hold_means_max": limits.MEAN_HOLD_TIMES_MAX,
+    "keepalive_piece": limits.KEEPALIVE_HOLDS_PER_YIELD,
+    "keys_looked_at_max": limits.KEYS_EXAMINED_MAX,
+    "library_told_bytes_max": limits.LIBRARY_METADATA_BYTES_MAX,
+    "list_looked_at_max": limits.LIST_EXAMINED_MAX,
+    "operations_piece": limits.OPERATIONS_PER_YIELD,
+    "place_end_cost": limits.WAITER_REMOVAL_COST,
+    "request_remembered_ms": limits.REPLY_CACHE_TTL_MS,
+    "scan_looked_at_max": limits.SCAN_EXAMINED_MAX,
+    "script_steps_in_all_max": limits.SCRIPT_TOTAL_STEPS_MAX,
+    "script_steps_piece": limits.SCRIPT_STEPS_PER_YIELD,
+    "script_steps_tried": limits.SCRIPT_DRY_RUN_STEPS_PER_TURN,
+    "script_unwound_steps": limits.SCRIPT_UNWIND_STEPS,
+    "script_word_steps": limits.SCRIPT_ARGUMENT_STEPS,
+    "sort_looked_at_max": limits.SORT_LOOKUPS_MAX,
+    "transaction_step_in_script_steps": limits.SCRIPT_STEPS_PER_TRANSACTION_STEP,
 }
 """The current values of limits that have been renamed, by their recorded names in lower case."""
 
@@ -78,7 +78,7 @@ def as_answered_by(version: str, outcome: Any) -> Any:
             return replace(outcome, holds=0)
         case LockPage(locks=locks):
             return replace(outcome, locks=tuple(as_answered_by(version, each) for each in locks))
-        case Executed(results=results) if results:
+        case ExecResult(results=results) if results:
             return replace(
                 outcome, results=tuple(as_answered_by(version, each) for each in results)
             )
@@ -90,7 +90,7 @@ def test_the_same_log_gives_the_same_answers_and_the_same_table(kept: Any) -> No
     table = LockTable()
     table.raise_level(LEVELS[version])
     for entry in log.entries:
-        run, senders = decode_sent(entry.payload)
+        run, senders = decode_batch_with_senders(entry.payload)
         outcomes = [
             as_answered_by(version, outcome)
             for outcome in pack(table.apply(entry.first, entry.stamp_ms, run, senders))

@@ -40,7 +40,7 @@ class RealRedis:
 
     def answer(self, *words: str | bytes) -> bytes:
         """Return a command's raw reply, using a new connection."""
-        return self._process.answer(hiredis.pack_command(words))
+        return self._process.exchange(hiredis.pack_command(words))
 
 
 def parsed(reply: bytes) -> Any:

@@ -14,24 +14,24 @@ from hypothesis import strategies as st
 from resplock import limits
 from resplock import operations as ops
 from resplock.errors import CommandError
-from resplock.redis.payloads import FUNCTIONS, STRING, seal
-from resplock.resp import checks
+from resplock.redis.payloads import FUNCTIONS, STRING, encode_payload
+from resplock.resp import validation
 from resplock.resp.arguments import (
     Argument,
     Block,
-    Count,
     Decimal,
     Integer,
     Key,
+    ListLength,
     OneOf,
     PureToken,
     Text,
 )
-from resplock.resp.binder import Bound, Call
-from resplock.resp.checks import parse_integer
+from resplock.resp.binder import BoundCommand, LocalCall
 from resplock.resp.commands import COMMANDS, Command, Group, find
-from resplock.resp.notation import Types
+from resplock.resp.page_parser import ArgumentTypes
 from resplock.resp.replies import encode_error
+from resplock.resp.validation import parse_integer
 from resplock.types import LockName, lock_name
 from tests.resp.real_redis import RealRedis
 
@@ -67,12 +67,12 @@ def callable_commands() -> list[Command]:
 
 def acquiring(wait_ms: int = 0, **options: Any) -> ops.Acquire:
     """LOCK.ACQUIRE k o with these options."""
-    return ops.Acquire(name(b"k"), b"o", options=ops.Options(wait_ms, **options))
+    return ops.Acquire(name(b"k"), b"o", options=ops.AcquireOptions(wait_ms, **options))
 
 
-def holding(wait_ms: int = 0, **options: Any) -> ops.AcquireHold:
+def holding(wait_ms: int = 0, **options: Any) -> ops.AcquireExtended:
     """LOCK.ACQUIRE k o with these options, one of which earlier releases do not know."""
-    return ops.AcquireHold(name(b"k"), b"o", options=ops.HoldOptions(wait_ms, **options))
+    return ops.AcquireExtended(name(b"k"), b"o", options=ops.ExtendedOptions(wait_ms, **options))
 
 
 OPERATIONS: list[tuple[str, ops.Operation | ops.Query]] = [
@@ -100,7 +100,7 @@ OPERATIONS: list[tuple[str, ops.Operation | ops.Query]] = [
             7,
             b"r",
             ((b"f", b"v"),),
-            ops.Options(600_000, -1000, shared=True, on_close=True, delay_ms=86_400_000),
+            ops.AcquireOptions(600_000, -1000, shared=True, on_close=True, delay_ms=86_400_000),
         ),
     ),
     ("LOCK.ACQUIRE k o WAIT 5", acquiring(wait_ms=5)),
@@ -113,10 +113,10 @@ OPERATIONS: list[tuple[str, ops.Operation | ops.Query]] = [
     ("LOCK.ACQUIRE k o ONCLOSE release", acquiring(on_close=True)),
     ("LOCK.ACQUIRE k o DELAY 1", acquiring(delay_ms=1)),
     ("LOCK.ACQUIRE k o ATLEAST 86400000", holding(at_least_ms=86_400_000)),
-    ("LOCK.ACQUIRE k o LIMIT 3 slot", holding(limit=3, numbered=True)),
+    ("LOCK.ACQUIRE k o LIMIT 3 slot", holding(limit=3, wants_slot=True)),
     (
         "LOCK.ACQUIRE k o ATLEAST 9 LIMIT 3 SLOT WAIT 5 ONCLOSE RELEASE",
-        holding(5, limit=3, on_close=True, at_least_ms=9, numbered=True),
+        holding(5, limit=3, on_close=True, at_least_ms=9, wants_slot=True),
     ),
     # What says no more than its absence does is not in the log.
     ("LOCK.ACQUIRE k o WAIT 0 PRIORITY 0 ONCLOSE KEEP DELAY 0", ops.Acquire(name(b"k"), b"o")),
@@ -128,7 +128,9 @@ OPERATIONS: list[tuple[str, ops.Operation | ops.Query]] = [
     ),
     (
         "lock.macquire 1 a o ttl 1 wait 2 priority 3 request r onclose release",
-        ops.AcquireAll((name(b"a"),), b"o", 1, b"r", options=ops.Options(2, 3, on_close=True)),
+        ops.AcquireAll(
+            (name(b"a"),), b"o", 1, b"r", options=ops.AcquireOptions(2, 3, on_close=True)
+        ),
     ),
     ("LOCK.ENQUEUE k o", acquiring(blocking=False)),
     ("LOCK.ENQUEUE k o ATLEAST 7", holding(blocking=False, at_least_ms=7)),
@@ -136,7 +138,7 @@ OPERATIONS: list[tuple[str, ops.Operation | ops.Query]] = [
     ("LOCK.ENQUEUE k o ONCLOSE KEEP", acquiring(blocking=False)),
     ("LOCK.CANCEL k o", ops.Cancel(name(b"k"), b"o")),
     ("WATCH k j", ops.Watch((name(b"k"), name(b"j")))),
-    ("EXEC", ops.Execute()),
+    ("EXEC", ops.Exec()),
     ("LOCK.RELEASE k o", ops.Release(name(b"k"), b"o")),
     ("LOCK.RELEASE k o VERSION 7", ops.Release(name(b"k"), b"o", 7)),
     ("LOCK.RENEW k o", ops.Renew(name(b"k"), b"o", 0, ops.KEEP_TTL)),
@@ -161,9 +163,9 @@ OPERATIONS: list[tuple[str, ops.Operation | ops.Query]] = [
     ),
     ("LOCK.LIST EXPIRES after 4", ops.ListLocks(DB, expires_after=4)),
     ("LOCK.BACKOFF k", ops.GetBackoff(name(b"k"))),
-    ("LOCK.CHECK k 9007199254740991", ops.CheckVersion(name(b"k"), limits.VERSION_MAX)),
+    ("LOCK.CHECK k 9007199254740991", ops.CheckFencingToken(name(b"k"), limits.VERSION_MAX)),
     ("LOCK.STATS", ops.GetStats()),
-    ("DBSIZE", ops.CountLocks(DB)),
+    ("DBSIZE", ops.DbSize(DB)),
 ]
 
 
@@ -176,7 +178,7 @@ def test_the_database_is_part_of_the_name() -> None:
     for db in range(limits.DATABASES):
         assert bind("LOCK.RELEASE k o", db).name == name(b"k", db)
         assert bind("LOCK.KEEPALIVE o VERSIONS 1 k 1", db).versions == ((name(b"k", db), 1),)
-        assert bind("DBSIZE", db) == ops.CountLocks(db)
+        assert bind("DBSIZE", db) == ops.DbSize(db)
 
 
 def test_any_bytes_are_a_key_and_an_owner() -> None:
@@ -410,7 +412,7 @@ CALLS: list[tuple[str, str, dict[str, Any]]] = [
 @pytest.mark.parametrize(("text", "command", "values"), CALLS)
 def test_calls(text: str, command: str, values: dict[str, Any]) -> None:
     call = bind(text)
-    assert isinstance(call, Call)
+    assert isinstance(call, LocalCall)
     assert call.command.name == command
     assert call.values == values
     assert call.argv == words(text)
@@ -822,11 +824,13 @@ def test_ttls(ttl: int) -> None:
 
 
 def test_the_numbers_remembered_are_bounded() -> None:
-    for ttl in range(3 * checks.INTEGERS_CACHED_MAX):
+    for ttl in range(3 * validation.INTEGERS_CACHED_MAX):
         assert bind(f"LOCK.ACQUIRE k o TTL {ttl}").ttl_ms == ttl
-    assert all(len(known) <= checks.INTEGERS_CACHED_MAX for known in checks.integer_caches.values())
+    assert all(
+        len(known) <= validation.INTEGERS_CACHED_MAX for known in validation.integer_caches.values()
+    )
     assert "got '99999999999'" in error_of("LOCK.ACQUIRE k o TTL 99999999999")
-    assert not any(b"99999999999" in known for known in checks.integer_caches.values())
+    assert not any(b"99999999999" in known for known in validation.integer_caches.values())
 
 
 def test_options_may_stand_in_any_order() -> None:
@@ -869,7 +873,7 @@ def calls(draw: st.DrawFn) -> list[bytes]:
     return [word.encode() for word in command.words] + rest
 
 
-def attempt(argv: list[bytes]) -> Bound | CommandError:
+def attempt(argv: list[bytes]) -> BoundCommand | CommandError:
     try:
         return bind(argv)
     except CommandError as error:
@@ -887,8 +891,8 @@ def test_anything_is_bound_or_refused_with_a_command_error(argv: list[bytes]) ->
     else:
         command = find(argv)
         if command.grammar is None:  # one of those may build several kinds
-            assert isinstance(bound, command.builds or Call)
-        assert len(argv) >= command.least_words
+            assert isinstance(bound, command.binds_to or LocalCall)
+        assert len(argv) >= command.min_argc
         assert command.arity < 0 or len(argv) == command.arity
     assert argv == as_given
 
@@ -900,16 +904,20 @@ def instances(argument: Argument) -> list[list[bytes]]:
         case PureToken():
             return [token]
         case Integer():
-            most = argument.least if argument.at_most else argument.most
-            values = sorted({argument.least, most})
+            most = argument.minimum if argument.bounded_by else argument.maximum
+            values = sorted({argument.minimum, most})
             inner = [[b"%d" % value] for value in values]
         case Text(name="min" | "max"):
             inner = [[b"[x"]]
         case Text(name="serialized-value"):
-            inner = [[seal(FUNCTIONS if "FUNCTION" in argument.summary else STRING, [b"me"])]]
+            inner = [
+                [encode_payload(FUNCTIONS if "FUNCTION" in argument.summary else STRING, [b"me"])]
+            ]
         case Text():
-            letter = b"y" if isinstance(argument, Key) and argument.does else b"x"  # another key
-            lengths = sorted({argument.least, min(argument.most, 2000)})
+            letter = (
+                b"y" if isinstance(argument, Key) and argument.key_flags else b"x"
+            )  # another key
+            lengths = sorted({argument.minimum, min(argument.maximum, 2000)})
             inner = [[letter * length] for length in lengths]
         case Decimal():
             inner = [[b"0.5"]]
@@ -931,7 +939,7 @@ def test_what_is_declared_is_accepted() -> None:
         required = [each for each in command.arguments if not each.optional]
         optional = [each for each in command.arguments if each.optional]
         minimal = [*head, *itertools.chain(*(instances(each)[0] for each in required))]
-        assert len(minimal) >= command.least_words
+        assert len(minimal) >= command.min_argc
         bind(minimal)
         for argument in command.arguments:
             for way in instances(argument):
@@ -957,7 +965,7 @@ def test_what_is_declared_is_accepted() -> None:
 def test_too_few_words_are_an_arity_error() -> None:
     for command in callable_commands():
         head = [word.encode() for word in command.words]
-        for count in range(len(head), command.least_words):
+        for count in range(len(head), command.min_argc):
             argv = [*head, *[b"1"] * (count - len(head))]
             expected = f"wrong number of arguments for '{command.full_name}' command"
             assert error_of(argv).startswith(f"ERR {expected}")
@@ -974,15 +982,15 @@ def test_tracebacks_show_the_binder() -> None:
 # --- forms by themselves --------------------------------------------------------------------------
 
 
-def bind_declared(syntax: str, types: Types, text: str) -> dict[str, Any]:
+def bind_declared(syntax: str, types: ArgumentTypes, text: str) -> dict[str, Any]:
     command = Command(f"TEST {syntax}", group=Group.LOCK, where=types)
     bound = command.bind(words("TEST " + text), 0)
-    assert isinstance(bound, Call)
+    assert isinstance(bound, LocalCall)
     return bound.values
 
 
 SEMAPHORE = "[LIMIT n [PERMITS k]] [SHARED]"
-NUMBERS = {"n": Integer(field="limit", least=1), "PERMITS": Integer(least=1)}
+NUMBERS = {"n": Integer(field="limit", minimum=1), "PERMITS": Integer(minimum=1)}
 
 
 @pytest.mark.parametrize(
@@ -1020,7 +1028,7 @@ def test_errors_of_options_within_an_option(text: str, error: str) -> None:
 
 
 def test_a_counted_list_may_come_first() -> None:
-    syntax, types = "n key [key ...] owner [SHARED]", {"n": Count(1, 3), "key ...": Key()}
+    syntax, types = "n key [key ...] owner [SHARED]", {"n": ListLength(1, 3), "key ...": Key()}
     values = bind_declared(syntax, types, "2 a b o SHARED")
     assert values == {"key": (b"a", b"b"), "owner": b"o", "shared": True}
     for text, error in (

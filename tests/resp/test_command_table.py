@@ -5,15 +5,15 @@ from typing import Any
 import msgspec
 import pytest
 
-from resplock.operations import Publish, TakeItem
+from resplock.operations import BlockingPop, Publish
 from resplock.resp import introspection
-from resplock.resp.arguments import Argument, Key, PureToken, syntax
-from resplock.resp.binder import Call
+from resplock.resp.arguments import Argument, Key, PureToken, format_syntax
+from resplock.resp.binder import LocalCall
 from resplock.resp.command import Command, Flag, Group, Route
-from resplock.resp.commands import COMMANDS, promises
-from resplock.resp.failures import ERRORS
+from resplock.resp.commands import COMMANDS, documented_behaviors
+from resplock.resp.error_codes import ERROR_CODES
 from resplock.resp.replies import encode
-from resplock.resp.shapes import RespType
+from resplock.resp.reply_schemas import RespType
 from tests.resp.real_redis import RealRedis, parsed
 
 EVERY = [command for top in COMMANDS.values() for command in top.walk()]
@@ -41,7 +41,7 @@ def test_sentences(command: Command) -> None:
         command.summary,
         *command.details,
         *(argument.summary for argument in arguments),
-        *(reply.when for reply in command.replies),
+        *(reply.description for reply in command.replies),
         *(field.summary for reply in command.replies for field in reply.fields),
     ]
     for text in filter(None, texts):
@@ -52,12 +52,14 @@ def test_sentences(command: Command) -> None:
 
 @every
 def test_arguments(command: Command) -> None:
-    targets = [each.target for each in inside(command.arguments) if not isinstance(each, PureToken)]
+    targets = [
+        each.field_name for each in inside(command.arguments) if not isinstance(each, PureToken)
+    ]
     values = [target for target in targets if target not in ("arguments", "new_format", "version")]
     assert len(set(values)) == len(values), "two values with one name"
     for argument in inside(command.arguments):
         assert argument.token == argument.token.upper()
-        assert argument.expects
+        assert argument.allowed_values
     optional = [argument.optional for argument in command.arguments]
     if command.name not in ("AUTH", "FUNCTION LOAD", "ZADD"):
         assert optional == sorted(optional), "required arguments come first"
@@ -70,15 +72,15 @@ def test_replies_and_errors(command: Command) -> None:
     assert names
     for reply in command.replies:
         assert reply.fields == () or reply.kind is RespType.MAP
-        assert reply.of is None or command.route is not Route.LOCAL
-    assert set(command.all_errors) <= set(ERRORS)
+        assert reply.result_type is None or command.route is not Route.LOCAL
+    assert set(command.all_errors) <= set(ERROR_CODES)
     assert command.all_errors[0] == "ERR"
 
 
 @each_callable
 def test_flags(command: Command) -> None:
     wanted = {Route.LOG: {Flag.WRITE}, Route.READ: {Flag.READONLY}, Route.LOCAL: set()}
-    if command.group is Group.TRANSACTIONS or command.builds is Publish:
+    if command.group is Group.TRANSACTIONS or command.binds_to is Publish:
         return  # as in Redis, whatever is queued or published
     if command.group is not Group.SCRIPTING:  # as in Redis, these do not say
         assert {Flag.WRITE, Flag.READONLY} & set(command.flags) == wanted[command.route]
@@ -88,18 +90,18 @@ def test_flags(command: Command) -> None:
 
 def test_every_error_is_declared_by_a_command_except_those_of_access_control() -> None:
     given = {code for command in CALLABLE for code in command.all_errors}
-    assert given | {"DENIED", "NOPERM"} == set(ERRORS)
+    assert given | {"DENIED", "NOPERM"} == set(ERROR_CODES)
 
 
 def test_what_is_built_has_every_field_from_an_argument_or_its_default() -> None:
     for command in CALLABLE:
-        if command.builds is None or command.grammar is not None:
+        if command.binds_to is None or command.grammar is not None:
             continue
-        targets = {each.target for each in inside(command.arguments)}
+        targets = {each.field_name for each in inside(command.arguments)}
         targets = {"name" if target == "key" else target for target in targets} | {"db"}
-        fields = {field.name for field in msgspec.structs.fields(command.builds)}
+        fields = {field.name for field in msgspec.structs.fields(command.binds_to)}
         if command.nested is not None:
-            nested = {field.name for field in msgspec.structs.fields(command.nested.builds)}
+            nested = {field.name for field in msgspec.structs.fields(command.nested.struct_type)}
             fields = (fields | nested) - {command.nested.field, *command.nested.always}
         assert fields - targets <= NOT_GIVEN.get(command.name, set()), command.name
 
@@ -125,12 +127,12 @@ NOT_GIVEN = {
 def test_what_contradicts_is_declared_with_labels_and_a_reason(command: Command) -> None:
     labels = {each.label for each in inside(command.arguments)}
     for conflict in command.conflicts:
-        assert {conflict.one, conflict.other} <= labels
-        assert conflict.why
+        assert {conflict.first, conflict.second} <= labels
+        assert conflict.reason
 
 
 def test_the_promises() -> None:
-    kept = list(promises())
+    kept = list(documented_behaviors())
     assert len(set(kept)) == len(kept)
     assert ("LOCK.ACQUIRE", "command", "LOCK.ACQUIRE") in kept
     assert ("LOCK.ACQUIRE", "reply", "held") in kept
@@ -157,14 +159,14 @@ def test_syntax(name: str, expected: str) -> None:
 
 @every
 def test_the_arguments_are_what_the_syntax_says(command: Command) -> None:
-    assert command.syntax == " ".join((command.name, *map(syntax, command.arguments)))
+    assert command.syntax == " ".join((command.name, *map(format_syntax, command.arguments)))
     assert command.grammar is None or command.grammar.arity == command.arity
 
 
 def test_syntax_of_a_repeated_option() -> None:
     expires = next(each for each in COMMANDS[b"LOCK.LIST"].arguments if each.token == "EXPIRES")
     one = "EXPIRES <BEFORE unix-ms | AFTER unix-ms>"
-    assert syntax(expires) == f"[{one} [{one} ...]]"
+    assert format_syntax(expires) == f"[{one} [{one} ...]]"
 
 
 def test_only_raft_and_lock_commands_are_our_own() -> None:
@@ -176,7 +178,7 @@ def test_only_raft_and_lock_commands_are_our_own() -> None:
 def test_calls_know_their_command() -> None:
     argv = [b"client", b"id"]
     call = COMMANDS[b"CLIENT"].children[b"ID"].bind(argv, 0)
-    assert isinstance(call, Call)
+    assert isinstance(call, LocalCall)
     assert repr(call.command) == "<Command CLIENT ID>"
 
 
@@ -260,9 +262,9 @@ def test_shared_commands_have_the_attributes_of_redis(real_redis: RealRedis) -> 
         is_help = command.name.endswith(" HELP")
         if command.group is Group.SCRIPTING and not is_help:  # Redis's run on a stale replica, too
             flags = [flag for flag in flags if flag != b"stale"]
-        if command.builds is Publish:  # here the log decides, which needs a majority
+        if command.binds_to is Publish:  # here the log decides, which needs a majority
             flags = [flag for flag in flags if flag not in (b"loading", b"stale")]
-        if command.builds is TakeItem:  # scripts can call it since Redis 7.2
+        if command.binds_to is BlockingPop:  # scripts can call it since Redis 7.2
             flags = [flag for flag in flags if flag != b"noscript"]
         assert sorted(str(flag).encode() for flag in command.all_flags) == flags
         if command.name not in (

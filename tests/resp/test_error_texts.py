@@ -28,7 +28,7 @@ def encode(answer: ops.Answer) -> bytes:
 @LEVELS
 def test_cached_reply_keeps_the_original_text(level: int) -> None:
     replica = Replica(level)
-    shared = ops.Acquire(A, b"me", request=b"1", options=ops.Options(shared=True))
+    shared = ops.Acquire(A, b"me", request=b"1", options=ops.AcquireOptions(shared=True))
     _, rejected = replica.apply(ops.Acquire(A, b"me"), shared)
     snapshot = b"".join(iter(TableSnapshot(replica.table).next_chunk, None))
     assert b"the owner holds the lock, and its hold is exclusive" in snapshot
@@ -55,7 +55,7 @@ def test_every_kind_of_error_is_reworded() -> None:
         b"-ERR the matching keys exceed 19 bytes: use SCAN\r\n"
     )
     reason = "commands name more than 10000 keys at once, 4 elements counting as one"
-    assert encode(ops.Refused(f"Transaction discarded because of: {reason}", "EXECABORT")) == (
+    assert encode(ops.Rejected(f"Transaction discarded because of: {reason}", "EXECABORT")) == (
         b"-EXECABORT Transaction discarded because of: the commands in one log entry access more than "
         b"10000 keys (4 elements count as one key)\r\n"
     )

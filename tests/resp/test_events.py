@@ -9,34 +9,34 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from resplock.operations import Event
-from resplock.resp.events import EVENT_KINDS, event_line, is_loss, loss_push
+from resplock.operations import LockEvent
+from resplock.resp.events import EVENT_TYPES, format_event, is_loss, loss_push
 from resplock.resp.replies import encode
 from resplock.types import lock_name
 from tests.resp.real_redis import parsed
 
 
 def test_the_kinds_are_those_that_the_vocabulary_names() -> None:
-    assert get_type_hints(Event)["kind"] is str
-    assert Event.__doc__ is not None
-    for name, kind in EVENT_KINDS.items():
+    assert get_type_hints(LockEvent)["kind"] is str
+    assert LockEvent.__doc__ is not None
+    for name, kind in EVENT_TYPES.items():
         assert name == kind.name
-        assert name in Event.__doc__
-    assert len(EVENT_KINDS) == 9
+        assert name in LockEvent.__doc__
+    assert len(EVENT_TYPES) == 9
 
 
 def test_a_line() -> None:
-    event = Event("expired", lock_name(3, b"k"), b"me", 7)
-    assert event_line(event) == b"event=expired db=3 owner=me version=7 reason="
-    event = Event("broken", lock_name(0, b"k"), b"a b=%\r\n\xff", 7, b"it is late")
-    assert event_line(event) == (
+    event = LockEvent("expired", lock_name(3, b"k"), b"me", 7)
+    assert format_event(event) == b"event=expired db=3 owner=me version=7 reason="
+    event = LockEvent("broken", lock_name(0, b"k"), b"a b=%\r\n\xff", 7, b"it is late")
+    assert format_event(event) == (
         b"event=broken db=0 owner=a%20b=%25%0D%0A%FF version=7 reason=it%20is%20late"
     )
 
 
-@given(st.sampled_from(sorted(EVENT_KINDS)), st.binary(), st.integers(0, 2**53), st.binary())
+@given(st.sampled_from(sorted(EVENT_TYPES)), st.binary(), st.integers(0, 2**53), st.binary())
 def test_a_line_is_read_back_exactly(kind: str, owner: bytes, version: int, reason: bytes) -> None:
-    text = event_line(Event(kind, lock_name(15, b"k"), owner, version, reason))
+    text = format_event(LockEvent(kind, lock_name(15, b"k"), owner, version, reason))
     assert all(0x20 <= byte < 0x7F for byte in text)
     fields = dict(pair.split(b"=", 1) for pair in text.split(b" "))
     assert list(fields) == [b"event", b"db", b"owner", b"version", b"reason"]
@@ -47,7 +47,7 @@ def test_a_line_is_read_back_exactly(kind: str, owner: bytes, version: int, reas
 
 
 def test_a_loss() -> None:
-    push = encode(loss_push(Event("broken", lock_name(2, b"k"), b"me", 7, b"why")), 3)
+    push = encode(loss_push(LockEvent("broken", lock_name(2, b"k"), b"me", 7, b"why")), 3)
     assert push.startswith(b">7\r\n")
     assert parsed(b"*" + push[1:]) == [b"lock", b"broken", 2, b"k", b"me", 7, b"why"]
 
@@ -69,4 +69,4 @@ def test_a_loss() -> None:
     ],
 )
 def test_what_ends_unasked(kind: str, reason: bytes, unasked: bool) -> None:
-    assert is_loss(Event(kind, lock_name(0, b"k"), b"me", 7, reason)) == unasked
+    assert is_loss(LockEvent(kind, lock_name(0, b"k"), b"me", 7, reason)) == unasked

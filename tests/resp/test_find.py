@@ -5,7 +5,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from resplock.errors import CommandError
-from resplock.resp.commands import COMMANDS, find, look_up
+from resplock.resp.commands import COMMANDS, find, find_by_full_name
 from resplock.resp.replies import encode_error
 from tests.resp.real_redis import RealRedis
 
@@ -94,6 +94,6 @@ def test_errors_are_bounded(words: list[bytes]) -> None:
 def test_look_up_takes_the_names_that_command_shows() -> None:
     for top in COMMANDS.values():
         for command in top.walk():
-            assert look_up(command.full_name.encode()) is command
+            assert find_by_full_name(command.full_name.encode()) is command
     for name in (b"nope", b"client|nope", b"ping|pong", b"", b"|", b"client|"):
-        assert look_up(name) is None
+        assert find_by_full_name(name) is None

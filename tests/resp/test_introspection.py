@@ -8,7 +8,7 @@ import hiredis
 import pytest
 
 from resplock.errors import CommandError
-from resplock.operations import TakeItem
+from resplock.operations import BlockingPop
 from resplock.resp import introspection
 from resplock.resp.commands import COMMANDS, Flag, find
 from resplock.resp.replies import encode, encode_error
@@ -25,7 +25,7 @@ def ask(*words: str, protocol: int = 3) -> Any:
     argv = [word.encode() for word in words]
     command = find(argv)
     try:
-        return parsed(encode(introspection.answer(command.bind(argv, 0)), protocol))
+        return parsed(encode(introspection.handle(command.bind(argv, 0)), protocol))
     except CommandError as error:
         return parsed(encode_error(error))
 
@@ -228,7 +228,9 @@ def test_acquire_and_its_options() -> None:
 
 def test_who_may_block_says_so() -> None:
     for command in EVERY:
-        blocks = command.name in ("LOCK.ACQUIRE", "LOCK.MACQUIRE") or command.builds is TakeItem
+        blocks = (
+            command.name in ("LOCK.ACQUIRE", "LOCK.MACQUIRE") or command.binds_to is BlockingPop
+        )
         assert (Flag.BLOCKING in command.flags) == blocks
         assert ("blocking" in command.acl_categories) == blocks
 
@@ -322,9 +324,9 @@ def test_keys_and_what_is_done_with_them(real_redis: RealRedis) -> None:
 
 
 def test_categories(real_redis: RealRedis) -> None:
-    ours = introspection.categories()
+    ours = introspection.acl_categories()
     assert set(ours) - {name.decode() for name in real_redis.ask("ACL", "CAT")} == {"lock", "raft"}
-    assert all(introspection.names(each.encode()) for each in ours)
+    assert all(introspection.command_names(each.encode()) for each in ours)
 
 
 def test_getkeys_words_its_errors_as_redis(real_redis: RealRedis) -> None:
@@ -357,8 +359,8 @@ def test_help_has_the_form_of_redis(real_redis: RealRedis, container: str) -> No
 
 
 def test_help_is_of_simple_strings() -> None:
-    assert encode(introspection.help_of(COMMANDS[b"CLIENT"]), 2).startswith(b"*")
-    assert b"\r\n$" not in encode(introspection.help_of(COMMANDS[b"CLIENT"]), 2)
+    assert encode(introspection.container_help(COMMANDS[b"CLIENT"]), 2).startswith(b"*")
+    assert b"\r\n$" not in encode(introspection.container_help(COMMANDS[b"CLIENT"]), 2)
 
 
 def test_lock_help_lists_what_can_be_used() -> None:
@@ -374,7 +376,7 @@ def test_lock_help_lists_what_can_be_used() -> None:
 def test_answer_knows_these_commands_only() -> None:
     helps = {command.name for command in EVERY if command.name.endswith("HELP")}
     commands = {command.name for command in EVERY if command.name.startswith("COMMAND")}
-    assert set(introspection.ANSWERS) == helps | commands
+    assert set(introspection.HANDLERS) == helps | commands
 
 
 @protocols

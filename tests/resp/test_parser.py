@@ -34,9 +34,9 @@ def take_all(parser: Parser, given: Commands, limit: int = limits.PIPELINE_DEPTH
         while True:
             taken = parser.commands(limit)
             assert len(taken) <= limit
-            assert taken or not parser.again, "nothing given, yet it asks for another call"
+            assert taken or not parser.has_more, "nothing given, yet it asks for another call"
             given += taken
-            if not parser.again:
+            if not parser.has_more:
                 return None
     except ProtocolError as error:
         return str(error)
@@ -102,23 +102,23 @@ def test_gives_a_command() -> None:
     parser = Parser()
     parser.feed(ACQUIRE)
     assert parser.commands() == [[b"LOCK.ACQUIRE", b"a", b"me"]]
-    assert (parser.buffered, parser.partial, parser.again) == (0, False, False)
+    assert (parser.buffered, parser.partial, parser.has_more) == (0, False, False)
     assert parser.commands() == []
 
 
 def test_one_command_alone() -> None:
     parser = Parser()
-    assert parser.lone(ACQUIRE) == [b"LOCK.ACQUIRE", b"a", b"me"]
-    assert parser.lone(ACQUIRE * 2) is None
-    assert parser.lone(b"PING\r\n") is None
+    assert parser.parse_single(ACQUIRE) == [b"LOCK.ACQUIRE", b"a", b"me"]
+    assert parser.parse_single(ACQUIRE * 2) is None
+    assert parser.parse_single(b"PING\r\n") is None
     parser.feed(ACQUIRE[:5])
-    assert parser.lone(ACQUIRE) is None, "something waits"
+    assert parser.parse_single(ACQUIRE) is None, "something waits"
 
 
 def test_a_command_of_many_arguments_is_not_looked_for_alone() -> None:
     few, many = array(*[b"x" * 1024] * 9), array(*[b"x"] * 10)
-    assert Parser().lone(few) == parse([few])[0][0]
-    assert Parser().lone(many) is None
+    assert Parser().parse_single(few) == parse([few])[0][0]
+    assert Parser().parse_single(many) is None
     assert len(parse([many])[0]) == 1
 
 
@@ -183,7 +183,7 @@ def test_empty_requests_are_passed_over(nothing: bytes) -> None:
                 given, error = parse(pieces, parser)
                 assert error is None
                 assert given == [[b"PING"]] * data.count(b"PING")
-                assert (parser.buffered, parser.partial, parser.again) == (0, False, False)
+                assert (parser.buffered, parser.partial, parser.has_more) == (0, False, False)
 
 
 @pytest.mark.parametrize(
@@ -340,7 +340,7 @@ def test_what_is_skipped_is_not_kept() -> None:
     with at_most(400_000):
         for _ in range(1599):
             assert parser.commands() == []
-            assert (parser.buffered, parser.partial, parser.again) == (0, True, False)
+            assert (parser.buffered, parser.partial, parser.has_more) == (0, True, False)
             parser.feed(piece)
         parser.feed(b"\r\n" + PING)
         refused, ping = parser.commands()
@@ -376,9 +376,9 @@ def test_default_limit_is_the_pipeline_depth() -> None:
     parser = Parser()
     parser.feed(PING * (limits.PIPELINE_DEPTH_MAX + 1))
     assert len(parser.commands()) == limits.PIPELINE_DEPTH_MAX
-    assert parser.again
+    assert parser.has_more
     assert len(parser.commands()) == 1
-    assert not parser.again
+    assert not parser.has_more
 
 
 # --- before AUTH ---------------------------------------------------------------------------------
@@ -409,7 +409,7 @@ def test_auth_widens_the_bounds_of_what_follows_it(limit: int) -> None:
     parser = Parser(authenticated=False)
     parser.feed(array(b"AUTH", b"secret") + array(*big) + array(*big))
     assert parser.commands(limit) == [[b"AUTH", b"secret"]]
-    assert parser.again
+    assert parser.has_more
     parser.authenticated = True
     given: Commands = []
     assert take_all(parser, given) is None
@@ -431,14 +431,14 @@ def test_commands_ahead_of_an_error_are_given_first() -> None:
     parser = Parser()
     parser.feed(PING * 3 + b"*x\r\n" + PING)
     assert parser.commands(2) == [[b"PING"]] * 2
-    assert parser.again
+    assert parser.has_more
     assert parser.commands() == [[b"PING"]]
-    assert parser.again
+    assert parser.has_more
     for _ in range(3):
         with pytest.raises(ProtocolError, match=r"^Protocol error: invalid multibulk length$"):
             parser.commands()
         parser.feed(PING)
-    assert (parser.buffered, parser.partial, parser.again) == (0, False, False)
+    assert (parser.buffered, parser.partial, parser.has_more) == (0, False, False)
 
 
 def test_an_argument_is_never_taken_for_a_command() -> None:
@@ -447,7 +447,7 @@ def test_an_argument_is_never_taken_for_a_command() -> None:
     parser.feed(PING + b"*2\r\n$4\r\nECHO\r\n")
     parser.feed(PING)
     assert parser.commands() == [[b"PING"]]
-    assert parser.again
+    assert parser.has_more
     with pytest.raises(ProtocolError, match=r"expected '\$', got '\*'"):
         parser.commands()
 
@@ -496,9 +496,9 @@ def test_buffered_after_a_limit() -> None:
     parser.feed(PING[6:])
     assert parser.buffered == 4 * len(PING)
     assert parser.commands(3) == [[b"PING"]] * 3
-    assert parser.again
+    assert parser.has_more
     assert parser.commands(3) == [[b"PING"]]
-    assert (parser.buffered, parser.partial, parser.again) == (0, False, False)
+    assert (parser.buffered, parser.partial, parser.has_more) == (0, False, False)
 
 
 def test_pieces_that_wait_stay_in_order() -> None:
@@ -517,7 +517,7 @@ def test_slowloris_a_begun_command_is_partial(begun: bytes) -> None:
     parser.feed(PING + begun)
     assert parser.commands() == [[b"PING"]]
     assert parser.partial
-    assert not parser.again
+    assert not parser.has_more
     assert parser.commands() == []
     assert parser.buffered == len(begun)
 

@@ -14,7 +14,7 @@ from resplock import limits
 from resplock.errors import ProtocolError
 from resplock.resp import parser as parser_module
 from resplock.resp.oversized import Oversized
-from resplock.resp.parser import COUNTS, CRLF, SPANS, Parser, take_canonical
+from resplock.resp.parser import ARGC_BY_HEADER, CRLF, LINES_BY_HEADER, Parser, take_canonical
 from tests.resp.test_parser import Commands, array, bytewise, parse, take_all
 
 
@@ -23,8 +23,8 @@ class Exact(Parser):
 
     __slots__ = ()
 
-    def _set_direct(self) -> None:
-        self._direct = False
+    def _update_fast_path(self) -> None:
+        self._fast_path_ok = False
 
     def _take_window(self, found: Commands, limit: int) -> bool:
         return False
@@ -32,8 +32,8 @@ class Exact(Parser):
 
 NARROW = {
     "ARGUMENTS_MAX": 10,
-    "COUNTS": {header: count for header, count in COUNTS.items() if count <= 10},
-    "SPANS": {header: span for header, span in SPANS.items() if span <= 1 + 2 * 10},
+    "COUNTS": {header: count for header, count in ARGC_BY_HEADER.items() if count <= 10},
+    "SPANS": {header: span for header, span in LINES_BY_HEADER.items() if span <= 1 + 2 * 10},
     "ARGUMENT_BYTES_MAX": 1050,
     "COMMAND_BYTES_MAX": 3000,
     "WINDOW_BYTES": 3000,
@@ -158,7 +158,7 @@ def test_buffered_is_what_is_not_in_the_commands(cut: tuple[bytes, list[bytes]])
     head = parts[0]
     _, error = parse([head], first)
     assert 0 <= first.buffered <= len(head)
-    if first._refusal:
+    if first._oversize_error:
         assert first.partial
         assert first.buffered < limits.HEADER_BYTES_MAX
         return

@@ -31,7 +31,7 @@ class Redis:
 
     def answer(self, data: bytes) -> list[object]:
         """Every reply to these bytes. Redis has answered them when it sees that we send no more."""
-        replies, whole = parse_replies(self.process.answer(data))
+        replies, whole = parse_replies(self.process.exchange(data))
         assert whole
         return replies
 

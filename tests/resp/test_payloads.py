@@ -12,8 +12,8 @@ import pytest
 
 from resplock.errors import CommandError
 from resplock.limits import ARGUMENT_BYTES_MAX
-from resplock.redis.payloads import FUNCTIONS, STRING, seal, unseal
-from resplock.redis.values import Value, dump_scores, dump_words, value_in
+from resplock.redis.payloads import FUNCTIONS, STRING, decode_payload, encode_payload
+from resplock.redis.rdb_values import RdbValue, decode_value, dump_sorted_set, dump_words
 from tests.resp.real_redis import RealRedis
 
 VALUES = [
@@ -27,8 +27,10 @@ VALUES = [
 @pytest.mark.parametrize("value", VALUES, ids=lambda value: repr(value[:20]))
 def test_redis_and_this_read_each_others(real_redis: RealRedis, value: bytes) -> None:
     real_redis.ask("SET", "theirs", value)
-    assert unseal(STRING, real_redis.ask("DUMP", "theirs")) == [value]
-    assert real_redis.ask("RESTORE", "ours", "0", seal(STRING, [value]), "REPLACE") == b"OK"
+    assert decode_payload(STRING, real_redis.ask("DUMP", "theirs")) == [value]
+    assert (
+        real_redis.ask("RESTORE", "ours", "0", encode_payload(STRING, [value]), "REPLACE") == b"OK"
+    )
     assert real_redis.ask("GET", "ours") == value
 
 
@@ -39,26 +41,26 @@ def test_values_of_few_letters_are_read(real_redis: RealRedis) -> None:
         words = [rng.randbytes(rng.randint(1, 9)) for _ in range(rng.randint(1, 6))]
         value = b"".join(rng.choices(words, k=rng.randint(5, 900)))
         real_redis.ask("SET", "theirs", value)
-        assert unseal(STRING, real_redis.ask("DUMP", "theirs")) == [value]
+        assert decode_payload(STRING, real_redis.ask("DUMP", "theirs")) == [value]
 
 
 def test_what_is_no_string_is_refused(real_redis: RealRedis) -> None:
     real_redis.ask("DEL", "list")
     real_redis.ask("RPUSH", "list", "v")
-    assert value_in(real_redis.ask("DUMP", "list")) == ("list", (b"v",), ())
-    for payload in (real_redis.ask("DUMP", "list"), seal(FUNCTIONS, [b"v"])):
+    assert decode_value(real_redis.ask("DUMP", "list")) == ("list", (b"v",), ())
+    for payload in (real_redis.ask("DUMP", "list"), encode_payload(FUNCTIONS, [b"v"])):
         with pytest.raises(CommandError, match="unexpected value type"):
-            unseal(STRING, payload)
+            decode_payload(STRING, payload)
 
 
 def test_damage_is_noticed() -> None:
-    payload = seal(STRING, [b"a value"])
+    payload = encode_payload(STRING, [b"a value"])
     for at in range(len(payload)):
         damaged = payload[:at] + bytes([payload[at] ^ 4]) + payload[at + 1 :]
         with pytest.raises(CommandError, match="version or checksum are wrong"):
-            unseal(STRING, damaged)
+            decode_payload(STRING, damaged)
         with pytest.raises(CommandError, match="version or checksum are wrong"):
-            unseal(STRING, payload[:at])
+            decode_payload(STRING, payload[:at])
 
 
 def test_any_bytes_with_a_right_checksum_are_read_or_refused() -> None:
@@ -68,7 +70,7 @@ def test_any_bytes_with_a_right_checksum_are_read_or_refused() -> None:
             rng.randint(0, 30)
         )
         try:
-            values = unseal(STRING, resealed(body))
+            values = decode_payload(STRING, resealed(body))
         except CommandError as error:
             assert error.text  # noqa: PT017  # either is right
         else:
@@ -101,70 +103,72 @@ def test_keys_with_elements_are_read_and_written(real_redis: RealRedis, size: in
         real_redis.ask("SADD", "set", *words)
         real_redis.ask("HSET", "hash", *pairs)
         real_redis.ask("ZADD", "zset", *scored)
-        values = {key: value_in(real_redis.ask("DUMP", key)) for key in ("list", "set", "hash")}
+        values = {key: decode_value(real_redis.ask("DUMP", key)) for key in ("list", "set", "hash")}
         assert values["list"] == ("list", tuple(words), ())
         assert sorted(values["set"].words) == sorted(names)
         assert as_pairs(values["hash"].words) == as_pairs(pairs)
-        zset = value_in(real_redis.ask("DUMP", "zset"))
+        zset = decode_value(real_redis.ask("DUMP", "zset"))
         ranked = sorted(zip(scores, names, strict=True))
         assert sorted(zip(zset.scores, zset.words, strict=True)) == ranked
         for value in (*values.values(), zset):
             restored = real_redis.ask("RESTORE", "ours", "0", written(value), "REPLACE")
             if real_redis.ask("INFO", "server").find(b"redis_version:6") < 0:  # it reads older ones
                 assert restored == b"OK"
-                assert as_set(value_in(real_redis.ask("DUMP", "ours"))) == as_set(value)
+                assert as_set(decode_value(real_redis.ask("DUMP", "ours"))) == as_set(value)
 
 
 def as_pairs(words: Sequence[bytes]) -> dict[bytes, bytes]:
     return dict(zip(words[::2], words[1::2], strict=True))
 
 
-def as_set(value: Value) -> object:
+def as_set(value: RdbValue) -> object:
     """A value whose elements have no order, unless it is a list."""
     if value.kind == "list":
         return value
     return value.kind, sorted(value.words), sorted(value.scores)
 
 
-def written(value: Value) -> bytes:
+def written(value: RdbValue) -> bytes:
     count = len(value.words)
     if value.kind == "zset":
-        return dump_scores(zip(value.words, value.scores, strict=True), count)
+        return dump_sorted_set(zip(value.words, value.scores, strict=True), count)
     assert value.kind != "string"
     return dump_words(value.kind, value.words, count // 2 if value.kind == "hash" else count)
 
 
-OTHER_VERSIONS: dict[str, Value] = {
+OTHER_VERSIONS: dict[str, RdbValue] = {
     (
         "0dc326404704470000001c200316060000016603017603016e03fefb03046c6f6e67062878e01d000178ff09"
         "005fd82f5fb6bc9bc5"
-    ): Value("hash", (b"f", b"v", b"n", b"-5", b"long", b"x" * 40), ()),
-    "0c1f1f0000001c000000060000016e03fefe03016d0303312e3505c02c0104f4ff09008ecbb1190a7a47dc": Value(
+    ): RdbValue("hash", (b"f", b"v", b"n", b"-5", b"long", b"x" * 40), ()),
+    "0c1f1f0000001c000000060000016e03fefe03016d0303312e3505c02c0104f4ff09008ecbb1190a7a47dc": RdbValue(
         "zset", (b"n", b"m", b"300"), (-2.0, 1.5, 3.0)
     ),
     (
         "0e01c31e405d045d0000001320030e040000016103f802c0d4fe04404662e03b000162ff09002f5d09ca4d96"
         "5d4a"
-    ): Value("list", (b"a", b"7", b"-300", b"b" * 70), ()),
-    "0b10040000000200000090eefeff010000000900445354250d698fb4": Value("set", (b"-70000", b"1"), ()),
+    ): RdbValue("list", (b"a", b"7", b"-300", b"b" * 70), ()),
+    "0b10040000000200000090eefeff010000000900445354250d698fb4": RdbValue(
+        "set", (b"-70000", b"1"), ()
+    ),
     (
         "10c321404319430000000600816602817602816e02dffb02846c6f6e6705a878e01e000129ff0a00d8ede2d0"
         "b5275249"
-    ): Value("hash", (b"f", b"v", b"n", b"-5", b"long", b"x" * 40), ()),
-    "111a1a0000000600816e02dffe02816d0283312e3504c12c020301ff0a009329aa55ece488c1": Value(
+    ): RdbValue("hash", (b"f", b"v", b"n", b"-5", b"long", b"x" * 40), ()),
+    "111a1a0000000600816e02dffe02816d0283312e3504c12c020301ff0a009329aa55ece488c1": RdbValue(
         "zset", (b"n", b"m", b"300"), (-2.0, 1.5, 3.0)
     ),
-    "120102c3184058105800000004008161020701ded402e04662e03c000148ff0a0039b5b44c4dedc0db": Value(
+    "120102c3184058105800000004008161020701ded402e04662e03c000148ff0a0039b5b44c4dedc0db": RdbValue(
         "list", (b"a", b"7", b"-300", b"b" * 70), ()
     ),
-    "140c0c0000000200816d020501ff0b0016d248787359f655": Value("set", (b"m", b"5"), ()),
+    "140c0c0000000200816d020501ff0b0016d248787359f655": RdbValue("set", (b"m", b"5"), ()),
 }
 """Payloads of Redis 6.2 to 7.2 in hexadecimal digits, one of each packed form."""
 
 
 @pytest.mark.parametrize("payload", OTHER_VERSIONS, ids=lambda payload: payload[:2])
 def test_other_versions_are_read(payload: str) -> None:
-    assert value_in(bytes.fromhex(payload)) == OTHER_VERSIONS[payload]
+    assert decode_value(bytes.fromhex(payload)) == OTHER_VERSIONS[payload]
 
 
 def test_elements_that_make_no_sense_are_refused() -> None:
@@ -180,7 +184,7 @@ def test_elements_that_make_no_sense_are_refused() -> None:
         else:
             body += rng.randbytes(rng.randint(0, 30))
         try:
-            value = value_in(resealed(bytes(body)))
+            value = decode_value(resealed(bytes(body)))
         except CommandError as error:
             refused += 1
             assert error.text.startswith(("Bad data format", "string exceeds", "a key has at most"))  # noqa: PT017
@@ -195,13 +199,13 @@ def test_elements_that_make_no_sense_are_refused() -> None:
         dump_words("set", [], 0),
         dump_words("set", [b"m", b"m"], 2),
         dump_words("hash", [b"f", b"v", b"f", b"w"], 2),
-        dump_scores([(b"m", float("nan"))], 1),
+        dump_sorted_set([(b"m", float("nan"))], 1),
         dump_words("list", [b"i"], 2),
     ],
 )
 def test_no_key_has_such_elements(payload: bytes) -> None:
     with pytest.raises(CommandError, match="Bad data format"):
-        value_in(payload)
+        decode_value(payload)
 
 
 def resealed(body: bytes) -> bytes:
@@ -209,4 +213,4 @@ def resealed(body: bytes) -> bytes:
     from resplock.redis import payloads
 
     whole = body + b"\x0a\0"
-    return whole + payloads.checksum_of(whole).to_bytes(8, "little")
+    return whole + payloads.crc64(whole).to_bytes(8, "little")

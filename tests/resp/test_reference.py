@@ -8,24 +8,24 @@ import pytest
 
 from resplock.resp import reference
 from resplock.resp.commands import COMMANDS
-from resplock.resp.failures import ERRORS
+from resplock.resp.error_codes import ERROR_CODES
 
 COMMITTED = Path(__file__).parents[2] / "docs" / "reference.md"
 
 
 def test_the_committed_page_is_up_to_date() -> None:
-    assert COMMITTED.read_text(encoding="utf-8") == reference.page(), (
+    assert COMMITTED.read_text(encoding="utf-8") == reference.render(), (
         "docs/reference.md is stale: python -m resplock.resp.reference docs/reference.md"
     )
 
 
 def test_everything_declared_is_on_the_page() -> None:
-    page = reference.page()
+    page = reference.render()
     headings = re.findall(r"^### (.+)$", page, re.MULTILINE)
     every = [command for top in COMMANDS.values() for command in top.walk()]
     every = [command for command in every if not command.name.endswith(" HELP")]
     assert sorted(headings) == sorted(each.name for each in every)
-    assert all(f"\n| `{code}` | " in page for code in ERRORS)
+    assert all(f"\n| `{code}` | " in page for code in ERROR_CODES)
     for command in every:
         section = page.split(f"\n### {command.name}\n")[1].split("\n### ")[0]
         assert command.summary in section
@@ -33,9 +33,9 @@ def test_everything_declared_is_on_the_page() -> None:
             assert argument.token in section
             assert argument.summary in section or argument.summary == "The lock."
         for reply in command.replies:
-            assert reply.when in section
+            assert reply.description in section
         for conflict in command.conflicts:
-            assert f"- `{conflict.one}` with `{conflict.other}`: {conflict.why}" in section
+            assert f"- `{conflict.first}` with `{conflict.second}`: {conflict.reason}" in section
 
 
 def test_every_error_code_in_the_server_source_is_documented() -> None:
@@ -52,12 +52,12 @@ def test_every_error_code_in_the_server_source_is_documented() -> None:
         if isinstance(word, ast.Constant)
     }
     assert "NOPERM" in raised
-    assert raised <= set(ERRORS)
+    assert raised <= set(ERROR_CODES)
 
 
 def test_the_fields_of_a_reply_are_described_once() -> None:
     """Later replies with the same fields refer to the first."""
-    page = reference.page()
+    page = reference.render()
     assert page.count("`version` (integer): The current holder's fencing token") == 1
     assert "- the other fields as in the `held` reply of [LOCK.ACQUIRE](#lockacquire)" in page
     for command in COMMANDS.values():
@@ -67,7 +67,7 @@ def test_the_fields_of_a_reply_are_described_once() -> None:
 
 
 def test_links_lead_somewhere() -> None:
-    page = reference.page()
+    page = reference.render()
     headings = re.findall(r"^##+ (.+)$", page, re.MULTILINE)
     anchors = [reference.anchor(heading) for heading in headings]
     assert len(set(anchors)) == len(anchors)
@@ -76,7 +76,7 @@ def test_links_lead_somewhere() -> None:
 
 
 def test_ranges_and_defaults_are_shown() -> None:
-    page = reference.page()
+    page = reference.render()
     assert "| 0 to 86400000 milliseconds (0 = no expiry) | 30000 |" in page
     assert "| 0 to 86400000 milliseconds (0 = no expiry) | the lock's current TTL |" in page
     assert "| `COUNT n` | The maximum number of locks per page. | 1 to 1000 | 100 |" in page
@@ -95,4 +95,4 @@ def test_it_is_written_checked_and_printed(
     path.write_text("old", encoding="utf-8")
     assert reference.main(["--check", str(path)]) == 1
     assert reference.main([]) == 0
-    assert capsys.readouterr().out == reference.page()
+    assert capsys.readouterr().out == reference.render()

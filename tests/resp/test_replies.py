@@ -13,7 +13,7 @@ from hypothesis import strategies as st
 
 from resplock import operations as ops
 from resplock.errors import CommandError
-from resplock.resp import replies, shapes
+from resplock.resp import replies, reply_schemas
 from resplock.resp.replies import (
     ENCODERS,
     ERROR_BYTES_MAX,
@@ -23,13 +23,13 @@ from resplock.resp.replies import (
     encode_result,
     encode_results,
 )
-from resplock.resp.shapes import Field, Reply, RespType
-from resplock.resp.values import ErrorValue, Members, Push, Simple, Verbatim
-from resplock.types import LockName, NodeId, StampMs, UnixMs, lock_name
+from resplock.resp.reply_schemas import Field, Reply, RespType
+from resplock.resp.values import ErrorValue, Push, RespSet, SimpleString, VerbatimString
+from resplock.types import LockName, NodeId, TimestampMs, UnixMs, lock_name
 from tests.resp.real_redis import parsed
 
 K = lock_name(5, b"k")
-ADVICE = ops.Advice(12, 50, 1000, 150, 20)
+ADVICE = ops.BackoffAdvice(12, 50, 1000, 150, 20)
 
 # --- values --------------------------------------------------------------------------------------
 
@@ -52,17 +52,17 @@ ADVICE = ops.Advice(12, 50, 1000, 150, 20)
         (b"", b"$0\r\n\r\n", b"$0\r\n\r\n"),
         (b"a\r\nb\0", b"$5\r\na\r\nb\0\r\n", b"$5\r\na\r\nb\0\r\n"),
         ("\u00e9", b"$2\r\n\xc3\xa9\r\n", b"$2\r\n\xc3\xa9\r\n"),
-        (Simple("OK"), b"+OK\r\n", b"+OK\r\n"),
-        (Simple("a\r\nb"), b"+a  b\r\n", b"+a  b\r\n"),
+        (SimpleString("OK"), b"+OK\r\n", b"+OK\r\n"),
+        (SimpleString("a\r\nb"), b"+a  b\r\n", b"+a  b\r\n"),
         (ErrorValue("ERR", "no"), b"-ERR no\r\n", b"-ERR no\r\n"),
-        (Verbatim("hi"), b"$2\r\nhi\r\n", b"=6\r\ntxt:hi\r\n"),
+        (VerbatimString("hi"), b"$2\r\nhi\r\n", b"=6\r\ntxt:hi\r\n"),
         ([], b"*0\r\n", b"*0\r\n"),
         ((1, [None]), b"*2\r\n:1\r\n*1\r\n$-1\r\n", b"*2\r\n:1\r\n*1\r\n_\r\n"),
         ({}, b"*0\r\n", b"%0\r\n"),
         ({"a": 1}, b"*2\r\n$1\r\na\r\n:1\r\n", b"%1\r\n$1\r\na\r\n:1\r\n"),
         ({2, 1}, b"*2\r\n:1\r\n:2\r\n", b"~2\r\n:1\r\n:2\r\n"),
         (frozenset({b"b", b"a"}), b"*2\r\n$1\r\na\r\n$1\r\nb\r\n", b"~2\r\n$1\r\na\r\n$1\r\nb\r\n"),
-        (Members((2, {})), b"*2\r\n:2\r\n*0\r\n", b"~2\r\n:2\r\n%0\r\n"),
+        (RespSet((2, {})), b"*2\r\n:2\r\n*0\r\n", b"~2\r\n:2\r\n%0\r\n"),
         (Push(("message", 1)), b"*2\r\n$7\r\nmessage\r\n:1\r\n", b">2\r\n$7\r\nmessage\r\n:1\r\n"),
     ],
 )
@@ -100,7 +100,7 @@ def as_resp2(value: Any) -> Any:
         case bool():
             return int(value)
         case float():
-            return replies.decimal_digits(value)
+            return replies.format_double(value)
         case list():
             return [as_resp2(each) for each in value]
         case dict():
@@ -134,8 +134,8 @@ def test_text(text: str) -> None:
     raw = text.encode("utf-8", "surrogatepass")
     assert parsed(encode(raw, 3)) == raw
     if raw.decode("utf-8", "ignore") == text:
-        assert parsed(encode(Verbatim(text), 3)) == raw
-        assert parsed(encode(Verbatim(text), 2)) == raw
+        assert parsed(encode(VerbatimString(text), 3)) == raw
+        assert parsed(encode(VerbatimString(text), 2)) == raw
 
 
 @given(st.text(alphabet=st.characters() | st.sampled_from("\r\n\0\udc80")), st.integers(0, 3000))
@@ -166,7 +166,7 @@ HELD = {
 
 NOBODY = {b"owner": None, b"version": 0, b"ttl_ms": 70}
 
-OUTCOMES: list[tuple[ops.Answer | ops.NotDone, Any]] = [
+OUTCOMES: list[tuple[ops.Answer | ops.NodeFailure, Any]] = [
     (
         ops.Granted(9, 30_000),
         {b"status": b"granted", b"version": 9, b"ttl_ms": 30_000, b"waiters": 0},
@@ -176,12 +176,12 @@ OUTCOMES: list[tuple[ops.Answer | ops.NotDone, Any]] = [
         {b"status": b"granted", b"version": 2**53 - 1, b"ttl_ms": 0, b"waiters": 2},
     ),
     (
-        ops.GrantedNumber(9, 30_000, 2, 7),
+        ops.GrantedWithSlot(9, 30_000, 2, 7),
         {b"status": b"granted", b"version": 9, b"ttl_ms": 30_000, b"waiters": 2, b"slot": 7},
     ),
     (ops.Held(b"o\r\n%d", 7, 250, 3, ADVICE), HELD),
     (
-        ops.Held(b"o\r\n%d", 7, 250, 3, ops.Advice(12, 50, 1000, 90_001, 0)),
+        ops.Held(b"o\r\n%d", 7, 250, 3, ops.BackoffAdvice(12, 50, 1000, 90_001, 0)),
         HELD | {b"backoff_multiplier": 900.01, b"backoff_jitter": 0.0},
     ),
     (ops.Held(None, 0, 70, 0, ADVICE), HELD | NOBODY | {b"waiters": 0}),
@@ -194,9 +194,9 @@ OUTCOMES: list[tuple[ops.Answer | ops.NotDone, Any]] = [
     ),
     (ops.Queued(2, 75), {b"status": b"queued", b"position": 2, b"estimated_wait_ms": 75}),
     (ops.Watched((7, 8)), b"OK"),
-    (ops.Executed(None), None),
-    (ops.Executed(()), []),
-    (ops.Executed((ops.Bulk(None), ops.Number(1), ops.Done(), None)), [None, 1, b"OK", None]),
+    (ops.ExecResult(None), None),
+    (ops.ExecResult(()), []),
+    (ops.ExecResult((ops.Bulk(None), ops.Number(1), ops.Done(), None)), [None, 1, b"OK", None]),
     (ops.Cancelled(1), 1),
     (ops.Cancelled(0), 0),
     (ops.Lost(9), {b"status": b"lost", b"version": 9}),
@@ -204,14 +204,14 @@ OUTCOMES: list[tuple[ops.Answer | ops.NotDone, Any]] = [
     (ops.Released(2), {b"released": 1, b"holds": 2, b"promoted": None}),
     (ops.Released(0, b"p"), {b"released": 1, b"holds": 0, b"promoted": b"p"}),
     (ops.Renewed(9, 5), {b"version": 9, b"ttl_ms": 5}),
-    (ops.Kept(0), 0),
-    (ops.Kept(5000), 5000),
-    (ops.Kept(3, ()), []),
-    (ops.Kept(3, (K, lock_name(5, b"\r\n"))), [b"k", b"\r\n"]),
+    (ops.KeepAliveResult(0), 0),
+    (ops.KeepAliveResult(5000), 5000),
+    (ops.KeepAliveResult(3, ()), []),
+    (ops.KeepAliveResult(3, (K, lock_name(5, b"\r\n"))), [b"k", b"\r\n"]),
     (ops.Broken(b"o", 9), 1),
     (ops.Done(), b"OK"),
 ]
-FAILURES: list[tuple[ops.Answer | ops.NotDone, str]] = [
+FAILURES: list[tuple[ops.Answer | ops.NodeFailure, str]] = [
     (ops.NotHeld(K), "NOTHELD the lock 'k' is not held"),
     (
         ops.NotOwner(lock_name(5, b"k\n"), b"o\r\n" + b"x" * 500, 7),
@@ -251,7 +251,7 @@ FAILURES: list[tuple[ops.Answer | ops.NotDone, str]] = [
             + "who ... 12 more ..., who waits for 'o19' (lock 'k19')"
         ),
     ),
-    (ops.Refused("the lock is a semaphore\r\n"), "ERR the lock is a semaphore  "),
+    (ops.Rejected("the lock is a semaphore\r\n"), "ERR the lock is a semaphore  "),
     (
         ops.InDoubt(),
         ("INDOUBT the outcome of the command is unknown: repeat it with the same REQUEST"),
@@ -291,13 +291,17 @@ COLLECTIONS: list[tuple[ops.Answer, bytes, bytes]] = [
     (ops.Score(None), b"$-1\r\n", b"_\r\n"),
     (ops.Scores((2.0, None)), b"*2\r\n$1\r\n2\r\n$-1\r\n", b"*2\r\n,2\r\n_\r\n"),
     (
-        ops.Scored(((b"m", 1.5),)),
+        ops.ScoredMembers(((b"m", 1.5),)),
         b"*2\r\n$1\r\nm\r\n$3\r\n1.5\r\n",
         b"*1\r\n*2\r\n$1\r\nm\r\n,1.5\r\n",
     ),
-    (ops.Taken(K, b"i", 7), b"*2\r\n$1\r\nk\r\n$1\r\ni\r\n", b"*2\r\n$1\r\nk\r\n$1\r\ni\r\n"),
     (
-        ops.Taken(K, popped=ops.PoppedItems(K, (b"i", b"j"))),
+        ops.BlockingPopResult(K, b"i", 7),
+        b"*2\r\n$1\r\nk\r\n$1\r\ni\r\n",
+        b"*2\r\n$1\r\nk\r\n$1\r\ni\r\n",
+    ),
+    (
+        ops.BlockingPopResult(K, popped=ops.PoppedItems(K, (b"i", b"j"))),
         b"*2\r\n$1\r\nk\r\n*2\r\n$1\r\ni\r\n$1\r\nj\r\n",
         b"*2\r\n$1\r\nk\r\n*2\r\n$1\r\ni\r\n$1\r\nj\r\n",
     ),
@@ -306,7 +310,7 @@ COLLECTIONS: list[tuple[ops.Answer, bytes, bytes]] = [
         b"*3\r\n$1\r\nk\r\n$1\r\nm\r\n$3\r\n1.5\r\n",
         b"*3\r\n$1\r\nk\r\n$1\r\nm\r\n,1.5\r\n",
     ),
-    (ops.NoItem(), b"*-1\r\n", b"_\r\n"),
+    (ops.NullArray(), b"*-1\r\n", b"_\r\n"),
     (
         ops.FieldValues((b"f", b"v")),
         b"*2\r\n$1\r\nf\r\n$1\r\nv\r\n",
@@ -317,7 +321,7 @@ COLLECTIONS: list[tuple[ops.Answer, bytes, bytes]] = [
         b"*2\r\n$1\r\n7\r\n*1\r\n$1\r\nf\r\n",
         b"*2\r\n$1\r\n7\r\n*1\r\n$1\r\nf\r\n",
     ),
-    (ops.RankedScore(3, 1.5), b"*2\r\n:3\r\n$3\r\n1.5\r\n", b"*2\r\n:3\r\n,1.5\r\n"),
+    (ops.RankAndScore(3, 1.5), b"*2\r\n:3\r\n$3\r\n1.5\r\n", b"*2\r\n:3\r\n,1.5\r\n"),
     (
         ops.ScoredMember(b"m", 1.5),
         b"*2\r\n$1\r\nm\r\n$3\r\n1.5\r\n",
@@ -435,7 +439,7 @@ ADVICE_FIELDS = {
     b"backoff_multiplier": 1.5,
     b"backoff_jitter": 0.2,
 }
-STATS = ops.Stats(*range(100, 113), clock_ms=StampMs(113))
+STATS = ops.Stats(*range(100, 113), clock_ms=TimestampMs(113))
 
 HOLD = ops.HoldInfo(b"o%d", 9, UnixMs(1), UnixMs(0), 0, 2, 1, ((b"f", b"v"),))
 HOLD_FIELDS = {
@@ -480,7 +484,9 @@ ANSWERS: list[tuple[ops.Answer, Any]] = [
         INFO_FIELDS | {b"holders": [HOLD_FIELDS | OF_NOBODY]},
     ),
     (
-        msgspec.structs.replace(INFO, holders=(HOLD, msgspec.structs.replace(HOLD, number=0))),
+        msgspec.structs.replace(
+            INFO, holders=(HOLD, msgspec.structs.replace(HOLD, semaphore_slot=0))
+        ),
         INFO_FIELDS
         | {b"holders": [HOLD_FIELDS | OF_NOBODY, HOLD_FIELDS | {b"slot": 0} | OF_NOBODY]},
     ),
@@ -493,14 +499,14 @@ ANSWERS: list[tuple[ops.Answer, Any]] = [
     ),
     (None, None),
     (ops.KeyPage(7, (LockName(b"\0k"), LockName(b"\1l"))), [b"7", [b"k", b"l"]]),
-    (ops.Matches((), 0), {b"matches": [], b"len": 0}),
+    (ops.LcsMatches((), 0), {b"matches": [], b"len": 0}),
     (
-        ops.Matches(((2, 3, 1, 2), (0, 0, 0, 0)), 3, True),
+        ops.LcsMatches(((2, 3, 1, 2), (0, 0, 0, 0)), 3, True),
         {b"matches": [[[2, 3], [1, 2], 2], [[0, 0], [0, 0], 1]], b"len": 3},
     ),
-    (ops.LibraryPage(()), []),
+    (ops.LibraryList(()), []),
     (
-        ops.LibraryPage((ops.LibraryInfo(b"l", (FUNCTION, FUNCTION), b"code"),)),
+        ops.LibraryList((ops.LibraryInfo(b"l", (FUNCTION, FUNCTION), b"code"),)),
         [
             {
                 b"library_name": b"l",
@@ -523,7 +529,7 @@ ANSWERS: list[tuple[ops.Answer, Any]] = [
     (1, 1),
     (True, 1),
     (123_456, 123_456),
-    (ops.Advised(ADVICE), ADVICE_FIELDS),
+    (ops.BackoffResult(ADVICE), ADVICE_FIELDS),
     (STATS, {name.encode(): getattr(STATS, name) for name in ops.Stats.__struct_fields__}),
 ]
 
@@ -544,14 +550,14 @@ def test_collections(answer: ops.Answer, resp2: bytes, resp3: bytes) -> None:
 
 
 def test_every_result_has_an_encoder_and_is_tested() -> None:
-    results = {bool, *get_args(ops.Answer), *get_args(ops.NotDone)}
+    results = {bool, *get_args(ops.Answer), *get_args(ops.NodeFailure)}
     results.remove(ops.Blocked)  # it has no reply yet
     for protocol in (2, 3):
         assert set(ENCODERS[protocol]) == results
     samples = {
         type(sample[0]) for sample in [*OUTCOMES, *FAILURES, *STRINGS, *ANSWERS, *COLLECTIONS]
     }
-    assert samples | {ops.WrongType, ops.Scripted} == results
+    assert samples | {ops.WrongType, ops.ScriptReply} == results
 
 
 def test_encoders_can_be_reached_by_type() -> None:
@@ -562,13 +568,17 @@ def test_encoders_can_be_reached_by_type() -> None:
 
 
 def declared() -> list[Reply]:
-    return [each for each in vars(shapes).values() if isinstance(each, Reply) and each.of]
+    return [
+        each
+        for each in vars(reply_schemas).values()
+        if isinstance(each, Reply) and each.result_type
+    ]
 
 
 @pytest.mark.parametrize("reply", declared(), ids=lambda reply: reply.name)
 def test_replies_are_as_declared(reply: Reply) -> None:
     """The field names and types that the reference page shows are those that clients see."""
-    samples = [value for value, _ in [*OUTCOMES, *ANSWERS] if type(value) is reply.of]
+    samples = [value for value, _ in [*OUTCOMES, *ANSWERS] if type(value) is reply.result_type]
     assert samples
     kinds = {
         RespType.INTEGER: int,
@@ -603,8 +613,8 @@ def assert_declared(
 
 def test_what_a_script_answers_is_sent_as_it_is() -> None:
     for scripted, resp2, resp3 in [
-        (ops.Scripted(b":1\r\n"), b":1\r\n", b":1\r\n"),
-        (ops.Scripted(b"$-1\r\n", b"_\r\n"), b"$-1\r\n", b"_\r\n"),
+        (ops.ScriptReply(b":1\r\n"), b":1\r\n", b":1\r\n"),
+        (ops.ScriptReply(b"$-1\r\n", b"_\r\n"), b"$-1\r\n", b"_\r\n"),
     ]:
         assert encode_result(scripted, 2) == resp2
         assert encode_result(scripted, 3) == resp3

@@ -8,7 +8,7 @@ import time
 import pytest
 
 from resplock import limits
-from resplock.script import ErrorReply, Program, Reply, UnsupportedScript
+from resplock.script import CompileError, ErrorReply, Program, Reply
 from tests.script.store import Store
 
 STEPS = "the script takes more than"
@@ -118,7 +118,7 @@ def test_the_deepest_script_stays_far_from_the_end_of_the_stack() -> None:
     try:
         assert Store().run(deep_text) == 1
         reply = Store().run(deep_run)
-        with pytest.raises(UnsupportedScript, match="nests deeper"):
+        with pytest.raises(CompileError, match="nests deeper"):
             Program(b"return " + b"(" * 990 + b"1")
     finally:
         sys.setrecursionlimit(before)
@@ -151,12 +151,12 @@ def _depth() -> int:
     ],
 )
 def test_a_script_that_is_too_deep_is_refused(source: str) -> None:
-    with pytest.raises(UnsupportedScript, match=r"nests deeper|too many local variables"):
+    with pytest.raises(CompileError, match=r"nests deeper|too many local variables"):
         Program(source.encode())
 
 
 def test_a_script_that_is_too_long_is_refused() -> None:
-    with pytest.raises(UnsupportedScript, match="longer than 16384 bytes"):
+    with pytest.raises(CompileError, match="longer than 16384 bytes"):
         Program(b" " * 16385)
     assert Program(b" " * 16384)
 
@@ -164,7 +164,7 @@ def test_a_script_that_is_too_long_is_refused() -> None:
 def test_a_script_of_too_many_tokens_is_refused() -> None:
     most = b"local a " + b"a=a " * 332
     assert Program(most).tokens == 999
-    with pytest.raises(UnsupportedScript, match="more than 1000 tokens"):
+    with pytest.raises(CompileError, match="more than 1000 tokens"):
         Program(most + b"a=a")
 
 

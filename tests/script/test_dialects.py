@@ -5,8 +5,8 @@ from __future__ import annotations
 import pytest
 
 from resplock import levels
-from resplock.operations import Bulk, Evaluate, GetString, LoadLibrary, Refused, Scripted
-from resplock.script.values import shortest_number
+from resplock.operations import Bulk, Eval, FunctionLoad, GetString, Rejected, ScriptReply
+from resplock.script.values import format_shortest
 from resplock.state import queries
 from resplock.state.snapshots import restore
 from resplock.state.table import LockTable
@@ -45,7 +45,7 @@ redis.register_function{function_name='f', callback=function() return 7 end, fla
 )
 def test_numbers_are_written_as_redis_7_2_writes_them(number: float, text: bytes) -> None:
     """What its fpconv_dtoa gives, and its double2ll for integers."""
-    assert shortest_number(number) == text
+    assert format_shortest(number) == text
 
 
 def table_at(level: int) -> LockTable:
@@ -55,8 +55,8 @@ def table_at(level: int) -> LockTable:
 
 
 def run(table: LockTable, script: bytes) -> bytes:
-    [outcome] = table.apply(table.last_version + 100, 1, [Evaluate(script, (KEY,))])
-    assert isinstance(outcome, Scripted)
+    [outcome] = table.apply(table.last_version + 100, 1, [Eval(script, (KEY,))])
+    assert isinstance(outcome, ScriptReply)
     return outcome.resp2
 
 
@@ -67,7 +67,7 @@ def run(table: LockTable, script: bytes) -> bytes:
 def test_a_number_is_stored_by_the_level_in_force(level: int, stored: bytes) -> None:
     table = table_at(level)
     run(table, b"return redis.call('SET', KEYS[1], 0.1)")
-    assert queries.answer(table, GetString(KEY), 1) == Bulk(stored)
+    assert queries.evaluate(table, GetString(KEY), 1) == Bulk(stored)
 
 
 def test_server_is_another_name_of_redis() -> None:
@@ -96,9 +96,9 @@ def test_libraries_are_loaded_by_redis_rules(
 ) -> None:
     for level, expected in ((levels.FIRST, before), (levels.RELEASE_0_3, now)):
         table = table_at(level)
-        [outcome] = table.apply(1, 1, [LoadLibrary(LIBRARY % (name, flags))])
+        [outcome] = table.apply(1, 1, [FunctionLoad(LIBRARY % (name, flags))])
         if isinstance(expected, str):
-            assert isinstance(outcome, Refused)
+            assert isinstance(outcome, Rejected)
             assert expected in outcome.text
         else:
             assert outcome == expected

@@ -14,7 +14,7 @@ import pytest
 from hypothesis import assume, given
 from hypothesis import strategies as st
 
-from resplock.script import ErrorReply, Program, Reply, StatusReply, UnsupportedScript, dialects
+from resplock.script import CompileError, ErrorReply, Program, Reply, StatusReply, dialects
 from tests.redis_process import RedisProcess
 from tests.script import lua
 
@@ -43,7 +43,7 @@ class Oracle:
 
     def ours(self, source: bytes) -> Any:
         """In the dialect of the server that is there: Redis 7.0 passes numbers on with 17 digits."""
-        return _plain(Program(source).run(KEYS, ARGV, self._call, dialects.OF_0_1)[0])
+        return _plain(Program(source).run(KEYS, ARGV, self._call, dialects.RELEASE_0_1)[0])
 
     def _call(self, words: list[bytes]) -> Reply:
         reply = self.ask(1, *words)
@@ -164,5 +164,5 @@ def test_what_is_no_lua_is_refused_by_both(oracle: Oracle, source: bytes) -> Non
     kind, text = oracle.theirs(source)
     assert kind == "error"
     assert text.startswith(b"ERR Error compiling script")
-    with pytest.raises(UnsupportedScript):
+    with pytest.raises(CompileError):
         Program(source)

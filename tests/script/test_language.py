@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from resplock.script import ErrorReply, Program, Reply, StatusReply, UnsupportedScript
+from resplock.script import CompileError, ErrorReply, Program, Reply, StatusReply
 from tests.script.store import Store
 
 
@@ -290,7 +290,7 @@ def test_an_error_without_a_place() -> None:
     ],
 )
 def test_a_script_that_is_refused(source: str, text: str) -> None:
-    with pytest.raises(UnsupportedScript) as refused:
+    with pytest.raises(CompileError) as refused:
         Program(b"\n" + source.encode())
     assert refused.value.text.startswith(f"user_script:2: {text}")
 

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from resplock.script import Library, Program, UnsupportedScript
+from resplock.script import CompileError, Library, Program
 from tests.releases.commands import scripts_in
 from tests.script.store import Store
 
@@ -51,7 +51,7 @@ def test_all_scripts_of_the_tests() -> None:
     for source in (*scripts_in(TESTS / "script"), *scripts_in(TESTS / "state")):
         try:
             Program(source).run([b"a", b"b"], [b"1", b"2", b"3"], lambda words: words[:1])
-        except UnsupportedScript:
+        except CompileError:
             continue
         assert gc.collect() == 0, source
 

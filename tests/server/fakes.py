@@ -30,35 +30,35 @@ from resplock.config import Settings
 from resplock.errors import CommandError
 from resplock.limits import OUTPUT_PAUSE_BYTES
 from resplock.node import Client, NodeSettings
-from resplock.node.administration import Request
-from resplock.node.counts import Counts
+from resplock.node.admin_requests import AdminRequest
+from resplock.node.proposal_counters import ProposalCounters
 from resplock.node.upgrade import Upgrade
 from resplock.operations import (
     Acquire,
     AcquireAll,
     Blocked,
     ClientId,
-    Ended,
     Granted,
-    Look,
+    LoggedQuery,
     Operation,
     Query,
     Result,
+    WaitEnded,
 )
 from resplock.raft.entries import Configuration, Member, SnapshotMeta
-from resplock.server.answers import Answers, ServerContext
-from resplock.server.clients import user_changes
+from resplock.server.clients import acl_changes
 from resplock.server.clients.connection import Connection
 from resplock.server.clients.registry import Clients
-from resplock.server.reporting.durations import Durations
+from resplock.server.handlers import LocalHandlers, ServerContext
+from resplock.server.reporting.histogram import DurationHistogram
 from resplock.server.reporting.observer import Observer
 from resplock.state import queries
 from resplock.state.table import LockTable
-from resplock.types import Index, NodeId, StampMs
+from resplock.types import Index, NodeId, TimestampMs
 from tests.replies import parse_replies
 
 LOOPBACK = ("127.0.0.1", 50_000)
-STAMP_MS = StampMs(1_000)
+STAMP_MS = TimestampMs(1_000)
 
 
 class FakeTimer:
@@ -102,7 +102,7 @@ class FakeLoop:
             self.turn()
         raise AssertionError("the event loop never becomes idle")
 
-    def fire(self) -> None:
+    def fire_timers(self) -> None:
         """Fire all pending timers, regardless of their delays."""
         timers, self.timers = self.timers, []
         for timer in timers:
@@ -172,14 +172,14 @@ class FakeTransport:
         self.closing = True
         self.reading = False
         if not self._buffer:
-            self._loop.call_soon(self.lose)
+            self._loop.call_soon(self.lose_connection)
 
     def abort(self) -> None:
         if not self.aborted:
             self.closing = self.aborted = True
             self.reading = False
             self._buffer.clear()
-            self._loop.call_soon(self.lose)
+            self._loop.call_soon(self.lose_connection)
 
     def pause_reading(self) -> None:
         assert self.reading, "paused twice"
@@ -208,7 +208,7 @@ class FakeTransport:
                 self.close()
 
     @property
-    def held_back(self) -> int:
+    def unread_bytes(self) -> int:
         """The number of bytes that the connection has not read yet."""
         return sum(len(data) for data in self._incoming if data is not None)
 
@@ -221,9 +221,9 @@ class FakeTransport:
             self._paused = False
             self._protocol.resume_writing()
         if self.closing and not self._buffer:
-            self._loop.call_soon(self.lose)
+            self._loop.call_soon(self.lose_connection)
 
-    def lose(self, error: Exception | None = None) -> None:
+    def lose_connection(self, error: Exception | None = None) -> None:
         """Report to the protocol that the connection is lost."""
         if not self.closed:
             self.closed = self.closing = True
@@ -244,7 +244,7 @@ class FakeEngine:
             is_sole_voter=False,
             is_removed=False,
             stale_voters=list,
-            is_unfit=False,
+            is_degraded=False,
             id="n1",
             leader_id="n1",
             term=1,
@@ -258,41 +258,43 @@ class FakeEngine:
             core=core,
             table=self.table,
             snapshot=SnapshotMeta(),
-            proposals=Counts(),
+            proposals=ProposalCounters(),
             unresolved=0,
             incarnation=0,
             settings=NodeSettings(),
             client_id=lambda serial: ClientId(NodeId("n1"), 1, serial),
-            departing=0,
+            pending_disconnects=0,
             applied_configuration=core.configuration,
             upgrade=Upgrade(core, levels.NEWEST, -1),
-            comparison=SimpleNamespace(last=None, found_ms=0),
-            fitness=SimpleNamespace(failure=None),
-            hindrance=None,
-            is_cut_off=False,
+            consistency_checker=SimpleNamespace(last=None, finished_ms=0),
+            state_health=SimpleNamespace(failure=None),
+            not_ready_reason=None,
+            is_partitioned=False,
             is_loading=False,
-            is_abreast=True,
+            is_caught_up=True,
             has_no_leader=False,
-            last_known_users=lambda: self.table.users,
+            latest_users=lambda: self.table.users,
             clock_ms=0,
             keeps_events=False,
             take_events=list,
-            follow_rules=lambda rules_changed_at, by_present_rules: None,
-            peek=lambda query: self._execute(query, False),
+            on_acl_change=lambda rules_changed_at, apply_current_rules: None,
+            query_stale=lambda query: self._execute(query, False),
         )
         self.on_users_changed: Callable[[], None] = lambda: None
-        self.latencies = SimpleNamespace(average_ms=0.0, max_ms=0.0, longest=Durations())
-        self.syncs = Durations()
+        self.latencies = SimpleNamespace(
+            average_ms=0.0, max_ms=0.0, slowest_per_turn=DurationHistogram()
+        )
+        self.syncs = DurationHistogram()
         self.cluster_log = SimpleNamespace(elections=0)
         self.observer = Observer()
-        self.administered: list[Request] = []
+        self.administered: list[AdminRequest] = []
         self.snapshots = SimpleNamespace(
             start=self._start_snapshot, running=False, last=None, last_unix_ms=0
         )
         self.log: Any = SimpleNamespace(missing=None)
         self.snapshot_waiters: list[Callable[[Any], None]] = []
         self._index = 0
-        self._ends: list[Ended] = []
+        self._ends: list[WaitEnded] = []
         self.blocked: dict[int, Client] = {}
         """The blocked clients, by ticket."""
         self.gone: list[ClientId] = []
@@ -322,16 +324,16 @@ class FakeEngine:
     def disconnect(self, id: ClientId) -> None:
         self.gone.append(id)
 
-    def give_back(self, wanted: Acquire | AcquireAll, granted: Granted) -> None:
+    def release_undelivered(self, wanted: Acquire | AcquireAll, granted: Granted) -> None:
         self.given_back.append((wanted, granted))
 
     def return_item(self, ticket: int) -> None:
         self.returned.append(ticket)
 
-    def ask(self, client: Client, query: Query) -> None:
+    def submit_query(self, client: Client, query: Query) -> None:
         self.waiting.append((client, query, False))
 
-    def administer(self, client: Client, request: Request) -> None:
+    def submit_admin(self, client: Client, request: AdminRequest) -> None:
         self.administered.append(request)
         self.waiting.append((client, request, False))
 
@@ -354,10 +356,10 @@ class FakeEngine:
                     results.append(result)
             if results:
                 client.deliver(results)
-            self._tell_of_ends()
+            self._deliver_ended_waits()
         return answered
 
-    def _tell_of_ends(self) -> None:
+    def _deliver_ended_waits(self) -> None:
         """Deliver the outcomes of waits that have ended."""
         ends, self._ends = self._ends, []
         for ended in ends:
@@ -375,14 +377,14 @@ class FakeEngine:
     def _execute(self, command: Any, is_operation: bool) -> Result:
         if is_operation:
             users_changed_at = self.table.users.changed_at
-            self._index += not isinstance(command, Look)  # a read uses no log index
+            self._index += not isinstance(command, LoggedQuery)  # a read uses no log index
             [outcome] = self.table.apply(Index(self._index), STAMP_MS, [command])
-            self._ends += self.table.take_ended()
+            self._ends += self.table.take_ended_waits()
             if self.table.users.changed_at != users_changed_at:
                 self.on_users_changed()
             return outcome
         try:
-            return queries.answer(self.table, command, STAMP_MS)
+            return queries.evaluate(self.table, command, STAMP_MS)
         except CommandError as refused:
             return refused
 
@@ -405,7 +407,7 @@ class FakeClient:
     def call(self, *argv: bytes) -> None:
         self.send(array(*argv))
 
-    def shut(self) -> None:
+    def shutdown_write(self) -> None:
         """Half-close the connection."""
         self.transport.feed(None)
 
@@ -444,10 +446,12 @@ class FakeServer:
             run_id="0" * 40,
             port=self.settings.port,
         )
-        answers = Answers(self.context)
-        self.clients.dispatcher.answer_locally = answers.answer
-        self.engine.on_users_changed = partial(user_changes.follow, self.clients, self.engine.node)
-        self.clients.dispatcher.answer_in_transaction = answers.answer_in_transaction
+        answers = LocalHandlers(self.context)
+        self.clients.dispatcher.handle_local = answers.handle
+        self.engine.on_users_changed = partial(
+            acl_changes.apply_acl_changes, self.clients, self.engine.node
+        )
+        self.clients.dispatcher.handle_in_transaction = answers.handle_in_transaction
 
     def _stop(self) -> None:
         self.stopped += 1

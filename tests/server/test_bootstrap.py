@@ -17,27 +17,27 @@ from structlog.testing import capture_logs
 
 from resplock.addresses import parse_address, parse_cluster
 from resplock.config import Settings
-from resplock.errors import ConfigError, DamagedLog, NewerFormat, StorageError
+from resplock.errors import ConfigError, CorruptLog, StorageError, UnsupportedFormat
 from resplock.raft.entries import Configuration, Entry, EntryKind, HardState, Member
 from resplock.server import bootstrap
-from resplock.server.bootstrap import ClusterFile, cluster_of, decide
+from resplock.server.bootstrap import ClusterFile, decide, new_cluster
 from resplock.server.disk.datadir import DataDirectory
 from resplock.server.disk.log import Log
-from resplock.server.disk.marks import MarkFile
-from resplock.server.peers import Hello, Identity, Peers, Unreachable, greeting
-from resplock.server.peers.greeting import ConnectionKind
+from resplock.server.disk.vote_and_mark import MarkFile
+from resplock.server.peers import Hello, Identity, Peers, Unreachable, handshake
+from resplock.server.peers.handshake import ConnectionKind
 from resplock.types import NodeId
-from tests.server.disk.tools import damage_what_is_no_longer_read, flip, opened
+from tests.server.disk.tools import corrupt_compacted_entry, flip, opened
 from tests.server.peers.nodes import Node, nodes, on_uvloop
 
 TOLD = parse_cluster("n1=a:1@11,n2=b:2@12,n3=c:3@13")
 OTHER = parse_cluster("n1=a:1@11,n2=b:2@12,n4=c:3@13")
 MEMBERS = tuple(
-    Member(NodeId(node.id), f"u{node.id}", node.address.for_clients, node.address.for_peers)
+    Member(NodeId(node.id), f"u{node.id}", node.address.client_address, node.address.peer_address)
     for node in TOLD
 )
 ME = MEMBERS[0]
-CLUSTER = cluster_of(MEMBERS, ME).cluster_id
+CLUSTER = new_cluster(MEMBERS, ME).cluster_id
 
 
 def answer(
@@ -48,7 +48,7 @@ def answer(
     uuid: str = "",
 ) -> Hello:
     identity = Identity(Member(NodeId(id), uuid or f"u{id}"), 1, cluster, empty, initial)
-    return greeting.hello(identity, ConnectionKind.PROBE)
+    return handshake.hello(identity, ConnectionKind.PROBE)
 
 
 # --- the decision --------------------------------------------------------------------------------
@@ -145,7 +145,7 @@ def test_a_member_that_began_the_cluster_is_waited_for_while_it_is_silent() -> N
 
 def test_a_list_with_this_node_only_is_a_cluster_of_one() -> None:
     found = decide(TOLD[:1], ME, {})
-    assert found == cluster_of((ME,), ME)
+    assert found == new_cluster((ME,), ME)
 
 
 # --- the file ------------------------------------------------------------------------------------
@@ -153,7 +153,7 @@ def test_a_list_with_this_node_only_is_a_cluster_of_one() -> None:
 
 def test_what_is_written_is_read(tmp_path: Path) -> None:
     assert bootstrap.read_cluster(tmp_path) is None
-    for written in (cluster_of(MEMBERS, ME), ClusterFile("x", (), ME), ClusterFile("x")):
+    for written in (new_cluster(MEMBERS, ME), ClusterFile("x", (), ME), ClusterFile("x")):
         bootstrap.write_cluster(tmp_path, written)
         found = bootstrap.read_cluster(tmp_path)
         assert found is not None
@@ -174,7 +174,7 @@ def test_bytes_kept_from_format_1(tmp_path: Path) -> None:
 
 
 def test_every_changed_byte_is_noticed(tmp_path: Path) -> None:
-    bootstrap.write_cluster(tmp_path, cluster_of(MEMBERS[:1], ME))
+    bootstrap.write_cluster(tmp_path, new_cluster(MEMBERS[:1], ME))
     path = tmp_path / "cluster"
     data = path.read_bytes()
     for place in range(len(data) - 1):
@@ -188,13 +188,13 @@ def test_every_changed_byte_is_noticed(tmp_path: Path) -> None:
 
 def test_a_later_format(tmp_path: Path) -> None:
     (tmp_path / "cluster").write_bytes(b'{"format":2,"whatever":1}\n')
-    with pytest.raises(NewerFormat, match="format 2"):
+    with pytest.raises(UnsupportedFormat, match="format 2"):
         bootstrap.read_cluster(tmp_path)
 
 
 def test_a_directory_of_a_cluster_without_its_identity_is_refused(tmp_path: Path) -> None:
     directory = DataDirectory.open(tmp_path, NodeId("n1"))
-    bootstrap.write_cluster(tmp_path, cluster_of((ME,), ME))
+    bootstrap.write_cluster(tmp_path, new_cluster((ME,), ME))
     directory.close()
     (tmp_path / "identity").unlink()
     with pytest.raises(StorageError, match="belongs to a cluster but has no identity"):
@@ -205,16 +205,18 @@ def test_a_directory_of_a_cluster_without_its_identity_is_refused(tmp_path: Path
 
 
 def test_another_list_is_a_warning_and_the_same_is_not() -> None:
-    found = cluster_of(MEMBERS, ME)
+    found = new_cluster(MEMBERS, ME)
     with capture_logs() as logs:
-        bootstrap.check_list(found, TOLD, MEMBERS)
-        bootstrap.check_list(found, (), MEMBERS)
-        bootstrap.check_list(found, TOLD, MEMBERS[:1])  # as it began
-        bootstrap.check_list(ClusterFile("c", (), ME), TOLD, MEMBERS)  # this node came later
-        bootstrap.check_list(ClusterFile("c", (), ME), TOLD, ())  # and knows nothing yet
+        bootstrap.check_cluster_option(found, TOLD, MEMBERS)
+        bootstrap.check_cluster_option(found, (), MEMBERS)
+        bootstrap.check_cluster_option(found, TOLD, MEMBERS[:1])  # as it began
+        bootstrap.check_cluster_option(
+            ClusterFile("c", (), ME), TOLD, MEMBERS
+        )  # this node came later
+        bootstrap.check_cluster_option(ClusterFile("c", (), ME), TOLD, ())  # and knows nothing yet
     assert logs == []
     with capture_logs() as logs:
-        bootstrap.check_list(found, OTHER, MEMBERS)
+        bootstrap.check_cluster_option(found, OTHER, MEMBERS)
     (line,) = logs
     assert line["log_level"] == "warning"
     assert "--cluster differs" in line["event"]
@@ -233,11 +235,11 @@ ALONE = Configuration((ME,))
 def test_who_began_alone_and_has_company_is_told_to_name_it(asked: str) -> None:
     """With an empty disk it would begin alone again."""
     with capture_logs() as logs:
-        bootstrap.check_way_back(ASKED[asked], ME, (ME,))
-        bootstrap.check_way_back(ASKED[asked], ME, ())
+        bootstrap.check_rejoin_options(ASKED[asked], ME, (ME,))
+        bootstrap.check_rejoin_options(ASKED[asked], ME, ())
     assert logs == []
     with capture_logs() as logs:
-        bootstrap.check_way_back(ASKED[asked], ME, MEMBERS)
+        bootstrap.check_rejoin_options(ASKED[asked], ME, MEMBERS)
     assert [line["join"] for line in logs] == ["b:2@12"] * (
         asked in ("nothing", "a list of itself")
     )
@@ -257,7 +259,7 @@ def test_one_that_began_alone_and_still_is_does_not_start_as_one_of_several(
 ) -> None:
     refused = pytest.raises(ConfigError, match=words) if words else contextlib.nullcontext()
     with refused as error:
-        bootstrap.check_alone(tmp_path, cluster_of((ME,), ME), ASKED[asked], ALONE)
+        bootstrap.check_standalone(tmp_path, new_cluster((ME,), ME), ASKED[asked], ALONE)
     if error is not None:
         assert str(error.value).startswith(
             f"{tmp_path}: contains a single-node cluster, which n1 formed"
@@ -282,7 +284,7 @@ def test_one_that_began_alone_and_still_is_does_not_start_as_one_of_several(
 def test_any_other_starts_again_as_it_was_started_first(
     tmp_path: Path, initial: tuple[Member, ...], now: Configuration, asked: str
 ) -> None:
-    bootstrap.check_alone(tmp_path, ClusterFile("c", initial, ME), ASKED[asked], now)
+    bootstrap.check_standalone(tmp_path, ClusterFile("c", initial, ME), ASKED[asked], now)
 
 
 @pytest.mark.parametrize("initial", [MEMBERS, ()], ids=["began it", "added later"])
@@ -290,11 +292,11 @@ def test_another_own_address_is_refused(initial: tuple[Member, ...]) -> None:
     found = ClusterFile("c", initial, ME)
     for moved in (replace(ME, client_address="z:1"), replace(ME, peer_address="z:11")):
         with pytest.raises(ConfigError, match="the cluster knows n1 at a:1"):
-            bootstrap.check_restart(found, moved)
+            bootstrap.check_address_unchanged(found, moved)
 
 
 def test_a_cluster_of_one_may_move() -> None:
-    bootstrap.check_restart(cluster_of((ME,), ME), replace(ME, client_address="z:1"))
+    bootstrap.check_address_unchanged(new_cluster((ME,), ME), replace(ME, client_address="z:1"))
 
 
 # --- over real sockets ---------------------------------------------------------------------------
@@ -343,7 +345,7 @@ async def test_three_empty_nodes_form_a_cluster(tmp_path: Path) -> None:
 @on_uvloop
 async def test_one_that_ended_before_it_wrote_adopts_what_the_others_began(tmp_path: Path) -> None:
     async with starting("n1", "n2") as (one, two):
-        begun = cluster_of((one.member, two.member), two.member)
+        begun = new_cluster((one.member, two.member), two.member)
         two.peers.identity = replace(
             two.peers.identity, cluster_id=begun.cluster_id, initial=begun.initial, empty=False
         )
@@ -482,11 +484,11 @@ def lose(path: Path) -> None:
 
 
 def of_three(uuid: str) -> ClusterFile:
-    return cluster_of((replace(ME, uuid=uuid), *MEMBERS[1:]), ME)
+    return new_cluster((replace(ME, uuid=uuid), *MEMBERS[1:]), ME)
 
 
 def grown_to_three(uuid: str) -> ClusterFile:
-    return replace(cluster_of((replace(ME, uuid=uuid),), ME), voters=3)
+    return replace(new_cluster((replace(ME, uuid=uuid),), ME), voters=3)
 
 
 @pytest.mark.parametrize("harm", [damage, lose])
@@ -525,7 +527,7 @@ def test_a_member_with_a_damaged_log_begins_anew_as_another_server(
 
 @pytest.mark.parametrize(
     "cluster",
-    [None, cluster_of((ME,), ME), replace(cluster_of(MEMBERS, ME), voters=1)],
+    [None, new_cluster((ME,), ME), replace(new_cluster(MEMBERS, ME), voters=1)],
     ids=["no file", "of one", "shrunk to one"],
 )
 def test_the_only_node_refuses_to_start_as_before(
@@ -534,7 +536,7 @@ def test_the_only_node_refuses_to_start_as_before(
     directory = with_entries(tmp_path)
     old = directory.uuid
     damage(tmp_path)
-    with pytest.raises(DamagedLog):
+    with pytest.raises(CorruptLog):
         bootstrap.open_log(directory, cluster)
     assert directory.uuid == old
     assert not (tmp_path / "damaged-1").exists()
@@ -546,18 +548,18 @@ def test_a_member_begins_anew_when_what_it_no_longer_reads_is_damaged(tmp_path: 
     directory = DataDirectory.open(tmp_path, NodeId("n1"))
     cluster = of_three(directory.uuid)
     bootstrap.write_cluster(tmp_path, cluster)
-    damage_what_is_no_longer_read(tmp_path)
+    corrupt_compacted_entry(tmp_path)
     old, starts, deadline = directory.uuid, 0, time.monotonic() + 30
     while directory.uuid == old:
         assert time.monotonic() < deadline, "neither noticed nor mended"
         starts += 1
         log, found = bootstrap.open_log(directory, cluster)
-        with contextlib.suppress(DamagedLog):
+        with contextlib.suppress(CorruptLog):
             while directory.uuid == old:
                 assert time.monotonic() < deadline, "neither noticed nor mended"
                 end = log.last_index + 1
                 log.save(None, [Entry(1, end, end, EntryKind.BATCH, 5, b"x" * 100)])
-        with contextlib.suppress(DamagedLog):
+        with contextlib.suppress(CorruptLog):
             log.close()
     assert starts <= 2
     assert found is not None
@@ -587,19 +589,19 @@ def test_damage_that_a_write_reveals_is_known_at_the_next_start(
     directory = with_entries(tmp_path)
 
     def fail(*_: object) -> None:
-        raise DamagedLog("RocksDB reports: Corruption: block checksum mismatch")
+        raise CorruptLog("RocksDB reports: Corruption: block checksum mismatch")
 
     log = Log.open(tmp_path)
     end = log.last_index + 1
     entries = [Entry(1, end, end, EntryKind.BATCH, 5, b"x")]
-    for method in ("put", "write", "make_files_to_overwrite"):
+    for method in ("put", "write", "preallocate_wal"):
         monkeypatch.setattr(log.rocks, method, fail)
     if step == "close":
         log.save(None, entries, sync=False)
-    with pytest.raises(DamagedLog, match="If other nodes have the data") as caught:
+    with pytest.raises(CorruptLog, match="If other nodes have the data") as caught:
         {"save": lambda: log.save(None, entries)}.get(step, getattr(log, step))()
     log.close()
-    alone = cluster_of((ME,), ME)
+    alone = new_cluster((ME,), ME)
     with capture_logs() as logs:
         bootstrap.open_log(directory, of_three(directory.uuid))[0].close()
     (line,) = [line for line in logs if line["log_level"] == "error"]
@@ -611,7 +613,7 @@ def test_damage_that_a_write_reveals_is_known_at_the_next_start(
 def test_the_only_node_goes_on_if_its_log_can_be_written_after_all(tmp_path: Path) -> None:
     directory = with_entries(tmp_path)
     (tmp_path / "log" / "damage").write_text("a checksum was wrong")
-    log, _ = bootstrap.open_log(directory, cluster_of((ME,), ME))
+    log, _ = bootstrap.open_log(directory, new_cluster((ME,), ME))
     assert log.last_index == 20
     log.close()
     log, _ = bootstrap.open_log(directory, of_three(directory.uuid))
@@ -627,8 +629,8 @@ def test_a_member_keeps_the_data_of_a_later_rocksdb(tmp_path: Path) -> None:
     for table in (tmp_path / "log/rocksdb").glob("*.sst"):
         data = table.read_bytes()
         table.write_bytes(data[:-12] + b"\7\0\0\0" + data[-8:])  # its format_version
-    with pytest.raises(NewerFormat, match="written by a newer version"):
-        bootstrap.open_log(directory, cluster_of(MEMBERS, ME))
+    with pytest.raises(UnsupportedFormat, match="written by a newer version"):
+        bootstrap.open_log(directory, new_cluster(MEMBERS, ME))
     assert directory.uuid == old
     assert not (tmp_path / "damaged-1").exists()
     directory.close()
@@ -640,7 +642,7 @@ def test_a_crash_at_any_step_never_leaves_an_empty_log_under_the_old_uuid(
 ) -> None:
     """Under the old uuid this server has voted: it must not be able to do so again."""
     directory = with_entries(tmp_path)
-    old, cluster = directory.uuid, cluster_of(MEMBERS, ME)
+    old, cluster = directory.uuid, new_cluster(MEMBERS, ME)
     bootstrap.write_cluster(tmp_path, cluster)
     damage(tmp_path)
     done, rename = 0, os.rename
@@ -678,5 +680,5 @@ def test_a_disk_that_goes_on_failing_is_given_up(tmp_path: Path) -> None:
     for number in range(1, 4):
         (tmp_path / f"damaged-{number}").mkdir()
     with pytest.raises(StorageError, match="the disk is failing"):
-        bootstrap.open_log(directory, cluster_of(MEMBERS, ME))
+        bootstrap.open_log(directory, new_cluster(MEMBERS, ME))
     directory.close()

@@ -18,7 +18,7 @@ import pytest
 from bench.complexity import Case
 from bench.complexity_server import Server
 from resplock import levels
-from resplock.server.answers import info
+from resplock.server.handlers import info
 from tests.server.fakes import FakeServer, call
 
 BYTES_PER_LINE = 8
@@ -172,7 +172,7 @@ def test_a_user_at_its_limit_is_rejected_cheaply_until_it_has_room(
     works = []
     for server in servers:
         node = server.fake.engine.node
-        node.answered, node.backlog = 1, SimpleNamespace(batch=SimpleNamespace(operations=[]))
+        node.resolved, node.backlog = 1, SimpleNamespace(batch=SimpleNamespace(operations=[]))
         server.run("MSET held[0..$(n)],1 heldmore 1")
         server.run(f"ACL SETUSER u on nopass ~* +@all {rule}=$(n)", "AUTH u x")
         server.run(*map(command.format, range(server.size)))

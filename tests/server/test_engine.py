@@ -14,10 +14,10 @@ from structlog.testing import capture_logs
 
 from resplock import levels, limits
 from resplock.errors import StorageError
-from resplock.operations import Acquire, CheckVersion, Granted, Publish, Result
+from resplock.operations import Acquire, CheckFencingToken, Granted, Publish, Result
 from resplock.raft.configurations import with_level
 from resplock.raft.entries import Entry, HardState, Member
-from resplock.raft.log_reports import LogReport, Mark
+from resplock.raft.log_reports import AckWatermark, LogReport
 from resplock.raft.messages import Heartbeat
 from resplock.server import engine as engine_module
 from resplock.server.engine import Engine
@@ -246,7 +246,7 @@ def test_what_takes_long_to_apply_ends_the_turn(
         bench.loop.run()
     bench.server.start()
     bench.engine.node = node = bench.server.node
-    monkeypatch.setattr(limits, "APPLYING_MS_MAX", 0)
+    monkeypatch.setattr(limits, "APPLY_MS_PER_TURN", 0)
     node.core.campaign()
     bench.engine.schedule()
     bench.loop.turn()
@@ -257,7 +257,7 @@ def test_what_takes_long_to_apply_ends_the_turn(
 
 def test_a_read_writes_nothing(bench: Bench) -> None:
     caller = bench.caller()
-    bench.engine.ask(caller, CheckVersion(NAME, 1))
+    bench.engine.submit_query(caller, CheckFencingToken(NAME, 1))
     bench.loop.run()
     assert caller.results == [0]
     assert bench.events == ["deliver"]
@@ -307,7 +307,7 @@ def test_a_tick_beats_the_watchdog_and_carries_the_clock(bench: Bench) -> None:
     bench.loop.run()
     for _ in range(100):
         bench.now_ms += 10
-        bench.loop.fire()
+        bench.loop.fire_timers()
         bench.loop.run()
     assert bench.beats == 100
     assert len(bench.node.table.locks) == 0, "the hold has ended without any traffic"
@@ -331,7 +331,7 @@ def test_an_idle_engine_writes_nothing(bench: Bench) -> None:
     bench.engine.start()
     for _ in range(1_000):
         bench.now_ms += 10
-        bench.loop.fire()
+        bench.loop.fire_timers()
         bench.loop.run()
     assert bench.log.saved == []
 
@@ -344,7 +344,7 @@ def next_tick_ms(bench: Bench) -> int:
 
 def tick(bench: Bench) -> None:
     bench.now_ms += next_tick_ms(bench)
-    bench.loop.fire()
+    bench.loop.fire_timers()
     bench.loop.run()
 
 
@@ -352,7 +352,7 @@ def test_an_idle_engine_rests_until_something_is_due(bench: Bench) -> None:
     bench.engine.start()
     for _ in range(3):
         tick(bench)
-    assert next_tick_ms(bench) == limits.REST_MS_MAX
+    assert next_tick_ms(bench) == limits.IDLE_SLEEP_MS_MAX
     bench.now_ms += 5
     bench.engine.submit(bench.caller(), [Acquire(NAME, b"me", 120)])
     bench.loop.run()
@@ -372,7 +372,7 @@ def test_a_last_turn_answers_what_was_submitted(bench: Bench) -> None:
     bench.engine.submit(caller, [acquire("me")])
     bench.engine.stop()
     assert isinstance(caller.results[0], Granted)
-    bench.loop.fire()
+    bench.loop.fire_timers()
     assert bench.beats == 0, "no more ticks"
 
 
@@ -388,7 +388,7 @@ def test_subscribers_have_a_message_before_anybody_is_answered(
         bench.engine.submit(bench.caller(), [operation])
         bench.loop.run()
     told = [event for event in bench.events if event != "save"]
-    assert told == ["Published", "deliver", "deliver", "Event"]
+    assert told == ["PublishedMessage", "deliver", "deliver", "LockEvent"]
 
 
 @pytest.mark.parametrize("operation", [Publish(b"channel", b"message"), acquire("me")])
@@ -399,7 +399,7 @@ def test_events_that_cannot_be_published_keep_no_answer_back(
     bench = Bench(monkeypatch, level=levels.RELEASE_0_3)
     bench.node.keeps_events = True
     bench.engine.on_events = mock.Mock(side_effect=KeyError("a bug"))
-    bench.engine.on_skipped = lambda: bench.events.append("disconnect subscribers")
+    bench.engine.on_events_lost = lambda: bench.events.append("disconnect subscribers")
     caller = bench.caller()
     bench.engine.submit(caller, [operation])
     with capture_logs() as log:
@@ -418,7 +418,7 @@ def test_an_error_in_the_consensus_core_ends_the_process(bench: Bench) -> None:
     with mock.patch.object(bench.node, "tick", side_effect=bug):
         bench.engine.start()
         with pytest.raises(KeyError):
-            bench.loop.fire()
+            bench.loop.fire_timers()
     assert bench.fatal == [bug, bug]
 
 
@@ -433,9 +433,9 @@ def test_nothing_is_acknowledged_once_the_log_is_gone(bench: Bench, is_missing: 
 def test_a_process_that_has_gone_back_in_time_ends(bench: Bench) -> None:
     """Its clients' requests would get numbers that others have had in the log."""
     uuid = bench.node.core.config.uuid
-    bench.engine.log_reported("u-n2", LogReport(1, 1, 1, (Mark(uuid, 1, 1),)))
+    bench.engine.log_reported("u-n2", LogReport(1, 1, 1, (AckWatermark(uuid, 1, 1),)))
     assert bench.fatal == []
-    bench.engine.log_reported("u-n2", LogReport(9, 9, 9, (Mark(uuid, 9, 9),)))
+    bench.engine.log_reported("u-n2", LogReport(9, 9, 9, (AckWatermark(uuid, 9, 9),)))
     assert ["old memory image" in str(error) for error in bench.fatal] == [True]
 
 

@@ -11,17 +11,17 @@ import pytest
 from structlog.testing import capture_logs
 
 from resplock import levels
-from resplock.errors import DamagedLog, StorageError
-from resplock.limits import RESTORE_CLOCK_BEHIND_MS_MAX, VERSIONS_SKIPPED
-from resplock.node.replaying import replay
+from resplock.errors import CorruptLog, StorageError
+from resplock.limits import RESTORE_CLOCK_SKEW_MS_MAX, RESTORE_VERSION_GAP
+from resplock.node.recovery.replay import replay
 from resplock.operations import Acquire, Answer, SetUnixOffset, encode_batch
-from resplock.raft.entries import Entry, EntryKind, Skipped, skip
+from resplock.raft.entries import Entry, EntryKind, SkippedRange, skip
 from resplock.server import restore as restore_module
 from resplock.server.disk import snapshot_files
 from resplock.server.disk.rocks import Rocks
 from resplock.state import snapshots
 from resplock.state.table import LockTable
-from resplock.types import Index, NodeId, StampMs, Term, lock_name
+from resplock.types import Index, NodeId, Term, TimestampMs, lock_name
 from tests.node.servers import image
 from tests.server.disk.tools import make, meta_at, opened, take_snapshot
 
@@ -40,7 +40,7 @@ def backup(tmp_path: Path) -> Path:
 
 def restore(
     backup: Path, monkeypatch: pytest.MonkeyPatch, now_ms: int, **options: bool
-) -> restore_module.Restored:
+) -> restore_module.RestoreSummary:
     monkeypatch.setattr(restore_module, "unix_ms", lambda: now_ms)
     target = backup.with_name(f"restored-{now_ms}")
     return restore_module.restore_into(target, NodeId("n1"), backup, **options)
@@ -64,7 +64,7 @@ def test_versions_go_by_the_clock(backup: Path, monkeypatch: pytest.MonkeyPatch)
 
 def test_a_clock_that_differs_a_little(backup: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """The newest time in the backup counts."""
-    done = restore(backup, monkeypatch, NEWEST_MS - RESTORE_CLOCK_BEHIND_MS_MAX)
+    done = restore(backup, monkeypatch, NEWEST_MS - RESTORE_CLOCK_SKEW_MS_MAX)
     assert done.last_version == NEWEST_MS * 1000
 
 
@@ -75,7 +75,7 @@ def test_a_clock_that_is_wrong(backup: Path, monkeypatch: pytest.MonkeyPatch) ->
             restore(backup, monkeypatch, 1_000)
         assert "Set the clock" in str(caught.value)
     done = restore(backup, monkeypatch, 1_000, accept_clock=True)
-    assert done.last_version == 2 + VERSIONS_SKIPPED
+    assert done.last_version == 2 + RESTORE_VERSION_GAP
 
 
 def test_a_log_that_can_be_read_but_not_closed(
@@ -87,7 +87,7 @@ def test_a_log_that_can_be_read_but_not_closed(
     def fail(rocks: Rocks) -> None:
         close(rocks)
         if "source" in rocks.path.parts:
-            raise DamagedLog("Corruption: block checksum mismatch")
+            raise CorruptLog("Corruption: block checksum mismatch")
 
     monkeypatch.setattr(Rocks, "close", fail)
     assert restore(backup, monkeypatch, NEWEST_MS).index == 2
@@ -124,7 +124,7 @@ def with_skip(path: Path, *, is_tainted: bool, level: int, keeps_log: bool = Fal
     table.raise_level(level)
     list(replay(table, batch, [] if is_tainted else [1]))
     with opened(make(path)) as log:
-        log.save(None, [batch, skip(Term(1), Index(3), StampMs(5_000), Skipped(2, 2))])
+        log.save(None, [batch, skip(Term(1), Index(3), TimestampMs(5_000), SkippedRange(2, 2))])
         take_snapshot(log.snapshot_directory, meta_at(2), image(table))
         log.compact(meta_at(2), through=Index(0 if keeps_log else 2))
     return path
@@ -133,7 +133,7 @@ def with_skip(path: Path, *, is_tainted: bool, level: int, keeps_log: bool = Fal
 def restored_table(source: Path, **options: bool) -> LockTable:
     target = Path(tempfile.mkdtemp(dir=source.parent))
     restore_module.restore_into(target, NodeId("n1"), source, **options)
-    [file] = snapshot_files.listing(target / "snapshots")
+    [file] = snapshot_files.list_snapshots(target / "snapshots")
     return snapshots.restore(snapshot_files.read_file(file.path)[1])
 
 
@@ -165,7 +165,7 @@ def test_the_snapshot_before_one_with_a_skipped_command_is_used(tmp_path: Path) 
             list(replay(table, entry, []))
             take_snapshot(log.snapshot_directory, meta_at(index), image(table))
             log.compact(meta_at(index), through=Index(index - 1))
-        log.save(None, [skip(Term(1), Index(3), StampMs(5_000), Skipped(2, 2))])
+        log.save(None, [skip(Term(1), Index(3), TimestampMs(5_000), SkippedRange(2, 2))])
     assert [name for name, _ in restored_table(path).locks] == [lock_name(0, b"a")]
 
 

@@ -9,7 +9,7 @@ from resplock.config import Settings
 from resplock.raft.entries import Configuration, Member
 from resplock.server.clients.leader_events import LeaderEvents
 from resplock.server.clients.pubsub import PubSub
-from resplock.server.topology import Topology, View
+from resplock.server.topology import ClusterView, Topology
 from resplock.types import NodeId
 
 
@@ -28,7 +28,7 @@ def core(leader: str | None, *voters: Member, term: int = 1, learners: Any = ())
         term=term,
         leader_id=leader,
         stale_voters=list,
-        is_unfit=False,
+        is_degraded=False,
         configuration=Configuration(voters=voters, learners=tuple(learners)),
     )
 
@@ -37,12 +37,12 @@ THREE = (member(1), member(2), member(3))
 
 
 class TestTopology:
-    def view(self, core: Any, **settings: Any) -> View:
+    def view(self, core: Any, **settings: Any) -> ClusterView:
         return Topology(Settings(**settings)).view(core, 7379)
 
     def test_a_follower_knows_its_leader(self) -> None:
         view = self.view(core("n2", *THREE, term=7), node_id="n3")
-        assert (view.term, view.me.id, view.leads) == (7, "n3", False)
+        assert (view.term, view.me.id, view.is_leader) == (7, "n3", False)
         assert view.leader is view.owner is view.nodes[1]
         assert view.owner.address == "10.0.0.2:7379"
         assert view.owner.peer_port == 17379
@@ -52,7 +52,7 @@ class TestTopology:
 
     def test_the_leader_knows_itself(self) -> None:
         view = self.view(core("n1", *THREE))
-        assert view.leads
+        assert view.is_leader
         assert view.me is view.leader is view.owner
 
     def test_a_learner_is_a_node_but_no_replica(self) -> None:

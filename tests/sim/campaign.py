@@ -19,7 +19,7 @@ from resplock import compiled
 from tests.sim.simulation import Report, simulate
 from tests.sim.world import S
 
-_BAR = 30
+_BAR_WIDTH = 30
 _START_MAX = 10**12
 
 
@@ -62,10 +62,12 @@ def _campaign(seeds: range, jobs: int) -> int:
         calls += report.calls
         faults += report.faults
         histories += report.histories
-        unknown += report.unknown
+        unknown += report.undecided
         if report.violation:
             failed.append(report)
-            _say(f"\r{'':<{_BAR + 60}}\rseed {report.seed}: {report.violation.splitlines()[0]}")
+            _say(
+                f"\r{'':<{_BAR_WIDTH + 60}}\rseed {report.seed}: {report.violation.splitlines()[0]}"
+            )
         _progress(done, len(seeds), virtual_us, time.monotonic() - started, len(failed))
     _say()
     _say(f"{calls} client commands, {faults} faults, {virtual_us // S} virtual seconds")
@@ -102,9 +104,9 @@ def _progress(done: int, total: int, virtual_us: int, elapsed_s: float, failed: 
     """Draw a progress bar. Without a terminal, draw only the final one."""
     if not sys.stdout.isatty() and done < total:
         return
-    filled = _BAR * done // total
+    filled = _BAR_WIDTH * done // total
     rate = virtual_us / S / max(elapsed_s, 1e-9)
-    bar = "#" * filled + "." * (_BAR - filled)
+    bar = "#" * filled + "." * (_BAR_WIDTH - filled)
     _say(f"\r[{bar}] {done}/{total}  {rate:,.0f} virtual s/s  {failed} failed ", end="")
 
 

@@ -5,7 +5,7 @@ write to a resource under them, pipeline commands, retry with the same REQUEST, 
 locks to expire.
 
 Clients also wait in queues. A waiting client may disconnect, either permanently or to retry elsewhere with
-the same REQUEST. A second connection (an `Errand`) may also unblock, cancel or take over its wait.
+the same REQUEST. A second connection (an `SideCommand`) may also unblock, cancel or take over its wait.
 """
 
 from __future__ import annotations
@@ -21,10 +21,12 @@ from resplock.operations import (
     KEEP_TTL,
     Acquire,
     AcquireAll,
+    AcquireOptions,
+    BlockingPopResult,
     Break,
     Cancel,
-    CheckVersion,
-    CountLocks,
+    CheckFencingToken,
+    DbSize,
     GetBackoff,
     GetLock,
     GetStats,
@@ -33,43 +35,41 @@ from resplock.operations import (
     KeepAlive,
     ListLocks,
     Operation,
-    Options,
     Query,
     Release,
     Released,
     Renew,
     Renewed,
     Result,
-    Taken,
     Unblock,
 )
 from resplock.types import LockName, lock_name
-from tests.sim.asking import (
-    Asking,
-    from_connection,
+from tests.sim.acquire_options import (
+    OptionChooser,
     is_exclusive,
     names_of,
     options_of,
     wait_us,
     waits,
+    with_client_id,
 )
+from tests.sim.attribution import sender_of
 from tests.sim.history import Call, tag_of
 from tests.sim.linearizable import NEVER
-from tests.sim.naming import sender_of
-from tests.sim.strings import Strings
-from tests.sim.world import MS, Violation, chance
+from tests.sim.strings import StringWorkload
+from tests.sim.world import MS, Violation, exponential_delay
 
 if TYPE_CHECKING:
     from tests.sim.host import Process
     from tests.sim.simulation import Simulation
 
-_DISCONNECT = 1 * MS
+_DISCONNECT_DELAY = 1 * MS
 KEYS = [lock_name(0, b"k%d" % number) for number in range(6)] + [
     lock_name(0, b"a{k}"),
     lock_name(3, b"k0"),
 ]
 _TTLS_MS = (0, 150, 400, 400, 1500, 1500, 5000, 20_000)
-_WRITES = (5 * MS, 50 * MS, 600 * MS)
+_WRITE_DELAYS = (5 * MS, 50 * MS, 600 * MS)
 _TRY_TTL_MS = 150
 
 
@@ -102,7 +102,7 @@ class Resource:
             self.value = value + 1
 
 
-class Caller(Protocol):
+class ConnectionOwner(Protocol):
     """The client side of a `Connection`."""
 
     def answered(self, answers: list[tuple[Call, Result]]) -> None:
@@ -115,43 +115,43 @@ class Caller(Protocol):
 class Connection:
     """A client's connection to one process. It implements the node's `Client` interface."""
 
-    def __init__(self, client: Caller, process: Process) -> None:
+    def __init__(self, client: ConnectionOwner, process: Process) -> None:
         self.client = client
         self.process = process
         self.id = process.client_id()
         self.sender = sender_of(getattr(client, "owner", b""), self.id)
         self.is_open = True
         self.calls: deque[Call] = deque()
-        self.is_named = False
+        self.has_sent_id = False
         """Whether the client has sent a command that contains this connection's ID."""
         # Server-side state.
         self.is_attached = False
         """Whether such a command has reached the node, which must then log the disconnect."""
-        self.is_tied = False
+        self.has_onclose_holds = False
         """Whether the connection may have ONCLOSE holds."""
-        self.left_at = NEVER
+        self.closed_at = NEVER
         """When the node learned that the connection is closed."""
-        self.told: set[int | None] = set()
+        self.replied_calls: set[int | None] = set()
         """The numbers of the calls that the node replied to before the client left."""
-        self._owed: deque[Call] = deque()
+        self._pending_replies: deque[Call] = deque()
         process.connections.append(self)
         process.simulation.connections[self.id] = self
 
     @property
     def has_left(self) -> bool:
-        return self.left_at < NEVER
+        return self.closed_at < NEVER
 
     @property
     def gone_at(self) -> int:
         """When the connection closed or its process died. Nothing should stay attached to it afterward."""
-        return min(self.left_at, self.process.ended_at)
+        return min(self.closed_at, self.process.ended_at)
 
     # --- client side ------------------------------------------------------------------------------
 
     def send(self, calls: list[Call]) -> None:
         """Send a pipeline of operations, or a single query."""
         self.calls.extend(calls)
-        self._owed.extend(calls)
+        self._pending_replies.extend(calls)
         process = self.process
         world = process.world
         delay = process.simulation.network.delay_us()
@@ -160,7 +160,7 @@ class Connection:
             command = calls[0].command
         else:
             command = [call.command for call in calls]
-            self.is_named |= any(options_of(each).client for each in command)
+            self.has_sent_id |= any(options_of(each).client for each in command)
         world.after(delay, process.call_from_client, self, command)
 
     def close(self) -> None:
@@ -169,7 +169,7 @@ class Connection:
             return
         self.is_open = False
         self.process.connections.remove(self)
-        if self.is_named:
+        if self.has_sent_id:
             delay = self.process.simulation.network.delay_us()
             self.process.world.after(delay, self.process.call_closed, self)
 
@@ -181,31 +181,31 @@ class Connection:
             options = options_of(operation)
             if options.client is not None:
                 self.is_attached = True
-                self.is_tied |= options.on_close
+                self.has_onclose_holds |= options.on_close
 
     def deliver(self, results: Sequence[Result]) -> None:
         """Send the replies to the oldest calls. Give back grants and items if the client has left."""
-        if len(results) > len(self._owed):
+        if len(results) > len(self._pending_replies):
             raise Violation(f"{self.id} got {results} without a pending call")
         for result in results:
-            command = self._owed.popleft().command
-            if isinstance(result, Taken):
-                self._hand_over(result)
+            command = self._pending_replies.popleft().command
+            if isinstance(result, BlockingPopResult):
+                self._deliver_items(result)
             elif not self.has_left:
-                self.told.add(tag_of(command))
+                self.replied_calls.add(tag_of(command))
             elif waits(command) and isinstance(result, Granted):
-                self.process.node.give_back(command, result)
+                self.process.node.release_undelivered(command, result)
         self._reply(list(results))
 
-    def _hand_over(self, taken: Taken) -> None:
+    def _deliver_items(self, taken: BlockingPopResult) -> None:
         if self.has_left:
             self.process.node.return_item(taken.ticket)
         else:
-            self.process.simulation.items.told(self.id, taken)
+            self.process.simulation.items.record_delivery(self.id, taken)
 
     def abort(self) -> None:
         """Close the connection from the server side."""
-        self.process.world.after(_DISCONNECT, self.break_off)
+        self.process.world.after(_DISCONNECT_DELAY, self.reset)
 
     def _reply(self, results: list[Result]) -> None:
         delay = self.process.simulation.network.delay_us()
@@ -215,7 +215,7 @@ class Connection:
         if self.is_open:
             self.client.answered([(self.calls.popleft(), result) for result in results])
 
-    def break_off(self) -> None:
+    def reset(self) -> None:
         """Tell the client that the connection was reset."""
         if self.is_open:
             self.is_open = False
@@ -235,32 +235,34 @@ class Client:
         self.keys = simulation.history.keys
         self.connection: Connection | None = None
         self.holds: dict[LockName, int] = {}
-        self._options: dict[LockName, Options] = {}
+        self._options: dict[LockName, AcquireOptions] = {}
         """The options with which each held lock was acquired."""
         self.is_stopped = False
         self._used: set[int] = set()
         self._waiting: list[Call] = []
         self._turn = 0
         self._requests = 0
-        self._again: Acquire | AcquireAll | None = None
+        self._retry: Acquire | AcquireAll | None = None
         knobs = simulation.knobs
-        self._line: random.Random = self.world.rng(f"line/{number}")
-        self._asking = Asking(self._line, knobs, self.keys) if knobs.has_lines else None
-        self._strings: Strings | None = None
+        self._queue_rng: random.Random = self.world.rng(f"line/{number}")
+        self._option_chooser = (
+            OptionChooser(self._queue_rng, knobs, self.keys) if knobs.has_queues else None
+        )
+        self._strings: StringWorkload | None = None
         if knobs.strings:
-            self._strings = Strings(
+            self._strings = StringWorkload(
                 self.world.rng(f"strings/{number}"), self.keys, self.owner, knobs.renames
             )
-        self._tries: random.Random = self.world.rng(f"tries/{number}")
-        self._think = knobs.clients * 1_000_000 // knobs.operations_per_s
+        self._tries_rng: random.Random = self.world.rng(f"tries/{number}")
+        self._think_time = knobs.clients * 1_000_000 // knobs.operations_per_s
         self._vanishes = knobs.vanishes
         self.is_watcher = number % 4 == 3
         """Whether the client only reads or tries locks (`Knobs.tries`), reconnecting for every command."""
-        self.patience = 500 * MS if self.is_watcher else knobs.patience
-        self._write_takes = self.rng.choice(_WRITES)
+        self.timeout = 500 * MS if self.is_watcher else knobs.patience
+        self._write_delay = self.rng.choice(_WRITE_DELAYS)
 
     def start(self) -> None:
-        self._rest()
+        self._schedule_next()
 
     def stop(self) -> None:
         self.is_stopped = True
@@ -269,9 +271,11 @@ class Client:
     def is_waiting(self) -> bool:
         return bool(self._waiting)
 
-    def _rest(self, share: float = 1.0) -> None:
+    def _schedule_next(self, share: float = 1.0) -> None:
         self._turn += 1
-        self.world.after(chance(self.rng, int(self._think * share)), self._act, self._turn)
+        self.world.after(
+            exponential_delay(self.rng, int(self._think_time * share)), self._act, self._turn
+        )
 
     # --- sending commands -------------------------------------------------------------------------
 
@@ -279,24 +283,24 @@ class Client:
         if turn != self._turn or self.is_stopped or self._waiting:
             return
         if self.rng.random() < self._vanishes:
-            self._vanish()
+            self._restart()
             return
         connection = self._connected()
         if connection is None:
-            self._rest(0.3)
+            self._schedule_next(0.3)
             return
         self._send(connection, self._choose())
 
-    def _vanish(self) -> None:
+    def _restart(self) -> None:
         """Simulate a client restart, which forgets all holds."""
         self.holds.clear()
-        self._again = None
+        self._retry = None
         if self._strings is not None:
             self._strings.forget()
-        self._leave()
-        self._rest()
+        self._disconnect()
+        self._schedule_next()
 
-    def _leave(self) -> None:
+    def _disconnect(self) -> None:
         if self.connection is not None:
             self.connection.close()
             self.connection = None
@@ -304,7 +308,7 @@ class Client:
     def _connected(self) -> Connection | None:
         """Return a connection to a running process, reconnecting if necessary."""
         if self.connection is None or self.connection.process.is_dead or self.is_watcher:
-            self._leave()
+            self._disconnect()
             process = self._pick()
             if process is not None:
                 self.connection = Connection(self, process)
@@ -322,48 +326,48 @@ class Client:
     def _send(self, connection: Connection, commands: Sequence[Operation | Query]) -> None:
         previous: Call | None = None
         for command in commands:
-            sent = from_connection(self.history.tagged(command), connection.id)
+            sent = with_client_id(self.history.tagged(command), connection.id)
             call = self.history.call(self.number, sent, self.world.now)
             call.previous, previous = previous, call
             self._waiting.append(call)
         self._turn += 1
-        patience = self.patience + wait_us(commands[0])
-        self.world.after(patience, self._give_up, self._turn)
+        patience = self.timeout + wait_us(commands[0])
+        self.world.after(patience, self._on_timeout, self._turn)
         connection.send(self._waiting.copy())
-        if waits(commands[0]) and self._line.random() < self.simulation.knobs.disturbs:
-            delay = int(self._line.random() * 1.2 * wait_us(commands[0])) + 1
-            self.world.after(delay, self._disturb, self._turn)
+        if waits(commands[0]) and self._queue_rng.random() < self.simulation.knobs.disturbs:
+            delay = int(self._queue_rng.random() * 1.2 * wait_us(commands[0])) + 1
+            self.world.after(delay, self._interrupt_wait, self._turn)
 
     # --- choosing commands ------------------------------------------------------------------------
 
     def _choose(self) -> Sequence[Operation | Query]:
         rng = self.rng
-        if self.is_watcher and self._tries.random() < self.simulation.knobs.tries:
-            return [Acquire(self._tries.choice(self.keys), self.owner, _TRY_TTL_MS)]
+        if self.is_watcher and self._tries_rng.random() < self.simulation.knobs.tries:
+            return [Acquire(self._tries_rng.choice(self.keys), self.owner, _TRY_TTL_MS)]
         if self._strings is not None and self._strings.rng.random() < self.simulation.knobs.strings:
             return [self._strings.query()] if self.is_watcher else self._strings.choose()
         if self.is_watcher:
             return [self._query()]
-        if self._again is not None and rng.random() < 0.8:
-            again, self._again = self._again, None
+        if self._retry is not None and rng.random() < 0.8:
+            again, self._retry = self._retry, None
             return [again]
-        self._again = None
-        dice = rng.random()
-        if dice < 0.2:
+        self._retry = None
+        roll = rng.random()
+        if roll < 0.2:
             return [self._query()]
-        if dice < 0.3:
+        if roll < 0.3:
             return [self._operation() for _ in range(rng.randrange(2, 6))]
         return [self._operation(may_request=True)]
 
     def _operation(self, may_request: bool = False) -> Operation:
         rng = self.rng
-        dice = rng.random()
-        if self.holds and dice < 0.75:
-            return self._on_a_hold(dice)
+        roll = rng.random()
+        if self.holds and roll < 0.75:
+            return self._operation_on_hold(roll)
         name = rng.choice(self.keys)
-        if dice > 0.97:
+        if roll > 0.97:
             return Break(name)
-        if dice > 0.94:
+        if roll > 0.94:
             return Release(name, self.owner)
         request = b""
         if may_request and rng.random() < 0.3:
@@ -374,32 +378,32 @@ class Client:
         self, name: LockName, request: bytes, *, may_wait: bool
     ) -> Acquire | AcquireAll:
         plain = Acquire(name, self.owner, self.rng.choice(_TTLS_MS), request)
-        if self._asking is None:
+        if self._option_chooser is None:
             return plain
-        if may_wait and not request and self._line.random() < self.simulation.knobs.requests:
+        if may_wait and not request and self._queue_rng.random() < self.simulation.knobs.requests:
             plain = replace(plain, request=self._next_request())
-        return self._asking.of(plain, may_wait=may_wait)
+        return self._option_chooser.acquire(plain, may_wait=may_wait)
 
     def _next_request(self) -> bytes:
         self._requests += 1
         return b"r%d" % self._requests
 
-    def _on_a_hold(self, dice: float) -> Operation:
+    def _operation_on_hold(self, roll: float) -> Operation:
         rng = self.rng
         name = rng.choice(sorted(self.holds))
         version = self.holds[name]
         given = version if rng.random() < 0.7 else 0
-        if dice < 0.45:
+        if roll < 0.45:
             return Release(name, self.owner, given)
-        if dice < 0.58:
+        if roll < 0.58:
             return Renew(name, self.owner, given, rng.choice((KEEP_TTL, *_TTLS_MS)))
-        if dice < 0.65:
+        if roll < 0.65:
             return KeepAlive(self.owner, KEEP_TTL, tuple(sorted(self.holds.items())))
-        if dice < 0.70:
+        if roll < 0.70:
             plain = Acquire(name, self.owner, rng.choice(_TTLS_MS))
-            if self._asking is None:
+            if self._option_chooser is None:
                 return plain
-            return self._asking.again(plain, self._options.get(name, Options()))
+            return self._option_chooser.reacquire(plain, self._options.get(name, AcquireOptions()))
         return Break(name, given)
 
     def _query(self) -> Query:
@@ -409,7 +413,7 @@ class Client:
             case 0 | 1 | 2:
                 return GetLock(name)
             case 3:
-                return CheckVersion(name, self.holds.get(name, 1))
+                return CheckFencingToken(name, self.holds.get(name, 1))
             case 4:
                 return ListLocks(0)
             case 5:
@@ -417,7 +421,7 @@ class Client:
             case 6:
                 return GetBackoff(name)
             case _:
-                return CountLocks(0)
+                return DbSize(0)
 
     # --- handling replies -------------------------------------------------------------------------
 
@@ -428,20 +432,20 @@ class Client:
             call.returned, call.result = now, result
             self._waiting.remove(call)
             if call.is_answered:
-                self._learn(call)
+                self._process_reply(call)
             elif isinstance(result, InDoubt):
-                self._doubt(call)
+                self._handle_in_doubt(call)
         if self._waiting:
             return
-        refused = any(call.is_refused for call, _ in answers)
+        refused = any(call.is_rejected for call, _ in answers)
         if refused:
-            self._leave()
-        self._rest(0.2 if refused else 1.0)
+            self._disconnect()
+        self._schedule_next(0.2 if refused else 1.0)
 
-    def _learn(self, call: Call) -> None:
+    def _process_reply(self, call: Call) -> None:
         match call.command, call.result:
             case ((Acquire() | AcquireAll()), Granted(version=version)):
-                self._learn_grant(call.command, version)
+                self._record_grant(call.command, version)
             case Renew(), Renewed():
                 pass
             case Release(), Released(holds=holds) if holds:
@@ -452,76 +456,76 @@ class Client:
             learnt = self._strings.learn(call.command, call.result)
             if learnt is not None and learnt[1] not in self._used:
                 self._used.add(learnt[1])
-                self._use(*learnt)
+                self._use_resource(*learnt)
 
-    def _learn_grant(self, command: Acquire | AcquireAll, version: int) -> None:
+    def _record_grant(self, command: Acquire | AcquireAll, version: int) -> None:
         is_new = version not in self._used
         self._used.add(version)
         for name in names_of(command):
             self.holds[name] = version
             self._options[name] = options_of(command)
             if is_new and is_exclusive(command):
-                self._use(name, version)
+                self._use_resource(name, version)
 
-    def _doubt(self, call: Call) -> None:
+    def _handle_in_doubt(self, call: Call) -> None:
         match call.command:
             case Acquire(request=request) | AcquireAll(request=request) if request:
-                self._again = call.command
+                self._retry = call.command
             case Release(name=name):
                 self.holds.pop(name, None)
 
-    def _use(self, name: LockName, version: int) -> None:
+    def _use_resource(self, name: LockName, version: int) -> None:
         """Read the lock's resource, and write it back after a random delay, even if the lock is lost."""
         resource = self.simulation.resources[name]
         read = resource.read(version)
         if read is not None:
-            takes = chance(self.rng, self._write_takes)
+            takes = exponential_delay(self.rng, self._write_delay)
             self.world.after(takes, resource.write, version, read)
 
     # --- interrupting waits -----------------------------------------------------------------------
 
-    def _disturb(self, turn: int) -> None:
+    def _interrupt_wait(self, turn: int) -> None:
         """Interrupt a wait: disconnect, or send a command on a second connection."""
         if turn != self._turn or not self._waiting or self.connection is None:
             return
         command = self._waiting[0].command
         assert isinstance(command, Acquire | AcquireAll)
-        name = self._line.choice(names_of(command))
-        match self._line.randrange(8):
+        name = self._queue_rng.choice(names_of(command))
+        match self._queue_rng.randrange(8):
             case 0:
-                self._leave_behind()
+                self._abandon_wait()
                 self._waiting.clear()
-                self._vanish()
+                self._restart()
             case 1 | 2:
-                self._leave_behind()
+                self._abandon_wait()
                 self._abandon()
             case 3:
-                self._send_errand(Cancel(name, self.owner))
+                self._send_side_command(Cancel(name, self.owner))
             case 4 | 5:
-                request = command.request if self._line.random() < 0.5 else b""
+                request = command.request if self._queue_rng.random() < 0.5 else b""
                 again = replace(command, request=request, metadata=())
-                self._send_errand(again)
+                self._send_side_command(again)
             case 6:
-                self._send_errand(Unblock(self.connection.id, self._line.random() < 0.5))
+                self._send_side_command(Unblock(self.connection.id, self._queue_rng.random() < 0.5))
             case _:
-                self._send_errand(Acquire(name, self.owner, 400))
+                self._send_side_command(Acquire(name, self.owner, 400))
 
-    def _leave_behind(self) -> None:
+    def _abandon_wait(self) -> None:
         for call in self._waiting:
-            call.is_left = True
+            call.is_abandoned = True
 
-    def _send_errand(self, command: Operation) -> None:
+    def _send_side_command(self, command: Operation) -> None:
         process = self._pick()
         if process is not None:
-            Errand(self, process, command)
+            SideCommand(self, process, command)
 
     def learn(self, call: Call) -> None:
-        """Update the client's holds from the reply to an `Errand`."""
-        self._learn(call)
+        """Update the client's holds from the reply to an `SideCommand`."""
+        self._process_reply(call)
 
     # --- timeouts and disconnects -----------------------------------------------------------------
 
-    def _give_up(self, turn: int) -> None:
+    def _on_timeout(self, turn: int) -> None:
         if turn == self._turn and self._waiting:
             self._abandon()
 
@@ -534,28 +538,28 @@ class Client:
     def _abandon(self) -> None:
         """Give up on the pending calls, and disconnect in order to try another node."""
         for call in self._waiting:
-            self._doubt(call)
+            self._handle_in_doubt(call)
         self._waiting.clear()
-        self._leave()
-        self._rest(0.2)
+        self._disconnect()
+        self._schedule_next(0.2)
 
 
-class Errand:
+class SideCommand:
     """One command sent on a second connection, while the client's main connection is blocked.
 
     The connection stays open for a while after the reply, which keeps its ONCLOSE holds alive.
     """
 
-    _STAYS = 1_000 * MS
+    _LINGER = 1_000 * MS
 
     def __init__(self, client: Client, process: Process, command: Operation) -> None:
         self._client, self.owner = client, client.owner
         self._connection = Connection(self, process)
         history, world = client.history, client.world
-        sent = from_connection(history.tagged(command), self._connection.id)
+        sent = with_client_id(history.tagged(command), self._connection.id)
         call = history.call(client.number, sent, world.now)
         self._connection.send([call])
-        world.after(client.patience + wait_us(command), self._connection.close)
+        world.after(client.timeout + wait_us(command), self._connection.close)
 
     def answered(self, answers: list[tuple[Call, Result]]) -> None:
         """Record the reply, and close the connection after a delay."""
@@ -564,7 +568,7 @@ class Errand:
         call.returned, call.result = world.now, result
         if call.is_answered:
             self._client.learn(call)
-        world.after(self._STAYS, self._connection.close)
+        world.after(self._LINGER, self._connection.close)
 
     def disconnected(self) -> None:
         """Leave the call's outcome unknown."""

@@ -25,7 +25,7 @@ from resplock.raft.entries import (
     SnapshotMeta,
     configuration_of,
 )
-from resplock.raft.log_reports import Mark
+from resplock.raft.log_reports import AckWatermark
 from resplock.types import Index, Term
 from tests.raft.memory import MemoryLog
 
@@ -38,7 +38,7 @@ def configuration_level(meta: SnapshotMeta) -> int:
     return meta.configuration.level
 
 
-class Damaged(Exception):
+class CorruptDisk(Exception):
     """Recovery failed, because the log or a required snapshot is corrupt."""
 
 
@@ -52,7 +52,7 @@ class SnapshotFile:
 
     meta: SnapshotMeta
     chunks: list[bytes]
-    is_damaged: bool = False
+    is_corrupt: bool = False
 
     @property
     def crc(self) -> int:
@@ -71,19 +71,19 @@ class Disk(MemoryLog):
         self._bootstrap = self.snapshot
         self.files: list[SnapshotFile] = []
         """The snapshot files, oldest first."""
-        self.mark = self._synced_mark = _NO_MARK
+        self.end_mark = self._synced_mark = _NO_MARK
         self.level = configuration_level(self._bootstrap)
         """The feature level that a release must support to start from this disk."""
         self.is_full = False
-        self.is_damaged = False
+        self.is_corrupt = False
         """Whether the middle of the log is corrupt."""
         self.has_lost = False
-        """Whether acknowledged entries were lost, so that the log ends before `mark`."""
-        self.has_copy = False
+        """Whether acknowledged entries were lost, so that the log ends before `end_mark`."""
+        self.has_unverified_state = False
         """Whether the state was copied from a peer and has not passed a consistency check since."""
         self.unapplied_from = 0
         """The first index of an entry that this server has never applied."""
-        self.marks: tuple[Mark, ...] = ()
+        self.ack_watermarks: tuple[AckWatermark, ...] = ()
         """The log positions that this server remembers its peers acknowledging."""
         self.is_stale = False
         """The server's own record that its log is stale: the file `stale`."""
@@ -144,7 +144,7 @@ class Disk(MemoryLog):
 
     def sync_mark(self) -> None:
         """Make the end-of-log mark durable. This is called periodically."""
-        self._synced_mark = self.mark
+        self._synced_mark = self.end_mark
 
     def store(self, file: SnapshotFile) -> None:
         """Store a snapshot file durably, and keep only the newest ones. Raises DiskFull."""
@@ -158,7 +158,7 @@ class Disk(MemoryLog):
         self.files.sort(key=lambda each: each.meta.index)
         del self.files[:-SNAPSHOTS_KEPT]
 
-    def drop_through(self, meta: SnapshotMeta, through: int) -> None:
+    def compact_through(self, meta: SnapshotMeta, through: int) -> None:
         """Compact the log up to `through`, after the snapshot `meta`. This is not durable until `sync`."""
         kept = [entry for entry in self.kept if entry.last > through]
         self._dropped = self.kept[: len(self.kept) - len(kept)]
@@ -172,7 +172,7 @@ class Disk(MemoryLog):
         self._unsynced.clear()
         self._set_mark()
 
-    def replaced(self, meta: SnapshotMeta) -> None:
+    def record_resync(self, meta: SnapshotMeta) -> None:
         """Record a resync from the durable snapshot `meta`: keep the log, and delete older snapshots."""
         self.snapshot = meta
         self.files = [file for file in self.files if file.meta.index >= meta.index]
@@ -187,12 +187,12 @@ class Disk(MemoryLog):
         term = self.term_at(last)
         assert term is not None
         self._move_mark((term, last))
-        self._synced_mark = self.mark
+        self._synced_mark = self.end_mark
 
     def _move_mark(self, end: tuple[Term, Index]) -> None:
         """Move the mark. After entries were lost, it stays until the log has caught up with it."""
-        if not self.has_lost or end >= self.mark:
-            self.mark, self.has_lost = end, False
+        if not self.has_lost or end >= self.end_mark:
+            self.end_mark, self.has_lost = end, False
 
     def image(self) -> Disk:
         """Return a copy of the disk, like an image of a running virtual machine."""
@@ -200,7 +200,7 @@ class Disk(MemoryLog):
         made.kept, made.files = list(self.kept), [copy.copy(file) for file in self.files]
         made._written, made._unsynced = None, list(self._unsynced)
         made._dropped = list(self._dropped)
-        made.lose_process()
+        made.kill_process()
         return made
 
     @property
@@ -212,7 +212,7 @@ class Disk(MemoryLog):
 
     # --- crashes ----------------------------------------------------------------------------------
 
-    def lose_process(self) -> None:
+    def kill_process(self) -> None:
         """Simulate a kill: lose the unsynced entries, and undo any unsynced compaction."""
         if self._written is not None:
             self.written()
@@ -221,7 +221,7 @@ class Disk(MemoryLog):
         self.kept[:0] = self._dropped
         self._dropped.clear()
 
-    def lose_power(self, rng: random.Random) -> None:
+    def power_fail(self, rng: random.Random) -> None:
         """Simulate a power failure: lose a random part of the unsynced writes."""
         written, self._written = self._written, None
         if written is not None:
@@ -238,7 +238,7 @@ class Disk(MemoryLog):
             self.kept[:0] = self._dropped
         self._dropped.clear()
         if rng.random() < 0.5:
-            self.mark = self._synced_mark
+            self.end_mark = self._synced_mark
 
     def lose_tail(self, count: int) -> bool:
         """Lose the last `count` entries, which recovery treats as a torn write. Return whether any
@@ -251,32 +251,34 @@ class Disk(MemoryLog):
     # --- recovery ---------------------------------------------------------------------------------
 
     def recover(self) -> tuple[Term, Index]:
-        """Validate the disk at startup, like `resplock.server.disk.recovery`. Raises Damaged.
+        """Validate the disk at startup, like `resplock.server.disk.log_verification`. Raises Damaged.
 
         Return the voting mark: the term and index of the last acknowledged entry if it was lost, else (0, 0).
         """
-        if self.is_damaged:
-            raise Damaged("the log")
-        whole = [file.meta for file in self.files if not file.is_damaged]
+        if self.is_corrupt:
+            raise CorruptDisk("the log")
+        whole = [file.meta for file in self.files if not file.is_corrupt]
         meta = whole[-1] if whole else self._bootstrap
         if self.kept and self.kept[0].first > meta.index + 1:
-            raise Damaged("the newest snapshot")
-        self.files = [file for file in self.files if not file.is_damaged]
+            raise CorruptDisk("the newest snapshot")
+        self.files = [file for file in self.files if not file.is_corrupt]
         self.snapshot = meta
         if self.kept and not self._continues(meta):
             self.kept.clear()
         self._unsynced.clear()  # opening the log makes the recovered entries durable
         if not self.has_lost:
-            self.has_lost = self.mark[1] > meta.index and not self.has_end(
-                self.mark[1], self.mark[0]
+            self.has_lost = self.end_mark[1] > meta.index and not self.has_entry_ending_at(
+                self.end_mark[1], self.end_mark[0]
             )
         self._set_mark()
-        return self.mark if self.has_lost else _NO_MARK
+        return self.end_mark if self.has_lost else _NO_MARK
 
     def _continues(self, meta: SnapshotMeta) -> bool:
-        return self.kept[0].first == meta.index + 1 or self.has_end(meta.index, meta.term)
+        return self.kept[0].first == meta.index + 1 or self.has_entry_ending_at(
+            meta.index, meta.term
+        )
 
-    def has_end(self, index: int, term: int) -> bool:
+    def has_entry_ending_at(self, index: int, term: int) -> bool:
         """Return whether the log has an entry of `term` that ends at `index`."""
         entry = self._find(Index(index))
         return entry is not None and (entry.last, entry.term) == (index, term)
@@ -291,4 +293,4 @@ class Disk(MemoryLog):
         """Return whether the entry is durable, in the log or in a snapshot."""
         if self.files and index <= self.files[-1].meta.index:
             return True
-        return index <= self.durable_index and self.has_end(index, term)
+        return index <= self.durable_index and self.has_entry_ending_at(index, term)

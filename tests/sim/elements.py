@@ -1,6 +1,7 @@
 """A model of locks that are stored in hashes and sorted sets, with one element per holder.
 
-`Rules` predicts the reply and the effect of each library script, and reports these violations:
+`CollectionLockChecker` predicts the reply and the effect of each library script, and reports these
+violations:
 
     I1   a grant while another owner holds the lock
     I2   a new element whose fencing token does not exceed all earlier ones
@@ -16,34 +17,34 @@ from collections import defaultdict
 from dataclasses import dataclass, field
 from itertools import pairwise
 
-from resplock.operations import Break, Broken, Evaluate, Event, Published, Scripted
+from resplock.operations import Break, Broken, Eval, LockEvent, PublishedMessage, ScriptReply
 from resplock.state.records import Element
 from resplock.state.table import LockTable
 from resplock.types import LockName, key_of
-from tests.sim.entry import Entry
+from tests.sim.entry import AppliedEntry
 from tests.sim.library_scripts import (
     EXTEND,
     FORCE,
-    GIVE_BACK,
     GRANTING,
+    HASH_SCRIPTS,
     HASHES,
     NAMES,
-    OF_HASHES,
     READ,
     RELEASE,
     RENEW,
     SORTED_SETS,
     TAKE,
+    UNLOCK,
     WRITE,
     WRITER,
     channel,
-    is_of_library,
+    is_library_key,
 )
 from tests.sim.world import Violation
 
 
 @dataclass
-class Held:
+class ModelElement:
     """One holder's element. `value` is the hold count in a hash, or the deadline (by TIME) in a sorted
     set."""
 
@@ -55,19 +56,19 @@ class Held:
 
 
 @dataclass
-class Lock:
+class ModelLock:
     """The model of one key: its expiry time and its elements."""
 
     until_ms: int = 0
-    holds: dict[bytes, Held] = field(default_factory=dict)
+    holds: dict[bytes, ModelElement] = field(default_factory=dict)
 
 
-class Rules:
+class CollectionLockChecker:
     """Checks each applied entry against the model."""
 
     def __init__(self, *, ends_are_prompt: bool) -> None:
         """ends_are_prompt: whether each entry processes all expirations that are due at its timestamp."""
-        self.outcomes: dict[int, Scripted] = {}
+        self.outcomes: dict[int, ScriptReply] = {}
         """The result of each logged call, by call number."""
         self.versions: set[tuple[LockName, bytes, int]] = set()
         """The lock, owner and fencing token of every element that ever existed."""
@@ -76,15 +77,15 @@ class Rules:
         self.latches: dict[LockName, tuple[int, int]] = {}
         """The stored reply of each release and its expiry time, by latch key."""
         self._ends_are_prompt = ends_are_prompt
-        self._locks = {name: Lock() for name in (*HASHES, *SORTED_SETS)}
+        self._locks = {name: ModelLock() for name in (*HASHES, *SORTED_SETS)}
         self._stamp_ms = 0
-        self._added: list[tuple[LockName, bytes, Held]] = []
+        self._added: list[tuple[LockName, bytes, ModelElement]] = []
         """The elements that the current entry added, in order."""
         self._released: list[bytes] = []
         """The channels of the locks that the current entry released, in order."""
         self._last_version = 0
 
-    def follow(self, entry: Entry, table: LockTable) -> None:
+    def check_entry(self, entry: AppliedEntry, table: LockTable) -> None:
         """Check an entry that was applied for the first time."""
         self._stamp_ms, self._added, self._released = entry.stamp_ms, [], []
         for lock in self._locks.values():
@@ -94,7 +95,7 @@ class Rules:
             if isinstance(operation, Break) and isinstance(outcome, Broken):
                 if operation.name in self._locks:
                     self._locks[operation.name].holds.clear()
-            elif isinstance(operation, Evaluate) and isinstance(outcome, Scripted):
+            elif isinstance(operation, Eval) and isinstance(outcome, ScriptReply):
                 if operation.script in NAMES:
                     self._check_call(operation, outcome)
         self._check_events(entry)
@@ -106,15 +107,15 @@ class Rules:
 
     # --- modeling the scripts ---------------------------------------------------------------------
 
-    def _check_call(self, operation: Evaluate, outcome: Scripted) -> None:
+    def _check_call(self, operation: Eval, outcome: ScriptReply) -> None:
         """Run a script on the model, and check that the real reply matches."""
         number = int(operation.arguments[-1])
         if number in self.outcomes:
             raise Violation(f"H10: {operation} took effect twice")
         self.outcomes[number] = outcome
         lock = self._locks[operation.names[0]]
-        before, answered = f"{lock}", answer_of(outcome)
-        if operation.script in OF_HASHES:
+        before, answered = f"{lock}", script_reply(outcome)
+        if operation.script in HASH_SCRIPTS:
             wanted = self._run_on_hash(operation, lock)
         else:
             now_ms = abs(answered or 0)
@@ -127,7 +128,7 @@ class Rules:
                 f"{rule}: {asked} at {self._stamp_ms} ms returned {answered}, expected {wanted}: {before}"
             )
 
-    def _run_on_hash(self, operation: Evaluate, lock: Lock) -> int | None:
+    def _run_on_hash(self, operation: Eval, lock: ModelLock) -> int | None:
         name, owner = operation.names[0], operation.arguments[1]
         if operation.script == RELEASE:
             return self._release(operation, lock)
@@ -143,7 +144,7 @@ class Rules:
         self._put(name, owner, times + (operation.script == TAKE), ttl_ms)
         return 1 if operation.script == RENEW else None
 
-    def _release(self, operation: Evaluate, lock: Lock) -> int | None:
+    def _release(self, operation: Eval, lock: ModelLock) -> int | None:
         _, ttl_ms, owner, _, latch_ttl_ms, *_ = operation.arguments
         latch = operation.names[2]
         answered, until_ms = self.latches.get(latch, (0, 0))
@@ -157,7 +158,7 @@ class Rules:
         self.latches[latch] = is_last, self._stamp_ms + int(latch_ttl_ms)
         return is_last
 
-    def _free(self, name: LockName, lock: Lock) -> int:
+    def _free(self, name: LockName, lock: ModelLock) -> int:
         """Delete a hash lock and expect its release message. Return 1 if it was held, else 0."""
         if not lock.holds:
             return 0
@@ -165,7 +166,7 @@ class Rules:
         self._released.append(key_of(channel(name)))
         return 1
 
-    def _run_on_sorted_set(self, operation: Evaluate, lock: Lock, now_ms: int) -> bool:
+    def _run_on_sorted_set(self, operation: Eval, lock: ModelLock, now_ms: int) -> bool:
         """Run a sorted-set script on the model, and return whether it succeeded."""
         name, holds = operation.names[0], lock.holds
         ttl_ms, owner = int(operation.arguments[0]), operation.arguments[1]
@@ -177,7 +178,7 @@ class Rules:
             is_allowed = WRITER not in holds if operation.script == READ else owner in holds
         if not is_allowed:
             return False
-        if operation.script == GIVE_BACK:
+        if operation.script == UNLOCK:
             for each in (owner, WRITER):
                 holds.pop(each, None)
         else:
@@ -190,7 +191,7 @@ class Rules:
             holds.clear()
         return True
 
-    def _purge(self, lock: Lock, now_ms: int) -> None:
+    def _purge(self, lock: ModelLock, now_ms: int) -> None:
         """Remove the members that have expired according to TIME, which may run at most 0.1% fast."""
         for owner, hold in list(lock.holds.items()):
             if hold.value <= now_ms:
@@ -203,24 +204,24 @@ class Rules:
         """Add an element, or update it while keeping its fencing token."""
         hold = self._locks[name].holds.get(owner)
         if hold is None:
-            hold = self._locks[name].holds[owner] = Held()
+            hold = self._locks[name].holds[owner] = ModelElement()
             self._added.append((name, owner, hold))
         hold.value, hold.since_ms, hold.ttl_ms = value, self._stamp_ms, ttl_ms
 
     # --- checking events and state ----------------------------------------------------------------
 
-    def _check_events(self, entry: Entry) -> None:
+    def _check_events(self, entry: AppliedEntry) -> None:
         """Check that each new element has a new fencing token, and each release has its message."""
-        messages = [each.channel for each in entry.events if isinstance(each, Published)]
+        messages = [each.channel for each in entry.events if isinstance(each, PublishedMessage)]
         if messages != self._released:
             raise Violation(
                 f"I18: entry {entry.first} releases {self._released}, but publishes {messages}"
             )
-        events = [each for each in entry.events if isinstance(each, Event)]
+        events = [each for each in entry.events if isinstance(each, LockEvent)]
         told = []
         for event in events:
             if event.kind == "acquired":
-                if is_of_library(event.name) and event.version <= self._last_version:
+                if is_library_key(event.name) and event.version <= self._last_version:
                     raise Violation(f"I2: {event} follows fencing token {self._last_version}")
                 self._last_version = max(event.version, self._last_version)
                 if event.name in self._locks:
@@ -233,10 +234,10 @@ class Rules:
         for event in events:
             if event.name not in self._locks or event.kind == "del":
                 continue
-            if not self.knows(event.name, event.owner, event.version):
+            if not self.has_existed(event.name, event.owner, event.version):
                 raise Violation(f"I17: {event} refers to an element that never existed")
 
-    def knows(self, name: LockName, owner: bytes, version: int) -> bool:
+    def has_existed(self, name: LockName, owner: bytes, version: int) -> bool:
         """Return whether this element ever existed."""
         return (name, owner, version) in self.versions
 
@@ -248,7 +249,7 @@ class Rules:
             for (begin, owners), (end, _) in spans
         )
 
-    def _compare(self, name: LockName, lock: Lock, table: LockTable) -> None:
+    def _compare(self, name: LockName, lock: ModelLock, table: LockTable) -> None:
         """Check that the key's elements, fencing tokens and expiry time match the model."""
         there, elements = table.locks.get(name), elements_of(table, name)
         if there is not None and 0 < there.next_deadline_ms <= self._stamp_ms:
@@ -271,7 +272,7 @@ def elements_of(table: LockTable, name: LockName) -> list[tuple[bytes, Element]]
     return [*found.elements.items()] if found is not None else []
 
 
-def answer_of(outcome: Scripted) -> int | None:
+def script_reply(outcome: ScriptReply) -> int | None:
     """Return a script's reply as an integer or None. Raises Violation for any other reply."""
     if outcome.resp2[:1] == b":":
         return int(outcome.resp2[1:])

@@ -3,7 +3,7 @@
 Faults stay within what Raft tolerates. At most one voter, out of three or more, has corrupt or wiped data
 until its replacement votes, and the cluster does not shrink in the meantime. A stale server does not vote
 until a leader has caught it up, so its data counts as lost until then. All other faults can occur at any
-time. `images` exceeds these limits, and has the operator undo the damage.
+time. `disk_images` exceeds these limits, and has the operator undo the damage.
 """
 
 from __future__ import annotations
@@ -13,71 +13,71 @@ from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING
 
 from resplock import levels
-from resplock.node.administration import AddServer, RemoveServer, Request, Transfer
+from resplock.node.admin_requests import AddServer, AdminRequest, RemoveServer, TransferLeadership
 from resplock.operations import Result
 from resplock.raft import configurations
 from resplock.raft.entries import Configuration
 from resplock.types import NodeId
-from tests.sim import ballast
+from tests.sim import canary
 from tests.sim.disk import Disk
+from tests.sim.disk_images import DiskImageFault, has_newer_watermark
 from tests.sim.host import VERSIONS, Host, Process
-from tests.sim.images import Images, knows_more
-from tests.sim.world import MS, chance
+from tests.sim.world import MS, exponential_delay
 
 if TYPE_CHECKING:
     from tests.sim.simulation import Simulation
 
 SERVERS_MAX = 5
-_FUSE_MAX = 40
-_MARKS_KNOWN = 700 * MS
+_CRASH_COUNTDOWN_MAX = 40
+_WATERMARK_DELAY = 700 * MS
 """The time after which peers may have learned of a server's newer acknowledgments."""
 
 
-class Faults:
+class FaultInjector:
     """Injects each kind of fault that is enabled for the run, at random intervals."""
 
     def __init__(self, simulation: Simulation) -> None:
         self._simulation = simulation
         self._world = simulation.world
         self.rng: random.Random = simulation.world.rng("faults")
-        self.is_over = False
+        self.is_stopped = False
         self.count = 0
         self._kinds: dict[str, Callable[[], None]] = {
             "kill": self.kill,
             "power": self.cut_power,
-            "blackout": self.black_out,
+            "blackout": self.cut_all_power,
             "pause": self.pause,
             "partition": self.partition,
             "one-way": self.cut_one_way,
-            "sever": self.sever,
-            "bad-link": self.worsen_links,
+            "sever": self.isolate_leader,
+            "bad-link": self.degrade_links,
             "slow-disk": self.slow_disk,
             "full-disk": self.fill_disk,
-            "damage": self.damage,
+            "damage": self.corrupt_disk,
             "wipe": self.wipe,
-            "old-copy": self.copy_disk,
-            "images": Images(simulation).begin,
+            "old-copy": self.image_disk,
+            "images": DiskImageFault(simulation).start,
             "clock-jump": self.jump_clock,
             "membership": self.change_membership,
             "rolling-restart": self.restart_all,
             "transfer": self.transfer,
-            "update": self.update,
-            "corrupt": self.corrupt,
+            "update": self.upgrade,
+            "corrupt": self.corrupt_state,
         }
 
     def start(self) -> None:
         """Schedule the first fault of each kind."""
         for kind, mean in self._simulation.knobs.faults.items():
-            self._world.after(chance(self.rng, mean), self._strike, kind, mean)
+            self._world.after(exponential_delay(self.rng, mean), self._inject, kind, mean)
 
-    def _strike(self, kind: str, mean: int) -> None:
-        if not self.is_over:
+    def _inject(self, kind: str, mean: int) -> None:
+        if not self.is_stopped:
             self.count += 1
             self._kinds[kind]()
-            self._world.after(chance(self.rng, mean), self._strike, kind, mean)
+            self._world.after(exponential_delay(self.rng, mean), self._inject, kind, mean)
 
-    def _lasts(self, least: int = 50 * MS, mean: int = 1500 * MS) -> int:
-        return least + chance(self.rng, mean)
+    def _duration(self, least: int = 50 * MS, mean: int = 1500 * MS) -> int:
+        return least + exponential_delay(self.rng, mean)
 
     def _victim(self) -> Process | None:
         """Pick a running process, favoring leaders."""
@@ -91,22 +91,25 @@ class Faults:
 
     def kill(self) -> None:
         """Kill a process, immediately or at a later step of a turn. The operator restarts it."""
-        self._end(power=False)
+        self._crash(power=False)
 
     def cut_power(self) -> None:
         """Cut a machine's power. This is like `kill`, but can lose any unsynced write."""
-        self._end(power=True)
+        self._crash(power=True)
 
-    def _end(self, power: bool) -> None:
+    def _crash(self, power: bool) -> None:
         process = self._victim()
         if process is None:
             return
         if self.rng.random() < 0.7:
-            process.fuse, process.fuse_cuts_power = self.rng.randrange(1, _FUSE_MAX), power
+            process.crash_countdown, process.crash_cuts_power = (
+                self.rng.randrange(1, _CRASH_COUNTDOWN_MAX),
+                power,
+            )
         else:
             process.host.kill(power)
 
-    def black_out(self) -> None:
+    def cut_all_power(self) -> None:
         """Cut the power to all machines simultaneously."""
         for process in self._simulation.processes():
             process.host.kill(power=True)
@@ -114,20 +117,20 @@ class Faults:
     def pause(self) -> None:
         """Suspend a process for a while, as with SIGSTOP and SIGCONT."""
         process = self._victim()
-        if process is not None and not process.is_stopped:
+        if process is not None and not process.is_suspended:
             self._world.note(process.id, "is suspended")
-            process.stop()
-            self._world.after(self._lasts(), self._go_on, process)
+            process.suspend()
+            self._world.after(self._duration(), self._resume, process)
 
-    def _go_on(self, process: Process) -> None:
-        if not process.is_dead and process.is_stopped:
+    def _resume(self, process: Process) -> None:
+        if not process.is_dead and process.is_suspended:
             self._world.note(process.id, "resumes")
-            process.go_on()
+            process.resume()
 
     def restart_all(self) -> None:
         """Restart all servers at staggered times."""
         for number, host in enumerate(self._simulation.hosts()):
-            self._world.after(number * self._lasts(300 * MS, 500 * MS) + 1, host.kill)
+            self._world.after(number * self._duration(300 * MS, 500 * MS) + 1, host.kill)
 
     # --- the network ------------------------------------------------------------------------------
 
@@ -142,7 +145,7 @@ class Faults:
         side = {process.id, *friends}
         self._block([(a, b) for a in ids for b in ids if (a in side) != (b in side)])
 
-    def sever(self) -> None:
+    def isolate_leader(self) -> None:
         """Isolate a leader and reset its connections.
 
         The others elect a new leader immediately, while the old one is unaware for an election timeout.
@@ -153,7 +156,7 @@ class Faults:
         leader = self.rng.choice(leaders)
         others = [host.id for host in self._simulation.hosts() if host.id != leader.id]
         self._block([each for id in others for each in ((leader.id, id), (id, leader.id))])
-        self._simulation.network.sever(leader)
+        self._simulation.network.close_sessions_of(leader)
 
     def cut_one_way(self) -> None:
         """Block traffic in one direction, between one server and one or all of the others."""
@@ -170,13 +173,13 @@ class Faults:
     def _block(self, directions: list[tuple[NodeId, NodeId]]) -> None:
         self._world.note("net", "cut " + " ".join(f"{a}>{b}" for a, b in directions))
         self._simulation.network.block(directions)
-        self._world.after(self._lasts(), self._unblock, directions)
+        self._world.after(self._duration(), self._unblock, directions)
 
     def _unblock(self, directions: list[tuple[NodeId, NodeId]]) -> None:
-        if not self.is_over:
+        if not self.is_stopped:
             self._simulation.network.unblock(directions)
 
-    def worsen_links(self) -> None:
+    def degrade_links(self) -> None:
         """Add packet loss and long delays to all links for a while."""
         network, knobs = self._simulation.network, self._simulation.knobs
         network.loss = self.rng.choice((0.05, 0.3))
@@ -186,10 +189,10 @@ class Faults:
         )
 
         def mend() -> None:
-            network.loss = 0.0 if self.is_over else knobs.loss
+            network.loss = 0.0 if self.is_stopped else knobs.loss
             network.jitter = knobs.jitter
 
-        self._world.after(self._lasts(), mend)
+        self._world.after(self._duration(), mend)
 
     # --- disks and clocks -------------------------------------------------------------------------
 
@@ -202,7 +205,7 @@ class Faults:
         def mend() -> None:
             host.sync_factor = 1
 
-        self._world.after(self._lasts(), mend)
+        self._world.after(self._duration(), mend)
 
     def fill_disk(self) -> None:
         """Fill a disk for a while, so that the next write fails and the process exits."""
@@ -212,9 +215,9 @@ class Faults:
         def mend() -> None:
             host.disk.is_full = False
 
-        self._world.after(self._lasts(), mend)
+        self._world.after(self._duration(), mend)
 
-    def damage(self) -> None:
+    def corrupt_disk(self) -> None:
         """Kill a process, and corrupt the middle of its log, the end of its log, or its newest snapshot."""
         host = self._expendable()
         if host is None:
@@ -223,13 +226,13 @@ class Faults:
         host.has_lost_entries = True
         dice = self.rng.randrange(3)
         if dice == 0 and host.disk.files:
-            host.disk.files[-1].is_damaged = True
+            host.disk.files[-1].is_corrupt = True
             self._world.note(host.id, "has a corrupt snapshot")
         elif dice == 1 and host.disk.kept:
             host.disk.lose_tail(self.rng.randrange(1, 5))
             self._world.note(host.id, "has lost the end of its log")
         else:
-            host.disk.is_damaged = True
+            host.disk.is_corrupt = True
             self._world.note(host.id, "has a corrupt log")
 
     def wipe(self) -> None:
@@ -239,25 +242,25 @@ class Faults:
             host.kill()
             self._simulation.operator.replace(host)
 
-    def corrupt(self) -> None:
+    def corrupt_state(self) -> None:
         """Corrupt the canary key on one replica, unless a server is down or has already diverged."""
         processes = self._simulation.processes()
         tables = [process.node.table for process in processes]
-        if len(processes) < len(self._simulation.hosts()) or not all(map(ballast.is_right, tables)):
+        if len(processes) < len(self._simulation.hosts()) or not all(map(canary.is_intact, tables)):
             return
         process = self.rng.choice(processes)
-        ballast.put_into(process.node.table, ballast.WRONG)
+        canary.set_key(process.node.table, canary.CORRUPT)
         self._world.note(process.id, "has a corrupt canary key")
 
-    def copy_disk(self) -> None:
+    def image_disk(self) -> None:
         """Take an image of a machine's disk, and restore it later."""
         host = self._expendable()
         if host is not None:
             image = host.disk.image()
             self._world.note(host.id, f"is imaged: its log ends at {image.end}")
-            self._world.after(self._lasts(_MARKS_KNOWN), self._put_back, host, image)
+            self._world.after(self._duration(_WATERMARK_DELAY), self._restore_image, host, image)
 
-    def _put_back(self, host: Host, image: Disk) -> None:
+    def _restore_image(self, host: Host, image: Disk) -> None:
         """Restore a stale disk image, but only if detection is guaranteed.
 
         All peers must know that the server has acknowledged more than the image contains. No leader from
@@ -267,9 +270,9 @@ class Faults:
         term = host.disk.hard_state.term
         others = [each for each in self._simulation.hosts() if each is not host]
         if (
-            self.is_over
+            self.is_stopped
             or host not in self._expendables()
-            or not all(knows_more(other.disk, host.uuid, image) for other in others)
+            or not all(has_newer_watermark(other.disk, host.uuid, image) for other in others)
             or any(
                 each.core.is_leader and each.core.term < term
                 for each in self._simulation.processes()
@@ -316,54 +319,54 @@ class Faults:
         else:
             operator.add()
 
-    def update(self) -> None:
+    def upgrade(self) -> None:
         """Upgrade one server to the newest release, or sometimes roll one back."""
         hosts = self._simulation.hosts()
         older = [host for host in hosts if host.release < levels.NEWEST or not host.version]
         if older and self.rng.random() < 0.75:
-            self._simulation.operator.update(self.rng.choice(older), levels.NEWEST)
+            self._simulation.operator.install_release(self.rng.choice(older), levels.NEWEST)
         elif self._simulation.knobs.is_old:
-            self._simulation.operator.update(self.rng.choice(hosts), levels.FIRST)
+            self._simulation.operator.install_release(self.rng.choice(hosts), levels.FIRST)
         elif self._simulation.knobs.starts_at_0_4:
-            self._simulation.operator.update(self.rng.choice(hosts), levels.RELEASE_0_4)
+            self._simulation.operator.install_release(self.rng.choice(hosts), levels.RELEASE_0_4)
 
     def transfer(self) -> None:
         """Request a leadership transfer."""
         voters = self._simulation.operator.voters()
         chosen = self.rng.choice((None, *voters))
-        self._simulation.operator.request(Transfer(chosen))
+        self._simulation.operator.request(TransferLeadership(chosen))
 
 
 class Operator:
     """The simulated operator, who restarts, replaces, adds and removes servers.
 
-    The operator moves the membership toward `_wanted`, one change at a time.
+    The operator moves the membership toward `_desired`, one change at a time.
     """
 
     sender = b""
 
-    _EVERY = 150 * MS
-    _PATIENCE = 2_000 * MS
+    _POLL_INTERVAL = 150 * MS
+    _TIMEOUT = 2_000 * MS
 
     def __init__(self, simulation: Simulation, members: Sequence[Host]) -> None:
         self._simulation = simulation
         self._world = simulation.world
         self._rng = simulation.world.rng("operator")
-        self._wanted: dict[NodeId, str] = {host.id: host.uuid for host in members}
-        self._made = len(members)
+        self._desired: dict[NodeId, str] = {host.id: host.uuid for host in members}
+        self._created = len(members)
         self._replaced = 0
-        self._asked_until = 0
-        self.restarts_at_once = False
+        self._request_deadline = 0
+        self.restarts_immediately = False
 
     def start(self) -> None:
         """Start polling the cluster."""
-        self._world.after(self._EVERY, self._look)
+        self._world.after(self._POLL_INTERVAL, self._reconcile)
 
     # --- desired membership -----------------------------------------------------------------------
 
     def voters(self) -> list[NodeId]:
         """Return the IDs of the desired voters."""
-        return list(self._wanted)
+        return list(self._desired)
 
     @property
     def is_busy(self) -> bool:
@@ -377,19 +380,19 @@ class Operator:
 
     def _is_reached(self, configuration: Configuration) -> bool:
         voters = {member.id: member.uuid for member in configuration.voters}
-        return voters == self._wanted and not configuration.learners
+        return voters == self._desired and not configuration.learners
 
     def add(self) -> None:
         """Start adding a new server."""
-        self._made += 1
-        id = NodeId(f"n{self._made}")
+        self._created += 1
+        id = NodeId(f"n{self._created}")
         host = self._simulation.add_host(id, f"u-{id}")
-        self._wanted[id] = host.uuid
+        self._desired[id] = host.uuid
         self._world.note(id, "is to be added")
 
     def remove(self, id: NodeId) -> None:
         """Start removing a server."""
-        del self._wanted[id]
+        del self._desired[id]
         self._world.note(id, "is to be removed")
 
     def replace(self, host: Host) -> None:
@@ -399,13 +402,13 @@ class Operator:
         host.is_retired = True
         self._replaced += 1
         uuid = f"u-{host.id}-{self._replaced}"
-        if host.id in self._wanted:
-            self._wanted[host.id] = uuid
+        if host.id in self._desired:
+            self._desired[host.id] = uuid
         self._world.note(host.id, "gets an empty data directory")
         empty = self._simulation.add_host(host.id, uuid)
         empty.release, empty.version = host.release, host.version
 
-    def update(self, host: Host, release: int) -> None:
+    def install_release(self, host: Host, release: int) -> None:
         """Install the release whose newest feature level is `release`, and restart the server."""
         version = VERSIONS.get(release, "")
         if (host.release, host.version) != (release, version):
@@ -415,47 +418,47 @@ class Operator:
 
     # --- reconciliation ---------------------------------------------------------------------------
 
-    def _look(self) -> None:
-        self._world.after(self._EVERY, self._look)
+    def _reconcile(self) -> None:
+        self._world.after(self._POLL_INTERVAL, self._reconcile)
         for host in self._simulation.hosts():
-            if host.process is None and (self.restarts_at_once or self._rng.random() < 0.2):
+            if host.process is None and (self.restarts_immediately or self._rng.random() < 0.2):
                 host.start()
         leader = self._leader()
         if leader is not None:
-            self._ask_for_change(leader)
-            self._notice(leader)
+            self._request_change(leader)
+            self._update_hosts(leader)
 
-    def _ask_for_change(self, leader: Process) -> None:
+    def _request_change(self, leader: Process) -> None:
         """Request the next change toward the desired membership, unless a request is pending."""
-        if self._asked_until > self._world.now:
+        if self._request_deadline > self._world.now:
             return
-        request = self._next(leader.core.configuration)
+        request = self._next_change(leader.core.configuration)
         if request is not None:
-            self._asked_until = self._world.now + self._PATIENCE
+            self._request_deadline = self._world.now + self._TIMEOUT
             self.request(request)
 
-    def _next(self, now: Configuration) -> Request | None:
+    def _next_change(self, now: Configuration) -> AdminRequest | None:
         members = {member.id: member.uuid for member in now.voters + now.learners}
         for id in sorted(members):
-            if id not in self._wanted and len(members) > 1:
+            if id not in self._desired and len(members) > 1:
                 return RemoveServer(id)
-        for id, uuid in sorted(self._wanted.items()):
+        for id, uuid in sorted(self._desired.items()):
             host = self._simulation.network.hosts.get(id)
             if members.get(id) != uuid and host is not None and host.uuid == uuid:
                 return AddServer(host.member)
         return None
 
-    def request(self, request: Request) -> None:
+    def request(self, request: AdminRequest) -> None:
         """Send an administrative request to a random node."""
         processes = self._simulation.processes()
         if processes:
             process = self._rng.choice(processes)
             self._world.note(process.id, f"receives {request}")
-            process.call(process.node.administer, self, request)
+            process.call(process.node.submit_admin, self, request)
 
     def deliver(self, results: Sequence[Result]) -> None:
         """Handle the reply to a request."""
-        self._asked_until = 0
+        self._request_deadline = 0
         self._world.note("op", f"gets the reply {results[0]!r}")
 
     def abort(self) -> None:
@@ -466,21 +469,21 @@ class Operator:
         leaders = [each for each in self._simulation.processes() if each.core.is_leader]
         return max(leaders, key=lambda each: each.core.term, default=None)
 
-    def _notice(self, leader: Process) -> None:
+    def _update_hosts(self, leader: Process) -> None:
         """Shut down removed servers, and clear `has_lost_entries` on servers that have caught up."""
         core = leader.core
         if core.membership.index > core.commit_index:
             return
         configuration = core.configuration
-        members = configurations.ids(configuration.voters + configuration.learners)
+        members = configurations.member_ids(configuration.voters + configuration.learners)
         for host in self._simulation.hosts():
             is_removed = f"{host.id}/{host.uuid}" in configuration.removed
-            if is_removed or (host.id not in self._wanted and host.id not in members):
+            if is_removed or (host.id not in self._desired and host.id not in members):
                 host.kill()
                 host.is_retired = True
                 self._simulation.remove_host(host)
-            elif host.has_lost_entries and not host.disk.has_lost and not host.disk.is_damaged:
+            elif host.has_lost_entries and not host.disk.has_lost and not host.disk.is_corrupt:
                 process = host.process
                 if host.disk.last_index >= core.commit_index and process is not None:
                     # A new leader's commit index can be low, and a server may not know yet that it is stale.
-                    host.has_lost_entries = host.disk.is_stale or not process.core.has_had_all
+                    host.has_lost_entries = host.disk.is_stale or not process.core.was_caught_up

@@ -1,7 +1,7 @@
 """The clients' requests and replies, and the checks on them (H1, H2, H4, H5 and H7 of tests/README.md).
 
 Times are virtual microseconds. A call with no reply, or with `InDoubt`, may have taken effect at any time
-after it was sent, or never. A refused call (`Call.is_refused`) certainly had no effect.
+after it was sent, or never. A refused call (`Call.is_rejected`) certainly had no effect.
 """
 
 from __future__ import annotations
@@ -22,14 +22,14 @@ from resplock.operations import (
     Break,
     Bulk,
     Busy,
-    CheckVersion,
-    Evaluate,
+    CheckFencingToken,
+    Eval,
     GetLock,
     Granted,
     Held,
     InDoubt,
     KeepAlive,
-    Kept,
+    KeepAliveResult,
     ListLocks,
     Loading,
     LockInfo,
@@ -41,13 +41,13 @@ from resplock.operations import (
     Number,
     Operation,
     Query,
-    Refused,
+    Rejected,
     Release,
     Released,
     Renew,
     Renewed,
     Result,
-    Scripted,
+    ScriptReply,
     SetString,
     Stats,
     TimedOut,
@@ -55,8 +55,8 @@ from resplock.operations import (
 )
 from resplock.types import LockName
 from tests.sim import strings
-from tests.sim.asking import names_of, options_of
-from tests.sim.linearizable import EXCLUSIVE, NEVER, Kind, Step, explain
+from tests.sim.acquire_options import names_of, options_of
+from tests.sim.linearizable import EXCLUSIVE, NEVER, Kind, Step, is_linearizable
 from tests.sim.world import MS, Violation
 
 Holds: TypeAlias = dict[LockName, tuple[bytes | int, ...]]
@@ -75,35 +75,35 @@ class Call:
     previous: Call | None = None
     returned: int = NEVER
     result: Result | None = None
-    is_left: bool = False
+    is_abandoned: bool = False
     """Whether the client deliberately disconnected while the call was waiting."""
 
     @property
-    def is_refused(self) -> bool:
+    def is_rejected(self) -> bool:
         """Whether the node rejected the call, so that it certainly had no effect."""
         return isinstance(self.result, Moved | NoLeader | Busy | Loading | CommandError)
 
     @property
-    def is_refused_try(self) -> bool:
+    def is_rejected_try(self) -> bool:
         """Whether this is a failed non-waiting acquire, which the leader may reject without a log entry."""
         match self.command, self.result:
-            case (Acquire() | AcquireAll()) as asked, Held() | Refused():
+            case (Acquire() | AcquireAll()) as asked, Held() | Rejected():
                 options = options_of(asked)
                 return not asked.request and not options.wait_ms and options.blocking
             case SetString(condition="NX"), Bulk() | Number(0) | WrongType():
                 return True
-            case Evaluate(), Scripted(resp2):
+            case Eval(), ScriptReply(resp2):
                 return resp2 == b":0\r\n" or resp2.startswith(b"-")
             case _:
                 return False
 
     @property
     def is_answered(self) -> bool:
-        return self.returned < NEVER and not (self.is_refused or isinstance(self.result, InDoubt))
+        return self.returned < NEVER and not (self.is_rejected or isinstance(self.result, InDoubt))
 
 
 @dataclass
-class Moment:
+class HoldEvent:
     """A change to a hold that no call made directly, with the times its entry was appended and first applied.
 
     `kind` is "expired", "released" (on disconnect, or unclaimed) or "acquired" (granted to a waiter).
@@ -125,22 +125,22 @@ class History:
 
     keys: list[LockName]
     calls: list[Call] = field(default_factory=list)
-    moments: list[Moment] = field(default_factory=list)
+    hold_events: list[HoldEvent] = field(default_factory=list)
     outcomes: dict[int, list[Any]] = field(default_factory=lambda: defaultdict(list))
     """By call number: the final result from each log entry that contained the call."""
     promoted: dict[int, list[Granted]] = field(default_factory=lambda: defaultdict(list))
     """By call number: the grants to the queue entry that the call created or joined."""
     applied: dict[int, int] = field(default_factory=dict)
     """By call number: when the call's result was first applied."""
-    puts: dict[int, int | None] = field(default_factory=dict)
+    string_grants: dict[int, int | None] = field(default_factory=dict)
     """By fencing token: the number of the string command or script call that made the grant."""
-    over: dict[tuple[LockName, int], int] = field(default_factory=dict)
+    ended_at: dict[tuple[LockName, int], int] = field(default_factory=dict)
     """By lock and fencing token: when the end of the hold was first applied."""
-    has_lines: bool = False
+    has_queues: bool = False
     """Whether an acquire of an unheld lock may fail, because of waiters or a lock-delay."""
     checked: int = 0
     """The number of locks that were checked for linearizability."""
-    unknown: int = 0
+    undecided: int = 0
     """The number of locks for which the search reached its step limit."""
 
     def tagged(self, command: Any) -> Any:
@@ -168,9 +168,9 @@ class History:
         rate_max: the highest rate of any clock, relative to virtual time.
         """
         self._check_log()
-        self._check_versions()
+        self._check_fencing_tokens()
         self._check_released()
-        self._check_refusals()
+        self._check_rejections()
         self._check_ttls(rate_max)
         self._check_totals()
         self._check_linearizable(final, now)
@@ -183,7 +183,7 @@ class History:
         sent: Counter[int] = Counter()
         for call in self.calls:
             tag = tag_of(call.command)
-            if tag is not None and not call.is_refused:
+            if tag is not None and not call.is_rejected:
                 sent[tag] += 1
         for call in self.calls:
             tag = tag_of(call.command)
@@ -192,13 +192,13 @@ class History:
             outcomes = self.outcomes.get(tag, [])
             if len(outcomes) > sent[tag]:
                 raise Violation(f"call {call.number} {call.command} took effect {outcomes}")
-            if call.is_answered and call.result not in outcomes and not call.is_refused_try:
+            if call.is_answered and call.result not in outcomes and not call.is_rejected_try:
                 raise Violation(
                     f"call {call.number} {call.command} got the reply {call.result}, but the log "
                     f"says {outcomes}"
                 )
 
-    def _check_versions(self) -> None:
+    def _check_fencing_tokens(self) -> None:
         """H2: a grant that was requested after another was acknowledged has a higher fencing token."""
         first_returned: dict[int, int] = {}
         first_invoked: dict[int, int] = {}
@@ -219,7 +219,7 @@ class History:
                 if isinstance(outcome, Granted):
                     version = outcome.version
                     first_invoked[version] = min(first_invoked.get(version, NEVER), call.invoked)
-        for version, tag in self.puts.items():
+        for version, tag in self.string_grants.items():
             # A SET of the owner's own name has no tag, so its invocation time is unknown.
             first_invoked[version] = self.calls[tag].invoked if tag is not None else NEVER
         returned = sorted((when, version) for version, when in first_returned.items())
@@ -252,7 +252,7 @@ class History:
                             f"fencing token {version} is used after its release: {call}"
                         )
 
-    def _check_refusals(self) -> None:
+    def _check_rejections(self) -> None:
         """H1: the hold that caused a rejection had not already ended when the acquire was sent.
 
         The linearizability search catches this only if the call that ended the hold got its reply in time.
@@ -260,7 +260,7 @@ class History:
         for call in self.calls:
             match call.command, call.result:
                 case Acquire(name=name, request=b""), Held(version=version) if version:
-                    if self.over.get((name, version), NEVER) < call.invoked:
+                    if self.ended_at.get((name, version), NEVER) < call.invoked:
                         raise Violation(
                             f"stale rejection: the hold with token {version} had ended: {call}"
                         )
@@ -273,14 +273,14 @@ class History:
         for call in self.calls:
             for name, value, ttl_ms in strings.ttls_of(call.command):
                 is_unique = tag_of(call.command) is not None
-                if not (is_unique and (call.is_answered or call.is_refused)):
+                if not (is_unique and (call.is_answered or call.is_rejected)):
                     unsure.add((name, value))
                 elif call.is_answered:
                     by_value[name, value].append((call.invoked, ttl_ms))
             for outcome in self.outcomes.get(call.number, ()):
-                unsure.update(strings.named(call.command, outcome))
+                unsure.update(strings.moved_values(call.command, outcome))
             match call.command, call.result:
-                case Renew(name=name, owner=owner), _ if not (call.is_answered or call.is_refused):
+                case Renew(name=name, owner=owner), _ if not (call.is_answered or call.is_rejected):
                     unsure.add((name, owner))
             match call.command, call.result:
                 case ((Acquire(request=b"") | AcquireAll(request=b"")), Granted(version, ttl_ms)):
@@ -288,8 +288,10 @@ class History:
                         asked[name, version].append((call.invoked, ttl_ms))
                 case Renew(name=name), Renewed(version=version, ttl_ms=ttl_ms):
                     asked[name, version].append((call.invoked, ttl_ms))
-        granted = {each.version: each.appended for each in self.moments if each.kind == "acquired"}
-        for moment in self.moments:
+        granted = {
+            each.version: each.appended for each in self.hold_events if each.kind == "acquired"
+        }
+        for moment in self.hold_events:
             if moment.kind != "expired" or (moment.name, moment.owner) in unsure:
                 continue
             since = granted.get(moment.version, 0)
@@ -323,9 +325,9 @@ class History:
 
     def _check_linearizable(self, final: Holds, now: int) -> None:
         by_key: dict[LockName, list[Step]] = {name: [] for name in self.keys}
-        promoted = {each.version for each in self.moments if each.kind == "acquired"}
+        promoted = {each.version for each in self.hold_events if each.kind == "acquired"}
         asked: dict[tuple[bytes, bytes], int] = {}
-        for call in self._told_by_the_log():
+        for call in self._calls_with_log_outcomes():
             if isinstance(call.result, Granted) and call.result.version in promoted:
                 if tag_of(call.command) in self.promoted:
                     continue  # granted from the queue: added as a moment below
@@ -334,9 +336,9 @@ class History:
                     first = asked.setdefault((step.owner, step.request), step.invoked)
                     step = step._replace(invoked=first)  # the reply may date from an earlier try
                 asked.setdefault((step.owner, step.request), step.invoked)
-                if step.reply != ("not set",) or not self.has_lines:
+                if step.reply != ("not set",) or not self.has_queues:
                     by_key[name].append(step)
-        for moment in self.moments:
+        for moment in self.hold_events:
             kind = "promote" if moment.kind == "acquired" else "expire"
             step = Step(
                 kind,
@@ -350,23 +352,23 @@ class History:
             by_key[moment.name].append(step)
         for name in self.keys:
             by_key[name].append(Step("get", now, now, reply=("info", *final.get(name, ()))))
-            explained = explain(by_key[name])
+            explained = is_linearizable(by_key[name])
             self.checked += 1
             if explained is None:
-                self.unknown += 1
+                self.undecided += 1
             elif not explained:
-                raise Violation(f"{name!r} is not linearizable:\n{table(by_key[name])}")
+                raise Violation(f"{name!r} is not linearizable:\n{format_steps(by_key[name])}")
 
-    def _told_by_the_log(self) -> Iterator[Call]:
+    def _calls_with_log_outcomes(self) -> Iterator[Call]:
         """Yield the calls that may have taken effect.
 
         An unanswered call that is tagged and was sent once gets its outcome from the log, which shortens the
         search.
         """
-        sent = Counter(tag_of(call.command) for call in self.calls if not call.is_refused)
+        sent = Counter(tag_of(call.command) for call in self.calls if not call.is_rejected)
         for call in self.calls:
             tag = tag_of(call.command)
-            if call.is_refused:
+            if call.is_rejected:
                 continue
             if call.is_answered or tag is None or sent[tag] > 1:
                 yield call
@@ -399,7 +401,7 @@ def steps_of(call: Call, keys: list[LockName]) -> list[tuple[LockName, Step]]:
         common["after"] = call.previous.number
     match command:
         case Acquire() | AcquireAll():
-            if answered and not _says_something(command, result):
+            if answered and not _describes_hold(command, result):
                 return []
             common |= {"owner": command.owner, "request": command.request}
             common |= {"hold": kind_of(command), "reply": reply_of(result) if answered else None}
@@ -412,7 +414,7 @@ def steps_of(call: Call, keys: list[LockName]) -> list[tuple[LockName, Step]]:
             owner = b"" if isinstance(command, Break) else command.owner
             step = Step(kind, owner=owner, version=command.version, reply=reply, **common)
             return [(command.name, step)]
-        case KeepAlive() if isinstance(result, Kept) and result.lost is not None:
+        case KeepAlive() if isinstance(result, KeepAliveResult) and result.lost is not None:
             return [
                 (name, Step("keep", owner=command.owner, version=version,
                             reply=("lost" if name in result.lost else "kept",), **common))
@@ -420,7 +422,7 @@ def steps_of(call: Call, keys: list[LockName]) -> list[tuple[LockName, Step]]:
             ]  # fmt: skip
         case GetLock() if answered:
             return [(command.name, Step("get", reply=_info(result), **common))]
-        case CheckVersion() if answered:
+        case CheckFencingToken() if answered:
             step = Step("check", version=command.version, reply=(result,), **common)
             return [(command.name, step)]
         case ListLocks() if isinstance(result, LockPage):
@@ -436,7 +438,7 @@ def steps_of(call: Call, keys: list[LockName]) -> list[tuple[LockName, Step]]:
     ]
 
 
-def _says_something(command: Acquire | AcquireAll, result: Any) -> bool:
+def _describes_hold(command: Acquire | AcquireAll, result: Any) -> bool:
     """Return whether the reply describes a specific hold at the time of the reply.
 
     A rejection of a multi-lock acquire does not say which lock was held or lost. A rejection may also name a
@@ -460,7 +462,9 @@ def kind_of(command: Operation | Query) -> Kind:
     options = options_of(command)
     permits = options.permits if options.limit else 1
     closes = options.at_least_ms > 0
-    return Kind(options.shared, options.limit, permits, options.reentrant, options.numbered, closes)
+    return Kind(
+        options.shared, options.limit, permits, options.reentrant, options.wants_slot, closes
+    )
 
 
 def reply_of(result: Any) -> tuple[Any, ...]:
@@ -480,7 +484,7 @@ def _info(result: LockInfo | None) -> tuple[Any, ...]:
     return ("info", *(each for hold in result.holders for each in (hold.owner, hold.version)))
 
 
-def table(steps: list[Step]) -> str:
+def format_steps(steps: list[Step]) -> str:
     """Format the steps as a readable table."""
     lines = [
         f"  {step.invoked / 1e6:10.6f} {step.returned / 1e6 if step.returned < NEVER else NEVER:10.6f} "

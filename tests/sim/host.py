@@ -1,9 +1,9 @@
 """A simulated machine, and the process on it that drives a real `Node` like `resplock.server.engine`.
 
-A turn calls `gather` and then processes each `Ready` (`send_now`, write, sync, `send_after_persist`,
+A turn calls `start_turn` and then processes each `Ready` (`send_now`, write, sync, `send_after_persist`,
 `advance`) until none is left or the apply budget is used up. Then it sends the replies. Input is queued while
-the process is syncing or suspended. The process can crash between any two steps; `fuse` counts down to the
-crash.
+the process is syncing or suspended. The process can crash between any two steps; `crash_countdown` counts
+down to the crash.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Any
 from resplock import __version__, levels
 from resplock.limits import HEARTBEATS_PER_ELECTION_TIMEOUT
 from resplock.node import Node, NodeSettings
-from resplock.node.replaying import Rebuilding
+from resplock.node.recovery.replay import StateRebuild
 from resplock.operations import ClientId, Operation, Query
 from resplock.raft.config import RaftConfig
 from resplock.raft.core import RaftCore
@@ -25,11 +25,11 @@ from resplock.raft.ready import Ready
 from resplock.state import snapshots
 from resplock.state.table import LockTable
 from resplock.types import Index, NodeId
-from tests.sim import ballast
-from tests.sim.asking import waits
-from tests.sim.disk import Damaged, Disk, DiskFull, SnapshotFile
+from tests.sim import canary
+from tests.sim.acl_users import PermissionGate
+from tests.sim.acquire_options import waits
+from tests.sim.disk import CorruptDisk, Disk, DiskFull, SnapshotFile
 from tests.sim.linearizable import NEVER
-from tests.sim.members import Gate
 from tests.sim.observer import Observer
 from tests.sim.transfer import Incoming
 from tests.sim.world import MS, S, Violation
@@ -43,7 +43,7 @@ UNIX_MS = 1_800_000_000_000
 VERSIONS = {levels.RELEASE_0_4: "0.4.0", levels.NEWEST: __version__}
 """The version that a release reports to its peers, by its newest feature level."""
 _MARK_SYNC = 1 * S
-_MARKS_ASKED = 300 * MS
+_WATERMARK_INTERVAL = 300 * MS
 _ROUNDS_MAX = 1_000
 _UPGRADE_AFTER_MS = 500
 
@@ -109,19 +109,19 @@ class Host:
             self.release, self.version = levels.NEWEST, __version__
             return False
         try:
-            voting_mark = self.disk.recover()
-        except Damaged as damage:
+            ack_watermark = self.disk.recover()
+        except CorruptDisk as damage:
             self.world.note(self.id, f"refuses to start: {damage} is corrupt")
             self.simulation.operator.replace(self)
             return False
         self.incarnation = self.simulation.next_incarnation()
-        lost = f", has lost entries before {voting_mark}" if voting_mark[1] else ""
+        lost = f", has lost entries before {ack_watermark}" if ack_watermark[1] else ""
         self.world.note(
             self.id,
             f"starts #{self.incarnation}: {self.disk.hard_state}, log {self.disk.first_index}.."
             f"{self.disk.last_index} behind {self.disk.snapshot.index}{lost}",
         )
-        self.process = Process(self, voting_mark)
+        self.process = Process(self, ack_watermark)
         self.process.start()
         return True
 
@@ -134,16 +134,16 @@ class Host:
         self.process = None
         process.ended_at, process.is_dead = self.world.now, True
         if power:
-            self.disk.lose_power(self.rng)
+            self.disk.power_fail(self.rng)
         else:
-            self.disk.lose_process()
+            self.disk.kill_process()
         self.simulation.process_ended(process, power)
 
 
 class Process:
     """One incarnation of a server, from start to exit."""
 
-    def __init__(self, host: Host, voting_mark: tuple[Any, Any]) -> None:
+    def __init__(self, host: Host, ack_watermark: tuple[Any, Any]) -> None:
         self.host = host
         self.id = host.id
         self.world = host.world
@@ -151,28 +151,28 @@ class Process:
         self.incarnation = host.incarnation
         self.ended_at = NEVER
         self.is_dead = False
-        self.is_busy = False
+        self.is_syncing = False
         """Whether a sync is blocking the event loop."""
-        self.is_stopped = False
+        self.is_suspended = False
         """Whether the process is suspended, as by SIGSTOP."""
-        self.fuse: int | None = None
+        self.crash_countdown: int | None = None
         """The number of steps until the process crashes, or None."""
-        self.fuse_cuts_power = False
+        self.crash_cuts_power = False
         self.connections: list[Connection] = []
         self._serial = 0
         self.position = 0
-        """The number of entries in `Safety.history` that this process has applied."""
+        """The number of entries in `SafetyChecker.history` that this process has applied."""
         self._inbox: list[tuple[Callable[..., None], tuple[Any, ...]]] = []
-        self._open: Ready | None = None
+        self._pending_ready: Ready | None = None
         self.sessions: dict[NodeId, Session] = {}
         """The open peer sessions, by peer ID."""
         self.incoming = Incoming()
         self.wants_snapshot = False
         """Whether to take a snapshot as soon as possible, as after RAFT.SNAPSHOT."""
-        self._snapshot_runs = False
-        self._turn_planned = False
-        self._digests = False
-        self._rebuilds = False
+        self._is_snapshotting = False
+        self._is_turn_scheduled = False
+        self._is_hashing = False
+        self._is_rebuilding = False
         self.started_at = self.world.now
 
         knobs = simulation.knobs
@@ -184,8 +184,8 @@ class Process:
         else:
             table = LockTable()
             table.raise_level(meta.configuration.level)
-            if self._has_ballast:
-                ballast.put_into(table)
+            if self._has_canary:
+                canary.set_key(table)
         self.release, self.version = host.release, host.version
         self.observer = Observer(self)
         simulation.safety.watch(self, table, meta)
@@ -200,7 +200,7 @@ class Process:
             knobs.redirects,
             newest_level=host.release,
             upgrade_after_ms=_UPGRADE_AFTER_MS,
-            compare_every_ms=knobs.compare_every_ms,
+            consistency_check_interval_ms=knobs.compare_every_ms,
         )
         config = RaftConfig(
             id=host.id,
@@ -208,7 +208,7 @@ class Process:
             election_ticks=HEARTBEATS_PER_ELECTION_TIMEOUT,
             lease=lease,
             tick_ms=settings.tick_ms,
-            kept_promise_ms=host.promise_ms,
+            previous_promise_ms=host.promise_ms,
             append_bytes_max=knobs.append_bytes_max,
             inflight_messages_max=knobs.inflight_messages_max,
             tail_bytes_max=knobs.tail_bytes_max,
@@ -218,15 +218,17 @@ class Process:
         if lease:
             host.promise_ms = max(host.promise_ms, config.promise_ms)
         rng = random.Random(host.rng.random())
-        self.core = core = RaftCore(config, disk, rng, Index(meta.index), voting_mark=voting_mark)
+        self.core = core = RaftCore(
+            config, disk, rng, Index(meta.index), ack_watermark=ack_watermark
+        )
         if self.version:
-            core.remember(disk.marks)
+            core.merge_watermarks(disk.ack_watermarks)
         if disk.is_stale:
             core.mark_stale()
         self.node = Node(core, table, settings, meta, self.incarnation)
-        self.node.fitness.is_copy = disk.has_copy
-        self.node.fitness.recall(disk.unapplied_from)
-        self.gate = Gate(self)
+        self.node.state_health.is_unverified_copy = disk.has_unverified_state
+        self.node.state_health.load_unapplied_from(disk.unapplied_from)
+        self.gate = PermissionGate(self)
 
     def mono_ms(self) -> int:
         return self.host.clock.mono_ms(self.world.now)
@@ -238,7 +240,7 @@ class Process:
         self.world.after(self.host.rng.randrange(10 * MS) + 1, self.call, self._tick)
         self.world.after(_MARK_SYNC, self._sync_mark)
         if self.simulation.knobs.faults.keys() & {"old-copy", "images"}:
-            self.world.after(_MARKS_ASKED, self._ask_for_marks)
+            self.world.after(_WATERMARK_INTERVAL, self._fetch_watermarks)
 
     def call(self, action: Callable[..., None], *arguments: Any) -> None:
         """Deliver an event to the process, or queue it while the process is suspended or syncing.
@@ -247,24 +249,24 @@ class Process:
         """
         if self.is_dead:
             return
-        if self.is_stopped or (self.is_busy and not self.simulation.knobs.overlaps):
+        if self.is_suspended or (self.is_syncing and not self.simulation.knobs.overlaps):
             self._inbox.append((action, arguments))
-        elif self.is_busy:
-            with_crash(self, self._take_all, ([(action, arguments)],))
+        elif self.is_syncing:
+            run_without_turn(self, self._handle_events, ([(action, arguments)],))
         else:
-            with_turn(self, action, arguments)
+            run_with_turn(self, action, arguments)
 
     def link_up(self, session: Session) -> None:
         """Handle a new peer session."""
         peer = session.peer_of(self)
-        if session.is_over or peer.is_dead:
+        if session.is_closed or peer.is_dead:
             return
         self.sessions[peer.id] = session
         self.node.member_seen(peer.host.member)
         if self.version and peer.version:
-            self.core.take_log_report(peer.host.uuid, peer.core.report_log())
+            self.core.on_log_report(peer.host.uuid, peer.core.log_report())
             self._store_staleness()
-            if self.core.has_gone_back:
+            if self.core.was_rolled_back:
                 raise Violation(f"{self.id} wrongly concludes that its own state is stale")
         # A real 0.3.0 leader rejects nothing and would crash immediately. The simulated one treats all peers
         # as 0.3.0 nodes, so it rejects the commands that crash that release.
@@ -283,14 +285,14 @@ class Process:
         self.world.after(self.simulation.knobs.tick * 1000 // rate, self.call, self._tick)
         self.node.tick(self.mono_ms())
         self._store_staleness()
-        if self.node.is_cut_off:
-            self._close_tied()
-        if self.core.has_unsynced and not self.is_busy:
-            self._begin_sync()
+        if self.node.is_partitioned:
+            self._close_onclose_connections()
+        if self.core.has_unsynced and not self.is_syncing:
+            self._start_sync()
 
     def _store_staleness(self) -> None:
-        """Persist or clear the stale flag, like `Recollection.store_staleness`."""
-        if self.core.has_forgotten:
+        """Persist or clear the stale flag, like `AckWatermarkStore.store_staleness`."""
+        if self.core.has_stale_log:
             self.host.disk.is_stale = True
         elif self.host.disk.is_stale and self.core.is_durably_caught_up:
             self.host.disk.is_stale = False
@@ -300,41 +302,41 @@ class Process:
             self.host.disk.sync_mark()
             self.world.after(_MARK_SYNC, self._sync_mark)
 
-    def _ask_for_marks(self) -> None:
+    def _fetch_watermarks(self) -> None:
         """Fetch from the leader the log positions that peers have acknowledged, and persist them."""
         if self.is_dead:
             return
-        self.world.after(_MARKS_ASKED, self._ask_for_marks)
+        self.world.after(_WATERMARK_INTERVAL, self._fetch_watermarks)
         session = self.sessions.get(self.core.leader_id) if self.core.leader_id else None
-        if session is not None and not self.is_stopped:
+        if session is not None and not self.is_suspended:
             leader = session.peer_of(self)
-            if not (leader.is_dead or leader.is_stopped):
-                self.core.remember(leader.core.report_log().marks)
-        self.host.disk.marks = self.core.report_log().marks
+            if not (leader.is_dead or leader.is_suspended):
+                self.core.merge_watermarks(leader.core.log_report().watermarks)
+        self.host.disk.ack_watermarks = self.core.log_report().watermarks
 
-    def stop(self) -> None:
+    def suspend(self) -> None:
         """Suspend the process, as with SIGSTOP."""
-        self.is_stopped = True
+        self.is_suspended = True
 
-    def go_on(self) -> None:
+    def resume(self) -> None:
         """Resume the process, as with SIGCONT. All queued events fire, sometimes with client input first."""
-        self.is_stopped = False
+        self.is_suspended = False
         if self.host.rng.random() < 0.5:
             clients = [event for event in self._inbox if event[0] == self._from_client]
             self._inbox = [event for event in self._inbox if event[0] != self._from_client]
-            self.call(self._take_all, clients)
-        if not self.is_busy:
+            self.call(self._handle_events, clients)
+        if not self.is_syncing:
             self._drain()
 
     def _drain(self) -> None:
         """Handle the queued events and run a turn."""
-        if self.is_dead or self.is_stopped:
+        if self.is_dead or self.is_suspended:
             return
         inbox, self._inbox = self._inbox, []
-        if inbox or self.node.busy or self.simulation.knobs.overlaps:
-            with_turn(self, self._take_all, (inbox,))
+        if inbox or self.node.has_pending_work or self.simulation.knobs.overlaps:
+            run_with_turn(self, self._handle_events, (inbox,))
 
-    def _take_all(self, inbox: list[tuple[Callable[..., None], tuple[Any, ...]]]) -> None:
+    def _handle_events(self, inbox: list[tuple[Callable[..., None], tuple[Any, ...]]]) -> None:
         for action, arguments in inbox:
             action(*arguments)
             self.simulation.safety.committed(self)
@@ -356,7 +358,7 @@ class Process:
         if not connection.is_open or connection.has_left:
             return
         if isinstance(command, Query):
-            self.node.ask(connection, command)
+            self.node.submit_query(connection, command)
             return
         connection.arrived(command)
         if waits(command[0]):
@@ -370,13 +372,13 @@ class Process:
 
     def _closed(self, connection: Connection) -> None:
         if connection.is_attached and not connection.has_left:
-            connection.left_at = self.world.now
+            connection.closed_at = self.world.now
             self.node.disconnect(connection.id)
 
-    def _close_tied(self) -> None:
+    def _close_onclose_connections(self) -> None:
         """Close connections with ONCLOSE holds, which a node without a leader must assume have ended."""
         for connection in list(self.connections):
-            if connection.is_tied and not connection.has_left:
+            if connection.has_onclose_holds and not connection.has_left:
                 self._closed(connection)
                 connection.abort()
 
@@ -389,10 +391,10 @@ class Process:
         self.simulation.safety.committed(self)
         last = node.core.last_index
         table = node.table
-        node.gather(self.mono_ms(), self.host.clock.unix_ms(now_us))
-        if (replaced := node.take_replaced()) is not None:
-            self._replaced(replaced)
-            if ballast.is_right(table) and not ballast.is_right(node.table):
+        node.start_turn(self.mono_ms(), self.host.clock.unix_ms(now_us))
+        if (replaced := node.take_resynced_snapshot()) is not None:
+            self._record_resync(replaced)
+            if canary.is_intact(table) and not canary.is_intact(node.table):
                 raise Violation(f"{self.id} had a correct state, but was resynced to a corrupt one")
         if node.core.last_index > last:
             self.simulation.safety.appended(self, last)
@@ -401,13 +403,13 @@ class Process:
     def _work(self) -> None:
         node = self.node
         for _ in range(_ROUNDS_MAX):
-            if not node.has_ready() or node.has_applied_enough:
-                self._answer()
+            if not node.has_ready() or node.is_apply_budget_spent:
+                self._send_replies()
                 return
             ready = node.ready()
-            self._step_done()
+            self._crash_point()
             self._send(ready.send_now)
-            self._step_done()
+            self._crash_point()
             if ready.installed is not None:
                 self._install(ready.installed)
             if ready.entries or ready.hard_state is not None or ready.sync:
@@ -425,46 +427,46 @@ class Process:
         except DiskFull:
             self.world.note(self.id, "cannot write: the disk is full")
             self._crash()
-        self._step_done()
+        self._crash_point()
         if ready.sync:
-            self._open = ready
-            self._begin_sync()
+            self._pending_ready = ready
+            self._start_sync()
         else:
             host.disk.written()
 
-    def _begin_sync(self) -> None:
+    def _start_sync(self) -> None:
         """Start a sync, which blocks the event loop."""
-        self.is_busy = True
+        self.is_syncing = True
         self.world.after(self.simulation.sync_us(self.host), self._synced)
 
     def _synced(self) -> None:
         if self.is_dead:
             return
-        if self.is_stopped:
+        if self.is_suspended:
             self.world.after(1 * MS, self._synced)
             return
         self.host.disk.sync()
-        ready, self._open = self._open, None
-        self.is_busy = False
-        with_crash(self, self._resume, (ready,))
-        if not self.is_busy:
+        ready, self._pending_ready = self._pending_ready, None
+        self.is_syncing = False
+        run_without_turn(self, self._continue_turn, (ready,))
+        if not self.is_syncing:
             self._drain()
 
-    def _resume(self, ready: Ready | None) -> None:
-        self._step_done()
+    def _continue_turn(self, ready: Ready | None) -> None:
+        self._crash_point()
         if ready is not None:
             self._finish(ready)
             self._work()
         else:
-            self.core.synced()
+            self.core.mark_synced()
             self.turn()
 
     def _finish(self, ready: Ready) -> None:
         self._send(ready.send_after_persist)
-        self._step_done()
+        self._crash_point()
         self.observer.advance(ready, self._is_late)
         self.simulation.safety.advanced(self, ready)
-        for to_id in ready.snapshots_wanted:
+        for to_id in ready.snapshot_requests:
             self._send_snapshot(to_id)
 
     def _is_late(self) -> bool:
@@ -472,16 +474,16 @@ class Process:
         run."""
         return self.simulation.knobs.applied_per_turn == 1
 
-    def _answer(self) -> None:
-        self._step_done()
-        self.gate.follow()
+    def _send_replies(self) -> None:
+        self._crash_point()
+        self.gate.refresh()
         node = self.node
-        self.host.disk.has_copy = node.fitness.is_copy
-        self.host.disk.unapplied_from = node.fitness.unapplied_from
-        if node.needs_rebuilding and not self._rebuilds:
-            self._rebuilds = True
+        self.host.disk.has_unverified_state = node.state_health.is_unverified_copy
+        self.host.disk.unapplied_from = node.state_health.unapplied_from
+        if node.needs_rebuild and not self._is_rebuilding:
+            self._is_rebuilding = True
             self.world.after(2 * MS, self.call, self._rebuild)
-        for connection, results in node.take_answers():
+        for connection, results in node.take_replies():
             if connection is not None:
                 connection.deliver(results)
         for peer, message in node.take_messages():
@@ -490,26 +492,26 @@ class Process:
         if early_campaign_ms is not None:
             self.world.after(early_campaign_ms * MS, self.call, node.core.campaign_early)
         is_due = self.wants_snapshot or node.snapshot_due
-        if is_due and node.is_between_entries and not self._snapshot_runs:
-            self._begin_snapshot()
-        for to_id in node.take_recipients():
+        if is_due and node.is_between_entries and not self._is_snapshotting:
+            self._start_snapshot()
+        for to_id in node.take_resync_recipients():
             self._send_snapshot(to_id)
-        if node.digester.is_working and not self._digests:
-            self._digests = True
-            self.world.after(1 * MS, self.call, self._digest)
+        if node.state_hasher.is_working and not self._is_hashing:
+            self._is_hashing = True
+            self.world.after(1 * MS, self.call, self._hash_slice)
         if self.simulation.knobs.piece_pause and node.has_long_entry:
             self._pause_after_piece()
-        if node.busy and not self._turn_planned:
-            self._turn_planned = True
+        if node.has_pending_work and not self._is_turn_scheduled:
+            self._is_turn_scheduled = True
             self.world.after(50, self.call, self._turn_again)
 
     def _pause_after_piece(self) -> None:
-        if not self.simulation.faults.is_over:
-            self.stop()
-            self.world.after(self.simulation.knobs.piece_pause, self.go_on)
+        if not self.simulation.faults.is_stopped:
+            self.suspend()
+            self.world.after(self.simulation.knobs.piece_pause, self.resume)
 
     @property
-    def _has_ballast(self) -> bool:
+    def _has_canary(self) -> bool:
         knobs = self.simulation.knobs
         return "corrupt" in knobs.faults or knobs.has_failures
 
@@ -523,27 +525,27 @@ class Process:
         else:
             table = LockTable()
             table.raise_level(meta.configuration.level)
-            ballast.put_into(table)
+            canary.set_key(table)
         self.simulation.safety.watch(self, table, meta)
-        self._go_on_rebuilding(self.node.rebuild(table, meta.index))
+        self._continue_rebuild(self.node.start_rebuild(table, meta.index))
 
-    def _go_on_rebuilding(self, rebuilding: Rebuilding) -> None:
+    def _continue_rebuild(self, rebuilding: StateRebuild) -> None:
         if rebuilding.work(lambda: self.host.rng.random() < 0.2):
-            self._rebuilds = False
-            self.node.rebuilt(rebuilding)
+            self._is_rebuilding = False
+            self.node.finish_rebuild(rebuilding)
             self.world.note(
                 self.id, f"has rebuilt its state machine through {self.core.applied_index}"
             )
         else:
-            self.world.after(1 * MS, self.call, self._go_on_rebuilding, rebuilding)
+            self.world.after(1 * MS, self.call, self._continue_rebuild, rebuilding)
 
-    def _digest(self) -> None:
+    def _hash_slice(self) -> None:
         """Hash one slice of the state machine, between commands."""
-        self._digests = False
-        self.node.digester.work(lambda: True)
+        self._is_hashing = False
+        self.node.state_hasher.work(lambda: True)
 
     def _turn_again(self) -> None:
-        self._turn_planned = False
+        self._is_turn_scheduled = False
 
     def _send(self, outgoing: Sequence[Message]) -> None:
         network = self.simulation.network
@@ -551,12 +553,12 @@ class Process:
             self.simulation.safety.sent(self, message)
             network.send(self, message)
 
-    def _step_done(self) -> None:
+    def _crash_point(self) -> None:
         """Mark a crash point, and crash if the fuse has run out."""
-        if self.fuse is not None:
-            self.fuse -= 1
-            if self.fuse <= 0:
-                self._crash(self.fuse_cuts_power)
+        if self.crash_countdown is not None:
+            self.crash_countdown -= 1
+            if self.crash_countdown <= 0:
+                self._crash(self.crash_cuts_power)
 
     def _crash(self, power: bool = False) -> None:
         self.host.kill(power)
@@ -564,10 +566,10 @@ class Process:
 
     # --- snapshots --------------------------------------------------------------------------------
 
-    def _begin_snapshot(self) -> None:
+    def _start_snapshot(self) -> None:
         """Freeze the state machine, encode it between commands, and then store the file."""
-        self._snapshot_runs, self.wants_snapshot = True, False
-        meta, snapshot = self.node.begin_snapshot()
+        self._is_snapshotting, self.wants_snapshot = True, False
+        meta, snapshot = self.node.start_snapshot()
         self.world.after(1 * MS, self.call, self._encode_snapshot, meta, snapshot, [])
 
     def _encode_snapshot(
@@ -582,13 +584,13 @@ class Process:
         self.world.after(delay, self.call, self._snapshot_written, meta, chunks)
 
     def _snapshot_written(self, meta: SnapshotMeta, chunks: list[bytes]) -> None:
-        self._snapshot_runs = False
+        self._is_snapshotting = False
         disk = self.host.disk
         if meta.index <= disk.snapshot.index:
             return  # a newer one was installed meanwhile
         self._store(SnapshotFile(meta, chunks))
-        self._step_done()
-        disk.drop_through(meta, through=self.node.dispensable)
+        self._crash_point()
+        disk.compact_through(meta, through=self.node.compactable_index)
         self.node.snapshot_taken(meta, sum(map(len, chunks)))
 
     def _store(self, file: SnapshotFile) -> None:
@@ -600,11 +602,11 @@ class Process:
 
     def receive_snapshot(self, file: SnapshotFile) -> None:
         """Store and load a complete snapshot from the leader."""
-        disk, fitness = self.host.disk, self.node.fitness
+        disk, state_health = self.host.disk, self.node.state_health
         disk.level = max(disk.level, file.meta.configuration.level)
-        disk.has_copy = fitness.is_copy = True
+        disk.has_unverified_state = state_health.is_unverified_copy = True
         self._store(file)
-        self._step_done()
+        self._crash_point()
         table = snapshots.restore(iter(file.chunks))
         self.simulation.safety.watch(self, table, file.meta)
         self.world.note(self.id, f"received the snapshot at {file.meta.index}")
@@ -614,33 +616,33 @@ class Process:
         if not self.node.may_send_snapshot:
             self.core.report_snapshot(to_id, Index(0), False)
         else:
-            self.simulation.transfers.begin(self, to_id)
+            self.simulation.transfers.start(self, to_id)
 
-    def _replaced(self, meta: SnapshotMeta) -> None:
+    def _record_resync(self, meta: SnapshotMeta) -> None:
         """Record a resync, which replaces the state machine but keeps the log."""
         self.world.note(self.id, f"has resynced from the snapshot at {meta.index}")
-        self.host.disk.replaced(meta)
+        self.host.disk.record_resync(meta)
         self.simulation.safety.installed(self, meta)
 
     def _install(self, meta: SnapshotMeta) -> None:
         self.host.disk.install(meta)
-        self._step_done()
+        self._crash_point()
         self.simulation.safety.installed(self, meta)
 
 
-def with_turn(
+def run_with_turn(
     process: Process, action: Callable[..., None], arguments: tuple[Any, ...] = ()
 ) -> None:
     """Handle an event, and then run a turn."""
     try:
         action(*arguments)
-        if not process.is_busy:
+        if not process.is_syncing:
             process.turn()
     except Exception as error:  # noqa: BLE001
         _crashed(process, error)
 
 
-def with_crash(
+def run_without_turn(
     process: Process, action: Callable[..., None], arguments: tuple[Any, ...] = ()
 ) -> None:
     """Run `action` without starting a turn, and handle a crash in it."""

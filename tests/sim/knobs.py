@@ -33,20 +33,20 @@ FAULTS = {
 }
 """The general fault kinds, each with its base mean interval."""
 
-UPDATE_EVERY = 3 * S
+UPGRADE_INTERVAL = 3 * S
 """The mean interval between upgrades or rollbacks, in runs that start with an old release."""
 
-COPY_EVERY = 2 * S
-"""The mean interval between restores of one machine's stale disk image. See `draw_copies`."""
+STALE_DISK_INTERVAL = 2 * S
+"""The mean interval between restores of one machine's stale disk image. See `draw_stale_disk`."""
 
-IMAGES_EVERY = 6 * S
-"""The mean interval between restarts of several machines from disk images. See `draw_images`."""
+DISK_IMAGES_INTERVAL = 6 * S
+"""The mean interval between restarts of several machines from disk images. See `draw_disk_images`."""
 
-CORRUPT_EVERY = 3 * S
-"""The mean interval between corruptions of a replica. See `draw_comparisons`."""
+CORRUPTION_INTERVAL = 3 * S
+"""The mean interval between corruptions of a replica. See `draw_consistency_checks`."""
 
-SEVER_EVERY = 4 * S
-"""The mean interval between isolations of the leader. See `draw_tries`."""
+ISOLATION_INTERVAL = 4 * S
+"""The mean interval between isolations of the leader. See `draw_leader_isolation`."""
 
 REORDERED_INFLIGHT_MAX = 16
 """The largest replication window in a run that reorders messages and sends one entry per message.
@@ -126,7 +126,7 @@ class Knobs:
     vanishes: float = 0.0
     """The probability per action that a client disconnects and forgets its holds."""
 
-    # queues and lock types, mostly as probabilities per acquire (see `draw_line`)
+    # queues and lock types, mostly as probabilities per acquire (see `draw_queues`)
     waits: float = 0.0
     enqueues: float = 0.0
     wait_ms: tuple[int, ...] = (300, 2_000, 5_000)
@@ -156,7 +156,7 @@ class Knobs:
     """The probability that a transaction on two keys includes RENAME, COPY or MOVE."""
 
     workers: int = 0
-    """The number of producers and consumers (see `jobs`)."""
+    """The number of producers and consumers (see `queue_workers`)."""
 
     overruns: float = 0.0
     """The probability that a worker runs a script that hits a limit halfway."""
@@ -180,7 +180,7 @@ class Knobs:
     """The number of clients that use new commands during a rolling upgrade (see `pioneers`)."""
 
     has_failures: bool = False
-    """Whether some commands raise an internal error (see `failing`)."""
+    """Whether some commands raise an internal error (see `poison_commands`)."""
 
     has_skip_snapshots: bool = False
     """Whether servers snapshot and restart between a failing command and its SKIP entry (see `skips`)."""
@@ -193,13 +193,13 @@ class Knobs:
     healed: int = 20 * S
 
     @property
-    def has_lines(self) -> bool:
+    def has_queues(self) -> bool:
         """Whether clients use queues or other lock types, instead of only trying exclusive locks."""
         return self.waits > 0 or self.enqueues > 0 or self.kinds != ("exclusive",)
 
     @property
     def longest_wait(self) -> int:
-        return max(self.wait_ms) * MS if self.has_lines else 0
+        return max(self.wait_ms) * MS if self.has_queues else 0
 
     @property
     def oldest_level(self) -> int:
@@ -250,9 +250,9 @@ def draw(rng: random.Random) -> Knobs:
     return knobs
 
 
-def draw_world(world: World) -> Knobs:
+def draw_all(world: World) -> Knobs:
     """Draw all parameters for a seed, including the optional features."""
-    knobs = draw_line(world.rng("line"), draw(world.rng("knobs")))
+    knobs = draw_queues(world.rng("line"), draw(world.rng("knobs")))
     rng = world.rng("strings")
     if rng.random() < 0.5:
         strings = rng.choice((0.2, 0.5, 0.9))
@@ -261,17 +261,17 @@ def draw_world(world: World) -> Knobs:
     knobs = replace(
         knobs, applied_per_turn=rng.choice((1, 10, 500)), behind_max=rng.choice((0, 10, 10_000))
     )
-    knobs = draw_updates(world.rng("updates"), draw_tries(world.rng("tries"), knobs))
-    knobs = draw_copies(world.rng("copies"), knobs)
-    knobs = draw_spent(world.rng("spent"), knobs)
+    knobs = draw_upgrades(world.rng("updates"), draw_leader_isolation(world.rng("tries"), knobs))
+    knobs = draw_stale_disk(world.rng("copies"), knobs)
+    knobs = draw_cooldowns(world.rng("spent"), knobs)
     if knobs.lease:
         knobs = replace(knobs, has_other_settings=world.rng("settings").choice((0.0, 0.3)))
-    knobs = draw_comparisons(world.rng("comparisons"), knobs)
-    knobs = draw_failures(world.rng("failures"), knobs)
+    knobs = draw_consistency_checks(world.rng("comparisons"), knobs)
+    knobs = draw_poison_commands(world.rng("failures"), knobs)
     knobs = draw_upgrade_from_0_4(world.rng("upgrade from 0.4"), knobs)
     if knobs.has_failures:
         knobs = replace(knobs, has_skip_snapshots=world.rng("has-skip-snapshots").random() < 0.5)
-    knobs = draw_images(world.rng("has images"), knobs)
+    knobs = draw_disk_images(world.rng("has images"), knobs)
     rng = world.rng("workers")
     if knobs.is_old or rng.random() < 0.7:
         return knobs
@@ -280,11 +280,11 @@ def draw_world(world: World) -> Knobs:
     return replace(knobs, workers=rng.choice((3, 9)), members=members, libraries=libraries)
 
 
-def draw_updates(rng: random.Random, knobs: Knobs) -> Knobs:
+def draw_upgrades(rng: random.Random, knobs: Knobs) -> Knobs:
     """Sometimes add a rolling upgrade from 0.3.0 or an earlier release, with occasional rollbacks."""
     if rng.random() < 0.8:
         return knobs
-    faults = knobs.faults | {"update": int(UPDATE_EVERY * rng.choice((0.3, 1.0)))}
+    faults = knobs.faults | {"update": int(UPGRADE_INTERVAL * rng.choice((0.3, 1.0)))}
     knobs = replace(knobs, is_old=True, faults=faults)
     if rng.random() < 0.6:
         return knobs
@@ -302,36 +302,36 @@ def draw_upgrade_from_0_4(rng: random.Random, knobs: Knobs) -> Knobs:
     """Sometimes add a rolling upgrade from 0.4.0, with rollbacks."""
     if rng.random() < 0.85 or knobs.oldest_level < levels.NEWEST or knobs.has_failures:
         return knobs
-    faults = knobs.faults | {"update": int(UPDATE_EVERY * rng.choice((1, 3)))}
+    faults = knobs.faults | {"update": int(UPGRADE_INTERVAL * rng.choice((1, 3)))}
     return replace(knobs, starts_at_0_4=True, faults=faults)
 
 
-def draw_copies(rng: random.Random, knobs: Knobs) -> Knobs:
+def draw_stale_disk(rng: random.Random, knobs: Knobs) -> Knobs:
     """Sometimes add the fault that restores one machine's stale disk image."""
     if rng.random() < 0.85 or knobs.servers < 3 or knobs.is_old or knobs.is_former:
         return knobs
-    return replace(knobs, faults=knobs.faults | {"old-copy": COPY_EVERY})
+    return replace(knobs, faults=knobs.faults | {"old-copy": STALE_DISK_INTERVAL})
 
 
-def draw_images(rng: random.Random, knobs: Knobs) -> Knobs:
-    """Sometimes add the fault that restarts several machines from disk images (see `images`)."""
+def draw_disk_images(rng: random.Random, knobs: Knobs) -> Knobs:
+    """Sometimes add the fault that restarts several machines from disk images (see `disk_images`)."""
     excluded = {"membership", "wipe", "damage", "old-copy", "corrupt", "update"}
     if rng.random() < 0.8 or knobs.servers < 2 or knobs.faults.keys() & excluded:
         return knobs
     if knobs.has_failures:
         return knobs  # an image does not record which commands its server has applied since
-    return replace(knobs, faults=knobs.faults | {"images": IMAGES_EVERY})
+    return replace(knobs, faults=knobs.faults | {"images": DISK_IMAGES_INTERVAL})
 
 
-def draw_tries(rng: random.Random, knobs: Knobs) -> Knobs:
+def draw_leader_isolation(rng: random.Random, knobs: Knobs) -> Knobs:
     """Sometimes add leader isolation, with clients that still try to acquire locks on the old leader."""
     if rng.random() < 0.8:
         return knobs
-    faults = knobs.faults | {"sever": int(SEVER_EVERY * rng.choice((0.4, 1.0, 2.0)))}
+    faults = knobs.faults | {"sever": int(ISOLATION_INTERVAL * rng.choice((0.4, 1.0, 2.0)))}
     return replace(knobs, tries=rng.choice((0.3, 0.9)), faults=faults)
 
 
-def draw_comparisons(rng: random.Random, knobs: Knobs) -> Knobs:
+def draw_consistency_checks(rng: random.Random, knobs: Knobs) -> Knobs:
     """Sometimes enable consistency checks and, where recovery is guaranteed, replica corruption."""
     if rng.random() < 0.7:
         return knobs
@@ -344,11 +344,11 @@ def draw_comparisons(rng: random.Random, knobs: Knobs) -> Knobs:
     }:
         return knobs  # a node that lost its data could resync from a diverged leader
     return replace(
-        knobs, faults=knobs.faults | {"corrupt": int(CORRUPT_EVERY * rng.choice((1, 3)))}
+        knobs, faults=knobs.faults | {"corrupt": int(CORRUPTION_INTERVAL * rng.choice((1, 3)))}
     )
 
 
-def draw_failures(rng: random.Random, knobs: Knobs) -> Knobs:
+def draw_poison_commands(rng: random.Random, knobs: Knobs) -> Knobs:
     """Sometimes add commands that raise an internal error.
 
     This excludes data loss and membership changes, because a wiped or new node cannot tell whether a command
@@ -360,7 +360,7 @@ def draw_failures(rng: random.Random, knobs: Knobs) -> Knobs:
     return replace(knobs, has_failures=True)
 
 
-def draw_line(rng: random.Random, knobs: Knobs) -> Knobs:
+def draw_queues(rng: random.Random, knobs: Knobs) -> Knobs:
     """Usually enable queues, lock types and the other acquire options."""
     if rng.random() < 0.2:
         return knobs
@@ -382,9 +382,9 @@ def draw_line(rng: random.Random, knobs: Knobs) -> Knobs:
     )
 
 
-def draw_spent(rng: random.Random, knobs: Knobs) -> Knobs:
+def draw_cooldowns(rng: random.Random, knobs: Knobs) -> Knobs:
     """Sometimes add semaphore slots and minimum hold times, if all servers run the newest release."""
-    if not knobs.has_lines or knobs.oldest_level < levels.NEWEST or rng.random() < 0.4:
+    if not knobs.has_queues or knobs.oldest_level < levels.NEWEST or rng.random() < 0.4:
         return knobs
     return replace(
         knobs,

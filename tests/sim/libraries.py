@@ -15,25 +15,24 @@ from msgspec.structs import replace
 from resplock.operations import (
     Break,
     Broken,
-    Evaluate,
+    Eval,
     GetLock,
     KeepAlive,
-    Kept,
+    KeepAliveResult,
     LockInfo,
     NotHeld,
     Operation,
     Query,
     Result,
-    Scripted,
+    ScriptReply,
 )
 from resplock.types import LockName
 from tests.sim.clients import Connection, Resource
-from tests.sim.elements import Rules, answer_of
+from tests.sim.elements import CollectionLockChecker, script_reply
 from tests.sim.history import Call
 from tests.sim.library_scripts import (
     EXTEND,
     FORCE,
-    GIVE_BACK,
     GRANTING,
     HASHES,
     READ,
@@ -41,48 +40,49 @@ from tests.sim.library_scripts import (
     RENEW,
     SORTED_SETS,
     TAKE,
+    UNLOCK,
     WRITE,
     channel,
-    is_done,
+    is_success,
     latch,
 )
-from tests.sim.world import MS, Violation, chance
+from tests.sim.world import MS, Violation, exponential_delay
 
 if TYPE_CHECKING:
     from tests.sim.simulation import Simulation
 
 _TTLS_MS = (150, 400, 1_500, 5_000)
 _LATCH_TTL_MS = 4_000
-_PATIENCE = 1_000 * MS
+_TIMEOUT = 1_000 * MS
 
 
-class Calls:
+class LibraryCalls:
     """The calls of all library clients, and the checks on their replies."""
 
-    def __init__(self, rules: Rules) -> None:
+    def __init__(self, rules: CollectionLockChecker) -> None:
         self.rules = rules
         self.resources = {name: Resource() for name in (*HASHES, *SORTED_SETS)}
         self.made: list[Call] = []
 
     def call(self, command: Operation | Query, now: int) -> Call:
         """Record a call. A script gets the call number as its last argument."""
-        if isinstance(command, Evaluate):
+        if isinstance(command, Eval):
             number = b"%d" % len(self.made)
             command = replace(command, arguments=(*command.arguments, number))
         call = Call(len(self.made), 0, command, now)
         self.made.append(call)
         return call
 
-    def check_at_rest(self) -> None:
+    def check_final_state(self) -> None:
         """Check that every reply matches the log, and that no fenced update was lost."""
         for call in self.made:
             outcome = self.rules.outcomes.get(call.number)
             if outcome is not None:
-                if call.is_refused or (
-                    isinstance(call.result, Scripted) and call.result != outcome
+                if call.is_rejected or (
+                    isinstance(call.result, ScriptReply) and call.result != outcome
                 ):
                     raise Violation(f"H5: {call}, but the log has {outcome}")
-            elif isinstance(call.result, Scripted):
+            elif isinstance(call.result, ScriptReply):
                 self._check_read(call)
         for name, resource in self.resources.items():
             if resource.lost:
@@ -90,13 +90,13 @@ class Calls:
 
     def _check_read(self, call: Call) -> None:
         """H1: a reply without a log entry must be a rejection that was true at some time during the call."""
-        assert isinstance(call.command, Evaluate)
-        assert isinstance(call.result, Scripted)
+        assert isinstance(call.command, Eval)
+        assert isinstance(call.result, ScriptReply)
         script, names, owner = call.command.script, call.command.names, call.command.arguments[1]
-        answer = answer_of(call.result)
+        answer = script_reply(call.result)
         if script == RELEASE and self.rules.latches.get(names[2], (None, 0))[0] == answer:
             return
-        if is_done(script, answer):
+        if is_success(script, answer):
             raise Violation(f"H1: {call} is not in the log")
         if script in GRANTING:
             if not self.rules.was_held(names[0], owner, call.invoked, call.returned):
@@ -105,13 +105,13 @@ class Calls:
                 )
 
 
-class Program:
+class LibraryClient:
     """One client of a lock library."""
 
     def __init__(self, simulation: Simulation, number: int) -> None:
         self._simulation = simulation
         self._world = simulation.world
-        self._all = simulation.libraries
+        self._calls = simulation.libraries
         self._rng: random.Random = self._world.rng(f"libraries/{number}")
         self._owner = b"c%d" % number
         self._connection: Connection | None = None
@@ -119,45 +119,45 @@ class Program:
         """The call that is awaiting its reply."""
         self._held: LockName | None = None
         self._wants_version = False
-        self._again: Evaluate | None = None
+        self._retry: Eval | None = None
         """An unanswered release, to be retried."""
         self._turn = 0
         self._is_stopped = False
 
     def start(self) -> None:
-        self._rest()
+        self._schedule_next()
 
     def stop(self) -> None:
         self._is_stopped = True
 
-    def _rest(self) -> None:
+    def _schedule_next(self) -> None:
         self._call = None
         self._turn += 1
-        self._world.after(chance(self._rng, 120 * MS), self._act, self._turn)
+        self._world.after(exponential_delay(self._rng, 120 * MS), self._act, self._turn)
 
     def _act(self, turn: int) -> None:
         if turn != self._turn or self._is_stopped:
             return
         connection = self._connected()
         if connection is None:
-            self._rest()
+            self._schedule_next()
             return
-        self._call = self._all.call(self._choose(), self._world.now)
+        self._call = self._calls.call(self._choose(), self._world.now)
         connection.send([self._call])
         self._turn += 1
-        self._world.after(_PATIENCE, self._give_up, self._turn)
+        self._world.after(_TIMEOUT, self._on_timeout, self._turn)
 
     def _connected(self) -> Connection | None:
         """Return a connection to a running process, occasionally switching to another."""
         processes = self._simulation.processes()
         connection = self._connection
         if connection is None or connection.process.is_dead or self._rng.random() < 0.05:
-            self._leave()
+            self._disconnect()
             if processes:
                 self._connection = Connection(self, self._rng.choice(processes))
         return self._connection
 
-    def _leave(self) -> None:
+    def _disconnect(self) -> None:
         if self._connection is not None:
             self._connection.close()
             self._connection = None
@@ -166,8 +166,8 @@ class Program:
 
     def _choose(self) -> Operation | Query:
         rng = self._rng
-        if self._again is not None:
-            again, self._again = self._again, None
+        if self._retry is not None:
+            again, self._retry = self._retry, None
             return again
         if self._held is None:
             name = rng.choice((*HASHES, *SORTED_SETS))
@@ -175,41 +175,41 @@ class Program:
             if dice < 0.02:
                 return Break(name)
             if dice < 0.04 and name in HASHES:
-                return Evaluate(FORCE, (name, channel(name)), (b"0", self._owner))
-            return self._take(name)
+                return Eval(FORCE, (name, channel(name)), (b"0", self._owner))
+            return self._acquire(name)
         if self._wants_version:
             self._wants_version = False
             return GetLock(self._held)
         dice = rng.random()
         if dice < 0.15:
-            return self._take(self._held)
+            return self._acquire(self._held)
         if dice < 0.45:
             script = RENEW if self._held in HASHES else EXTEND
-            return Evaluate(script, (self._held,), (self._ttl(), self._owner))
+            return Eval(script, (self._held,), (self._ttl(), self._owner))
         if dice < 0.5:
             return KeepAlive(self._owner, 20_000)  # must not renew hashes or sorted sets
         if dice < 0.6:
-            self._forget()
+            self._change_owner()
             return GetLock(rng.choice(HASHES))
         return self._release(self._held)
 
     def _ttl(self) -> bytes:
         return b"%d" % self._rng.choice(_TTLS_MS)
 
-    def _take(self, name: LockName) -> Evaluate:
+    def _acquire(self, name: LockName) -> Eval:
         script = TAKE
         if name in SORTED_SETS:
             script = WRITE if self._rng.random() < 0.5 else READ
-        return Evaluate(script, (name,), (self._ttl(), self._owner))
+        return Eval(script, (name,), (self._ttl(), self._owner))
 
-    def _release(self, name: LockName) -> Evaluate:
+    def _release(self, name: LockName) -> Eval:
         if name in SORTED_SETS:
-            return Evaluate(GIVE_BACK, (name,), (b"0", self._owner))
-        keys = name, channel(name), latch(len(self._all.made))
+            return Eval(UNLOCK, (name,), (b"0", self._owner))
+        keys = name, channel(name), latch(len(self._calls.made))
         words = b"0", self._ttl(), self._owner, b"PUBLISH", b"%d" % _LATCH_TTL_MS
-        return Evaluate(RELEASE, keys, words)
+        return Eval(RELEASE, keys, words)
 
-    def _forget(self) -> None:
+    def _change_owner(self) -> None:
         """Switch to a new owner name, and leave the current lock to expire."""
         self._held, self._wants_version = None, False
         self._owner += b"'"
@@ -222,53 +222,53 @@ class Program:
         call.result, call.returned = result, self._world.now
         if call is not self._call:
             return
-        if isinstance(result, Scripted) and isinstance(call.command, Evaluate):
-            self._learn(call.command, answer_of(result))
+        if isinstance(result, ScriptReply) and isinstance(call.command, Eval):
+            self._process_reply(call.command, script_reply(result))
         elif isinstance(result, LockInfo) and result.owner == self._owner:
-            self._use(result)
-        elif not isinstance(result, LockInfo | Kept | Broken | NotHeld | None):
-            self._doubt(call)
-            self._leave()
-        self._rest()
+            self._use_resource(result)
+        elif not isinstance(result, LockInfo | KeepAliveResult | Broken | NotHeld | None):
+            self._handle_in_doubt(call)
+            self._disconnect()
+        self._schedule_next()
 
-    def _learn(self, command: Evaluate, answer: int | None) -> None:
-        script, was_done = command.script, is_done(command.script, answer)
+    def _process_reply(self, command: Eval, answer: int | None) -> None:
+        script, was_done = command.script, is_success(command.script, answer)
         if script in GRANTING:
             if was_done:
                 self._wants_version = self._held is None and script != READ
                 self._held = command.names[0]
         elif script == RELEASE:
             self._held = self._held if answer == 0 else None
-        elif script == GIVE_BACK or not was_done:
+        elif script == UNLOCK or not was_done:
             self._held = None
 
-    def _use(self, info: LockInfo) -> None:
+    def _use_resource(self, info: LockInfo) -> None:
         """Read the lock's resource, and write it back after a random delay, even if the lock is lost."""
-        if not self._all.rules.knows(info.name, self._owner, info.version):
+        if not self._calls.rules.has_existed(info.name, self._owner, info.version):
             raise Violation(f"H2: {info} has a fencing token that was never granted")
-        resource = self._all.resources[info.name]
+        resource = self._calls.resources[info.name]
         read = resource.read(info.version)
         if read is not None:
-            takes = chance(self._rng, 100 * MS)
+            takes = exponential_delay(self._rng, 100 * MS)
             self._world.after(takes, resource.write, info.version, read)
 
-    def _doubt(self, call: Call) -> None:
+    def _handle_in_doubt(self, call: Call) -> None:
         """Handle an unknown outcome: retry a release, and otherwise leave the lock to expire."""
         command = call.command
-        if isinstance(command, Evaluate) and command.script == RELEASE:
-            self._again = replace(command, arguments=command.arguments[:-1])
-        elif isinstance(command, Evaluate):
-            self._forget()
+        if isinstance(command, Eval) and command.script == RELEASE:
+            self._retry = replace(command, arguments=command.arguments[:-1])
+        elif isinstance(command, Eval):
+            self._change_owner()
 
-    def _give_up(self, turn: int) -> None:
+    def _on_timeout(self, turn: int) -> None:
         if turn == self._turn and self._call is not None:
-            self._leave()
-            self._doubt(self._call)
-            self._rest()
+            self._disconnect()
+            self._handle_in_doubt(self._call)
+            self._schedule_next()
 
     def disconnected(self) -> None:
         """Treat any pending call as in doubt."""
         self._connection = None
         if self._call is not None:
-            self._doubt(self._call)
-            self._rest()
+            self._handle_in_doubt(self._call)
+            self._schedule_next()

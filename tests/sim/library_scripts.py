@@ -11,8 +11,8 @@ from resplock.types import LockName, key_of, lock_name
 
 # --- Redisson: a hash field is its owner's hold count ---------------------------------------------
 
-TAKE = native_hashes.TAKE.encode()
-RELEASE = native_hashes.RELEASE.encode()
+TAKE = native_hashes.ACQUIRE_SCRIPT.encode()
+RELEASE = native_hashes.RELEASE_SCRIPT.encode()
 RENEW = b"""
     if redis.call('hexists', KEYS[1], ARGV[2]) == 1 then
         redis.call('pexpire', KEYS[1], ARGV[1])
@@ -27,7 +27,7 @@ FORCE = b"""
     end
     return 0
 """
-OF_HASHES = {TAKE: "take", RELEASE: "release", RENEW: "renew", FORCE: "force"}
+HASH_SCRIPTS = {TAKE: "take", RELEASE: "release", RENEW: "renew", FORCE: "force"}
 
 # --- Symfony: a member's score is its deadline ----------------------------------------------------
 
@@ -76,20 +76,20 @@ EXTEND = b"\n".join(
         _END,
     ]
 )
-GIVE_BACK = b"\n".join(
+UNLOCK = b"\n".join(
     [
         *(_NOW, b"if not redis.call('zscore', KEYS[1], ARGV[2]) then return -now end"),
         *(b"redis.call('zrem', KEYS[1], ARGV[2], '__write__')", _END),
     ]
 )
-OF_SORTED_SETS = {WRITE: "write", READ: "read", EXTEND: "extend", GIVE_BACK: "give back"}
+SORTED_SET_SCRIPTS = {WRITE: "write", READ: "read", EXTEND: "extend", UNLOCK: "give back"}
 """Each of these scripts returns the TIME that it used, in milliseconds, negated if it was rejected."""
 
-NAMES = OF_HASHES | OF_SORTED_SETS
+NAMES = HASH_SCRIPTS | SORTED_SET_SCRIPTS
 GRANTING = (TAKE, WRITE, READ)
 
 
-def is_done(script: bytes, answer: int | None) -> bool:
+def is_success(script: bytes, answer: int | None) -> bool:
     """Return whether a script's reply indicates success."""
     if script == TAKE:
         return answer is None
@@ -113,6 +113,6 @@ def channel(name: LockName) -> LockName:
     return LockName(name[:1] + b"released:" + key_of(name))
 
 
-def is_of_library(name: LockName) -> bool:
+def is_library_key(name: LockName) -> bool:
     """Return whether a key belongs to the library workload."""
     return name in HASHES or name in SORTED_SETS or name.startswith(_LATCH)

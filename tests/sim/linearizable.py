@@ -19,7 +19,7 @@ from typing import Any, NamedTuple
 
 NEVER = 1 << 60
 """The return time of a call that never returned."""
-EARLY = 2_000
+EXPIRY_TOLERANCE_US = 2_000
 """How early an expiration may appear, in microseconds, because timestamps are whole milliseconds."""
 STEPS_MAX = 30_000
 """The number of search steps after which a history is undecided."""
@@ -42,7 +42,7 @@ EXCLUSIVE = Kind()
 
 
 class Step(NamedTuple):
-    """One step in a lock's history. `RULES` lists the possible replies."""
+    """One step in a lock's history. `TRANSITIONS` lists the possible replies."""
 
     kind: str
     invoked: int
@@ -88,14 +88,14 @@ FREE = State()
 UNSEEN = 0
 
 
-def _of(state: State, owner: bytes) -> Hold | None:
+def _hold_of(state: State, owner: bytes) -> Hold | None:
     for hold in state.holds:
         if hold.owner == owner:
             return hold
     return None
 
 
-def _fits(state: State, kind: Kind) -> bool:
+def _is_compatible(state: State, kind: Kind) -> bool:
     """Return whether a new hold of this type is compatible with the current holds."""
     if not state.holds:
         return True
@@ -122,9 +122,9 @@ def _changed(state: State, old: Hold, new: Hold | None) -> State:
     return state._replace(holds=tuple(hold for hold in holds if hold is not None))
 
 
-def _is(state: State, owner: bytes, version: int) -> State | None:
+def _assume_token(state: State, owner: bytes, version: int) -> State | None:
     """Return the state refined so that `owner` holds token `version`, or None if that is impossible."""
-    hold = _of(state, owner)
+    hold = _hold_of(state, owner)
     if hold is None:
         return None
     if hold.version != UNSEEN:
@@ -146,7 +146,7 @@ def _acquire(state: State, step: Step) -> State | None:
     key = step.owner + b"/" + step.request
     for known, earlier in state.remembered:
         if known == key:
-            return _again(state, step, earlier)
+            return _repeat_request(state, step, earlier)
     found = _take(state, step)
     if found is None:
         return None
@@ -155,15 +155,15 @@ def _acquire(state: State, step: Step) -> State | None:
 
 
 def _unseen_reply(state: State, step: Step) -> tuple[Any, ...]:
-    mine = _of(state, step.owner)
+    mine = _hold_of(state, step.owner)
     if mine is not None:
         return ("granted", mine.version)
-    if _fits(state, step.hold):
+    if _is_compatible(state, step.hold):
         return ("granted", UNSEEN)
     return ("held", state.holds[0].owner, state.holds[0].version)
 
 
-def _again(state: State, step: Step, earlier: tuple[Any, ...]) -> State | None:
+def _repeat_request(state: State, step: Step, earlier: tuple[Any, ...]) -> State | None:
     """Handle a repeated REQUEST, which gets the original reply unless the hold has ended."""
     reply = step.reply
     if reply is None:
@@ -172,7 +172,9 @@ def _again(state: State, step: Step, earlier: tuple[Any, ...]) -> State | None:
         same = reply[0] == "held" and earlier[1] == reply[1]
         return state if same and earlier[2] in (UNSEEN, reply[2]) else None
     if reply[0] == "granted":
-        return _is(state, step.owner, reply[1]) if earlier[1] in (UNSEEN, reply[1]) else None
+        return (
+            _assume_token(state, step.owner, reply[1]) if earlier[1] in (UNSEEN, reply[1]) else None
+        )
     if reply[0] == "lost" and earlier[1] in (UNSEEN, reply[1]):
         return _lost(state, step)
     return None
@@ -181,26 +183,26 @@ def _again(state: State, step: Step, earlier: tuple[Any, ...]) -> State | None:
 def _lost(state: State, step: Step) -> State | None:
     assert step.reply is not None
     # The owner may hold the lock again. A grant that no client saw still has a token above its floor.
-    return state if _is(state, step.owner, step.reply[1]) is None else None
+    return state if _assume_token(state, step.owner, step.reply[1]) is None else None
 
 
 def _take(state: State, step: Step) -> State | None:
     reply = step.reply
-    mine = _of(state, step.owner)
+    mine = _hold_of(state, step.owner)
     if reply is None:
         if mine is not None:
             return _counted(state, mine, step)
-        return _added(state, step, UNSEEN) if _fits(state, step.hold) else state
+        return _added(state, step, UNSEEN) if _is_compatible(state, step.hold) else state
     match reply[0]:
         case "granted" if mine is not None:
-            found = _is(state, step.owner, reply[1])
-            known = _of(found, step.owner) if found is not None else None
+            found = _assume_token(state, step.owner, reply[1])
+            known = _hold_of(found, step.owner) if found is not None else None
             return _counted(found, known, step) if found is not None and known else None
         case "granted":
-            fits = _fits(state, step.hold) and reply[1] > state.last
+            fits = _is_compatible(state, step.hold) and reply[1] > state.last
             return _added(state, step, reply[1]) if fits else None
         case "held" | "timedout":
-            return _is(state, reply[1], reply[2]) if mine is None else None
+            return _assume_token(state, reply[1], reply[2]) if mine is None else None
         case "lost":
             return _lost(state, step)
     return None
@@ -219,29 +221,29 @@ def _on_hold(state: State, step: Step) -> tuple[State | None, bool]:
     An explicit fencing token never matches an unseen grant, because the owner got it from an earlier grant.
     """
     reply = step.reply
-    mine = _of(state, step.owner)
+    mine = _hold_of(state, step.owner)
     if reply is None:
         return state, mine is not None and step.version in (0, mine.version)
     match reply[0]:
         case "notheld":
             return (state if not state.holds else None), False
         case "notowner":
-            return (None if mine else _is(state, reply[1], reply[2])), False
+            return (None if mine else _assume_token(state, reply[1], reply[2])), False
         case "stale":
-            found = _is(state, step.owner, reply[1])
+            found = _assume_token(state, step.owner, reply[1])
             return (found if step.version not in (0, reply[1]) else None), False
         case "released" if _releases_again(state, step):
             return state, False
         case "released" if mine:
-            return (_is(state, step.owner, step.version) if step.version else state), True
+            return (_assume_token(state, step.owner, step.version) if step.version else state), True
         case "renewed" if mine and step.version in (0, reply[1]):
-            return _is(state, step.owner, reply[1]), True
+            return _assume_token(state, step.owner, reply[1]), True
     return None, False
 
 
 def _releases_again(state: State, step: Step) -> bool:
     """Return whether the step targets a hold that was already released."""
-    mine = _of(state, step.owner)
+    mine = _hold_of(state, step.owner)
     if mine is not None and step.version in (0, UNSEEN, mine.version):
         return False
     return any(
@@ -251,7 +253,7 @@ def _releases_again(state: State, step: Step) -> bool:
 
 def _release(state: State, step: Step) -> State | None:
     found, took_effect = _on_hold(state, step)
-    mine = _of(found, step.owner) if found is not None else None
+    mine = _hold_of(found, step.owner) if found is not None else None
     if found is None or mine is None or not took_effect:
         return found
     left = mine.count - 1
@@ -265,7 +267,7 @@ def _release(state: State, step: Step) -> State | None:
 
 def _renew(state: State, step: Step) -> State | None:
     found, took_effect = _on_hold(state, step)
-    mine = _of(found, step.owner) if found is not None else None
+    mine = _hold_of(found, step.owner) if found is not None else None
     if found is None or mine is None or not took_effect:
         return found
     return _changed(found, mine, mine._replace(until=_end_of(step)))
@@ -283,10 +285,10 @@ def _break(state: State, step: Step) -> State | None:
         case "broken" if not reply[2]:  # the hold had already ended
             return state if step.version or not state.holds else None
         case "broken" if step.version in (0, reply[2]):
-            found = _is(state, reply[1], reply[2])
+            found = _assume_token(state, reply[1], reply[2])
             return _without(found, step.version) if found is not None else None
         case "stale" if step.version not in (0, reply[1]) and state.holds:
-            return _is(state, state.holds[0].owner, reply[1])
+            return _assume_token(state, state.holds[0].owner, reply[1])
     return None
 
 
@@ -297,10 +299,10 @@ def _without(state: State, version: int) -> State:
 
 
 def _keep(state: State, step: Step) -> State | None:
-    holds = _is(state, step.owner, step.version)
+    holds = _assume_token(state, step.owner, step.version)
     if step.reply == ("kept",):
         return holds
-    mine = _of(state, step.owner)
+    mine = _hold_of(state, step.owner)
     return state if holds is None or mine is None or mine.version == UNSEEN else None
 
 
@@ -311,28 +313,32 @@ def _get(state: State, step: Step) -> State | None:
         return None
     found: State | None = state
     for owner, version in zip(told[::2], told[1::2], strict=True):
-        found = _is(found, owner, version) if found is not None else None
+        found = _assume_token(found, owner, version) if found is not None else None
     return found
 
 
 def _check(state: State, step: Step) -> State | None:
     current = [hold for hold in state.holds if hold.version in (UNSEEN, step.version)]
     if step.reply == (1,):
-        return _is(state, current[0].owner, step.version) if current else None
+        return _assume_token(state, current[0].owner, step.version) if current else None
     return state if all(hold.version == UNSEEN for hold in current) else None
 
 
 def _expire(state: State, step: Step) -> State | None:
     owners = [step.owner] if step.owner else [hold.owner for hold in state.holds]
     for owner in owners:
-        found = _is(state, owner, step.version)
+        found = _assume_token(state, owner, step.version)
         if found is not None:
             return _without(found, step.version)
     return None
 
 
 def _promote(state: State, step: Step) -> State | None:
-    if _of(state, step.owner) or not _fits(state, step.hold) or step.version <= state.last:
+    if (
+        _hold_of(state, step.owner)
+        or not _is_compatible(state, step.hold)
+        or step.version <= state.last
+    ):
         return None
     found = _added(state, step, step.version)
     if not step.request:
@@ -344,20 +350,20 @@ def _promote(state: State, step: Step) -> State | None:
 # --- the lock as a string key, whose value is the owner of an exclusive hold ----------------------
 
 
-def _is_key_of_several(state: State) -> bool:
+def _has_no_single_value(state: State) -> bool:
     """Return whether the lock is shared or a semaphore, and so has no single value."""
     return bool(state.holds) and (state.holds[0].kind.shared or state.holds[0].kind.limit > 0)
 
 
 def _put(state: State, step: Step) -> State:
     """Set the key. The same value keeps the hold and its fencing token; another value is a new grant."""
-    if _of(state, step.owner) is not None:
+    if _hold_of(state, step.owner) is not None:
         return state
     return _added(state._replace(holds=()), step, UNSEEN)
 
 
 def _set(state: State, step: Step) -> State | None:
-    is_wrong = _is_key_of_several(state)
+    is_wrong = _has_no_single_value(state)
     if step.reply is None:
         return state if is_wrong else _put(state, step)
     if step.reply == ("wrong type",):
@@ -365,9 +371,9 @@ def _set(state: State, step: Step) -> State | None:
     return None if is_wrong else _put(state, step)
 
 
-def _set_anew(state: State, step: Step) -> State | None:
+def _set_from_key(state: State, step: Step) -> State | None:
     """Set the key from another key (RENAME, COPY), which is a new grant even if the value is the same."""
-    return None if _is_key_of_several(state) else _put(state._replace(holds=()), step)
+    return None if _has_no_single_value(state) else _put(state._replace(holds=()), step)
 
 
 def _set_nx(state: State, step: Step) -> State | None:
@@ -390,10 +396,10 @@ def _has_value(state: State, owner: bytes) -> bool:
     """Return whether the key exists and, if `owner` is not empty, has that value."""
     if not owner:
         return bool(state.holds)
-    return not _is_key_of_several(state) and _of(state, owner) is not None
+    return not _has_no_single_value(state) and _hold_of(state, owner) is not None
 
 
-def _look(state: State, step: Step) -> State | None:
+def _read(state: State, step: Step) -> State | None:
     match step.reply:
         case ("nothing",):
             fits = not _has_value(state, step.owner)
@@ -402,18 +408,18 @@ def _look(state: State, step: Step) -> State | None:
         case (_, value):
             fits = _has_value(state, value)
         case _:
-            fits = _is_key_of_several(state)
+            fits = _has_no_single_value(state)
     return state if fits else None
 
 
 def _delete(state: State, step: Step) -> State | None:
     if step.reply is None:
         return state._replace(holds=()) if _has_value(state, step.owner) else state
-    found = _look(state, step)
+    found = _read(state, step)
     return found._replace(holds=()) if found and step.reply[0] == "deleted" else found
 
 
-RULES: dict[str, Callable[[State, Step], State | None]] = {
+TRANSITIONS: dict[str, Callable[[State, Step], State | None]] = {
     "acquire": _acquire,
     "release": _release,
     "renew": _renew,
@@ -426,10 +432,10 @@ RULES: dict[str, Callable[[State, Step], State | None]] = {
     "set": _set,
     "set nx": _set_nx,
     "set xx": _set_xx,
-    "set anew": _set_anew,
+    "set anew": _set_from_key,
     "delete": _delete,
-    "touch": _look,
-    "look": _look,
+    "touch": _read,
+    "look": _read,
 }
 """The transition function for each kind of step. It returns None if the step's reply is impossible.
 
@@ -452,9 +458,11 @@ All string steps except "set nx" can also reply "wrong type".
 """
 
 
-def explain(steps: list[Step], steps_max: int = STEPS_MAX, begin: State = FREE) -> bool | None:
-    """Return whether the steps are linearizable from `begin`, or None if the search hits `steps_max`."""
-    return _Search(steps, begin).run(steps_max)
+def is_linearizable(
+    steps: list[Step], steps_max: int = STEPS_MAX, initial: State = FREE
+) -> bool | None:
+    """Return whether the steps are linearizable from `initial`, or None if the search hits `steps_max`."""
+    return _Search(steps, initial).run(steps_max)
 
 
 def _is_certain(step: Step) -> bool:
@@ -464,20 +472,22 @@ def _is_certain(step: Step) -> bool:
 class _Search:
     """A depth-first search. `done` is a bit set over `steps`, which lists the certain steps first."""
 
-    def __init__(self, steps: list[Step], begin: State) -> None:
+    def __init__(self, steps: list[Step], initial: State) -> None:
         self.steps = sorted(steps, key=lambda step: (not _is_certain(step), step.invoked))
         self.certain = sum(map(_is_certain, steps))
         self.all = (1 << self.certain) - 1
-        self.place = {step.call: 1 << at for at, step in enumerate(self.steps) if step.call >= 0}
+        self.call_bits = {
+            step.call: 1 << at for at, step in enumerate(self.steps) if step.call >= 0
+        }
         self.followed = {step.after for step in steps if not _is_certain(step)}
-        self.begin = begin
-        ends = [step.ttl for step in steps] + [hold.until for hold in begin.holds]
+        self.initial = initial
+        ends = [step.ttl for step in steps] + [hold.until for hold in initial.holds]
         self.is_timed = min(ends, default=NEVER) < NEVER
         """Whether holds can expire without an "expire" step."""
 
     def run(self, steps_max: int) -> bool | None:
         seen: set[tuple[int, State]] = set()
-        stack = [self.next_of(0, self.begin)]
+        stack = [self.successors(0, self.initial)]
         if not self.all:
             return True
         while stack:
@@ -492,31 +502,31 @@ class _Search:
                 return True
             if found not in seen:
                 seen.add(found)
-                stack.append(self.next_of(*found))
+                stack.append(self.successors(*found))
         return False
 
-    def next_of(self, done: int, state: State) -> Iterator[tuple[int, State]]:
+    def successors(self, done: int, state: State) -> Iterator[tuple[int, State]]:
         """Yield each successor of a search state, trying certain steps first, in invocation order."""
-        earliest, heads = self.heads_of(done)
+        earliest, heads = self.candidates(done)
         if self.is_timed:
-            state = _without_the_past(state, earliest)
+            state = _clear_past_times(state, earliest)
         for at in heads:
             step = self.steps[at]
-            if step.after in self.place and not done & self.place[step.after]:
+            if step.after in self.call_bits and not done & self.call_bits[step.after]:
                 continue
             # An unanswered step that changes nothing can be left out.
             is_idle = at >= self.certain and step.call not in self.followed
-            for reading in _readings(state, step) if self.is_timed else (state,):
-                found = RULES[step.kind](reading, step)
+            for reading in _observable_states(state, step) if self.is_timed else (state,):
+                found = TRANSITIONS[step.kind](reading, step)
                 if found is not None and not (is_idle and found == reading):
                     yield done | 1 << at, found
 
-    def heads_of(self, done: int) -> tuple[int, list[int]]:
+    def candidates(self, done: int) -> tuple[int, list[int]]:
         """Return the earliest return time of the remaining certain steps, and the steps invoked by then."""
         earliest, heads = NEVER, []
         first = (~done & (done + 1)).bit_length() - 1
-        for begin, end in ((first, self.certain), (self.certain, len(self.steps))):
-            for at in range(begin, end):
+        for initial, end in ((first, self.certain), (self.certain, len(self.steps))):
+            for at in range(initial, end):
                 step = self.steps[at]
                 if step.invoked > earliest:
                     break
@@ -527,18 +537,18 @@ class _Search:
         return earliest, heads
 
 
-def _readings(state: State, step: Step) -> list[State]:
+def _observable_states(state: State, step: Step) -> list[State]:
     """Return the states that a step may observe: the current one, or one in which a hold has expired."""
     if step.returned < state.now:
         return []
     return [state] + [
-        _changed(state, hold, None)._replace(now=max(state.now, hold.until - EARLY))
+        _changed(state, hold, None)._replace(now=max(state.now, hold.until - EXPIRY_TOLERANCE_US))
         for hold in state.holds
-        if hold.until < NEVER and hold.until - EARLY < step.returned
+        if hold.until < NEVER and hold.until - EXPIRY_TOLERANCE_US < step.returned
     ]
 
 
-def _without_the_past(state: State, returned: int) -> State:
+def _clear_past_times(state: State, returned: int) -> State:
     """Clear the times that cannot affect steps returning at or after `returned`.
 
     Equivalent states then compare equal, and are visited only once.
@@ -546,6 +556,6 @@ def _without_the_past(state: State, returned: int) -> State:
     if state.now and state.now <= returned:
         state = state._replace(now=0)
     for hold in state.holds:
-        if 0 < hold.until <= returned + EARLY and hold.until < NEVER:
+        if 0 < hold.until <= returned + EXPIRY_TOLERANCE_US and hold.until < NEVER:
             state = _changed(state, hold, hold._replace(until=0))
     return state

@@ -23,21 +23,14 @@ from msgspec.structs import replace
 from resplock.node.clock import ReplicatedClock
 from resplock.node.forwarder import Forwarder
 from resplock.node.leader import Leader
-from resplock.node.messages import Forward
+from resplock.node.log_retention import LogRetention
+from resplock.node.messages import ForwardCommands
 from resplock.node.node import Node
-from resplock.node.peers import Peer
+from resplock.node.peers import PeerLink
 from resplock.node.pipeline import Pipeline
-from resplock.node.reads import answer
-from resplock.node.retention import Retention
+from resplock.node.reads import evaluate
 from resplock.operations import Acquire, Granted, InDoubt, NoLeader, Release
-from resplock.raft import (
-    configurations,
-    elections,
-    follower,
-    proposals,
-    recollection,
-    replication,
-)
+from resplock.raft import configurations, elections, follower, proposals, replication, stale_disk
 from resplock.raft.core import RaftCore
 from resplock.raft.entries import (
     Configuration,
@@ -55,61 +48,43 @@ from resplock.raft.reads import ReadQueue
 from resplock.raft.replica import Replica
 from resplock.raft.roles import Role
 from resplock.state import releases, table
-from resplock.state.groups import Groups
-from resplock.state.ledger import Ledger
+from resplock.state.multimap import MultiMap
 from resplock.state.records import Hold, Lock
-from resplock.state.requests import Requests
+from resplock.state.reply_cache import ReplyCache
+from resplock.state.store import Store
 from resplock.state.table import LockTable
 from resplock.state.timers import Timers
 from resplock.types import Index, LockName
-from tests.sim import (  # noqa: F401  (register their own)
-    mutants_in_line,
-    mutants_of_elements,
-    mutants_of_indexes,
-    mutants_of_keys,
-    mutants_of_leases,
-    mutants_of_levels,
-    mutants_of_lists,
-    mutants_of_outcomes,
-    mutants_of_repairs,
-    mutants_of_replies,
-    mutants_of_skips,
-    mutants_of_spent_holds,
-    mutants_of_stale_disks,
-    mutants_of_the_table,
-    mutants_of_tries,
-    mutants_of_users,
-)
 from tests.sim.knobs import Knobs
 from tests.sim.linearizable import NEVER
-from tests.sim.planting import (
+from tests.sim.mutation import (
     BUSY,
+    KNOB_FILTERS,
     MUTANTS,
-    NEEDS,
     PAUSES,
     Patch,
-    knobs_of,
+    knobs_for,
     mutant,
-    mutant_in,
-    mutant_of,
-    planted,
-    restored,
+    mutant_applied,
+    mutant_when,
+    mutant_with,
+    mutate_restored,
 )
 from tests.sim.simulation import Report, Simulation
 from tests.sim.world import MS, S
 
-RECORD = Path(__file__).with_name("mutants.json")
+SEEDS_FILE = Path(__file__).with_name("mutants.json")
 CRASHES = {"kill": 1500 * MS, "partition": 1500 * MS}
 SEEDS_MAX = 2000
 SEEDS_TRIED = 40
 """The number of seeds that the tests try if the recorded seed no longer detects its mutant."""
 SEEDS_COMPARED = 8
 """The search compares this many seeds, and records the one that detects the mutant earliest."""
-SOON_US = 4 * S
+EARLY_ENOUGH_US = 4 * S
 """The search stops at a seed that detects the mutant within this virtual time."""
 
 
-class Caught(msgspec.Struct):
+class Detection(msgspec.Struct):
     """A seed that detects a mutant, with the violation and its virtual time."""
 
     seed: int
@@ -136,7 +111,7 @@ def the_vote_is_not_persisted(patch: Patch) -> None:
     patch.setattr(RaftCore, "unsaved_hard_state", without_vote)
 
 
-@mutant_in(servers=5, faults={"partition": 1500 * MS, "kill": 2000 * MS})
+@mutant_with(servers=5, faults={"partition": 1500 * MS, "kill": 2000 * MS})
 def a_server_votes_twice(patch: Patch) -> None:
     """Raft paper 5.2: a server ignores its existing vote in this term."""
     real = elections.on_vote_request
@@ -149,7 +124,7 @@ def a_server_votes_twice(patch: Patch) -> None:
     patch.setattr(elections, "on_vote_request", on_vote_request)
 
 
-@mutant_in(servers=5, repeat=0.3, faults={"kill": 2000 * MS})
+@mutant_with(servers=5, repeat=0.3, faults={"kill": 2000 * MS})
 def a_repeated_vote_counts_again(patch: Patch) -> None:
     """A duplicated vote reply is counted again."""
     answers: dict[tuple[str, int, str], int] = {}
@@ -172,35 +147,35 @@ def a_repeated_vote_counts_again(patch: Patch) -> None:
 @mutant
 def half_of_the_votes_is_enough(patch: Patch) -> None:
     """Raft paper 5.2: half of an even number of voters counts as a quorum."""
-    real = Membership.take_effect
+    real = Membership.activate_latest
 
     def take_effect(self: Membership) -> None:
         real(self)
         self.quorum = max(1, len(self.voter_ids) // 2)
 
-    patch.setattr(Membership, "take_effect", take_effect)
+    patch.setattr(Membership, "activate_latest", take_effect)
 
 
-@mutant_in(servers=3, faults={"partition": 1500 * MS, "kill": 2000 * MS})
+@mutant_with(servers=3, faults={"partition": 1500 * MS, "kill": 2000 * MS})
 def anybody_gets_the_vote(patch: Patch) -> None:
     """Raft paper 5.4.1: voters do not check that the candidate's log is up to date."""
     patch.setattr(elections, "is_up_to_date", lambda replica, last_term, last_index: True)
 
 
-@mutant_of(_has("damage"))
+@mutant_when(_has("damage"))
 def who_has_lost_entries_votes(patch: Patch) -> None:
     """Pitfall 26: a log that ends before its end-of-log mark is treated as complete."""
     real = RaftCore.__init__
 
     def init(self: RaftCore, *arguments: Any, **options: Any) -> None:
-        options.pop("voting_mark", None)
+        options.pop("ack_watermark", None)
         real(self, *arguments, **options)
 
     patch.setattr(RaftCore, "__init__", init)
-    patch.setattr(recollection, "take_report", lambda *_: None)
+    patch.setattr(stale_disk, "on_log_report", lambda *_: None)
 
 
-@mutant_in(
+@mutant_with(
     servers=3,
     faults={"old-copy": 700 * MS, "kill": 1000 * MS, "partition": 700 * MS},
     is_old=False,
@@ -208,33 +183,33 @@ def who_has_lost_entries_votes(patch: Patch) -> None:
 )
 def an_old_copy_of_a_disk_votes(patch: Patch) -> None:
     """Pitfall 26: the ack watermarks that peers keep for this server are ignored."""
-    patch.setattr(recollection, "may_elect", lambda replica: True)
+    patch.setattr(stale_disk, "may_elect", lambda replica: True)
 
 
 @mutant
 def a_new_leader_appends_no_no_op(patch: Patch) -> None:
     """Raft paper 8: entries of earlier terms stay uncommitted, and reads wait forever."""
-    patch.setattr(replication, "begin_term", lambda replica: None)
+    patch.setattr(replication, "start_term", lambda replica: None)
 
 
 # --- the log -------------------------------------------------------------------------------------
 
 
-@mutant_of(_has("kill", "partition"))
+@mutant_when(_has("kill", "partition"))
 def entries_of_earlier_terms_are_committed_by_counting(patch: Patch) -> None:
     """Pitfall 1; Raft paper, figure 8."""
     patch.setattr(replication, "may_commit_by_count", lambda replica, index: True)
 
 
-@mutant_of(lambda knobs: knobs.overlaps and knobs.servers > 2)
+@mutant_when(lambda knobs: knobs.overlaps and knobs.servers > 2)
 def the_leader_counts_itself_before_its_sync(patch: Patch) -> None:
     """Pitfall 2: entries that only the followers have synced are committed."""
 
     def majority_match(replica: Replica) -> Index:
         matches = (peer.match_index for peer in replica.voting_peers)
-        return Index(replica.reached_by_majority(replica.log.last_index, matches))
+        return Index(replica.quorum_value(replica.log.last_index, matches))
 
-    patch.setattr(replication, "majority_match", majority_match)
+    patch.setattr(replication, "quorum_match_index", majority_match)
 
 
 @mutant
@@ -250,24 +225,24 @@ def answers_leave_before_the_sync(patch: Patch) -> None:
     patch.setattr(RaftCore, "take_messages", take_messages)
 
 
-@mutant_in(servers=3, faults=CRASHES)
+@mutant_with(servers=3, faults=CRASHES)
 def acknowledgements_do_not_wait_for_the_sync(patch: Patch) -> None:
     """Pitfall 2: a follower acknowledges entries that it has written but not synced."""
     patch.setattr(RaftCore, "must_sync", lambda core, hard_state, _: hard_state is not None)
 
 
-@mutant_in(**BUSY, lease=True, drift_permille=0, faults={**PAUSES, "kill": 2000 * MS})
+@mutant_with(**BUSY, lease=True, drift_permille=0, faults={**PAUSES, "kill": 2000 * MS})
 def the_leader_counts_what_it_has_only_written(patch: Patch) -> None:
     """Pitfall 2: the leader counts its unsynced entries, so a crash can lose committed ones."""
 
     def majority_match(replica: Replica) -> Index:
         matches = (peer.match_index for peer in replica.voting_peers)
-        return Index(replica.reached_by_majority(replica.log.written_index, matches))
+        return Index(replica.quorum_value(replica.log.written_index, matches))
 
-    patch.setattr(replication, "majority_match", majority_match)
+    patch.setattr(replication, "quorum_match_index", majority_match)
 
 
-@mutant_in(servers=3, faults=CRASHES)
+@mutant_with(servers=3, faults=CRASHES)
 def who_is_sent_entries_later_is_never_sent_them(patch: Patch) -> None:
     """Liveness: followers outside the quorum never receive the entries."""
     real = replication.choose_eager_followers
@@ -279,7 +254,7 @@ def who_is_sent_entries_later_is_never_sent_them(patch: Patch) -> None:
     patch.setattr(replication, "choose_eager_followers", choose_eager_followers)
 
 
-@mutant_of(lambda knobs: knobs.reorders and knobs.servers > 1)
+@mutant_when(lambda knobs: knobs.reorders and knobs.servers > 1)
 def a_short_append_truncates_the_log(patch: Patch) -> None:
     """Pitfall 3: a delayed, shorter append truncates the entries after it."""
     patch.setattr(follower, "first_missing", lambda replica, entries: 0)
@@ -296,7 +271,7 @@ def conflicting_entries_are_kept(patch: Patch) -> None:
     patch.setattr(follower, "first_missing", first_missing)
 
 
-@mutant_in(
+@mutant_with(
     servers=3,
     operations_per_s=60,
     lease=False,
@@ -320,26 +295,26 @@ def a_heartbeat_commits_whatever_is_there(patch: Patch) -> None:
 @mutant
 def a_sent_entry_counts_as_acknowledged(patch: Patch) -> None:
     """The leader treats entries in flight to a follower as acknowledged."""
-    real = Progress.sent
+    real = Progress.on_sent
 
     def sent(self: Progress, last: Index, size: int) -> None:
         real(self, last, size)
         if last + 1 <= self.next_index:
             self.match_index = last
 
-    patch.setattr(Progress, "sent", sent)
+    patch.setattr(Progress, "on_sent", sent)
 
 
-@mutant_of(_has("damage"))
+@mutant_when(_has("damage"))
 def a_restarted_follower_keeps_its_match_index(patch: Patch) -> None:
     """The leader keeps the match index of a follower that lost its log's tail, and never resends it."""
-    patch.setattr(replication, "peer_restarted", lambda replica, id: None)
+    patch.setattr(replication, "on_peer_restarted", lambda replica, id: None)
 
 
 # --- reads ---------------------------------------------------------------------------------------
 
 
-@mutant_in(**BUSY, lease=False, faults=PAUSES)
+@mutant_with(**BUSY, lease=False, faults=PAUSES)
 def reads_need_no_round(patch: Patch) -> None:
     """Pitfall 9: a deposed leader serves stale reads."""
     patch.setattr(
@@ -347,7 +322,7 @@ def reads_need_no_round(patch: Patch) -> None:
     )
 
 
-@mutant_in(**BUSY, lease=False, delay=10 * MS, faults=PAUSES)
+@mutant_with(**BUSY, lease=False, delay=10 * MS, faults=PAUSES)
 def an_old_answer_confirms_a_new_read(patch: Patch) -> None:
     """Pitfall 9: the reply to an older heartbeat confirms a newer read."""
     real = ReadQueue.confirm
@@ -358,19 +333,19 @@ def an_old_answer_confirms_a_new_read(patch: Patch) -> None:
     patch.setattr(ReadQueue, "confirm", confirm)
 
 
-@mutant_of(_has("kill"))
+@mutant_when(_has("kill"))
 def reads_do_not_wait_for_the_no_op(patch: Patch) -> None:
     """Pitfall 8: a new leader serves reads before it knows the commit index."""
 
     def read_index(core: RaftCore, read_id: int) -> bool:
         if core.role is Role.LEADER:
-            core.reads.ask(read_id)
+            core.reads.enqueue(read_id)
         return core.role is Role.LEADER
 
     patch.setattr(RaftCore, "read_index", read_index)
 
 
-@mutant_in(**BUSY, lease=True, drift_permille=0, faults=PAUSES)
+@mutant_with(**BUSY, lease=True, drift_permille=0, faults=PAUSES)
 def the_lease_outlasts_the_election_timeout(patch: Patch) -> None:
     """Pitfall 10: a new leader can be elected while the old one still serves lease reads."""
     real = Lease.__init__
@@ -386,11 +361,11 @@ def followers_answer_queries_themselves(patch: Patch) -> None:
     """A follower serves queries from its own, possibly stale, state."""
     real = Forwarder.forward
 
-    def forward(self: Forwarder, leader: Peer) -> None:
-        stamp_ms = self.table.clock_ms
-        for client, query in self.reads.asked:
-            self.answers.append((client, [answer(self.table, query, stamp_ms)]))
-        self.reads.asked = []
+    def forward(self: Forwarder, leader: PeerLink) -> None:
+        timestamp_ms = self.table.clock_ms
+        for client, query in self.reads.queued:
+            self.replies.append((client, [evaluate(self.table, query, timestamp_ms)]))
+        self.reads.queued = []
         real(self, leader)
 
     patch.setattr(Forwarder, "forward", forward)
@@ -399,7 +374,7 @@ def followers_answer_queries_themselves(patch: Patch) -> None:
 # --- membership ----------------------------------------------------------------------------------
 
 
-@mutant_in(servers=3, jitter=10 * MS, faults={"membership": 2000 * MS, "slow-disk": 500 * MS})
+@mutant_with(servers=3, jitter=10 * MS, faults={"membership": 2000 * MS, "slow-disk": 500 * MS})
 def learners_count(patch: Patch) -> None:
     """Pitfall 16: learners count toward the commit quorum."""
     real = Replica.update_peers
@@ -411,35 +386,35 @@ def learners_count(patch: Patch) -> None:
     patch.setattr(Replica, "update_peers", update_peers)
 
 
-@mutant_of(_has("membership"))
+@mutant_when(_has("membership"))
 def membership_changes_at_any_time(patch: Patch) -> None:
     """Pitfall 14: membership changes overlap, and do not wait for a commit in the current term."""
     patch.setattr(
         proposals,
-        "refusal_of",
+        "check_change",
         lambda replica, new: (
             None
             if replica.role is Role.LEADER
-            and configurations.refusal_of_change(replica.membership.configuration, new) is None
-            else proposals.ChangeRefusal.NOT_LEADER
+            and configurations.validate_change(replica.membership.configuration, new) is None
+            else proposals.ChangeRejection.NOT_LEADER
         ),
     )
 
 
-@mutant_in(servers=3, faults={"membership": 200 * MS, "partition": 700 * MS})
+@mutant_with(servers=3, faults={"membership": 200 * MS, "partition": 700 * MS})
 def a_truncated_configuration_stays(patch: Patch) -> None:
     """Pitfall 15: truncating a configuration entry does not revert the configuration."""
 
     def truncate(self: Membership, first: Index) -> None:
         kept = self.configuration
-        while len(self.steps) > 1 and self.index >= first:
-            self.steps.pop()
-        self.steps[-1] = (self.index, kept)
+        while len(self.history) > 1 and self.index >= first:
+            self.history.pop()
+        self.history[-1] = (self.index, kept)
 
     patch.setattr(Membership, "truncate", truncate)
 
 
-@mutant_of(_has("membership"))
+@mutant_when(_has("membership"))
 def a_configuration_waits_for_its_commit(patch: Patch) -> None:
     """Pitfall 15: a configuration takes effect when it is applied instead of when it is appended."""
     real = Node.apply
@@ -450,7 +425,7 @@ def a_configuration_waits_for_its_commit(patch: Patch) -> None:
     def apply(self: Node, entry: Entry, is_late: Callable[[], bool]) -> bool:
         core = self.core
         if entry.kind is EntryKind.CONFIG and entry.first > core.membership.index:
-            core.membership.put(Index(entry.first), configuration_of(entry))
+            core.membership.append(Index(entry.first), configuration_of(entry))
             core.configuration_changed()
         return real(self, entry, is_late)
 
@@ -458,7 +433,7 @@ def a_configuration_waits_for_its_commit(patch: Patch) -> None:
     patch.setattr(Node, "apply", apply)
 
 
-@mutant_in(servers=3, faults={"wipe": 2000 * MS, "kill": 2000 * MS, "partition": 2000 * MS})
+@mutant_with(servers=3, faults={"wipe": 2000 * MS, "kill": 2000 * MS, "partition": 2000 * MS})
 def a_wiped_server_votes(patch: Patch) -> None:
     """Pitfall 19: a voter does not check the UUID that the candidate addressed."""
     real = elections.may_vote
@@ -469,10 +444,10 @@ def a_wiped_server_votes(patch: Patch) -> None:
     patch.setattr(elections, "may_vote", may_vote)
 
 
-@mutant_of(_has("membership"))
+@mutant_when(_has("membership"))
 def learners_are_promoted_before_they_have_caught_up(patch: Patch) -> None:
     """Pitfall 16: a voter with an empty log can complete a quorum that lacks committed entries."""
-    patch.setattr(proposals, "refusal_of_new_voter", lambda replica, configuration: None)
+    patch.setattr(proposals, "check_new_voter", lambda replica, configuration: None)
     patch.setattr(elections, "is_up_to_date", _nearly_up_to_date)
 
 
@@ -484,16 +459,16 @@ def _nearly_up_to_date(replica: Replica, last_term: int, last_index: int) -> boo
 # --- snapshots -----------------------------------------------------------------------------------
 
 
-@mutant_in(servers=3, snapshot_entries=20, faults={"membership": 2000 * MS, "wipe": 4000 * MS})
+@mutant_with(servers=3, snapshot_entries=20, faults={"membership": 2000 * MS, "wipe": 4000 * MS})
 def a_snapshot_forgets_the_membership(patch: Patch) -> None:
     """Pitfall 17: a server that installs a snapshot keeps its previous configuration."""
 
     def restart(self: Membership, index: Index, configuration: Configuration) -> None:
         known = self.configuration
-        self.steps.clear()
-        self.put(index, known)
+        self.history.clear()
+        self.append(index, known)
 
-    patch.setattr(Membership, "restart", restart)
+    patch.setattr(Membership, "reset", restart)
 
 
 @mutant
@@ -503,7 +478,7 @@ def a_snapshot_forgets_the_last_version(patch: Patch) -> None:
     def change(table: LockTable) -> None:
         table.last_version = 0
 
-    restored(patch, change)
+    mutate_restored(patch, change)
 
 
 @mutant
@@ -511,9 +486,9 @@ def a_snapshot_forgets_the_requests(patch: Patch) -> None:
     """I9: a repeated REQUEST has a second effect on this replica."""
 
     def change(table: LockTable) -> None:
-        table.requests = Requests()
+        table.reply_cache = ReplyCache()
 
-    restored(patch, change)
+    mutate_restored(patch, change)
 
 
 @mutant
@@ -522,9 +497,9 @@ def a_snapshot_forgets_a_lock(patch: Patch) -> None:
 
     def change(table: LockTable) -> None:
         for name, lock in [each for each in table.locks if each[1].holds][:1]:
-            table.take_holds(name, lock, list(lock.holds))
+            table.remove_holds(name, lock, list(lock.holds))
 
-    restored(patch, change)
+    mutate_restored(patch, change)
 
 
 @mutant
@@ -534,23 +509,23 @@ def a_snapshot_forgets_the_timers(patch: Patch) -> None:
     def change(table: LockTable) -> None:
         table.timers = Timers(table.deadline_of)
 
-    restored(patch, change)
+    mutate_restored(patch, change)
 
 
 @mutant
 def a_snapshot_is_dated_too_late(patch: Patch) -> None:
     """Pitfall 22: a snapshot claims the log's last index, which is not applied yet."""
-    real = Node.begin_snapshot
+    real = Node.start_snapshot
 
     def begin_snapshot(self: Node) -> Any:
         meta, table = real(self)
         core = self.core
         return replace(meta, index=core.last_index, term=core.last_term), table
 
-    patch.setattr(Node, "begin_snapshot", begin_snapshot)
+    patch.setattr(Node, "start_snapshot", begin_snapshot)
 
 
-@mutant_of(_has("wipe"))
+@mutant_when(_has("wipe"))
 def an_installed_snapshot_leaves_the_table(patch: Patch) -> None:
     """Pitfall 20: installing a snapshot replaces the log but not the state machine."""
     real = Node.install
@@ -563,7 +538,7 @@ def an_installed_snapshot_leaves_the_table(patch: Patch) -> None:
     patch.setattr(Node, "install", install)
 
 
-@mutant_in(
+@mutant_with(
     servers=3,
     faults={"damage": 15 * S},
     delay=2 * MS,
@@ -586,7 +561,7 @@ def an_installed_snapshot_leaves_the_table(patch: Patch) -> None:
 )
 def the_log_is_cut_while_a_snapshot_is_on_its_way(patch: Patch) -> None:
     """The recipient immediately needs another snapshot, and never catches up."""
-    patch.setattr(Retention, "dispensable", lambda self, snapshot, _: snapshot)
+    patch.setattr(LogRetention, "compactable_index", lambda self, snapshot, _: snapshot)
 
 
 # --- time ----------------------------------------------------------------------------------------
@@ -597,8 +572,8 @@ def the_clock_goes_back_on_a_change_of_leader(patch: Patch) -> None:
     """A new leader continues from its own clock instead of the last timestamp in the log."""
     real = ReplicatedClock.start
 
-    def start(self: ReplicatedClock, term: int, stamp_ms: int, now_ms: int) -> None:
-        real(self, term, max(stamp_ms - 100, 0), now_ms)
+    def start(self: ReplicatedClock, term: int, timestamp_ms: int, now_ms: int) -> None:
+        real(self, term, max(timestamp_ms - 100, 0), now_ms)
 
     patch.setattr(ReplicatedClock, "start", start)
 
@@ -608,8 +583,8 @@ def time_without_a_leader_is_taken_from_holders(patch: Patch) -> None:
     """The replicated clock jumps ahead on a leader change, so holds expire early."""
     real = ReplicatedClock.start
 
-    def start(self: ReplicatedClock, term: int, stamp_ms: int, now_ms: int) -> None:
-        real(self, term, stamp_ms + 3000 if term > 1 else stamp_ms, now_ms)
+    def start(self: ReplicatedClock, term: int, timestamp_ms: int, now_ms: int) -> None:
+        real(self, term, timestamp_ms + 3000 if term > 1 else timestamp_ms, now_ms)
 
     patch.setattr(ReplicatedClock, "start", start)
 
@@ -617,30 +592,30 @@ def time_without_a_leader_is_taken_from_holders(patch: Patch) -> None:
 @mutant
 def unix_time_decides(patch: Patch) -> None:
     """Pitfall 31: the leader timestamps entries with the wall clock, which can jump."""
-    real = Node.gather
+    real = Node.start_turn
     first: dict[int, int] = {}
 
     def gather(self: Node, now_ms: int, unix_ms: int) -> None:
         started = first.setdefault(id(self), unix_ms - now_ms)
         real(self, max(unix_ms - started, 0), unix_ms)
 
-    patch.setattr(Node, "gather", gather)
+    patch.setattr(Node, "start_turn", gather)
 
 
 @mutant
 def each_replica_ends_holds_by_its_own_clock(patch: Patch) -> None:
     """I8, I12: holds expire by the replica's local clock instead of the replicated clock."""
-    real = releases.end_due
+    real = releases.expire_due
     skews: dict[int, int] = {}
 
-    def end_due(ledger: Ledger, index: int) -> None:
-        clock_ms = ledger.clock_ms
-        skew = skews.setdefault(id(ledger.locks), len(skews) % 3 * 40)
-        ledger.clock_ms = type(clock_ms)(clock_ms + skew)
-        real(ledger, index)
-        ledger.clock_ms = clock_ms
+    def end_due(store: Store, index: int) -> None:
+        clock_ms = store.clock_ms
+        skew = skews.setdefault(id(store.locks), len(skews) % 3 * 40)
+        store.clock_ms = type(clock_ms)(clock_ms + skew)
+        real(store, index)
+        store.clock_ms = clock_ms
 
-    patch.setattr(releases, "end_due", end_due)
+    patch.setattr(releases, "expire_due", end_due)
 
 
 # --- the node ------------------------------------------------------------------------------------
@@ -654,7 +629,7 @@ def in_doubt_is_reported_as_failed(patch: Patch) -> None:
     def mark_in_doubt(self: Pipeline, **_: bool) -> None:
         for run in self.batches:
             if run.results is None and not run.is_returned:
-                run.results = run.all(NoLeader())
+                run.results = run.fill_results(NoLeader())
         real(self)
 
     patch.setattr(Pipeline, "mark_in_doubt", mark_in_doubt)
@@ -685,7 +660,7 @@ def what_is_in_doubt_is_proposed_again(patch: Patch) -> None:
         for run in self.batches:
             if run.results is None:
                 run.is_returned = True
-        self.settle()
+        self.flush_resolved()
 
     patch.setattr(Pipeline, "mark_in_doubt", mark_in_doubt)
 
@@ -693,17 +668,17 @@ def what_is_in_doubt_is_proposed_again(patch: Patch) -> None:
 @mutant
 def a_forwarded_command_is_proposed_twice(patch: Patch) -> None:
     """The leader proposes every forwarded batch twice, and replies once."""
-    real = Leader.serve
+    real = Leader.on_forwarded_request
 
-    def serve(self: Leader, link: Peer, message: Any) -> None:
+    def serve(self: Leader, link: PeerLink, message: Any) -> None:
         real(self, link, message)
-        if isinstance(message, Forward) and self.core.is_leader:
+        if isinstance(message, ForwardCommands) and self.core.is_leader:
             self.backlog.batch.add(None, message.operations)
 
-    patch.setattr(Leader, "serve", serve)
+    patch.setattr(Leader, "on_forwarded_request", serve)
 
 
-@mutant_in(servers=3, redirects=False, faults={**PAUSES, "partition": 1500 * MS})
+@mutant_with(servers=3, redirects=False, faults={**PAUSES, "partition": 1500 * MS})
 def an_overwritten_run_counts_as_applied(patch: Patch) -> None:
     """A proposal is matched by index alone, so it gets the results of the entry that overwrote it."""
 
@@ -720,7 +695,7 @@ def an_overwritten_run_counts_as_applied(patch: Patch) -> None:
     patch.setattr(Pipeline, "take", take)
 
 
-@mutant_in(servers=3, faults={"partition": 1500 * MS, **PAUSES})
+@mutant_with(servers=3, faults={"partition": 1500 * MS, **PAUSES})
 def proposals_are_given_back_with_the_leadership(patch: Patch) -> None:
     """A deposed leader resubmits proposals that its successor may have committed."""
     real = Leader.step_down
@@ -729,7 +704,7 @@ def proposals_are_given_back_with_the_leadership(patch: Patch) -> None:
         for run in self.pipeline.batches:
             if run.first:
                 run.is_returned, run.first = True, Index(0)
-        self.pipeline.settle()
+        self.pipeline.flush_resolved()
         real(self)
 
     patch.setattr(Leader, "step_down", step_down)
@@ -745,19 +720,19 @@ def answers_are_crossed(patch: Patch) -> None:
     patch.setattr(Pipeline, "position_of", position_of)
 
 
-@mutant_in(
+@mutant_with(
     servers=3, redirects=False, delay=30 * MS, operations_per_s=40, faults={"transfer": 3000 * MS}
 )
 def a_former_leader_takes_forwarded_commands(patch: Patch) -> None:
     """A forwarded batch is proposed in a term other than the one it names, and may also be returned."""
-    real = Leader.serve
+    real = Leader.on_forwarded_request
 
-    def serve(self: Leader, link: Peer, message: Any) -> None:
-        if isinstance(message, Forward) and message.term != self.core.term:
+    def serve(self: Leader, link: PeerLink, message: Any) -> None:
+        if isinstance(message, ForwardCommands) and message.term != self.core.term:
             self.backlog.batch.add(None, message.operations)
         real(self, link, message)
 
-    patch.setattr(Leader, "serve", serve)
+    patch.setattr(Leader, "on_forwarded_request", serve)
 
 
 # --- the lock table ------------------------------------------------------------------------------
@@ -819,31 +794,31 @@ def anybody_may_release(patch: Patch) -> None:
 @mutant
 def an_expiry_ends_a_newer_hold(patch: Patch) -> None:
     """I8, pitfall 34: the expiry of an earlier hold ends a later hold of the same lock."""
-    real, real_add = releases.end_due, Timers.add
+    real, real_add = releases.expire_due, Timers.add
     watched: dict[int, list[tuple[int, Any]]] = {}
 
     def add(self: Timers[Any], name: Any, deadline_ms: int) -> None:
         watched.setdefault(id(self), []).append((deadline_ms, name))
         real_add(self, name, deadline_ms)
 
-    def end_due(ledger: Ledger, index: int) -> None:
-        earlier = watched.setdefault(id(ledger.timers), [])
-        for each in [each for each in earlier if each[0] <= ledger.clock_ms]:
+    def end_due(store: Store, index: int) -> None:
+        earlier = watched.setdefault(id(store.timers), [])
+        for each in [each for each in earlier if each[0] <= store.clock_ms]:
             earlier.remove(each)
-            lock = ledger.locks.get(each[1])
+            lock = store.locks.get(each[1])
             if lock is not None and lock.holds:
-                releases.give_up(ledger, each[1], lock, lock.holds[0], b"unclaimed")
-        real(ledger, index)
+                releases.end_as_released(store, each[1], lock, lock.holds[0], b"unclaimed")
+        real(store, index)
 
     patch.setattr(Timers, "add", add)
-    patch.setattr(releases, "end_due", end_due)
+    patch.setattr(releases, "expire_due", end_due)
 
 
 @mutant
 def holds_never_end(patch: Patch) -> None:
     """TTLs are ignored."""
-    patch.setattr(releases, "end_due", lambda ledger, index: None)
-    patch.setattr(releases, "end_overdue", lambda ledger, name, until_ms, index: None)
+    patch.setattr(releases, "expire_due", lambda store, index: None)
+    patch.setattr(releases, "expire_until", lambda store, name, until_ms, index: None)
 
 
 @mutant
@@ -851,7 +826,13 @@ def asking_again_shortens_the_ttl(patch: Patch) -> None:
     """A repeated acquire with a smaller TTL shortens the hold."""
 
     def extend(
-        self: LockTable, name: LockName, lock: Lock, hold: Hold, operation: Acquire, *, counts: bool
+        self: LockTable,
+        name: LockName,
+        lock: Lock,
+        hold: Hold,
+        operation: Acquire,
+        *,
+        counts_reentry: bool,
     ) -> Granted:
         self.set_ttl(name, lock, hold, operation.ttl_ms)
         return Granted(hold.version, operation.ttl_ms)
@@ -859,38 +840,40 @@ def asking_again_shortens_the_ttl(patch: Patch) -> None:
     patch.setattr(table, "extend", extend)
 
 
-@mutant_in(servers=3, operations_per_s=40, faults={"kill": 1200 * MS})
+@mutant_with(servers=3, operations_per_s=40, faults={"kill": 1200 * MS})
 def requests_are_not_remembered(patch: Patch) -> None:
     """I9: a repeated REQUEST has a second effect."""
     patch.setattr(
         LockTable,
-        "acquire_once",
+        "acquire_idempotently",
         lambda self, op, index: self.acquire(replace(op, request=b""), index),
     )
 
 
-@mutant_in(**BUSY | {"requests": 0.9, "redirects": False, "faults": {"partition": 1 * S}})
+@mutant_with(**BUSY | {"requests": 0.9, "redirects": False, "faults": {"partition": 1 * S}})
 def a_repeated_grant_hides_that_it_is_over(patch: Patch) -> None:
     """etcd issue 11456: a repeated REQUEST reports a grant whose hold has ended."""
-    patch.setattr(LockTable, "same_answer", lambda self, earlier, operation, index: earlier.outcome)
+    patch.setattr(
+        LockTable, "replay_cached_reply", lambda self, earlier, operation, index: earlier.outcome
+    )
 
 
 @mutant
 def keep_alive_forgets_all_but_one_lock(patch: Patch) -> None:
     """I11: the owner index records only one lock per owner."""
 
-    real_add, real_remove = Groups.add, Groups.remove
+    real_add, real_remove = MultiMap.add, MultiMap.remove
 
-    def add(self: Groups[Any, Any], owner: Any, name: Any) -> None:
+    def add(self: MultiMap[Any, Any], owner: Any, name: Any) -> None:
         if not self.count(owner):
             real_add(self, owner, name)
 
-    def remove(self: Groups[Any, Any], owner: Any, name: Any) -> None:
+    def remove(self: MultiMap[Any, Any], owner: Any, name: Any) -> None:
         if self.has(owner, name):
             real_remove(self, owner, name)
 
-    patch.setattr(Groups, "add", add)
-    patch.setattr(Groups, "remove", remove)
+    patch.setattr(MultiMap, "add", add)
+    patch.setattr(MultiMap, "remove", remove)
 
 
 @mutant
@@ -905,14 +888,14 @@ def break_does_not_look_at_the_version(patch: Patch) -> None:
 @mutant
 def advice_is_drawn_at_random(patch: Patch) -> None:
     """I12: a reply is not a deterministic function of the log."""
-    real = LockTable.refuse
+    real = LockTable.reject
     counts = iter(range(10**9))
 
     def _refuse(self: LockTable, name: Any, lock: Any) -> Any:
         held = real(self, name, lock)
         return replace(held, advice=replace(held.advice, retry_after_ms=next(counts)))
 
-    patch.setattr(LockTable, "refuse", _refuse)
+    patch.setattr(LockTable, "reject", _refuse)
 
 
 # --- seed search ---------------------------------------------------------------------------------
@@ -920,48 +903,50 @@ def advice_is_drawn_at_random(patch: Patch) -> None:
 
 def replay(name: str, seed: int) -> Report:
     """Run one seed with one mutant."""
-    with planted(name):
-        return Simulation(seed, knobs=knobs_of(name, seed)).run()
+    with mutant_applied(name):
+        return Simulation(seed, knobs=knobs_for(name, seed)).run()
 
 
-def record() -> dict[str, Caught]:
+def recorded_seeds() -> dict[str, Detection]:
     """Return the recorded seeds, by mutant name."""
-    if not RECORD.exists():
+    if not SEEDS_FILE.exists():
         return {}
-    return msgspec.json.decode(RECORD.read_bytes(), type=dict[str, Caught])
+    return msgspec.json.decode(SEEDS_FILE.read_bytes(), type=dict[str, Detection])
 
 
-def find(name: str) -> Caught | None:
+def find(name: str) -> Detection | None:
     """Return a seed that detects the mutant: the recorded one, or else the first other seed that does."""
-    recorded = record()[name].seed
+    recorded = recorded_seeds()[name].seed
     report = replay(name, recorded)
     if report.violation:
-        return Caught(recorded, report.violation, report.virtual_us)
+        return Detection(recorded, report.violation, report.virtual_us)
     return search(name, SEEDS_TRIED, soon_us=NEVER)
 
 
-def search(name: str, seeds_max: int = SEEDS_MAX, soon_us: int = SOON_US) -> Caught | None:
+def search(
+    name: str, seeds_max: int = SEEDS_MAX, soon_us: int = EARLY_ENOUGH_US
+) -> Detection | None:
     """Return the first seed that detects the mutant within `soon_us`, or else the fastest of those tried."""
-    needs = NEEDS.get(name, lambda knobs: True)
-    found: list[Caught] = []
+    needs = KNOB_FILTERS.get(name, lambda knobs: True)
+    found: list[Detection] = []
     for seed in range(1, seeds_max + 1):
-        if not needs(knobs_of(name, seed)):
+        if not needs(knobs_for(name, seed)):
             continue
         report = replay(name, seed)
         if report.violation:
             violation = report.violation.splitlines()[0][:200]
-            found.append(Caught(seed, violation, report.virtual_us))
+            found.append(Detection(seed, violation, report.virtual_us))
         if found and (found[-1].at_us <= soon_us or seed >= SEEDS_COMPARED):
             break
     return min(found, key=lambda caught: caught.at_us, default=None)
 
 
-def _write(found: dict[str, Caught]) -> None:
+def _write(found: dict[str, Detection]) -> None:
     encoded = msgspec.json.format(msgspec.json.encode(dict(sorted(found.items()))), indent=1)
-    RECORD.write_bytes(encoded + b"\n")
+    SEEDS_FILE.write_bytes(encoded + b"\n")
 
 
-def _print_table(found: dict[str, Caught]) -> None:
+def _print_table(found: dict[str, Detection]) -> None:
     for name, plant in MUTANTS.items():
         caught = found.get(name)
         seed = f"seed {caught.seed:>3}" if caught else "NO SEED "
@@ -980,7 +965,7 @@ def main(argv: list[str] | None = None) -> None:
     )
     parser.add_argument("names", nargs="*", help="the mutants to search for (default: all)")
     options = parser.parse_args(argv)
-    found = record()
+    found = recorded_seeds()
     if options.search:
         for name in options.names or MUTANTS:
             caught = search(name)

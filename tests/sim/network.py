@@ -27,7 +27,7 @@ from tests.sim.world import MS, World
 if TYPE_CHECKING:
     from tests.sim.host import Host, Process
 
-_LOOK_EVERY = 100 * MS
+_POLL_INTERVAL = 100 * MS
 _STALL_TICK = 20 * MS
 
 
@@ -42,10 +42,10 @@ def _level_of(message: Message) -> int:
 class Session:
     """A connection between two processes."""
 
-    def __init__(self, one: Process, other: Process, patience: int) -> None:
+    def __init__(self, one: Process, other: Process, timeout: int) -> None:
         self.ends = (one, other)
-        self.is_over = False
-        self.patience = patience
+        self.is_closed = False
+        self.timeout = timeout
         """How long traffic can be blocked before the session times out."""
         self.stalled = 0
         self.streams: dict[NodeId, deque[tuple[int, NodeMessage]]] = {
@@ -67,22 +67,22 @@ class Network:
         self.world = world
         self.rng: random.Random = world.rng("network")
         self.hosts: dict[NodeId, Host] = {}
-        self.cut: dict[tuple[NodeId, NodeId], int] = {}
+        self.blocked: dict[tuple[NodeId, NodeId], int] = {}
         """The blocked directions, each with the number of active faults that block it."""
         self.delay, self.jitter = knobs.delay, knobs.jitter
         self.loss, self.repeat = knobs.loss, knobs.repeat
         self.reorders, self.uses_codec = knobs.reorders, knobs.uses_codec
         self._sessions: list[Session] = []
         self._arrives: dict[tuple[NodeId, NodeId], int] = {}
-        world.after(_LOOK_EVERY, self._look)
+        world.after(_POLL_INTERVAL, self._poll)
 
-    def passes(self, from_id: NodeId, to_id: NodeId) -> bool:
+    def can_send(self, from_id: NodeId, to_id: NodeId) -> bool:
         """Return whether a packet that arrives now gets through."""
-        return (from_id, to_id) not in self.cut
+        return (from_id, to_id) not in self.blocked
 
-    def pass_both(self, one: NodeId, other: NodeId) -> bool:
+    def can_exchange(self, one: NodeId, other: NodeId) -> bool:
         """Return whether packets get through in both directions."""
-        return self.passes(one, other) and self.passes(other, one)
+        return self.can_send(one, other) and self.can_send(other, one)
 
     def delay_us(self) -> int:
         """Return a random one-way latency."""
@@ -90,15 +90,15 @@ class Network:
 
     # --- sessions ---------------------------------------------------------------------------------
 
-    def _look(self) -> None:
+    def _poll(self) -> None:
         """Time out stalled sessions, and open missing ones."""
-        self.world.after(_LOOK_EVERY, self._look)
+        self.world.after(_POLL_INTERVAL, self._poll)
         for session in list(self._sessions):
             one, other = session.ends
-            if one.is_dead or other.is_dead or not self.pass_both(one.id, other.id):
-                session.stalled += _LOOK_EVERY
-                if session.stalled >= session.patience:
-                    self.end(session)
+            if one.is_dead or other.is_dead or not self.can_exchange(one.id, other.id):
+                session.stalled += _POLL_INTERVAL
+                if session.stalled >= session.timeout:
+                    self.close_session(session)
             else:
                 session.stalled = 0
         self.connect()
@@ -114,45 +114,45 @@ class Network:
                 if (one, other) in linked or (other, one) in linked:
                     continue
                 if self._may_connect(one, other) and self.rng.random() < 0.7:
-                    self._begin(one, other)
+                    self._open_session(one, other)
 
     def _may_connect(self, one: Process, other: Process) -> bool:
         return not (
-            one.is_stopped
-            or other.is_stopped
-            or not self.pass_both(one.id, other.id)
+            one.is_suspended
+            or other.is_suspended
+            or not self.can_exchange(one.id, other.id)
             or tombstone(one.host.member) in other.core.configuration.removed
             or tombstone(other.host.member) in one.core.configuration.removed
             or one.release < other.node.applied_configuration.level
             or other.release < one.node.applied_configuration.level
         )
 
-    def _begin(self, one: Process, other: Process) -> None:
+    def _open_session(self, one: Process, other: Process) -> None:
         session = Session(one, other, self.rng.randrange(300 * MS, 3000 * MS))
         self._sessions.append(session)
         for end in session.ends:
             self.world.after(self.delay_us(), end.call, end.link_up, session)
 
-    def end(self, session: Session) -> None:
+    def close_session(self, session: Session) -> None:
         """Break a session. Each end notices after its own delay."""
-        session.is_over = True
+        session.is_closed = True
         self._sessions.remove(session)
         for end in session.ends:
             self.world.after(self.delay_us(), end.call, end.link_down, session)
 
-    def sever(self, process: Process) -> None:
+    def close_sessions_of(self, process: Process) -> None:
         """Break all sessions of a process."""
         for session in list(self._sessions):
             if process in session.ends:
-                self.end(session)
+                self.close_session(session)
 
     def process_ended(self, process: Process, is_seen: bool) -> None:
         """Close a dead process's sessions if `is_seen`. After a power failure, they must time out."""
         for session in list(self._sessions):
             if process in session.ends:
                 peer = session.peer_of(process)
-                if is_seen and self.passes(process.id, peer.id):
-                    self.end(session)
+                if is_seen and self.can_send(process.id, peer.id):
+                    self.close_session(session)
 
     # --- Raft messages ----------------------------------------------------------------------------
 
@@ -162,11 +162,11 @@ class Network:
         if session is None or (self.loss and self.rng.random() < self.loss):
             return
         receiver = session.peer_of(sender)
-        self._launch(session, sender, receiver, message)
+        self._transmit(session, sender, receiver, message)
         if self.repeat and self.rng.random() < self.repeat:
-            self._launch(session, sender, receiver, message)
+            self._transmit(session, sender, receiver, message)
 
-    def _launch(
+    def _transmit(
         self, session: Session, sender: Process, receiver: Process, message: Message
     ) -> None:
         delay = self.delay_us()
@@ -185,13 +185,13 @@ class Network:
     ) -> None:
         if receiver.is_dead or receiver.sessions.get(sender.id) is not session:
             return
-        if (sender.id, receiver.id) in self.cut:
+        if (sender.id, receiver.id) in self.blocked:
             return
         data = messages.encode(message)
         self.world.trace.update(data)
         if receiver.release < _level_of(message):
-            if not session.is_over:  # an undecodable message breaks the link
-                self.end(session)
+            if not session.is_closed:  # an undecodable message breaks the link
+                self.close_session(session)
             return
         if self.uses_codec:
             message = messages.decode(data)
@@ -219,12 +219,12 @@ class Network:
         receiver = session.peer_of(sender)
         stream = session.streams[sender.id]
         if receiver.is_dead or receiver.sessions.get(sender.id) is not session:
-            if session.is_over or receiver.is_dead:
+            if session.is_closed or receiver.is_dead:
                 stream.clear()
             elif stream:
                 self.world.after(_STALL_TICK, self._pump, session, sender)
             return
-        if (sender.id, receiver.id) in self.cut:
+        if (sender.id, receiver.id) in self.blocked:
             if stream:
                 self.world.after(_STALL_TICK, self._pump, session, sender)
             return
@@ -237,18 +237,18 @@ class Network:
     def block(self, directions: list[tuple[NodeId, NodeId]]) -> None:
         """Block traffic in these directions until a matching `unblock`."""
         for direction in directions:
-            self.cut[direction] = self.cut.get(direction, 0) + 1
+            self.blocked[direction] = self.blocked.get(direction, 0) + 1
 
     def unblock(self, directions: list[tuple[NodeId, NodeId]]) -> None:
         """Undo one `block`. A direction stays blocked while another fault blocks it."""
         for direction in directions:
-            left = self.cut.get(direction, 0) - 1
+            left = self.blocked.get(direction, 0) - 1
             if left > 0:
-                self.cut[direction] = left
+                self.blocked[direction] = left
             else:
-                self.cut.pop(direction, None)
+                self.blocked.pop(direction, None)
 
     def heal(self) -> None:
         """End all partitions, packet loss and duplication."""
-        self.cut.clear()
+        self.blocked.clear()
         self.loss = self.repeat = 0.0

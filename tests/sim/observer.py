@@ -12,9 +12,9 @@ from typing import TYPE_CHECKING
 
 from resplock.operations import Answer, Operation
 from resplock.raft.ready import Ready
-from resplock.state.redis.native import NATIVES
+from resplock.state.redis.native import NATIVE_BY_SHAPE
 from resplock.state.table import LockTable
-from tests.sim.entry import Entry
+from tests.sim.entry import AppliedEntry
 from tests.sim.world import Violation
 
 if TYPE_CHECKING:
@@ -43,18 +43,18 @@ class Observer:
             first: int, stamp_ms: int, operations: Sequence[Operation], outcomes: list[Answer]
         ) -> None:
             try:
-                self._report(table, Entry(first, stamp_ms, operations, outcomes, (), ()))
+                self._report(table, AppliedEntry(first, stamp_ms, operations, outcomes, (), ()))
             except Exception as error:  # the node would treat it as a command's error
                 raise Violation(f"checking entry {first} failed: {error!r}") from error
 
         table.on_applied = applied
-        table.keeps_events = self._wants_events
+        table.collects_events = self._wants_events
 
-    def _report(self, table: LockTable, entry: Entry) -> None:
+    def _report(self, table: LockTable, entry: AppliedEntry) -> None:
         process, safety = self._process, self._safety
         entry.now = process.world.now
-        entry.ended = table.ended[:]
-        if not table.keeps_events:
+        entry.ended = table.ended_waits[:]
+        if not table.collects_events:
             entry.events = safety.events_of(entry.first)
         elif table is process.node.table:  # the node has taken the events of earlier pieces
             entry.events = process.node.take_events() + table.take_events()
@@ -65,7 +65,7 @@ class Observer:
 
     def _choose_events(self, table: LockTable, next_index: int) -> None:
         """Decide whether to collect the next entry's events. The checks need them from the first replica."""
-        table.keeps_events = self._wants_events or next_index > self._safety.applied_first
+        table.collects_events = self._wants_events or next_index > self._safety.applied_first
 
     def advance(self, ready: Ready, is_late: Callable[[], bool]) -> None:
         """Call `Node.advance` with this process's choice of events and native scripts."""
@@ -79,9 +79,9 @@ class Observer:
         if self._uses_natives:
             node.advance(ready, is_late)
             return
-        natives = NATIVES.copy()
-        NATIVES.clear()
+        natives = NATIVE_BY_SHAPE.copy()
+        NATIVE_BY_SHAPE.clear()
         try:
             node.advance(ready, is_late)
         finally:
-            NATIVES.update(natives)
+            NATIVE_BY_SHAPE.update(natives)

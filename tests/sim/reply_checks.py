@@ -20,18 +20,18 @@ from resplock.operations import (
     Number,
     Release,
     Released,
-    Undelivered,
+    RevokeUndelivered,
 )
 from resplock.state import queries
 from resplock.state.table import LockTable
 from resplock.types import LockName
-from tests.sim.entry import Entry
+from tests.sim.entry import AppliedEntry
 from tests.sim.world import Violation
 
 _ENDS = frozenset({"expired", "released", "broken", "deleted"})
 
 
-class ReportedExpiries:
+class ExpiryReplyChecker:
     """I23: a hold does not expire before the deadline that LOCK.GET, PTTL or a rejection reported."""
 
     def __init__(self, names: frozenset[LockName]) -> None:
@@ -40,14 +40,16 @@ class ReportedExpiries:
         """The latest deadline reported for each live hold since its last change, by lock and fencing
         token."""
 
-    def follow(self, entry: Entry, table: LockTable) -> None:
+    def check_entry(self, entry: AppliedEntry, table: LockTable) -> None:
         """Check the holds that this entry ended, and record what is reported about the others."""
         if table.feature_level < levels.RELEASE_0_5:
             return
         events = [each for each in entry.events if each.name in self._names]
         changed = {(each.name, each.version) for each in events if each.kind == "renewed"}
         for operation in entry.operations:
-            if isinstance(operation, Undelivered):  # a node reports that the owner has disconnected
+            if isinstance(
+                operation, RevokeUndelivered
+            ):  # a node reports that the owner has disconnected
                 changed.update((name, operation.version) for name in operation.names)
         for hold in changed:
             self._reported.pop(hold, None)
@@ -76,13 +78,13 @@ class ReportedExpiries:
             self._query(table, name, entry.stamp_ms)
 
     def _query(self, table: LockTable, name: LockName, now_ms: int) -> None:
-        info = queries.answer(table, GetLock(name), now_ms)
+        info = queries.evaluate(table, GetLock(name), now_ms)
         if not isinstance(info, LockInfo) or not info.version:
             return
         for each in (info, *info.holders):
             self._record(name, each.version, now_ms, each.ttl_ms)
         if len(info.holders) <= 1:
-            pttl = queries.answer(table, GetTtl(name, 1), now_ms)
+            pttl = queries.evaluate(table, GetTtl(name, 1), now_ms)
             assert isinstance(pttl, Number)
             if pttl.value:
                 self._record(name, info.version, now_ms, max(pttl.value, 0))
@@ -93,7 +95,7 @@ class ReportedExpiries:
         self._reported[name, version] = max(end_ms, self._reported.get((name, version), 0))
 
 
-class ReleaseReplies:
+class ReleaseReplyChecker:
     """I24: a release succeeds only if it ends a hold, or repeats the release of the owner's latest hold."""
 
     def __init__(self, names: frozenset[LockName]) -> None:
@@ -101,7 +103,7 @@ class ReleaseReplies:
         self._released: defaultdict[tuple[LockName, bytes], set[int]] = defaultdict(set)
         """The fencing tokens that each owner has released since its latest grant, by lock and owner."""
 
-    def follow(self, entry: Entry, table: LockTable) -> None:
+    def check_entry(self, entry: AppliedEntry, table: LockTable) -> None:
         """Check the releases of this entry. The order of commands and events within it is not known."""
         released = [each for each in entry.events if each.kind == "released" and not each.reason]
         for operation, outcome in zip(entry.operations, entry.outcomes, strict=True):

@@ -20,17 +20,17 @@ from typing import TYPE_CHECKING
 import msgspec
 
 from resplock import levels
-from resplock.node.node import _AppliedAll
+from resplock.node.node import _TaintedStateError
 from resplock.operations import (
     Answer,
     Blocked,
-    Ended,
-    Event,
-    Execute,
+    Exec,
     Granted,
-    NameOrigins,
-    Offered,
+    ItemOffered,
+    LockEvent,
     Operation,
+    RecordOrigins,
+    WaitEnded,
 )
 from resplock.raft.entries import (
     Configuration,
@@ -44,19 +44,19 @@ from resplock.raft.ready import Ready
 from resplock.raft.roles import Role
 from resplock.state.table import LockTable
 from resplock.types import Index, LockName, NodeId, Term
-from tests.sim import ballast, naming
-from tests.sim.asking import options_of
+from tests.sim import attribution, canary
+from tests.sim.acl_users import SETS
+from tests.sim.acquire_options import options_of
 from tests.sim.elements import elements_of
-from tests.sim.entry import Entry as Applied
-from tests.sim.failing import Planted, is_of_these
-from tests.sim.history import Moment, kind_of, tag_of
-from tests.sim.jobs import KEYS, items_of
-from tests.sim.library_scripts import HASHES, SORTED_SETS, is_of_library
+from tests.sim.entry import AppliedEntry as Applied
+from tests.sim.history import HoldEvent, kind_of, tag_of
+from tests.sim.library_scripts import HASHES, SORTED_SETS, is_library_key
 from tests.sim.linearizable import NEVER
-from tests.sim.locks import Locks
-from tests.sim.members import SETS
-from tests.sim.pioneers import PIONEERED, check_known
+from tests.sim.model_check import ModelChecker
+from tests.sim.poison_commands import InjectedError, is_poison_key
+from tests.sim.queue_workers import KEYS, items_of
 from tests.sim.strings import steps_of
+from tests.sim.upgrade_clients import UPGRADE_KEYS, check_supported
 from tests.sim.world import MS, S, Violation
 from tests.state.model import ModelHold
 
@@ -72,15 +72,15 @@ _CONFIGURATION_EVERY = 8
 """The number of entries between comparisons of the active configuration with the log."""
 _LOGS_EVERY = 64
 """The number of entries between log matching checks."""
-_TOLD = 3 * S
+_DISCONNECT_DELAY_MAX = 3 * S
 """Without faults, a client's disconnect reaches the log within this time."""
 _ENDS = ("released", "expired", "broken", "deleted")
 """The events that end a hold."""
-Results = tuple[Sequence[Answer], Sequence[Ended], Sequence[Event]]
+Results = tuple[Sequence[Answer], Sequence[WaitEnded], Sequence[LockEvent]]
 _encoder = msgspec.msgpack.Encoder(enc_hook=tuple)  # for indexed holds and arrays
 
 
-class Safety:
+class SafetyChecker:
     """An omniscient record of the cluster's history, and the checks against it."""
 
     def __init__(self, simulation: Simulation) -> None:
@@ -107,23 +107,23 @@ class Safety:
         # The state machine, as seen on the first replica to apply each entry.
         knobs = simulation.knobs
         others = (knobs.pioneers, knobs.has_failures, knobs.workers, knobs.members, knobs.libraries)
-        self.locks = Locks(simulation.history.keys, has_others=any(others))
-        self._attribution = naming.Attribution(
+        self.locks = ModelChecker(simulation.history.keys, has_others=any(others))
+        self._attribution = attribution.AttributionChecker(
             self._caller_of, is_always_known=knobs.oldest_level >= levels.RELEASE_0_4
         )
         self._granted_at: dict[int, int] = {}
         """When each grant was first applied, by fencing token."""
         self._connections = simulation.connections
-        self.calm_since = NEVER if knobs.faults or knobs.has_skip_snapshots else 0
+        self.fault_free_since = NEVER if knobs.faults or knobs.has_skip_snapshots else 0
         """The time from which the cluster counts as free of faults."""
         self.applied_first = 0
         """The first index of the newest entry that any replica has applied."""
         self._results: dict[int, Results] = {}
         self._states: dict[int, bytes] = {}
         self._stamps: dict[int, int] = {}
-        self.met: Counter[str] = Counter()
+        self.coverage: Counter[str] = Counter()
         """Coverage counts for each type of operation, result, wait outcome and event."""
-        self.unfit_until = 0
+        self.degraded_until = 0
         """The last time at which any server's state machine was unusable."""
         self._blocked: dict[int, int | None] = {}
         """The call numbers of blocked commands, by ticket."""
@@ -149,7 +149,7 @@ class Safety:
         """Check a membership change: one at a time, after a commit in this term, with new voters caught
         up."""
         core = process.core
-        steps = core.membership.steps
+        steps = core.membership.history
         if len(steps) < 2:
             raise Violation(f"{core.id} appended a configuration that did not take effect")
         (before_index, before), (_, after) = steps[-2:]
@@ -184,17 +184,17 @@ class Safety:
     def committed(self, process: Process) -> None:
         """Check a process's health, consistency check results, leadership and commit index."""
         core = process.core
-        if core.is_unfit:
-            self.unfit_until = self._world.now
-            error = process.node.fitness.error
-            if error is not None and not isinstance(error, Planted | _AppliedAll):
+        if core.is_degraded:
+            self.degraded_until = self._world.now
+            error = process.node.state_health.error
+            if error is not None and not isinstance(error, InjectedError | _TaintedStateError):
                 raise Violation(f"{process.id} failed: {type(error).__name__}: {error}") from error
-        elif self._simulation.failing and not ballast.is_right(process.node.table):
+        elif self._simulation.poison_clients and not canary.is_intact(process.node.table):
             raise Violation(f"I21: {process.id} continues with a partially modified state machine")
-        found = process.node.comparison.last
-        if found is not None and not found.are_equal and found.keys != (ballast.NAME,):
+        found = process.node.consistency_checker.last
+        if found is not None and not found.is_consistent and found.keys != (canary.NAME,):
             raise Violation(f"I10: {process.id} found diverged replicas: {found}, {found.keys}")
-        if core.has_forgotten or process.host.disk.awaits_catch_up:
+        if core.has_stale_log or process.host.disk.awaits_catch_up:
             self._check_stale(process)
         if not self.has_intact_quorum and core.is_leader:
             raise Violation(
@@ -214,13 +214,13 @@ class Safety:
                 )
             self.high_commit = (commit_index, term, core.term)
             self._check_durable(process, commit_index, term)
-            for caller in self._simulation.failing:
+            for caller in self._simulation.poison_clients:
                 caller.checks.read_log(core)
 
     def _check_stale(self, process: Process) -> None:
         """Check that a server known to be stale, even from before a restart, neither votes nor campaigns."""
         core, disk = process.core, process.host.disk
-        disk.awaits_catch_up = core.has_forgotten or not core.has_had_all
+        disk.awaits_catch_up = core.has_stale_log or not core.was_caught_up
         if not disk.awaits_catch_up:
             return
         if core.role not in (Role.FOLLOWER, Role.LEARNER):
@@ -252,7 +252,7 @@ class Safety:
                     f"{process.id} applied {entry}, but another replica applied {history[process.position]}"
                 )
             process.position += 1
-            check_known(process, entry)
+            check_supported(process, entry)
             if process.node.table.feature_level > process.release:
                 raise Violation(
                     f"{process.id} applies at a feature level that its release does not support"
@@ -310,7 +310,11 @@ class Safety:
         self._check_elected(process)
         index, term, seen_in = self.high_commit
         log = core.log
-        if seen_in < core.term and index > log.base.index and not log.has(Index(index), Term(term)):
+        if (
+            seen_in < core.term
+            and index > log.base.index
+            and not log.matches(Index(index), Term(term))
+        ):
             raise Violation(
                 f"{core.id} leads term {core.term} without the committed entry {index} of {term}"
             )
@@ -367,8 +371,10 @@ class Safety:
 
     def _check_vote(self, process: Process, message: VoteReply) -> None:
         disk = process.host.disk
-        if disk.has_lost and not process.core.has_had_all:
-            raise Violation(f"{message} was sent, but the log has lost entries before {disk.mark}")
+        if disk.has_lost and not process.core.was_caught_up:
+            raise Violation(
+                f"{message} was sent, but the log has lost entries before {disk.end_mark}"
+            )
         durable = disk.hard_state
         if durable.term == message.term and durable.vote != message.to_id:
             raise Violation(f"{message} was sent before the vote was durable: {durable}")
@@ -383,19 +389,22 @@ class Safety:
     def watch(self, process: Process, table: LockTable, meta: SnapshotMeta) -> None:
         """Check a state machine that was loaded from `meta`, and observe every entry that it applies."""
         self._check_restored(process, table, meta)
-        for caller in self._simulation.failing:
+        for caller in self._simulation.poison_clients:
             caller.checks.check(process.id, table, 0, meta.index, meta.index)
-            caller.plant(process, table)
+            caller.inject_bug(process, table)
         process.observer.attach(table)
 
-    def events_of(self, first: int) -> Sequence[Event]:
+    def events_of(self, first: int) -> Sequence[LockEvent]:
         """Return the events that the first replica to apply an entry collected."""
         return self._results[first][2]
 
     def _check_restored(self, process: Process, table: LockTable, meta: SnapshotMeta) -> None:
         # The level rises only after a configuration entry's state was recorded, so skip those indexes.
         is_known = meta.index > 0 and all(at != meta.index for at, _ in self._configurations)
-        if is_known and self._states.get(meta.index, b"") not in (b"", self._image(table)):
+        if is_known and self._states.get(meta.index, b"") not in (
+            b"",
+            self._serialize_state(table),
+        ):
             raise Violation(
                 f"{process.id}: the snapshot at {meta.index} does not match the state at that index"
             )
@@ -416,7 +425,7 @@ class Safety:
         """Check an entry that a replica has just applied."""
         first, results = entry.first, self._comparable(entry)
         last = first + max(len(entry.operations), 1) - 1
-        for caller in self._simulation.failing:
+        for caller in self._simulation.poison_clients:
             caller.applied(process, table, first, last)
         if first > self.applied_first:
             self._apply_first(process, table, entry)
@@ -431,7 +440,7 @@ class Safety:
                 f"I10: {process.id} is at fencing token {table.last_version} after {last}"
             )
         if last % _STATE_EVERY == 0:
-            image = self._image(table)
+            image = self._serialize_state(table)
             if self._states.setdefault(last, image) != image:
                 raise Violation(f"I10: the state of {process.id} at index {last} differs")
         if first % _TABLE_EVERY == 0:
@@ -441,15 +450,15 @@ class Safety:
         """Return the results that must be identical on every replica.
 
         A server may apply a command that the others skip, until it learns of the SKIP entry. `skips` checks
-        the effect of such a command, and `failing` checks its reply.
+        the effect of such a command, and `poison_clients` checks its reply.
         """
-        if not self._simulation.failing:
+        if not self._simulation.poison_clients:
             return entry.outcomes, entry.ended, entry.events
         outcomes = [
             outcome
             for operation, outcome in zip(entry.operations, entry.outcomes, strict=True)
-            if not isinstance(operation, NameOrigins)  # the placeholder for a skipped command
-            if not is_of_these(getattr(operation, "name", b""))
+            if not isinstance(operation, RecordOrigins)  # the placeholder for a skipped command
+            if not is_poison_key(getattr(operation, "name", b""))
         ]
         return outcomes, entry.ended, entry.events
 
@@ -458,16 +467,16 @@ class Safety:
         first, stamp_ms = entry.first, entry.stamp_ms
         self.applied_first = first
         appended = self._append_time(process, first)
-        self._simulation.rules.follow(entry, appended, table)
+        self._simulation.rules.check_entry(entry, appended, table)
         entry = self._without_elements(entry, table)
         self._attribution.check(entry, table)
-        self.locks.follow(entry, table)
+        self.locks.check_entry(entry, table)
         self._world.trace.update(_encoder.encode((first, stamp_ms, entry.outcomes)))
         self._world.trace.update(_encoder.encode((entry.ended, entry.events)))
-        self._check_stamp(stamp_ms, appended)
+        self._check_timestamp(stamp_ms, appended)
         self._check_time(table)
-        self._tell_history(entry, appended)
-        self.check_nothing_leaks()
+        self._record_history(entry, appended)
+        self.check_no_leaks()
 
     def _caller_of(self, operation: Operation) -> bytes:
         """Return the name of the client that sent a tagged operation."""
@@ -478,49 +487,51 @@ class Safety:
     def _without_elements(self, entry: Applied, table: LockTable) -> Applied:
         """Run the checks for collection keys, and return the entry without their waits and events."""
         simulation = self._simulation
-        if simulation.pioneers:
-            events = [each for each in entry.events if getattr(each, "name", b"") not in PIONEERED]
+        if simulation.upgrade_clients:
+            events = [
+                each for each in entry.events if getattr(each, "name", b"") not in UPGRADE_KEYS
+            ]
             entry = dataclasses.replace(entry, events=events)
-        if simulation.programs:
-            simulation.libraries.rules.follow(entry, table)
-        elif not (simulation.workers or simulation.members):
+        if simulation.library_clients:
+            simulation.libraries.rules.check_entry(entry, table)
+        elif not (simulation.workers or simulation.user_clients):
             return entry
-        of_lists = [each for each in entry.ended if isinstance(each, Offered) or not each.owner]
-        self._simulation.items.follow(entry, of_lists, table)
-        self.met.update(_names_of(Applied(0, 0, (), (), of_lists, ())))
+        of_lists = [each for each in entry.ended if isinstance(each, ItemOffered) or not each.owner]
+        self._simulation.items.check_entry(entry, of_lists, table)
+        self.coverage.update(_coverage_labels(Applied(0, 0, (), (), of_lists, ())))
         ended = [each for each in entry.ended if each not in of_lists]
         events = [
             each
             for each in entry.events
-            if isinstance(each, Event)
+            if isinstance(each, LockEvent)
             and each.name not in (*KEYS, *SETS)
-            and not is_of_library(each.name)
+            and not is_library_key(each.name)
         ]
         return dataclasses.replace(entry, ended=ended, events=events)
 
-    def _tell_history(self, entry: Applied, appended: int) -> None:
+    def _record_history(self, entry: Applied, appended: int) -> None:
         """Record in the history each call's result, and the changes to holds that no call made directly."""
         history = self._simulation.history
-        self.met.update(_names_of(entry))
+        self.coverage.update(_coverage_labels(entry))
         now = self._world.now
         for event in entry.events:
             if event.kind == "expired" or (event.kind == "released" and event.reason):
-                history.moments.append(
-                    Moment(event.kind, event.name, event.owner, event.version, appended, now)
+                history.hold_events.append(
+                    HoldEvent(event.kind, event.name, event.owner, event.version, appended, now)
                 )
             if event.kind in _ENDS:
-                history.over[event.name, event.version] = now
+                history.ended_at[event.name, event.version] = now
         for place, granted in self.locks.model.served:
             kind, version = kind_of(place.commands[-1]), granted.version
             for name in place.names:
-                history.moments.append(
-                    Moment(
+                history.hold_events.append(
+                    HoldEvent(
                         "acquired", name, place.owner, version, appended, now, kind, place.request
                     )
                 )
             for tag in {tag_of(command) for command in place.commands} - {None}:
                 history.promoted[tag].append(Granted(version, 0))
-        self._note_grants(entry)
+        self._record_grants(entry)
         for number, (operation, outcome) in enumerate(
             zip(entry.operations, entry.outcomes, strict=True)
         ):
@@ -536,7 +547,7 @@ class Safety:
                 history.outcomes[tag].append(ended.outcome)
                 history.applied.setdefault(tag, now)
 
-    def _note_grants(self, entry: Applied) -> None:
+    def _record_grants(self, entry: Applied) -> None:
         """Record the time of each grant, and which string command or script made it."""
         now, history = self._world.now, self._simulation.history
         acquired = [event for event in entry.events if event.kind == "acquired"]
@@ -552,14 +563,14 @@ class Safety:
                 if step["reply"][:1] == ("set",):
                     tags.setdefault((name, step["owner"]), tag_of(operation))
         for event in puts:
-            history.puts[event.version] = tags[event.name, event.owner]
+            history.string_grants[event.version] = tags[event.name, event.owner]
 
     def _append_time(self, process: Process, first: int) -> int:
         entry = process.core.log.entry_at(Index(first))
         assert entry is not None
         return self._appended.get((entry.term, entry.first), 0)
 
-    def _check_stamp(self, stamp_ms: int, appended: int) -> None:
+    def _check_timestamp(self, stamp_ms: int, appended: int) -> None:
         """I8: the replicated clock never runs faster than the fastest clock."""
         before_ms, before = self._last_stamp
         if not appended:
@@ -583,16 +594,16 @@ class Safety:
         if table.script_clock is not None:
             self._last_time = (table.clock_ms, table.time_offset_ms, versions)
 
-    def _image(self, table: LockTable) -> bytes:
+    def _serialize_state(self, table: LockTable) -> bytes:
         """Serialize the replicated state, for comparison."""
         locks = [table.locks.get(name) for name in self._simulation.history.keys]
         head = (
             *(table.feature_level, table.clock_ms, table.unix_offset_ms),
             *(table.script_clock, table.last_version, table.totals),
         )
-        answers = list(table.requests.queue.values())
-        places = [*table.queues.places.values(), *table.departing]
-        means, scripts = list(table.means.means.items()), table.scripts.sources()
+        answers = list(table.reply_cache.queue.values())
+        places = [*table.queues.entries.values(), *table.disconnected]
+        means, scripts = list(table.hold_times.by_lock.items()), table.scripts.sources()
         watched = list(table.watched.items())
         elements = (
             [items_of(table, name) for name in KEYS],
@@ -600,7 +611,7 @@ class Safety:
             [(table.locks.get(name), elements_of(table, name)) for name in (*HASHES, *SORTED_SETS)],
         )
         users = [table.users.changed_at, *table.users.all()]
-        under_way = [*table.item_waits.waits.values(), *table.item_waits.deliveries.values()]
+        under_way = [*table.blocked_pops.waits.values(), *table.blocked_pops.deliveries.values()]
         return _encoder.encode(
             (head, locks, places, answers, means, scripts, watched, elements, under_way, users)
         )
@@ -609,38 +620,38 @@ class Safety:
 
     def check_equal(self, processes: Sequence[Process]) -> None:
         """Check that all replicas have the same state, and that each is internally consistent."""
-        images = {process.id: self._image(process.node.table) for process in processes}
+        images = {process.id: self._serialize_state(process.node.table) for process in processes}
         if len(set(images.values())) > 1:
             raise Violation(f"the replicas differ after convergence: {images}")
         for process in processes:
             process.node.table.check()
 
-    def check_ballast(self, processes: Sequence[Process]) -> None:
+    def check_canary(self, processes: Sequence[Process]) -> None:
         """Check that diverged replicas were resynced from the majority.
 
         While a server has an unverified copy of a peer's state, there may be no verified majority. Until an
         operator decides, the corrupt state can then spread through ordinary catch-up snapshots.
         `Process.turn` checks that a resync never spreads it.
         """
-        wrong = [each.id for each in processes if not ballast.is_right(each.node.table)]
-        has_copies = any(each.node.fitness.is_copy for each in processes)
+        wrong = [each.id for each in processes if not canary.is_intact(each.node.table)]
+        has_copies = any(each.node.state_health.is_unverified_copy for each in processes)
         knobs = self._simulation.knobs
         is_known = "corrupt" in knobs.faults and not has_copies and len(wrong) < len(processes)
         if wrong and (knobs.has_failures or is_known):
             raise Violation(f"{' '.join(wrong)} still have the corrupt canary key")
 
-    def check_nobody_waits(self, table: LockTable) -> None:
+    def check_no_waiters(self, table: LockTable) -> None:
         """H6: once the clients have stopped, every wait ends."""
-        places = list(table.queues.places.values())
+        places = list(table.queues.entries.values())
         if places:
             raise Violation(f"H6: {places} wait forever")
 
-    def check_nothing_leaks(self) -> None:
+    def check_no_leaks(self) -> None:
         """H9: a disconnected client has no holds, once there was time to log the disconnect."""
         knobs = self._simulation.knobs
-        since = self._world.now - int(_TOLD * self._simulation.rate_max)
+        since = self._world.now - int(_DISCONNECT_DELAY_MAX * self._simulation.rate_max)
         # A cluster that is stuck at a command cannot apply the disconnect either.
-        calm_since = max(self.calm_since, self.unfit_until)
+        calm_since = max(self.fault_free_since, self.degraded_until)
         if since < calm_since:
             return
         for hold in self.locks.model.holds:
@@ -648,32 +659,35 @@ class Safety:
                 gone = self._connections[hold.client].gone_at
                 if max(gone, calm_since) < since - knobs.node_gone_ms * MS:
                     raise Violation(f"H9: {hold} outlives its client")
-            elif self._nobody_knows_of(hold, since - knobs.waiter_grace_ms * MS):
+            elif self._is_undelivered_grant(hold, since - knobs.waiter_grace_ms * MS):
                 raise Violation(
                     f"H9: {hold} was granted to a disconnected client, and never released"
                 )
 
-    def _nobody_knows_of(self, hold: ModelHold, since: int) -> bool:
+    def _is_undelivered_grant(self, hold: ModelHold, since: int) -> bool:
         """Return whether the hold was granted to a waiter that disconnected before it got the reply."""
         client = options_of(hold.asked).client
         if client is None or not (hold.unheard or hold.claim):
             return False
         connection = self._connections[client]
-        if connection.process.is_dead or tag_of(hold.asked) in connection.told:
+        if connection.process.is_dead or tag_of(hold.asked) in connection.replied_calls:
             return False
         granted_at = self._granted_at[hold.version]
-        return connection.has_left and max(connection.gone_at, granted_at, self.calm_since) < since
+        return (
+            connection.has_left
+            and max(connection.gone_at, granted_at, self.fault_free_since) < since
+        )
 
 
-def _names_of(entry: Applied) -> Iterator[str]:
+def _coverage_labels(entry: Applied) -> Iterator[str]:
     """Yield the coverage labels of an entry's operations, results, wait outcomes and events."""
     for each in (*entry.operations, *entry.outcomes):
         yield type(each).__name__
-        if isinstance(each, Execute):
+        if isinstance(each, Exec):
             yield from (type(step).__name__ for step in each.steps)
     for ended in entry.ended:
-        if isinstance(ended, Offered):
-            yield "Offered"
+        if isinstance(ended, ItemOffered):
+            yield "ItemOffered"
             continue
         reason = getattr(ended.outcome, "reason", "")
         yield f"ended: {reason or type(ended.outcome).__name__}"

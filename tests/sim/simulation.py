@@ -22,20 +22,20 @@ from resplock.operations import ClientId, InDoubt
 from resplock.raft import snapshot_transfer
 from resplock.raft.entries import Configuration, Member
 from resplock.types import LockName, NodeId
-from tests.sim import ballast, failing, jobs, libraries, pioneers
+from tests.sim import acl_users as users
+from tests.sim import canary, libraries, poison_commands, queue_workers, upgrade_clients
 from tests.sim import knobs as knobs_module
-from tests.sim import members as users
-from tests.sim.asking import options_of, wait_us
+from tests.sim.acquire_options import options_of, wait_us
 from tests.sim.clients import Client, Connection, Resource, first_keys
-from tests.sim.elements import Rules
-from tests.sim.faults import Faults, Operator
+from tests.sim.elements import CollectionLockChecker
+from tests.sim.faults import FaultInjector, Operator
 from tests.sim.history import Call, History
 from tests.sim.host import Host, Process
 from tests.sim.knobs import Knobs
-from tests.sim.library_scripts import is_of_library
+from tests.sim.library_scripts import is_library_key
 from tests.sim.linearizable import NEVER
 from tests.sim.network import Network
-from tests.sim.safety import Safety
+from tests.sim.safety import SafetyChecker
 from tests.sim.transfer import Transfers
 from tests.sim.world import MS, S, Violation, World
 
@@ -62,10 +62,10 @@ class Report:
     resumed: int = 0
     histories: int = 0
     """The number of per-lock histories that were checked for linearizability."""
-    unknown: int = 0
+    undecided: int = 0
     """The number of histories for which the search reached its step limit."""
     unfenced_lost: int = 0
-    met: Counter[str] = field(default_factory=Counter)
+    coverage: Counter[str] = field(default_factory=Counter)
 
 
 class Simulation:
@@ -74,41 +74,49 @@ class Simulation:
     def __init__(
         self,
         seed: int,
-        tell: Callable[[str], None] | None = None,
+        log: Callable[[str], None] | None = None,
         knobs: Knobs | None = None,
     ) -> None:
-        self.world = World(seed, tell)
-        self.knobs = knobs or knobs_module.draw_world(self.world)
+        self.world = World(seed, log)
+        self.knobs = knobs or knobs_module.draw_all(self.world)
         self.rng: random.Random = self.world.rng("simulation")
-        self.history = History(first_keys(self.knobs.keys), has_lines=self.knobs.has_lines)
+        self.history = History(first_keys(self.knobs.keys), has_queues=self.knobs.has_queues)
         self.resources: dict[LockName, Resource] = {key: Resource() for key in self.history.keys}
         self.network = Network(self.world, self.knobs)
         self.servers: dict[str, Host] = {}
         """Every server that ever existed, by UUID."""
         self.connections: dict[ClientId, Connection] = {}
         """Every client connection that ever existed, by ID."""
-        self.items = jobs.Ledger(self)
-        self.rules = users.Rules()
-        self.libraries = libraries.Calls(Rules(ends_are_prompt=self.knobs.ends_per_entry > 1))
-        self.safety = Safety(self)
+        self.items = queue_workers.ItemChecker(self)
+        self.rules = users.PermissionChecker()
+        self.libraries = libraries.LibraryCalls(
+            CollectionLockChecker(ends_are_prompt=self.knobs.ends_per_entry > 1)
+        )
+        self.safety = SafetyChecker(self)
         self.transfers = Transfers(self)
         self._incarnations = 0
         self.rate_max = (1000 + self.knobs.drift_permille) / 1000
         ids = [NodeId(f"n{number + 1}") for number in range(self.knobs.servers)]
-        self._begins = Configuration(level=self.knobs.oldest_level)
+        self._initial_configuration = Configuration(level=self.knobs.oldest_level)
         """The configuration of a server that has not joined yet. It already has the run's initial level."""
         members = tuple(Member(id, f"u-{id}", f"{id}:7379", f"{id}:17379") for id in ids)
-        bootstrap = replace(self._begins, voters=members)
+        bootstrap = replace(self._initial_configuration, voters=members)
         for id in ids:
             self._make_host(id, f"u-{id}", bootstrap)
         self.operator = Operator(self, self.hosts())
-        self.faults = Faults(self)
+        self.faults = FaultInjector(self)
         self.clients = [Client(self, number) for number in range(self.knobs.clients)]
-        self.workers = [jobs.Worker(self, number) for number in range(self.knobs.workers)]
-        self.members = [users.Member(self, number) for number in range(self.knobs.members)]
-        self.programs = [libraries.Program(self, number) for number in range(self.knobs.libraries)]
-        self.failing = [failing.Caller(self)] if self.knobs.has_failures else []
-        self.pioneers = [pioneers.Pioneer(self, number) for number in range(self.knobs.pioneers)]
+        self.workers = [queue_workers.Worker(self, number) for number in range(self.knobs.workers)]
+        self.user_clients = [users.UserClient(self, number) for number in range(self.knobs.members)]
+        self.library_clients = [
+            libraries.LibraryClient(self, number) for number in range(self.knobs.libraries)
+        ]
+        self.poison_clients = (
+            [poison_commands.PoisonClient(self)] if self.knobs.has_failures else []
+        )
+        self.upgrade_clients = [
+            upgrade_clients.UpgradeClient(self, number) for number in range(self.knobs.pioneers)
+        ]
         self.world.note("sim", f"seed {seed}: {self.knobs}")
 
     # --- hosts ------------------------------------------------------------------------------------
@@ -128,7 +136,7 @@ class Simulation:
 
     def add_host(self, id: NodeId, uuid: str) -> Host:
         """Add an empty server that is not a member yet."""
-        return self._make_host(id, uuid, self._begins)
+        return self._make_host(id, uuid, self._initial_configuration)
 
     def _make_host(self, id: NodeId, uuid: str, bootstrap: Configuration) -> Host:
         host = self.network.hosts[id] = self.servers[uuid] = Host(self, id, uuid, bootstrap)
@@ -144,7 +152,7 @@ class Simulation:
         self.network.process_ended(process, is_seen=not power)
         if not power:
             for connection in process.connections:
-                self.world.after(self.network.delay_us(), connection.break_off)
+                self.world.after(self.network.delay_us(), connection.reset)
 
     def sync_us(self, host: Host) -> int:
         """Return a random duration for a sync on this host."""
@@ -156,9 +164,9 @@ class Simulation:
     def run(self, until_us: int = NEVER) -> Report:
         """Run all phases, or only the fault phase up to `until_us`. The report includes any violation."""
         violation = ""
-        with _constants(self.knobs, self.world):
+        with _override_limits(self.knobs, self.world):
             try:
-                self._begin()
+                self._start()
                 self.world.run(min(until_us, self.knobs.faulty))
                 if until_us > self.knobs.faulty:
                     self._finish()
@@ -167,42 +175,48 @@ class Simulation:
                 self.world.note("sim", f"VIOLATION {violation}")
         return self._report(violation)
 
-    def _begin(self) -> None:
+    def _start(self) -> None:
         for host in self.hosts():
             host.start()
         self.operator.start()
         self.faults.start()
-        for client in self._everybody():
+        for client in self._all_clients():
             client.start()
 
-    def _everybody(self) -> Iterator[Any]:
+    def _all_clients(self) -> Iterator[Any]:
         """Yield the clients of all workloads."""
-        yield from (*self.clients, *self.workers, *self.members, *self.programs, *self.pioneers)
-        yield from self.failing
+        yield from (
+            *self.clients,
+            *self.workers,
+            *self.user_clients,
+            *self.library_clients,
+            *self.upgrade_clients,
+        )
+        yield from self.poison_clients
 
     def _finish(self) -> None:
         self._heal()
-        self._demand_progress()
-        self._come_to_rest()
+        self._check_liveness()
+        self._converge()
         self._check_all()
 
     def _heal(self) -> None:
         """Stop injecting faults, repair the active ones, and upgrade all servers."""
         self.world.note("sim", "all faults are healed")
-        self.safety.calm_since = min(self.safety.calm_since, self.world.now + 5 * S)
-        self.faults.is_over = True
-        self.operator.restarts_at_once = True
+        self.safety.fault_free_since = min(self.safety.fault_free_since, self.world.now + 5 * S)
+        self.faults.is_stopped = True
+        self.operator.restarts_immediately = True
         self.network.heal()
         self.network.jitter = min(self.knobs.jitter, 10 * MS)
         for host in self.hosts():
             host.disk.is_full = False
             host.sync_factor = 1
-            self.operator.update(host, levels.NEWEST)
+            self.operator.install_release(host, levels.NEWEST)
             if host.process is not None:
-                host.process.fuse = None
-                host.process.go_on()
+                host.process.crash_countdown = None
+                host.process.resume()
 
-    def _demand_progress(self) -> None:
+    def _check_liveness(self) -> None:
         """Check liveness: the cluster elects a leader, reaches the desired membership and replies."""
         start = self.world.now
         bound = start + self.knobs.healed
@@ -210,18 +224,18 @@ class Simulation:
         while self.world.now < bound:
             self.world.run(self.world.now + 500 * MS)
         if self.operator.is_busy and not self._is_window_too_small():
-            raise Violation(f"the membership is not the desired one: {self._states()}")
+            raise Violation(f"the membership is not the desired one: {self._describe_nodes()}")
         unanswered = [
             call
             for call in self.history.calls
             if start + 5 * S <= call.invoked + wait_us(call.command) < bound - S
             and call.invoked >= max(start, bound - 5 * S - wait_us(call.command))
-            and not (call.is_answered or call.is_refused or self._is_excused(call))
+            and not (call.is_answered or call.is_rejected or self._is_excused(call))
         ]
         if unanswered:
             raise Violation(f"{unanswered[0]} got no reply in a healed cluster")
         if sum(call.is_answered for call in self.history.calls) <= answered:
-            raise Violation(f"no replies in a healed cluster: {self._states()}")
+            raise Violation(f"no replies in a healed cluster: {self._describe_nodes()}")
 
     def _is_window_too_small(self) -> bool:
         """Return whether a learner may be unable to catch up until the clients stop.
@@ -246,9 +260,9 @@ class Simulation:
         The client may have left. For a waiting call, its node may also have timed out early because of clock
         drift, or be falling behind because it gets the log one entry at a time and out of order.
         """
-        if call.is_left or self.clients[call.client].is_watcher:
+        if call.is_abandoned or self.clients[call.client].is_watcher:
             return True
-        if isinstance(call.result, InDoubt) and call.invoked <= self.safety.unfit_until:
+        if isinstance(call.result, InDoubt) and call.invoked <= self.safety.degraded_until:
             return True  # the node's state machine may have been unusable
         drift_ms = 2 * self.knobs.drift_permille * wait_us(call.command) // (1000 * MS)
         lacks_much = self.knobs.append_bytes_max == 1 or self._is_slowed_by_reordering(call)
@@ -272,16 +286,16 @@ class Simulation:
         committed = self.safety.high_commit[0]
         return committed - self.connections[client].process.core.last_index > _FAR_BEHIND
 
-    def _states(self) -> str:
+    def _describe_nodes(self) -> str:
         return ", ".join(
             f"{each.id} {each.core.role.name} term {each.core.term} "
             f"{each.core.applied_index}/{each.core.commit_index}/{each.core.last_index}"
             for each in self.processes()
         )
 
-    def _come_to_rest(self) -> None:
+    def _converge(self) -> None:
         """Stop the clients, and wait for all replicas to catch up."""
-        for client in self._everybody():
+        for client in self._all_clients():
             client.stop()
         self.world.run(self.world.now + self.knobs.patience + self._longest_end())
         end, slowest = self.world.now + _SETTLE, 0
@@ -291,15 +305,15 @@ class Simulation:
             if min(applied) != slowest:  # catching up one entry at a time is slow
                 end, slowest = self.world.now + _SETTLE, min(applied)
             if len(applied) == 1 and len(self.processes()) == len(self.hosts()):
-                is_departing = any(process.node.departing for process in self.processes())
+                is_departing = any(process.node.pending_disconnects for process in self.processes())
                 if not (is_departing or self.operator.is_busy):
                     return
-        raise Violation(f"the replicas do not converge: {self._states()}")
+        raise Violation(f"the replicas do not converge: {self._describe_nodes()}")
 
     def _longest_end(self) -> int:
-        """Return an upper bound on the remaining waits and grace periods, including an `Errand`'s."""
+        """Return an upper bound on the remaining waits and grace periods, including an `SideCommand`'s."""
         knobs = self.knobs
-        if not knobs.has_lines:
+        if not knobs.has_queues:
             return 0
         longest = 2 * knobs.longest_wait + knobs.patience + knobs.waiter_grace_ms * MS
         return int(longest * self.rate_max) + S
@@ -307,7 +321,7 @@ class Simulation:
     def _check_all(self) -> None:
         processes = self.processes()
         self.safety.check_equal(processes)
-        self.safety.check_ballast(processes)
+        self.safety.check_canary(processes)
         for process in processes:
             self.safety.check_logs(process)
         table = processes[0].node.table
@@ -315,18 +329,20 @@ class Simulation:
             raise Violation(
                 f"all servers are upgraded, but the feature level is {table.feature_level}"
             )
-        self.safety.check_nobody_waits(table)
-        self.safety.check_nothing_leaks()
-        for caller in self.failing:
-            caller.check_at_rest(table)
-        self.items.check_at_rest(table)
-        self.rules.check_at_rest()
-        self.libraries.check_at_rest()
-        others = {*jobs.KEYS, *users.SETS, *pioneers.PIONEERED, ballast.NAME}
+        self.safety.check_no_waiters(table)
+        self.safety.check_no_leaks()
+        for caller in self.poison_clients:
+            caller.check_final_state(table)
+        self.items.check_final_state(table)
+        self.rules.check_final_state()
+        self.libraries.check_final_state()
+        others = {*queue_workers.KEYS, *users.SETS, *upgrade_clients.UPGRADE_KEYS, canary.NAME}
         final = {
             name: tuple(chain.from_iterable((hold.owner, hold.version) for hold in lock.holds))
             for name, lock in table.locks
-            if name not in others and not is_of_library(name) and not failing.is_of_these(name)
+            if name not in others
+            and not is_library_key(name)
+            and not poison_commands.is_poison_key(name)
         }
         self.history.check(final, self.world.now, self.rate_max)
         for name, resource in self.resources.items():
@@ -348,30 +364,30 @@ class Simulation:
             transfers=self.transfers.finished,
             resumed=self.transfers.resumed,
             histories=self.history.checked,
-            unknown=self.history.unknown,
+            undecided=self.history.undecided,
             unfenced_lost=sum(resource.unfenced_lost for resource in self.resources.values()),
-            met=self.safety.met,
+            coverage=self.safety.coverage,
         )
 
 
 @contextmanager
-def _constants(knobs: Knobs, world: World) -> Iterator[None]:
+def _override_limits(knobs: Knobs, world: World) -> Iterator[None]:
     """Override limits for the duration of the run, identically on all replicas."""
     wanted: list[tuple[Any, str, int]] = [
         (limits, "APPLIED_PER_TURN", knobs.applied_per_turn),
-        (limits, "KEEPALIVE_PIECE", knobs.applied_per_turn),
-        (limits, "OPERATIONS_PIECE", knobs.applied_per_turn),
-        (limits, "BEHIND_MAX", knobs.behind_max),
-        (limits, "REQUEST_REMEMBERED_MS", knobs.request_remembered_ms),
+        (limits, "KEEPALIVE_HOLDS_PER_YIELD", knobs.applied_per_turn),
+        (limits, "OPERATIONS_PER_YIELD", knobs.applied_per_turn),
+        (limits, "APPLY_LAG_MAX", knobs.behind_max),
+        (limits, "REPLY_CACHE_TTL_MS", knobs.request_remembered_ms),
         (limits, "REQUESTS_PER_OWNER", knobs.requests_per_owner),
-        (limits, "ENDS_PER_ENTRY", knobs.ends_per_entry),
+        (limits, "EXPIRATIONS_PER_ENTRY", knobs.ends_per_entry),
         (limits, "WAITERS_PER_LOCK", knobs.waiters_per_lock),
         (limits, "WAITER_GRACE_MS", knobs.waiter_grace_ms),
         (limits, "NODE_GONE_MS", knobs.node_gone_ms),
         (limits, "HOLDS_INDEXED_MIN", world.rng("hold index").choice((2, 2, 3, 32))),
         (limits, "HOLDS_PER_BLOCK", world.rng("hold blocks").choice((1, 2))),
-        (limits, "REPLACED_AGAIN_MS_MIN", 0),
-        (limits, "COMPARED_AHEAD_MS", 200),
+        (limits, "RESYNC_COOLDOWN_MS", 0),
+        (limits, "CONSISTENCY_CHECK_LEAD_MS", 200),
         (snapshot_transfer, "SNAPSHOT_CHUNK_BYTES_MAX", knobs.snapshot_chunk_bytes),
     ]
     before = [(module, name, getattr(module, name)) for module, name, _ in wanted]
@@ -384,6 +400,6 @@ def _constants(knobs: Knobs, world: World) -> Iterator[None]:
             setattr(module, name, value)
 
 
-def simulate(seed: int, tell: Callable[[str], None] | None = None) -> Report:
+def simulate(seed: int, log: Callable[[str], None] | None = None) -> Report:
     """Run one seed."""
-    return Simulation(seed, tell).run()
+    return Simulation(seed, log).run()

@@ -1,16 +1,16 @@
 """Skipped commands: the invariant that no replica keeps their effect (I26), and a scenario that tests it.
 
 Between a command and its SKIP entry, replicas may differ only in that command's key. I10 therefore compares
-everything else at every index, and `SkipChecks` defines exactly when that key must be present.
+everything else at every index, and `SkipChecker` defines exactly when that key must be present.
 """
 
 from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from resplock.operations import Increment, decode_sent
+from resplock.operations import IncrBy, decode_batch_with_senders
 from resplock.raft.core import RaftCore
-from resplock.raft.entries import EntryKind, skipped_by
+from resplock.raft.entries import EntryKind, skipped_range_of
 from resplock.state.table import LockTable
 from resplock.types import Index, LockName, NodeId, lock_name
 from tests.sim.world import MS, S, Violation
@@ -23,7 +23,7 @@ PREFIX = lock_name(0, b"failing/")
 """The prefix of the keys of commands that may fail."""
 
 
-class SkipChecks:
+class SkipChecker:
     """Checks the keys of failing commands against the committed log."""
 
     def __init__(self) -> None:
@@ -40,12 +40,14 @@ class SkipChecks:
             assert entry is not None, "compacted before any server knew it as committed"
             self._read_index = entry.last
             if entry.kind is EntryKind.SKIP:
-                first, last = skipped_by(entry)
+                first, last = skipped_range_of(entry)
                 for index in self.commands.keys() & range(first, last + 1):
                     self.skipped.setdefault(self.commands[index], entry.first)
             elif entry.kind is EntryKind.BATCH and PREFIX in entry.payload:
-                for index, operation in enumerate(decode_sent(entry.payload)[0], entry.first):
-                    if isinstance(operation, Increment) and operation.name.startswith(PREFIX):
+                for index, operation in enumerate(
+                    decode_batch_with_senders(entry.payload)[0], entry.first
+                ):
+                    if isinstance(operation, IncrBy) and operation.name.startswith(PREFIX):
                         self.commands[index] = operation.name
 
     def check(self, id: NodeId, table: LockTable, first: int, last: int, known: int) -> None:
@@ -93,14 +95,14 @@ class SkipScenario:
         network = self._simulation.network
         directions = [each for id in others for each in ((process.id, id), (id, process.id))]
         network.block(directions)
-        self._world.after(1, network.sever, process)
+        self._world.after(1, network.close_sessions_of, process)
         duration = 8 * self._simulation.knobs.election_timeout_ms * MS + 2 * S
         self._world.after(duration, self._reconnect, directions)
         self._snapshot(process)
 
     def _reconnect(self, directions: list[tuple[NodeId, NodeId]]) -> None:
         self.is_isolating = False
-        if not self._simulation.faults.is_over:
+        if not self._simulation.faults.is_stopped:
             self._simulation.network.unblock(directions)
 
     def _snapshot(self, process: Process) -> None:
@@ -109,5 +111,5 @@ class SkipScenario:
             self._world.after(self.rng.randrange(50 * MS, 500 * MS), self._kill, process)
 
     def _kill(self, process: Process) -> None:
-        if not (process.is_dead or self._simulation.faults.is_over):
+        if not (process.is_dead or self._simulation.faults.is_stopped):
             process.host.kill()

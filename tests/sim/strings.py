@@ -18,32 +18,32 @@ from msgspec.structs import replace
 from resplock.operations import (
     Bulk,
     Copy,
-    CountKeys,
-    Delete,
-    DeleteIf,
+    Del,
+    DelEx,
     Done,
-    Evaluate,
-    Execute,
-    Executed,
+    Eval,
+    Exec,
+    ExecResult,
+    Exists,
     Expire,
-    FlushScripts,
-    GetDelete,
+    GetDel,
     GetLock,
     GetString,
     GetTtl,
-    LoadScript,
     LockInfo,
-    Look,
+    LoggedQuery,
+    MSet,
     Number,
     Operation,
     Query,
-    Refused,
+    Rejected,
     Release,
     Rename,
     Renew,
-    Scripted,
-    ScriptsExist,
-    SetAll,
+    ScriptExists,
+    ScriptFlush,
+    ScriptLoad,
+    ScriptReply,
     SetString,
     Watch,
     Watched,
@@ -55,7 +55,7 @@ from tests.state.string_model import EXTEND, MEANINGS, RELEASE, TAKE, TAKE_UNTIL
 
 SCRIPTS = {script_sha1(source): source for source in MEANINGS} | {each: each for each in MEANINGS}
 """Maps each known script's SHA1, and its source, to the source."""
-NOT_KNOWN = b"-NOSCRIPT"
+NOSCRIPT = b"-NOSCRIPT"
 _TTLS_MS = (150, 400, 400, 1500, 1500, 5000, 20_000)
 _VALUE = b"v%d"
 _NUMBER = b"#%d"
@@ -69,11 +69,11 @@ def tagged(command: Any, number: int) -> Any:
     match command:
         case SetString(value=b""):
             return replace(command, value=_VALUE % number)
-        case SetAll(names=names):
+        case MSet(names=names):
             return replace(command, values=(_VALUE % number,) * len(names))
-        case Execute(steps):
+        case Exec(steps):
             return replace(command, steps=tuple([tagged(step, number) for step in steps]))
-        case Evaluate(arguments=(value, *others)):
+        case Eval(arguments=(value, *others)):
             value = value or _VALUE % number
             return replace(command, arguments=(value, *others, _NUMBER % number))
     return command
@@ -82,16 +82,16 @@ def tagged(command: Any, number: int) -> Any:
 def tag_of(command: Any) -> int | None:
     """Return the command's call number. A SET that reuses a value has the original call's number."""
     match command:
-        case SetString(value=value) | SetAll(values=(value, *_)) if value.startswith(b"v"):
+        case SetString(value=value) | MSet(values=(value, *_)) if value.startswith(b"v"):
             return int(value[1:])
-        case Evaluate(arguments=(*_, number)) if number.startswith(b"#"):
+        case Eval(arguments=(*_, number)) if number.startswith(b"#"):
             return int(number[1:])
-        case Execute(steps) if steps:
+        case Exec(steps) if steps:
             return tag_of(steps[-1])
     return None
 
 
-def source_of(command: Evaluate) -> bytes:
+def source_of(command: Eval) -> bytes:
     """Return a script's source, whether the command has the source or its SHA1."""
     return SCRIPTS[command.script]
 
@@ -99,7 +99,7 @@ def source_of(command: Evaluate) -> bytes:
 # --- choosing commands ----------------------------------------------------------------------------
 
 
-class Strings:
+class StringWorkload:
     """Chooses string commands for one client, and tracks the locks that it believes it holds."""
 
     def __init__(
@@ -111,14 +111,14 @@ class Strings:
         self._owner = owner
         self._values: dict[LockName, bytes] = {}
         self._unversioned: list[LockName] = []
-        self._again: Evaluate | None = None
+        self._retry: Eval | None = None
         self._watched: tuple[tuple[LockName, int], ...] | None = None
 
     def forget(self) -> None:
         """Forget all holds, as after a client restart."""
         self._values.clear()
         self._unversioned.clear()
-        self._again = self._watched = None
+        self._retry = self._watched = None
 
     def choose(self) -> Sequence[Operation | Query]:
         """Return the next command, or a pipeline that releases and reacquires a lock."""
@@ -130,24 +130,24 @@ class Strings:
         if self._values and self.rng.random() < 0.05:
             name = self.rng.choice(sorted(self._values))
             again = SetString(name, b"", self.rng.choice(_TTLS_MS), "NX")
-            return [DeleteIf(name, self._values[name]), again]
+            return [DelEx(name, self._values[name]), again]
         return [self._choose()]
 
     def _choose(self) -> Operation | Query:
         rng = self.rng
-        if self._again is not None:
-            again, self._again = self._again, None
+        if self._retry is not None:
+            again, self._retry = self._retry, None
             return again
         if self._unversioned and rng.random() < 0.5:
             return GetLock(self._unversioned.pop())
-        dice = rng.random()
-        if dice < 0.15:
+        roll = rng.random()
+        if roll < 0.15:
             return self.query()
-        if dice < 0.2:
-            return rng.choice((LoadScript(RELEASE), LoadScript(TAKE), FlushScripts()))
-        if self._values and dice < 0.7:
-            return self._on_a_hold()
-        return self._on_any(dice)
+        if roll < 0.2:
+            return rng.choice((ScriptLoad(RELEASE), ScriptLoad(TAKE), ScriptFlush()))
+        if self._values and roll < 0.7:
+            return self._operation_on_hold()
+        return self._operation_on_any_key(roll)
 
     def query(self) -> Query:
         """Return a random read-only command."""
@@ -158,27 +158,27 @@ class Strings:
             case 3:
                 return GetTtl(name, 1)
             case 4:
-                return CountKeys((name,))
+                return Exists((name,))
             case _:
-                return ScriptsExist((script_sha1(RELEASE),))
+                return ScriptExists((script_sha1(RELEASE),))
 
-    def _execute(self) -> Execute:
+    def _execute(self) -> Exec:
         """Return a transaction that releases and acquires the watched keys, unless they have changed."""
         assert self._watched is not None
         watched, self._watched = self._watched, None
         name = watched[0][0]
-        steps: list[Operation] = [Look(GetString(name))]
+        steps: list[Operation] = [LoggedQuery(GetString(name))]
         if self._renames and len(watched) > 1 and self.rng.random() < self._renames:
             names = name, watched[1][0]
             kinds = Rename(names), Rename(names, True), Copy(names), Copy(names, True, moves=True)
             steps.append(self.rng.choice(kinds))
         if name in self._values:
-            steps.append(DeleteIf(name, self._values[name]))
+            steps.append(DelEx(name, self._values[name]))
         for each, _ in watched:
             steps.append(SetString(each, b"", self.rng.choice(_TTLS_MS), "NX"))
-        return Execute(tuple(steps), watched)
+        return Exec(tuple(steps), watched)
 
-    def _on_a_hold(self) -> Operation:
+    def _operation_on_hold(self) -> Operation:
         rng = self.rng
         name = rng.choice(sorted(self._values))
         value = self._values[name]
@@ -186,9 +186,9 @@ class Strings:
             case 0 | 1 | 2 | 3:
                 return self._script(RELEASE, (name,), value)
             case 4:
-                return DeleteIf(name, value)
+                return DelEx(name, value)
             case 5:
-                return rng.choice((Delete(name), GetDelete(name)))
+                return rng.choice((Del(name), GetDel(name)))
             case 6:
                 return Release(name, value)
             case 7 | 8:
@@ -200,45 +200,45 @@ class Strings:
             case _:
                 return SetString(name, value, rng.choice(_TTLS_MS), "XX")
 
-    def _on_any(self, dice: float) -> Operation:
+    def _operation_on_any_key(self, roll: float) -> Operation:
         """Return an acquire, or an overwrite or deletion that may take another client's lock."""
         rng = self.rng
         name, ttl_ms = rng.choice(self._keys), rng.choice(_TTLS_MS)
-        if dice < 0.71:
+        if roll < 0.71:
             return SetString(name, b"", ttl_ms)
-        if dice < 0.73:
-            return rng.choice((Delete(name), DeleteIf(name, self._owner)))
-        if dice < 0.75:
+        if roll < 0.73:
+            return rng.choice((Del(name), DelEx(name, self._owner)))
+        if roll < 0.75:
             return SetString(name, self._owner, ttl_ms, rng.choice(("NX", "")))
-        if dice < 0.82:
+        if roll < 0.82:
             same_database = [key for key in self._keys if key[0] == name[0]]
             count = min(rng.choice((1, 1, 2, 3)), len(same_database))
             names = tuple(rng.sample(same_database, count))
-            if dice < 0.76:
-                return SetAll(names, (b"",) * count, if_absent=True)
+            if roll < 0.76:
+                return MSet(names, (b"",) * count, if_absent=True)
             return self._script(TAKE, names, b"", ttl_ms)
-        if dice < 0.87:
+        if roll < 0.87:
             return self._script(TAKE_UNTIL, (name,), b"", ttl_ms)
-        return SetString(name, b"", ttl_ms, "NX", counts=dice > 0.97)
+        return SetString(name, b"", ttl_ms, "NX", returns_count=roll > 0.97)
 
     def _script(
         self, source: bytes, names: tuple[LockName, ...], value: bytes, *numbers: int
-    ) -> Evaluate:
+    ) -> Eval:
         """Call a script by its SHA1, as lock libraries do. `learn` sends the source after NOSCRIPT."""
         arguments = (value, *[b"%d" % number for number in numbers])
-        return Evaluate(script_sha1(source), names, arguments, by_sha=True)
+        return Eval(script_sha1(source), names, arguments, by_sha=True)
 
     # --- handling replies -------------------------------------------------------------------------
 
     def learn(self, command: Any, result: Any) -> tuple[LockName, int] | None:
         """Process a reply. If it reveals the fencing token of an own hold, return the lock and token."""
         match command, result:
-            case Evaluate(), Scripted(resp2) if resp2.startswith(NOT_KNOWN):
+            case Eval(), ScriptReply(resp2) if resp2.startswith(NOSCRIPT):
                 arguments = command.arguments[:-1]
                 source = source_of(command)
                 if source in (TAKE, TAKE_UNTIL):
                     arguments = (b"", *arguments[1:])
-                self._again = replace(command, script=source, by_sha=False, arguments=arguments)
+                self._retry = replace(command, script=source, by_sha=False, arguments=arguments)
             case Watch(names), Watched(numbers):
                 self._watched = tuple(zip(names, numbers, strict=True))
             case GetLock(name), LockInfo(owner=owner, version=version):
@@ -266,9 +266,9 @@ class Strings:
 def values_of(command: Any) -> Iterator[bytes]:
     """Yield the values that the command supplies."""
     match command:
-        case SetString(value=value) | SetAll(values=(value, *_)) | Evaluate(arguments=(value, *_)):
+        case SetString(value=value) | MSet(values=(value, *_)) | Eval(arguments=(value, *_)):
             yield value
-        case Execute(steps):
+        case Exec(steps):
             for step in steps:
                 yield from values_of(step)
 
@@ -281,60 +281,64 @@ def ttls_of(command: Any) -> Iterator[tuple[LockName, bytes, int]]:
     match command:
         case SetString(name=name, value=value, ttl_ms=ttl_ms):
             yield name, value, ttl_ms
-        case Execute(steps):
+        case Exec(steps):
             for step in steps:
                 yield from ttls_of(step)
-        case Evaluate(arguments=(value, ttl_ms, *_)) if source_of(command) != RELEASE:
+        case Eval(arguments=(value, ttl_ms, *_)) if source_of(command) != RELEASE:
             for name in command.names:
                 yield name, value, int(ttl_ms)
 
 
 def steps_of(command: Any, result: Any) -> Iterator[tuple[LockName, dict[str, Any]]]:
-    """Yield the command's steps without times; see `linearizable.RULES`. `result` is None if unanswered."""
+    """Yield the command's steps without times; see `linearizable.TRANSITIONS`. `result` is None if
+    unanswered.
+    """
     match command:
         case SetString(name=name, value=value):
             kind = f"set {command.condition.lower()}".rstrip()
             yield name, _step(kind, value, _reply(result, "set", "not set"))
-        case SetAll(names, (value, *_)):
+        case MSet(names, (value, *_)):
             reply = _reply(result, "set", "not set")
             if reply != ("not set",) or len(names) == 1:  # a rejection does not name the key
                 for name in names:
                     yield name, _step("set nx", value, reply)
-        case Delete(name) | GetDelete(name):
+        case Del(name) | GetDel(name):
             yield name, _step("delete", b"", _reply(result, "deleted", "nothing"))
-        case DeleteIf(name, value):
+        case DelEx(name, value):
             yield name, _step("delete", value, _reply(result, "deleted", "nothing"))
         case Expire(name) if result is not None and not command.conditions:
             yield name, _step("touch", b"", _reply(result, "there", "nothing"))
         case GetString(name) if result is not None:
             yield name, _step("look", b"", _reply(result, "there", "nothing"))
-        case CountKeys((name,)) | GetTtl(name) if result is not None:
+        case Exists((name,)) | GetTtl(name) if result is not None:
             is_there = result.value > 0 or result.value == -1
             is_there = is_there or (isinstance(command, GetTtl) and result.value == 0)
             yield name, _step("look", b"", ("there",) if is_there else ("nothing",))
-        case Evaluate(script) if script in SCRIPTS:  # `members` and `libraries` check other scripts
+        case Eval(script) if script in SCRIPTS:  # `acl_users` and `libraries` check other scripts
             yield from _steps_of_script(command, result)
-        case Execute(steps) if isinstance(result, Executed) and result.results is not None:
+        case Exec(steps) if isinstance(result, ExecResult) and result.results is not None:
             value = b""
             for step, came_of_it in zip(steps, result.results, strict=True):
                 if isinstance(step, Rename | Copy):
-                    yield from _steps_of_naming(step, came_of_it, value)
+                    yield from _steps_of_rename(step, came_of_it, value)
                     continue
-                if isinstance(step, Look) and isinstance(came_of_it, Bulk):
+                if isinstance(step, LoggedQuery) and isinstance(came_of_it, Bulk):
                     value = came_of_it.value or b""
-                yield from steps_of(step.query if isinstance(step, Look) else step, came_of_it)
+                yield from steps_of(
+                    step.query if isinstance(step, LoggedQuery) else step, came_of_it
+                )
 
 
-def named(command: Any, result: Any) -> Iterator[tuple[LockName, bytes]]:
+def moved_values(command: Any, result: Any) -> Iterator[tuple[LockName, bytes]]:
     """Yield each key and value set by a transaction that moves a value and TTL with RENAME, COPY or MOVE."""
-    if isinstance(command, Execute) and isinstance(result, Executed):
+    if isinstance(command, Exec) and isinstance(result, ExecResult):
         if any(isinstance(step, Rename | Copy) for step in command.steps):
             for name, step in steps_of(command, result):
                 if step["kind"].startswith("set"):
                     yield name, step["owner"]
 
 
-def _steps_of_naming(
+def _steps_of_rename(
     command: Rename | Copy, result: Any, value: bytes
 ) -> Iterator[tuple[LockName, dict[str, Any]]]:
     """Yield the steps of RENAME, COPY or MOVE. `value` is the source key's, which the transaction just read.
@@ -342,7 +346,7 @@ def _steps_of_naming(
     A rejection yields no steps if it does not reveal which of the two keys caused it.
     """
     name, to = command.names
-    if isinstance(result, Refused):
+    if isinstance(result, Rejected):
         yield name, _step("look", b"", ("nothing",))
     elif isinstance(result, Done | Number) and result != Number(0):
         if_absent = command.if_absent if isinstance(command, Rename) else not command.replaces
@@ -370,10 +374,10 @@ def _reply(result: Any, done: str, not_done: str) -> tuple[Any, ...] | None:
     raise AssertionError(f"unexpected reply to a string command: {result}")
 
 
-def _steps_of_script(command: Evaluate, result: Any) -> Iterator[tuple[LockName, dict[str, Any]]]:
+def _steps_of_script(command: Eval, result: Any) -> Iterator[tuple[LockName, dict[str, Any]]]:
     source, value = source_of(command), command.arguments[0]
     answer = None if result is None else result.resp2
-    if answer is not None and answer.startswith(NOT_KNOWN):
+    if answer is not None and answer.startswith(NOSCRIPT):
         return
     if answer is not None and answer.startswith(b"-WRONGTYPE"):
         yield command.names[0], _step("look", b"", ("wrong type",))

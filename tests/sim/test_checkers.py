@@ -10,28 +10,28 @@ from resplock import levels, limits
 from resplock.operations import (
     Acquire,
     Copy,
-    Evaluate,
-    Execute,
+    Eval,
+    Exec,
+    ExpireOverdue,
     GetString,
     InDoubt,
-    Look,
+    LoggedQuery,
     Rename,
     Senders,
     SetString,
-    Settle,
 )
 from resplock.raft.messages import AppendRequest
 from resplock.script import script_sha1
 from resplock.state.table import LockTable
 from resplock.types import lock_name
 from tests.raft.cluster import Cluster
-from tests.sim.asking import wait_us
-from tests.sim.entry import Entry
+from tests.sim.acquire_options import wait_us
+from tests.sim.attribution import AttributionChecker, sender_of
+from tests.sim.entry import AppliedEntry
 from tests.sim.faults import Operator
 from tests.sim.knobs import REORDERED_INFLIGHT_MAX, Knobs, draw
-from tests.sim.linearizable import Step, explain
-from tests.sim.locks import Locks
-from tests.sim.naming import Attribution, sender_of
+from tests.sim.linearizable import Step, is_linearizable
+from tests.sim.model_check import ModelChecker
 from tests.sim.simulation import Simulation
 from tests.sim.world import S, Violation, World
 from tests.state.string_model import RELEASE
@@ -45,20 +45,20 @@ class Log:
     def __init__(self, check):
         self.table = LockTable()
         self.table.raise_level(levels.NEWEST)
-        self.table.keeps_events = True
+        self.table.collects_events = True
         self._check, self._index = check, 0
 
     def apply(self, client, operation, stamp_ms=1):
         self._index += 1
         table, senders = self.table, Senders((sender_of(client, "connection"),))
         outcomes = table.apply(self._index, stamp_ms, [operation], senders)
-        results = outcomes, table.take_ended(), table.take_events()
-        self._check(Entry(self._index, stamp_ms, [operation], *results), table)
+        results = outcomes, table.take_ended_waits(), table.take_events()
+        self._check(AppliedEntry(self._index, stamp_ms, [operation], *results), table)
         return outcomes[0]
 
 
 def log_in_which_c2_copies():
-    log = Log(Attribution(lambda _: b"c2", is_always_known=True).check)
+    log = Log(AttributionChecker(lambda _: b"c2", is_always_known=True).check)
     log.apply(b"c1", Acquire(A, b"c1", 1_000))
     return log
 
@@ -67,7 +67,7 @@ def log_in_which_c2_copies():
 class TestAttributionOfACopiedHold:
     def test_it_names_the_caller_until_the_owner_renews(self, step):
         log = log_in_which_c2_copies()
-        log.apply(b"c2", Execute((Look(GetString(A)), step)))
+        log.apply(b"c2", Exec((LoggedQuery(GetString(A)), step)))
         log.apply(b"c3", Acquire(B, b"c3", 1_000))
         log.apply(b"c1", Acquire(B, b"c1", 1_000))
         with pytest.raises(Violation, match=r"I22: .* names b'c2' instead of b'c1'"):
@@ -76,27 +76,27 @@ class TestAttributionOfACopiedHold:
     def test_naming_the_owner_instead_of_the_caller_is_a_violation(self, step):
         log = log_in_which_c2_copies()
         with pytest.raises(Violation, match=r"I22: .* names b'c1' instead of b'c2'"):
-            log.apply(b"c1", Execute((Look(GetString(A)), step)))
+            log.apply(b"c1", Exec((LoggedQuery(GetString(A)), step)))
 
 
 @pytest.mark.parametrize("is_loaded", [False, True])
 def test_only_a_script_that_runs_expires_its_overdue_keys(monkeypatch, is_loaded):
-    monkeypatch.setattr(limits, "ENDS_PER_ENTRY", 1)
-    log = Log(Locks([A, B], has_others=False).follow)
+    monkeypatch.setattr(limits, "EXPIRATIONS_PER_ENTRY", 1)
+    log = Log(ModelChecker([A, B], has_others=False).check_entry)
     if is_loaded:
-        log.apply(b"c1", Evaluate(RELEASE, (A,), (b"v1",)))
+        log.apply(b"c1", Eval(RELEASE, (A,), (b"v1",)))
     log.apply(b"c1", SetString(A, b"v1", 10))
     log.apply(b"c1", SetString(B, b"v2", 20))
-    log.apply(b"c1", Evaluate(script_sha1(RELEASE), (B,), (b"v2",), by_sha=True), stamp_ms=100)
+    log.apply(b"c1", Eval(script_sha1(RELEASE), (B,), (b"v2",), by_sha=True), stamp_ms=100)
     assert (log.table.locks.get(B) is None) == is_loaded
 
 
 def test_a_settle_of_several_kinds_of_keys_expires_those_that_the_model_knows(monkeypatch):
-    monkeypatch.setattr(limits, "ENDS_PER_ENTRY", 1)
-    log = Log(Locks([A, B], has_others=True).follow)
+    monkeypatch.setattr(limits, "EXPIRATIONS_PER_ENTRY", 1)
+    log = Log(ModelChecker([A, B], has_others=True).check_entry)
     log.apply(b"c1", SetString(A, b"v1", 10))
     log.apply(b"c1", SetString(B, b"v2", 20))
-    log.apply(b"", Settle((lock_name(0, b"other"), B)), stamp_ms=100)
+    log.apply(b"", ExpireOverdue((lock_name(0, b"other"), B)), stamp_ms=100)
     assert log.table.locks.get(B) is None
 
 
@@ -105,12 +105,12 @@ def test_a_hold_may_outlive_its_client_only_while_the_cluster_is_stuck():
     assert simulation.run(2 * S).violation == ""
     safety, world = simulation.safety, simulation.world
     tied = next(hold for hold in safety.locks.model.holds if hold.client)
-    simulation.connections[tied.client].left_at = world.now
-    world.now = safety.unfit_until = 10 * S
-    safety.check_nothing_leaks()
+    simulation.connections[tied.client].closed_at = world.now
+    world.now = safety.degraded_until = 10 * S
+    safety.check_no_leaks()
     world.now = 20 * S
     with pytest.raises(Violation, match=r"H9: .* outlives its client"):
-        safety.check_nothing_leaks()
+        safety.check_no_leaks()
 
 
 def test_a_running_snapshot_transfer_is_not_superseded():
@@ -120,8 +120,8 @@ def test_a_running_snapshot_transfer_is_not_superseded():
     leader, follower, _ = sorted(simulation.processes(), key=lambda each: not each.core.is_leader)
     lines.clear()
     for _ in range(2):
-        simulation.transfers.begin(leader, follower.id)
-        simulation.transfers.begin(leader, follower.id)
+        simulation.transfers.start(leader, follower.id)
+        simulation.transfers.start(leader, follower.id)
         simulation.world.run(simulation.world.now + 1 * S)
     assert sum("its snapshot at" in line for line in lines) == 2
 
@@ -189,7 +189,7 @@ def appends_to_catch_up(entries, window, reorder):
     while cluster.core("n3").last_index < leader.last_index:
         cluster.tick("n1")
         cluster.settle()
-    return len(cluster.of_kind(AppendRequest, to_id="n3"))
+    return len(cluster.sent_messages(AppendRequest, to_id="n3"))
 
 
 def test_only_reordering_makes_the_leader_resend_its_window():
@@ -208,4 +208,4 @@ def test_a_request_can_be_lost_although_its_owner_holds_the_lock_again(is_grante
     if is_granted_again:
         steps += [Step("expire", 2, 3, b"me", 7), Step("set", 4, 5, b"me", reply=("set",))]
     steps.append(Step("acquire", 6, 7, b"me", request=b"r", reply=("lost", 7)))
-    assert explain(steps) is is_granted_again
+    assert is_linearizable(steps) is is_granted_again

@@ -8,7 +8,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from tests.sim.linearizable import NEVER, RULES, Hold, Kind, State, Step, explain
+from tests.sim.linearizable import NEVER, TRANSITIONS, Hold, Kind, State, Step, is_linearizable
 
 A, B, C = b"a", b"b", b"c"
 
@@ -222,29 +222,29 @@ IMPOSSIBLE = {
 
 @pytest.mark.parametrize("steps", POSSIBLE.values(), ids=POSSIBLE.keys())
 def test_it_accepts_what_a_lock_does(steps: list[Step]) -> None:
-    assert explain(steps) is True
+    assert is_linearizable(steps) is True
 
 
 @pytest.mark.parametrize("steps", IMPOSSIBLE.values(), ids=IMPOSSIBLE.keys())
 def test_it_rejects_what_no_lock_does(steps: list[Step]) -> None:
-    assert explain(steps) is False
+    assert is_linearizable(steps) is False
 
 
 def test_the_order_of_a_connection_is_kept() -> None:
     """A pipeline's commands overlap in time, and take effect in their order all the same."""
     first = Step("release", 0, 9, A, reply=("notheld",), call=1)
     second = Step("acquire", 0, 9, A, reply=("granted", 1), call=2, after=1)
-    assert explain([first, second]) is True
+    assert is_linearizable([first, second]) is True
     first = Step("acquire", 0, 9, A, reply=("granted", 1), call=1)
     second = Step("release", 0, 9, A, reply=("notheld",), call=2, after=1)
-    assert explain([first, second]) is False
+    assert is_linearizable([first, second]) is False
 
 
 def test_it_gives_up_rather_than_search_for_ever() -> None:
     steps = [acquire(b"%d" % number, 0, NEVER) for number in range(30)]
     steps += [release(b"%d" % number, 0, NEVER) for number in range(30)]
     steps.append(get(100, 101, "info", b"nobody", 1))
-    assert explain(steps, steps_max=1000) is None
+    assert is_linearizable(steps, steps_max=1000) is None
 
 
 class _Lock:
@@ -288,7 +288,7 @@ def _history(rng: random.Random, count: int, lock: _Lock | None = None) -> list[
 
 @given(st.integers(0, 10_000))
 def test_it_accepts_every_history_of_a_real_lock(seed: int) -> None:
-    assert explain(_history(random.Random(seed), 40)) is True
+    assert is_linearizable(_history(random.Random(seed), 40)) is True
 
 
 class _LockForTwo(_Lock):
@@ -304,7 +304,8 @@ class _LockForTwo(_Lock):
 def test_it_rejects_most_histories_of_a_lock_that_two_can_hold() -> None:
     """All but those in which a release that nobody heard of explains the second grant."""
     judged = [
-        explain(_history(random.Random(seed), 60, _LockForTwo())) is False for seed in range(50)
+        is_linearizable(_history(random.Random(seed), 60, _LockForTwo())) is False
+        for seed in range(50)
     ]
     assert sum(judged) > 25
 
@@ -312,7 +313,7 @@ def test_it_rejects_most_histories_of_a_lock_that_two_can_hold() -> None:
 def test_every_rule_leaves_the_state_alone_without_need() -> None:
     """Rules give new states, or the same one; they never change one in place."""
     state = State((Hold(A, 3),), 3)
-    for kind, rule in RULES.items():
+    for kind, rule in TRANSITIONS.items():
         reply = ("nil",) if kind == "get" else (1,) if kind == "check" else None
         rule(state, Step(kind, 0, 1, A, 3, reply=reply))
         assert state == State((Hold(A, 3),), 3)

@@ -9,21 +9,21 @@ from collections.abc import Iterable, Iterator
 import pytest
 
 from tests.sim import mutants
-from tests.sim.mutants import find, record
-from tests.sim.planting import MUTANTS, WORLDS, knobs_of
+from tests.sim.mutants import find, recorded_seeds
+from tests.sim.mutation import KNOB_OVERRIDES, MUTANTS, knobs_for
 from tests.sim.simulation import Simulation
 
 MUTANTS_MIN = 150
 SLICES = 1 if os.environ.get("RESPLOCK_THOROUGH") else 8
 """Of so many planted bugs, one is tried here. `make test-checkers` tries all."""
-CAUGHT = record()
+CAUGHT = recorded_seeds()
 
 
 def _worlds() -> Iterator[tuple[str, int, int]]:
     """Each world once, with the bug that takes longest to be noticed in it."""
     names: dict[str, list[str]] = {}
     for name in CAUGHT:
-        names.setdefault(str(WORLDS.get(name)), []).append(name)
+        names.setdefault(str(KNOB_OVERRIDES.get(name)), []).append(name)
     for alike in names.values():
         last = max(alike, key=lambda name: CAUGHT[name].at_us)
         yield last, CAUGHT[last].seed, CAUGHT[last].at_us
@@ -52,7 +52,7 @@ def test_a_planted_bug_is_caught(name: str) -> None:
     ("name", "seed", "until_us"), [each for each in _worlds() if some(each[:1])]
 )
 def test_its_world_is_clean_without_it(name: str, seed: int, until_us: int) -> None:
-    assert Simulation(seed, knobs=knobs_of(name, seed)).run(until_us).violation == ""
+    assert Simulation(seed, knobs=knobs_for(name, seed)).run(until_us).violation == ""
 
 
 def test_the_table_names_every_bug(capsys: pytest.CaptureFixture[str]) -> None:
@@ -68,8 +68,8 @@ def test_a_search_finds_a_seed_and_records_it(
     monkeypatch: pytest.MonkeyPatch, tmp_path: mutants.Path
 ) -> None:
     name = "half_of_the_votes_is_enough"
-    monkeypatch.setattr(mutants, "RECORD", tmp_path / "mutants.json")
+    monkeypatch.setattr(mutants, "SEEDS_FILE", tmp_path / "mutants.json")
     with pytest.raises(SystemExit):
         mutants.main(["--search", name])
-    assert set(record()) == {name}
-    assert 1 <= record()[name].seed <= mutants.SEEDS_COMPARED
+    assert set(recorded_seeds()) == {name}
+    assert 1 <= recorded_seeds()[name].seed <= mutants.SEEDS_COMPARED

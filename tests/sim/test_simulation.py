@@ -12,14 +12,14 @@ from dataclasses import replace
 import pytest
 
 from resplock.node.backlog import RULES_CHANGED
-from resplock.operations import Evaluate, Scripted
+from resplock.operations import Eval, ScriptReply
 from resplock.types import LockName
 from tests.sim import campaign
-from tests.sim.elements import answer_of
-from tests.sim.knobs import FAULTS, Knobs, draw, draw_world
-from tests.sim.library_scripts import NAMES, is_done
-from tests.sim.mutants_of_stale_disks import IMAGES
-from tests.sim.planting import LIBRARIES, LINES, MEMBERS, PAUSES, STRINGS, WORKERS
+from tests.sim.elements import script_reply
+from tests.sim.knobs import FAULTS, Knobs, draw, draw_all
+from tests.sim.library_scripts import NAMES, is_success
+from tests.sim.mutants_stale_disks import IMAGES
+from tests.sim.mutation import ACL_USERS, LIBRARIES, PAUSES, QUEUES, STRINGS, WORKERS
 from tests.sim.simulation import Report, Simulation, simulate
 from tests.sim.world import MS, S, World
 
@@ -33,21 +33,21 @@ def test_a_seed_is_clean(seed: int) -> None:
     report = simulate(seed)
     assert report.violation == ""
     assert report.answered > 100, "clients were served"
-    assert report.unknown == 0
+    assert report.undecided == 0
 
 
 def test_clients_that_wait_meet_everything_that_may_happen_to_them() -> None:
     """A checker that sees nothing finds nothing."""
     met: Counter[str] = Counter()
     for seed, faults in enumerate(2 * (PAUSES, {"kill": 1500 * MS}, {"transfer": 1 * S}), 16):
-        world = LINES | {"disturbs": 0.6, "requests": 0.9, "delay": 5 * MS}
+        world = QUEUES | {"disturbs": 0.6, "requests": 0.9, "delay": 5 * MS}
         knobs = replace(draw(World(seed).rng("knobs")), **world | {"faults": faults})
         report = Simulation(seed, knobs=knobs).run()
         assert report.violation == ""
-        met += report.met
+        met += report.coverage
     wanted = {
         "Acquire", "AcquireAll", "Cancel", "Disconnect", "NodeGone", "Unblock",
-        "Blocked", "Cancelled", "Deadlock", "Lost", "NotWaiting", "Queued", "Refused",
+        "Blocked", "Cancelled", "Deadlock", "Lost", "NotWaiting", "Queued", "Rejected",
         "ended: Granted", "ended: TimedOut", "ended: cancelled", "ended: disconnected",
         "ended: replaced", "ended: unblocked",
         "acquired", "broken", "cancelled", "expired", "queued", "renewed",
@@ -63,15 +63,15 @@ def test_clients_with_keys_and_scripts_meet_everything_too() -> None:
         world = {**STRINGS, "faults": faults}
         report = Simulation(seed, knobs=replace(draw(World(seed).rng("knobs")), **world)).run()
         assert report.violation == ""
-        met += report.met
+        met += report.coverage
     wanted = {
-        "Delete", "DeleteIf", "Evaluate", "Expire", "FlushScripts", "GetDelete", "LoadScript",
-        "Execute", "SetAll", "SetString", "Watch", "WrongType",
+        "Del", "DelEx", "Eval", "Expire", "ScriptFlush", "GetDel", "ScriptLoad",
+        "Exec", "MSet", "SetString", "Watch", "WrongType",
         "ended: Granted", "ended: replaced", "expired", "deleted", "deleted replaced", "renewed",
     }  # fmt: skip
     assert wanted - set(met) == set()
     assert met["SetString"] > 200
-    assert met["Evaluate"] > 80
+    assert met["Eval"] > 80
 
 
 def test_clients_that_wait_for_lists_meet_everything_too() -> None:
@@ -80,14 +80,14 @@ def test_clients_that_wait_for_lists_meet_everything_too() -> None:
         knobs = replace(draw(World(seed).rng("knobs")), **WORKERS)
         report = Simulation(seed, knobs=knobs).run()
         assert report.violation == ""
-        met += report.met
+        met += report.coverage
     wanted = {
-        "PushItems", "AddScores", "TakeItem", "ReportItems", "Disconnect", "NodeGone", "Unblock",
-        "Blocked", "Taken", "Offered",
-        "ended: Taken", "ended: NoItem", "ended: disconnected", "ended: unblocked",
+        "ListPush", "ZAdd", "BlockingPop", "ReportDeliveries", "Disconnect", "NodeGone", "Unblock",
+        "Blocked", "BlockingPopResult", "ItemOffered",
+        "ended: BlockingPopResult", "ended: NullArray", "ended: disconnected", "ended: unblocked",
     }  # fmt: skip
     assert wanted - set(met) == set()
-    assert met["Offered"] > 100
+    assert met["ItemOffered"] > 100
 
 
 def test_locks_that_are_hashes_and_sorted_sets_meet_everything_too() -> None:
@@ -98,19 +98,19 @@ def test_locks_that_are_hashes_and_sorted_sets_meet_everything_too() -> None:
         simulation = Simulation(seed, knobs=replace(draw(World(seed).rng("knobs")), **LIBRARIES))
         assert simulation.run().violation == ""
         for call in simulation.libraries.made:
-            if isinstance(call.command, Evaluate) and isinstance(call.result, Scripted):
+            if isinstance(call.command, Eval) and isinstance(call.result, ScriptReply):
                 script = call.command.script
-                (done if is_done(script, answer_of(call.result)) else refused).add(script)
+                (done if is_success(script, script_reply(call.result)) else refused).add(script)
                 latches.update(call.command.names[2:])
     assert done == refused == NAMES.keys()
     assert max(latches.values()) > 1
 
 
 def test_clients_whose_permissions_change_meet_everything_too() -> None:
-    simulation = Simulation(1, knobs=replace(draw(World(1).rng("knobs")), **MEMBERS))
+    simulation = Simulation(1, knobs=replace(draw(World(1).rng("knobs")), **ACL_USERS))
     report = simulation.run()
     assert report.violation == ""
-    assert {"PutUser", "DeleteUsers", "AddMembers", "Evaluate"} <= set(report.met)
+    assert {"AclSetUser", "AclDelUser", "SAdd", "Eval"} <= set(report.coverage)
     answers = Counter(str(call.result) for call in simulation.rules.calls)
     assert answers["Number(value=1)"] > 100
     assert answers[str(RULES_CHANGED)] > 20, "commands that were checked by former rules"
@@ -121,15 +121,15 @@ def test_keys_get_other_names_among_all_that() -> None:
     knobs = replace(draw(World(1).rng("knobs")), **STRINGS, renames=0.8)
     report = Simulation(1, knobs=knobs).run()
     assert report.violation == ""
-    assert report.met["Rename"] + report.met["Copy"] > 3
+    assert report.coverage["Rename"] + report.coverage["Copy"] > 3
 
 
 def test_tables_are_compared_among_all_that() -> None:
     """Each run checks that no difference is found."""
-    world = LINES | {"compare_every_ms": 1_500, "workers": 6}
+    world = QUEUES | {"compare_every_ms": 1_500, "workers": 6}
     simulation = Simulation(1, knobs=replace(draw(World(1).rng("knobs")), **world))
     assert simulation.run().violation == ""
-    found = [process.node.comparison.last for process in simulation.processes()]
+    found = [process.node.consistency_checker.last for process in simulation.processes()]
     assert [each.groups for each in found if each] == [(("n1", "n2", "n3"),)]
 
 
@@ -140,7 +140,7 @@ def test_machines_restart_from_disk_images(servers: int, seed: int, outcome: str
     world = IMAGES | {"servers": servers, "healed": 8 * S}
     report = Simulation(seed, knobs=replace(draw(World(seed).rng("knobs")), **world)).run()
     assert report.violation == ""
-    assert report.met[outcome] > 0
+    assert report.coverage[outcome] > 0
 
 
 def _digest(hash_seed: str) -> str:
@@ -167,7 +167,7 @@ def test_reading_along_changes_nothing() -> None:
 
 
 def test_every_kind_of_fault_strikes_somewhere() -> None:
-    drawn = {kind for seed in range(200) for kind in draw_world(World(seed)).faults}
+    drawn = {kind for seed in range(200) for kind in draw_all(World(seed)).faults}
     assert drawn == {*FAULTS, "sever", "update", "old-copy", "images", "corrupt"}
 
 
@@ -199,7 +199,7 @@ def test_a_campaign_starts_at_a_random_seed_and_reports_it(monkeypatch, capsys) 
 
     def run(seed: int) -> Report:
         ran.append(seed)
-        return Report(seed, "d", histories=8, unknown=1)
+        return Report(seed, "d", histories=8, undecided=1)
 
     monkeypatch.setattr(campaign, "simulate", run)
     for _ in range(2):

@@ -6,10 +6,10 @@ import pytest
 
 from resplock.state.table import LockTable
 from resplock.types import LockName, NodeId
-from tests.sim import ballast, failing, mutants_of_skips, safety
+from tests.sim import canary, mutants_skips, poison_commands, safety
 from tests.sim.knobs import Knobs
 from tests.sim.simulation import Simulation
-from tests.sim.skips import PREFIX, SkipChecks
+from tests.sim.skips import PREFIX, SkipChecker
 from tests.sim.world import S, Violation
 
 NAME = LockName(PREFIX + b"0")
@@ -19,17 +19,17 @@ N3 = NodeId("n3")
 def one_command_that_only_n3_can_apply(patch: pytest.MonkeyPatch) -> Simulation:
     """n3 applies it, takes a snapshot and is cut off. The operator skips it. States are always compared."""
 
-    def start(caller: failing.Caller) -> None:
-        call = caller.calls[NAME] = failing._Call(NAME, frozenset({N3}), 1000 * S)
+    def start(caller: poison_commands.PoisonClient) -> None:
+        call = caller.calls[NAME] = poison_commands._PoisonCall(NAME, frozenset({N3}), 1000 * S)
 
         def submit() -> None:
             process = simulation.processes()[0]
             process.call(caller._submit, process, [call])
 
         simulation.world.after(2 * S, submit)
-        simulation.world.after(1 * S, caller._look_after)
+        simulation.world.after(1 * S, caller._skip_if_needed)
 
-    patch.setattr(failing.Caller, "start", start)
+    patch.setattr(poison_commands.PoisonClient, "start", start)
     patch.setattr(safety, "_STATE_EVERY", 1)
     knobs = Knobs(
         clients=2,
@@ -49,29 +49,29 @@ def test_replicas_may_differ_between_a_command_and_its_skip_entry(
 ) -> None:
     simulation = one_command_that_only_n3_can_apply(monkeypatch)
     assert simulation.run().violation == ""
-    [caller] = simulation.failing
+    [caller] = simulation.poison_clients
     assert list(caller.checks.skipped) == [NAME]
     assert caller.calls[NAME].is_overruled
     assert simulation.transfers.finished, "n3 has resynced"
 
 
 def test_a_skipped_command_in_a_snapshot_is_noticed(monkeypatch: pytest.MonkeyPatch) -> None:
-    mutants_of_skips.a_skipped_command_survives_in_a_snapshot(monkeypatch)
+    mutants_skips.a_skipped_command_survives_in_a_snapshot(monkeypatch)
     violation = one_command_that_only_n3_can_apply(monkeypatch).run().violation
     assert f"I26: n3 has {NAME!r}" in violation
 
 
 def test_the_effect_is_allowed_only_before_the_skip_entry_is_known() -> None:
-    checks, table = SkipChecks(), LockTable()
+    checks, table = SkipChecker(), LockTable()
     checks.commands[5], checks.skipped[NAME] = NAME, 9
-    ballast.put_into(table, name=NAME)
+    canary.set_key(table, name=NAME)
     checks.check(N3, table, 8, 8, known=8)
     with pytest.raises(Violation, match="I26: n3 has"):
         checks.check(N3, table, 8, 8, known=9)
 
 
 def test_a_command_may_be_left_out_only_if_it_is_skipped() -> None:
-    checks = SkipChecks()
+    checks = SkipChecker()
     checks.commands[5] = NAME
     with pytest.raises(Violation, match="I26: n3 lacks"):
         checks.check(N3, LockTable(), 5, 5, known=5)

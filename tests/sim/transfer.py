@@ -20,12 +20,12 @@ from resplock.raft.snapshot_transfer import (
     Decline,
     Done,
     Failed,
-    FromReceiver,
-    FromSender,
     Offer,
     Outcome,
-    Receiving,
-    Sending,
+    ReceiverMessage,
+    SenderMessage,
+    SnapshotReceiver,
+    SnapshotSender,
 )
 from resplock.types import Index, NodeId
 from tests.sim.disk import SnapshotFile
@@ -52,7 +52,7 @@ class Incoming:
     """The partial snapshot that a process is receiving."""
 
     def __init__(self) -> None:
-        self.state = Receiving()
+        self.state = SnapshotReceiver()
         self.data = bytearray()
         self.attempt: Attempt | None = None
         """The current attempt. A newer offer supersedes it."""
@@ -61,38 +61,38 @@ class Incoming:
 class Attempt:
     """One attempt to send a snapshot file, over one session."""
 
-    def __init__(self, job: Job, session: Session, offer: Offer) -> None:
+    def __init__(self, job: Transfer, session: Session, offer: Offer) -> None:
         self.job = job
         self.session = session
         self.world = job.transfers.world
         self.sender = job.sender
         self.receiver = session.peer_of(job.sender)
-        self.sending = Sending(offer, job.transfers.window_bytes)
+        self.sending = SnapshotSender(offer, job.transfers.window_bytes)
         self.is_over = False
-        self._heard_at = self.world.now
+        self._last_message_at = self.world.now
         self._arrives = {self.sender.id: 0, self.receiver.id: 0}
         self._send(offer)
-        self.world.after(_STALL, self._look)
+        self.world.after(_STALL, self._check_timeout)
 
-    def _look(self) -> None:
+    def _check_timeout(self) -> None:
         """End the attempt if the sender has died or the stream has stalled."""
         if self.is_over:
             return
-        if self.sender.is_dead or self.world.now - self._heard_at >= _STALL:
+        if self.sender.is_dead or self.world.now - self._last_message_at >= _STALL:
             self.end()
         else:
-            self.world.after(_STALL, self._look)
+            self.world.after(_STALL, self._check_timeout)
 
     def end(self) -> None:
         """Abort this attempt and schedule the next one."""
         if not self.is_over:
             self.is_over = True
-            self.job.reaches(self.sending.acknowledged)
-            self.job.again()
+            self.job.record_progress(self.sending.acknowledged)
+            self.job.schedule_retry()
 
     # --- transport --------------------------------------------------------------------------------
 
-    def _carry(self, source: Process, target: Process, deliver: Callable[[], None]) -> None:
+    def _transmit(self, source: Process, target: Process, deliver: Callable[[], None]) -> None:
         """Deliver a message in order. If it is dropped, the attempt eventually times out."""
         delay = self.job.transfers.network.delay_us()
         arrives = max(self.world.now + delay, self._arrives[source.id])
@@ -100,43 +100,43 @@ class Attempt:
         self.world.after(arrives - self.world.now, self._arrive, source, target, deliver)
 
     def _arrive(self, source: Process, target: Process, deliver: Callable[[], None]) -> None:
-        if self.is_over or target.is_dead or self.session.is_over:
+        if self.is_over or target.is_dead or self.session.is_closed:
             return
-        if self.job.transfers.network.passes(source.id, target.id):
-            self._heard_at = self.world.now
+        if self.job.transfers.network.can_send(source.id, target.id):
+            self._last_message_at = self.world.now
             target.call(deliver)
 
-    def _send(self, message: FromSender) -> None:
+    def _send(self, message: SenderMessage) -> None:
         data = snapshot_transfer.encode(message)
         self.world.trace.update(data)
-        self._carry(self.sender, self.receiver, lambda: self._take(data))
+        self._transmit(self.sender, self.receiver, lambda: self._on_sender_message(data))
 
-    def _answer(self, message: FromReceiver) -> None:
+    def _reply(self, message: ReceiverMessage) -> None:
         data = snapshot_transfer.encode(message)
-        self._carry(self.receiver, self.sender, lambda: self._hear(data))
+        self._transmit(self.receiver, self.sender, lambda: self._on_receiver_message(data))
 
     # --- the receiver -----------------------------------------------------------------------------
 
-    def _take(self, data: bytes) -> None:
+    def _on_sender_message(self, data: bytes) -> None:
         message = snapshot_transfer.decode_from_sender(data)
         incoming = self.receiver.incoming
         if isinstance(message, Offer):
             if message.meta.configuration.level > self.receiver.release:
-                self._answer(
+                self._reply(
                     Failed("the snapshot has a feature level that this release does not know")
                 )
                 return
             wanted = self.receiver.node.wants_snapshot(message.meta)
-            answer = incoming.state.offered(message, wanted)
+            answer = incoming.state.on_offer(message, wanted)
             if not isinstance(answer, Decline):
                 incoming.attempt = self
                 del incoming.data[answer.offset :]
-            self._answer(answer)
+            self._reply(answer)
             self._complete()
         elif incoming.attempt is self:
-            incoming.state.take(message)
+            incoming.state.on_chunk(message)
             incoming.data += message.data
-            self._answer(incoming.state.wrote(message))
+            self._reply(incoming.state.on_chunk_written(message))
             self._complete()
 
     def _complete(self) -> None:
@@ -152,15 +152,15 @@ class Attempt:
         incoming.data.clear()
         delay = 2 * self.job.transfers.simulation.sync_us(self.receiver.host)
         file = SnapshotFile(offer.meta, chunks)
-        self.world.after(delay, self.receiver.call, self._adopt, file)
+        self.world.after(delay, self.receiver.call, self._store, file)
 
-    def _adopt(self, file: SnapshotFile) -> None:
+    def _store(self, file: SnapshotFile) -> None:
         self.receiver.receive_snapshot(file)
-        self._answer(Done())
+        self._reply(Done())
 
     # --- the sender -------------------------------------------------------------------------------
 
-    def _hear(self, data: bytes) -> None:
+    def _on_receiver_message(self, data: bytes) -> None:
         message = snapshot_transfer.decode_from_receiver(data)
         if self.sending.outcome is not None:
             return
@@ -169,7 +169,7 @@ class Attempt:
             self.is_over = True
             self.job.ended(self.sending.outcome)
             return
-        if isinstance(message, Acknowledge) and self.job.transfers.breaks():
+        if isinstance(message, Acknowledge) and self.job.transfers.should_break():
             self.end()
             return
         while (wanted := self.sending.next_range()) is not None:
@@ -177,7 +177,7 @@ class Attempt:
             self._send(self.sending.chunk(offset, self.job.data[offset : offset + length]))
 
 
-class Job:
+class Transfer:
     """The transfer of one snapshot to one follower, across all attempts."""
 
     def __init__(self, transfers: Transfers, sender: Process, to_id: NodeId, file: SnapshotFile):
@@ -187,30 +187,30 @@ class Job:
         self.data = file_bytes(file)
         self.offer = Offer(file.meta, len(self.data), crc32(self.data))
         self.attempts = 0
-        self._reached = self._in_vain = 0
+        self._reached = self._stalled_attempts = 0
 
-    def reaches(self, acknowledged: int) -> None:
+    def record_progress(self, acknowledged: int) -> None:
         """Record that an attempt ended with `acknowledged` bytes at the receiver."""
         if acknowledged > self._reached:
-            self._reached, self._in_vain = acknowledged, 0
+            self._reached, self._stalled_attempts = acknowledged, 0
 
-    def begin(self) -> None:
+    def start_attempt(self) -> None:
         """Start the next attempt, or fail the transfer after too many without progress."""
         if self.sender.is_dead:
             return
         session = self.sender.sessions.get(self.to_id)
-        self._in_vain += 1
-        if self._in_vain > _ATTEMPTS_MAX:
+        self._stalled_attempts += 1
+        if self._stalled_attempts > _ATTEMPTS_MAX:
             self.ended(Outcome.FAILED)
-        elif session is None or session.is_over:
-            self.again()
+        elif session is None or session.is_closed:
+            self.schedule_retry()
         else:
             self.attempts += 1
             Attempt(self, session, self.offer)
 
-    def again(self) -> None:
+    def schedule_retry(self) -> None:
         """Schedule a retry."""
-        self.transfers.world.after(_RETRY, self.begin)
+        self.transfers.world.after(_RETRY, self.start_attempt)
 
     def ended(self, outcome: Outcome) -> None:
         """Report the outcome to the leader."""
@@ -240,24 +240,24 @@ class Transfers:
         self.running: set[tuple[Process, NodeId]] = set()
         """The sender and the recipient of each transfer in progress."""
 
-    def breaks(self) -> bool:
+    def should_break(self) -> bool:
         """Decide at random whether to break a stream."""
         return self.rng.random() < self.simulation.knobs.stream_breaks
 
-    def begin(self, sender: Process, to_id: NodeId) -> None:
+    def start(self, sender: Process, to_id: NodeId) -> None:
         """Start sending the leader's newest snapshot to a follower.
 
         As in the server, a request is ignored while a transfer to the same follower is running. Otherwise,
         repeated requests would keep superseding a slow transfer.
         """
         if (sender, to_id) in self.running:
-            sender.node.sends_snapshot(to_id)
+            sender.node.start_snapshot_send(to_id)
             return
         file = sender.host.disk.file_at(sender.node.snapshot.index)
         if file is None:
             sender.call(lambda: sender.core.report_snapshot(to_id, Index(0), False))
             return
         self.world.note(sender.id, f"sends {to_id} its snapshot at {file.meta.index}")
-        sender.node.sends_snapshot(to_id)
+        sender.node.start_snapshot_send(to_id)
         self.running.add((sender, to_id))
-        Job(self, sender, to_id, file).begin()
+        Transfer(self, sender, to_id, file).start_attempt()

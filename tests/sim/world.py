@@ -22,10 +22,10 @@ class Violation(BaseException):
 
 
 class Trace:
-    """A running hash of a run's events. `tell`, if given, receives the readable lines."""
+    """A running hash of a run's events. `log`, if given, receives the readable lines."""
 
-    def __init__(self, tell: Callable[[str], None] | None = None) -> None:
-        self.tell = tell
+    def __init__(self, log: Callable[[str], None] | None = None) -> None:
+        self.log = log
         self._hash = hashlib.blake2b(digest_size=16)
         self.update = self._hash.update
 
@@ -37,16 +37,16 @@ class Trace:
 class World:
     """The virtual clock, event queue, randomness and trace of one run."""
 
-    def __init__(self, seed: int, tell: Callable[[str], None] | None = None) -> None:
+    def __init__(self, seed: int, log: Callable[[str], None] | None = None) -> None:
         self.seed = seed
         self.now = 0
-        self.trace = Trace(tell)
+        self.trace = Trace(log)
         self._heap: list[tuple[int, int, Callable[..., None], tuple[Any, ...]]] = []
         self._serial = 0
 
-    def rng(self, concern: str) -> random.Random:
+    def rng(self, stream: str) -> random.Random:
         """Return an independent random stream, so that draws for one concern do not affect the others."""
-        return random.Random(f"{self.seed}/{concern}")
+        return random.Random(f"{self.seed}/{stream}")
 
     def after(self, delay_us: int, action: Callable[..., None], *arguments: Any) -> None:
         """Schedule `action` to run after `delay_us`."""
@@ -67,10 +67,10 @@ class World:
         """Add a readable line to the trace. Use this for rare events; messages are only hashed."""
         line = f"{self.now / S:11.6f} {who:<4} {what}"
         self.trace.update(line.encode())
-        if self.trace.tell is not None:
-            self.trace.tell(line)
+        if self.trace.log is not None:
+            self.trace.log(line)
 
 
-def chance(rng: random.Random, mean_us: int) -> int:
+def exponential_delay(rng: random.Random, mean_us: int) -> int:
     """Return an exponentially distributed delay with mean `mean_us`, of at least 1 microsecond."""
     return max(int(rng.expovariate(1.0) * mean_us), 1)

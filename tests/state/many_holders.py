@@ -13,24 +13,24 @@ from resplock import levels
 from resplock.operations import (
     Acquire,
     AcquireAll,
-    AcquireHold,
+    AcquireExtended,
+    AcquireOptions,
     Answer,
     Break,
     Cancel,
-    CheckVersion,
+    CheckFencingToken,
     ClientId,
-    Delete,
+    Del,
     Disconnect,
-    Execute,
+    Exec,
+    ExtendedOptions,
     GetBackoff,
     GetLock,
     Granted,
-    HoldOptions,
     KeepAlive,
-    Look,
+    LoggedQuery,
     NodeGone,
     Operation,
-    Options,
     Release,
     Renew,
 )
@@ -46,7 +46,7 @@ HOUR_MS = 3_600_000
 KINDS: dict[str, dict[str, Any]] = {
     "shared": {"shared": True},
     "limit": {"limit": 4096},
-    "slot": {"limit": 4096, "numbered": True},
+    "slot": {"limit": 4096, "wants_slot": True},
 }
 
 
@@ -60,10 +60,12 @@ def client(number: int) -> ClientId:
 
 def acquire(number: int, ttl_ms: int = HOUR_MS, request: bytes = b"", **options: Any) -> Acquire:
     """Return the operation that the server logs for a LOCK.ACQUIRE of KEY."""
-    if options.get("numbered") or options.get("at_least_ms"):
-        return AcquireHold(KEY, owner(number), ttl_ms, request, options=HoldOptions(**options))
+    if options.get("wants_slot") or options.get("at_least_ms"):
+        return AcquireExtended(
+            KEY, owner(number), ttl_ms, request, options=ExtendedOptions(**options)
+        )
     options.pop("at_least_ms", None)
-    return Acquire(KEY, owner(number), ttl_ms, request, options=Options(**options))
+    return Acquire(KEY, owner(number), ttl_ms, request, options=AcquireOptions(**options))
 
 
 class Run:
@@ -99,7 +101,7 @@ class Run:
     def drain(self, elapsed_ms: int = 0) -> None:
         """Apply empty entries until nothing is due."""
         self.apply([], elapsed_ms)
-        while self.table.end_due(self.table.clock_ms):
+        while self.table.is_expiry_due(self.table.clock_ms):
             self.apply([], 0)
 
     def image(self) -> list[bytes]:
@@ -169,7 +171,7 @@ def _acquiring(**options: Any) -> Workload:
 
 
 def _reusing_slots(run: Run, count: int) -> Work:
-    options = {"limit": count, "numbered": True}
+    options = {"limit": count, "wants_slot": True}
     run.hold(count, **options)
     run.each(Release(KEY, owner(number)) for number in range(1, count))
     return lambda: run.each(acquire(number, **options) for number in range(count))
@@ -212,13 +214,15 @@ def _outlast_delays(run: Run, versions: list[int]) -> None:
 
 
 def _try_beside_spent(run: Run, versions: list[int]) -> None:
-    run.each(acquire(number, limit=len(versions), numbered=True) for number in range(len(versions)))
+    run.each(
+        acquire(number, limit=len(versions), wants_slot=True) for number in range(len(versions))
+    )
 
 
 def _querying(query: Callable[[int], Any]) -> Workload:
     def prepare(run: Run, count: int) -> Work:
         asked = [query(version) for version in run.hold(count, shared=True)]
-        return lambda: [queries.answer(run.table, each, run.table.clock_ms) for each in asked]
+        return lambda: [queries.evaluate(run.table, each, run.table.clock_ms) for each in asked]
 
     return prepare
 
@@ -226,8 +230,8 @@ def _querying(query: Callable[[int], Any]) -> Workload:
 def _dry_running(run: Run, count: int) -> Work:
     run.hold(count, limit=count)
     dry_run = DryRun(run.table)
-    dry_run.begin(run.table.clock_ms)
-    return lambda: [dry_run.answer(acquire(count + each, limit=count)) for each in range(count)]
+    dry_run.start_entry(run.table.clock_ms)
+    return lambda: [dry_run.try_apply(acquire(count + each, limit=count)) for each in range(count)]
 
 
 def _during_snapshot(run: Run, count: int) -> Work:
@@ -293,7 +297,7 @@ WORKLOADS: dict[str, Workload] = {
         shared=True,
     ),
     "renew in a transaction": _by_holders(
-        lambda number, version: Execute((_renew(number, version),)), "oldest", shared=True
+        lambda number, version: Exec((_renew(number, version),)), "oldest", shared=True
     ),
     "renew during a snapshot": _during_snapshot,
     "release within atleast": _by_holders(_release, "random", shared=True, at_least_ms=HOUR_MS),
@@ -301,7 +305,7 @@ WORKLOADS: dict[str, Workload] = {
     "release a lost hold": _with_spent(_end_delays),
     "break one": _by_holders(lambda _, version: Break(KEY, version), "random", **KINDS["slot"]),
     "break all": _breaking_all,
-    "check": _querying(lambda version: CheckVersion(KEY, version)),
+    "check": _querying(lambda version: CheckFencingToken(KEY, version)),
     "backoff": _querying(lambda _: GetBackoff(KEY)),
     "expire shared": _expiring(shared=True),
     "expire slot": _expiring(**KINDS["slot"]),
@@ -330,10 +334,10 @@ def random_trace(
     upgrade_at: the entry from which the newest feature level applies.
     """
     rng, run = random.Random(seed), Run()
-    kind = [{"shared": True}, {"limit": owners}, {"limit": owners, "numbered": True}][seed % 3]
+    kind = [{"shared": True}, {"limit": owners}, {"limit": owners, "wants_slot": True}][seed % 3]
     versions = [0] * owners
     for entry in range(entries):
-        run.table.keeps_events = True
+        run.table.collects_events = True
         if entry == upgrade_at:
             run.table.raise_level(levels.NEWEST)
         numbers = [rng.randrange(owners) for _ in range(rng.randint(0, owners // 4))]
@@ -346,19 +350,19 @@ def random_trace(
             if isinstance(answer, Granted):
                 versions[number] = answer.version
         stored = snapshot and (list(iter(snapshot.next_chunk, None)), run.digest())
-        yield run.table, (answers, run.table.take_ended(), run.table.take_events(), stored)
+        yield run.table, (answers, run.table.take_ended_waits(), run.table.take_events(), stored)
         if entry % 37 == 36:
             run.restore()
 
 
 def _apply_and_undo(run: Run, operations: Sequence[Operation]) -> None:
     table, before = run.table, run.image()
-    savepoint = undo.begin(table)
+    savepoint = undo.create_savepoint(table)
     for operation in operations:
         if isinstance(operation, Renew | Release | Break | KeepAlive | Cancel):
-            table.carry_out_step(operation, run.index)
+            table.apply_transaction_step(operation, run.index)
     undo.roll_back(table, savepoint)
-    undo.end(table, savepoint)
+    undo.release_savepoint(table, savepoint)
     assert run.image() == before
     table.check()
 
@@ -369,7 +373,7 @@ def _random_operation(
     ttl_ms = rng.choice((0, 50, rng.randint(1, 400), rng.randint(1, 400)))
     connection = client(rng.randrange(8))
     if rng.random() < 0.003:
-        return rng.choice((Break(KEY), Delete(KEY), acquire(number, 20, wait_ms=60)))
+        return rng.choice((Break(KEY), Del(KEY), acquire(number, 20, wait_ms=60)))
     if rng.random() < 0.5:
         options = kind | {
             "delay_ms": rng.choice((0, 0, rng.randint(1, 300))),
@@ -380,7 +384,7 @@ def _random_operation(
             "priority": rng.choice((0, 0, 1)),
             "client": connection,
         }
-        if "numbered" in kind and rng.random() < 0.1:
+        if "wants_slot" in kind and rng.random() < 0.1:
             options["limit"] = rng.randint(1, kind["limit"])
         request = rng.choice((b"", b"%d" % rng.randrange(1000)))
         return acquire(number, ttl_ms, request, **options)
@@ -391,10 +395,10 @@ def _random_operation(
             Release(KEY, owner(number), named),
             KeepAlive(owner(number)),
             Break(KEY, version or 1),
-            Look(CheckVersion(KEY, version)),
+            LoggedQuery(CheckFencingToken(KEY, version)),
             Cancel(KEY, owner(number)),
             Disconnect((connection,)),
-            Look(GetLock(KEY, waiters=True)),
+            LoggedQuery(GetLock(KEY, waiters=True)),
         ),
         (10, 10, 3, 3, 3, 1, 1, 0.2),
     )[0]

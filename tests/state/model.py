@@ -17,9 +17,10 @@ from resplock.operations import (
     KEEP_TTL,
     Acquire,
     AcquireAll,
-    AddRefusals,
-    Advice,
+    AcquireOptions,
+    AddRejections,
     Answer,
+    BackoffAdvice,
     Blocked,
     Break,
     Broken,
@@ -30,46 +31,45 @@ from resplock.operations import (
     Deadlock,
     Disconnect,
     Done,
-    Ended,
-    Event,
+    ExpireOverdue,
     Granted,
-    GrantedNumber,
+    GrantedWithSlot,
     Held,
     HeldAtHolderLimit,
     KeepAlive,
-    Kept,
+    KeepAliveResult,
+    LockEvent,
     Lost,
     Metadata,
-    NameOrigins,
     NodeGone,
     NotHeld,
     NotOwner,
     NotWaiting,
     Operation,
-    Options,
     Queued,
     QueueFull,
-    Refused,
+    RecordOrigins,
+    Rejected,
     Release,
     Released,
     Renew,
     Renewed,
-    Settle,
+    RevokeUndelivered,
     SetUnixOffset,
     Stale,
     TimedOut,
     TimedOutAtHolderLimit,
     Unblock,
     Unblocked,
-    Undelivered,
+    WaitEnded,
 )
-from resplock.operations.transactions import names_in
+from resplock.operations.transactions import keys_read_by
 from resplock.types import LockName
 from tests.state import string_model
 
-NO_ADVICE = Advice(0)
+NO_ADVICE = BackoffAdvice(0)
 """The advice in every answer of the model, which computes none."""
-SOME = Refused("")
+SOME = Rejected("")
 """Any refusal. The model does not compute its text."""
 FOREVER = 1 << 62
 
@@ -127,7 +127,7 @@ class ModelPlace:
     ttl: int
     request: bytes
     metadata: Metadata
-    options: Options
+    options: AcquireOptions
     client: ClientId | None
     commands: tuple[Acquire | AcquireAll, ...]
     """Those that have had the place, one after the other."""
@@ -182,8 +182,8 @@ class Model:
     """Clients that have gone, and whose waits and holds are not all ended yet."""
     served: list[tuple[ModelPlace, Granted]] = field(default_factory=list)
     """The places that this entry has granted their locks."""
-    ended: list[Ended] = field(default_factory=list)
-    events: list[Event] = field(default_factory=list)
+    ended: list[WaitEnded] = field(default_factory=list)
+    events: list[LockEvent] = field(default_factory=list)
     cycles: dict[int, set[Edge]] = field(default_factory=dict)
     """The waits between owners when a wait was refused, by the index of its command."""
     unix_offset: int = 0
@@ -207,16 +207,16 @@ class Model:
     def apply(self, first: int, stamp: int, operations: list[Operation]) -> list[Answer]:
         self.now, self.index = stamp, first
         self.served, self.ended, self.events, self.cycles = [], [], [], {}
-        self.ends_left = limits.ENDS_PER_ENTRY
+        self.ends_left = limits.EXPIRATIONS_PER_ENTRY
         while self.ends_left > 0 and self.end_next():
             pass
         for key, answer in list(self.remembered.items()):
-            if self.ends_left > 0 and answer.at + limits.REQUEST_REMEMBERED_MS <= stamp:
+            if self.ends_left > 0 and answer.at + limits.REPLY_CACHE_TTL_MS <= stamp:
                 del self.remembered[key]
                 self.ends_left -= 1
         for end in self.others.waits:
             if self.ends_left > 0 and 0 < end <= stamp:
-                self.ends_left -= limits.PLACE_END_COST
+                self.ends_left -= limits.WAITER_REMOVAL_COST
         self.end_departing()
         outcomes: list[Answer] = []
         for position, operation in enumerate(operations):
@@ -243,7 +243,7 @@ class Model:
             self.serve(place.names, moment)
         else:
             self.ends_left -= self.end_at(name, moment)
-        self.ends_left -= limits.PLACE_END_COST * (waiting - len(self.places))
+        self.ends_left -= limits.WAITER_REMOVAL_COST * (waiting - len(self.places))
         return True
 
     def ends_of_locks(self) -> list[tuple[int, LockName]]:
@@ -288,7 +288,7 @@ class Model:
 
     def run(self, operation: Operation) -> Answer:
         if not string_model.is_unknown_script(self, operation):
-            self.settle(*names_in(operation))
+            self.settle(*keys_read_by(operation))
         match operation:
             case Acquire() | AcquireAll():
                 return self.ask_once(operation) if operation.request else self.ask(operation)
@@ -303,7 +303,7 @@ class Model:
                 return self.keep_alive(operation)
             case Break():
                 return self.break_lock(operation)
-            case Settle() | SetUnixOffset() | AddRefusals() | NameOrigins():
+            case ExpireOverdue() | SetUnixOffset() | AddRejections() | RecordOrigins():
                 self.unix_offset = getattr(operation, "offset_ms", self.unix_offset)
                 return Done()
             case Cancel():
@@ -326,7 +326,7 @@ class Model:
                 return Done()
             case Unblock():
                 return self.unblock(operation)
-            case Undelivered():
+            case RevokeUndelivered():
                 return self.undelivered(operation)
             case _:
                 return string_model.run(self, operation)
@@ -351,20 +351,20 @@ class Model:
     def waiters(self, names: tuple[LockName, ...]) -> int:
         return sum(len(self.queue(name)) for name in names)
 
-    def has_room(self, name: LockName, options: Options) -> bool:
+    def has_room(self, name: LockName, options: AcquireOptions) -> bool:
         return not self.is_full(name) and self.is_compatible(name, options)
 
     def is_full(self, name: LockName) -> bool:
         return len(self.held(name) + self.spent_of(name)) >= limits.HOLDERS_PER_LOCK
 
-    def is_compatible(self, name: LockName, options: Options) -> bool:
+    def is_compatible(self, name: LockName, options: AcquireOptions) -> bool:
         living = self.held(name)
         holds = living + self.spent_of(name)
         if not holds:
             return True
         if options.shared:
             return all(hold.mode == "shared" for hold in holds)
-        if options.numbered:
+        if options.wants_slot:
             numbered = all(hold.number is not None for hold in holds)
             return numbered and self.next_number(name, options.limit) is not None
         if options.limit:
@@ -389,13 +389,13 @@ class Model:
         unused = [number for number in free if number not in freed]
         return next(iter(unused + [number for number in freed if number in free]), None)
 
-    def ahead(self, name: LockName, asker: Options | ModelPlace) -> list[ModelPlace]:
+    def ahead(self, name: LockName, asker: AcquireOptions | ModelPlace) -> list[ModelPlace]:
         """Return the places ahead of a new acquisition, or of a place."""
         if isinstance(asker, ModelPlace):
             return [other for other in self.queue(name) if other.order() < asker.order()]
         return [other for other in self.queue(name) if other.options.priority >= asker.priority]
 
-    def is_free(self, name: LockName, asker: Options | ModelPlace) -> bool:
+    def is_free(self, name: LockName, asker: AcquireOptions | ModelPlace) -> bool:
         options = asker.options if isinstance(asker, ModelPlace) else asker
         if name in self.delays or self.ahead(name, asker):
             return False
@@ -403,7 +403,7 @@ class Model:
 
     def rejection(
         self,
-        asker: Options | ModelPlace,
+        asker: AcquireOptions | ModelPlace,
         names: tuple[LockName, ...] = (),
         *,
         timed_out: bool = False,
@@ -420,13 +420,13 @@ class Model:
         return TimedOut(*fields) if timed_out else Held(*fields)
 
     def obstacle(
-        self, asker: Options | ModelPlace, names: tuple[LockName, ...] = ()
-    ) -> tuple[bytes | None, int, int, int, Advice]:
+        self, asker: AcquireOptions | ModelPlace, names: tuple[LockName, ...] = ()
+    ) -> tuple[bytes | None, int, int, int, BackoffAdvice]:
         """Return why a lock is not granted: owner, version, TTL and waiters, without the place itself."""
         options, itself = asker, 0
         if isinstance(asker, ModelPlace):
             names, options, itself = asker.names, asker.options, 1
-        assert isinstance(options, Options)
+        assert isinstance(options, AcquireOptions)
         name = next((name for name in names if not self.is_free(name, asker)), None)
         if name is None:  # its time was over before it could be granted
             return None, 0, 0, self.waiters(names) - itself, NO_ADVICE
@@ -461,7 +461,7 @@ class Model:
             return Lost(answer.outcome.version)
         for hold in holds:
             assert hold is not None
-            self.heard(hold, operation.options or Options())
+            self.heard(hold, operation.options or AcquireOptions())
         return answer.outcome
 
     def remember(
@@ -475,7 +475,7 @@ class Model:
             del self.remembered[next(iter(self.remembered))]
 
     def ask(self, operation: Acquire | AcquireAll) -> Answer:
-        names, options = names_of(operation), operation.options or Options()
+        names, options = names_of(operation), operation.options or AcquireOptions()
         if place := self.place_of(names, operation.owner):
             return self.ask_again(place, operation)
         mine = [hold for name in names if (hold := self.hold_of(name, operation.owner))]
@@ -505,17 +505,17 @@ class Model:
         return self.answer(place)
 
     def contradicts(
-        self, names: tuple[LockName, ...], mine: list[ModelHold], options: Options
+        self, names: tuple[LockName, ...], mine: list[ModelHold], options: AcquireOptions
     ) -> bool:
         if options.limit and options.permits > options.limit:
             return True
-        if options.numbered and options.limit > limits.HOLDERS_PER_LOCK:
+        if options.wants_slot and options.limit > limits.HOLDERS_PER_LOCK:
             return True
         semaphores = [hold for name in names for hold in self.held(name) if hold.limit]
         if options.limit:
-            if any((hold.number is not None) is not options.numbered for hold in semaphores):
+            if any((hold.number is not None) is not options.wants_slot for hold in semaphores):
                 return True
-            if not options.numbered and {hold.limit for hold in semaphores} - {options.limit}:
+            if not options.wants_slot and {hold.limit for hold in semaphores} - {options.limit}:
                 return True
         for hold in mine:
             if hold.mode != mode_of(options):
@@ -535,7 +535,7 @@ class Model:
         return None
 
     def new_place(self, operation: Acquire | AcquireAll) -> ModelPlace:
-        options = operation.options or Options()
+        options = operation.options or AcquireOptions()
         return ModelPlace(
             self.index,
             names_of(operation),
@@ -556,16 +556,16 @@ class Model:
         return Queued(max(len(self.ahead(name, place)) for name in place.names), 0)
 
     def ask_again(self, place: ModelPlace, operation: Acquire | AcquireAll) -> Answer:
-        options = operation.options or Options()
+        options = operation.options or AcquireOptions()
         if names_of(operation) != place.names:
             return SOME
         if not options.wait_ms and options.blocking:
             return structs.replace(self.rejection(place), waiters=len(self.ways(place)))
         if mode_of(options) != mode_of(place.options):
             return SOME
-        if options.numbered is not place.options.numbered:
+        if options.wants_slot is not place.options.wants_slot:
             return SOME
-        if not options.numbered and options.limit != place.options.limit:
+        if not options.wants_slot and options.limit != place.options.limit:
             return SOME
         if options.limit and options.permits != place.options.permits:
             return SOME
@@ -643,11 +643,11 @@ class Model:
         self.last_version = min(
             [each for each in self.others.versions if each >= version], default=version
         )
-        options = asked.options or Options()
+        options = asked.options or AcquireOptions()
         ttl = asked.ttl if isinstance(asked, ModelPlace) else asked.ttl_ms
         client = asked.client if isinstance(asked, ModelPlace) else options.client
         number = None
-        if options.numbered:
+        if options.wants_slot:
             number = self.next_number(names[0], options.limit)
             assert number is not None
             self.freed = [each for each in self.freed if each != (names[0], number)]
@@ -691,7 +691,7 @@ class Model:
         self.grant((name,), Acquire(name, owner, max(deadline - self.now, 1) if deadline else 0))
         self.holds[-1].deadline = deadline
 
-    def heard(self, hold: ModelHold, options: Options) -> None:
+    def heard(self, hold: ModelHold, options: AcquireOptions) -> None:
         hold.unheard, hold.claim = False, 0
         hold.delay = options.delay_ms or hold.delay
         hold.at_least = max(options.at_least_ms, hold.at_least)
@@ -699,7 +699,7 @@ class Model:
             hold.client = options.client
 
     def extend(self, hold: ModelHold, operation: Acquire | AcquireAll) -> None:
-        options, ttl = operation.options or Options(), operation.ttl_ms
+        options, ttl = operation.options or AcquireOptions(), operation.ttl_ms
         self.heard(hold, options)
         hold.count += options.reentrant
         if hold.deadline and (not ttl or self.now + ttl >= hold.deadline):
@@ -708,7 +708,7 @@ class Model:
         self.tell("renewed", hold.name, hold.owner, hold.version)
 
     def renew(self, hold: ModelHold, ttl: int) -> int:
-        self.heard(hold, Options())
+        self.heard(hold, AcquireOptions())
         self.tell("renewed", hold.name, hold.owner, hold.version)
         return self.set_ttl(hold, ttl)
 
@@ -745,7 +745,7 @@ class Model:
             return self.release_spent(operation) or hold
         if hold.count > 1:
             hold.count -= 1
-            self.heard(hold, Options())
+            self.heard(hold, AcquireOptions())
             return Released(hold.count)
         self.drop(hold)
         self.tell("released", hold.name, hold.owner, hold.version)
@@ -768,7 +768,7 @@ class Model:
                 return None
         return None
 
-    def keep_alive(self, operation: KeepAlive) -> Kept:
+    def keep_alive(self, operation: KeepAlive) -> KeepAliveResult:
         mine = []
         for name in sorted({hold.name for hold in self.holds if hold.owner == operation.owner}):
             self.settle(name)
@@ -778,7 +778,7 @@ class Model:
         self.settle(*[name for name, _ in operation.versions])
         kept = {(hold.name, hold.version) for hold in self.holds if hold.owner == operation.owner}
         lost = tuple(each[0] for each in operation.versions if each not in kept)
-        return Kept(len(mine), lost if operation.versions else None)
+        return KeepAliveResult(len(mine), lost if operation.versions else None)
 
     def break_lock(self, operation: Break) -> Answer:
         holds = self.held(operation.name)
@@ -874,7 +874,9 @@ class Model:
     def end_ticket(self, place: ModelPlace, outcome: Answer) -> None:
         if place.ticket:
             self.ended.append(
-                Ended(place.ticket, place.client, outcome, place.names, place.owner, place.request)
+                WaitEnded(
+                    place.ticket, place.client, outcome, place.names, place.owner, place.request
+                )
             )
 
     def remember_end(self, place: ModelPlace, outcome: Answer) -> None:
@@ -903,7 +905,7 @@ class Model:
             if self.ends_left <= 0:
                 return
             if place in self.places:
-                self.ends_left -= limits.PLACE_END_COST
+                self.ends_left -= limits.WAITER_REMOVAL_COST
                 self.part(place)
         for client in list(clients):
             tied = [(hold.name, hold.owner) for hold in self.holds if hold.client == client]
@@ -913,7 +915,7 @@ class Model:
                 self.settle(name)
                 hold = self.hold_of(name, owner)
                 if hold is not None and hold.client == client:
-                    self.ends_left -= limits.PLACE_END_COST
+                    self.ends_left -= limits.WAITER_REMOVAL_COST
                     self.drop(hold)
                     self.tell("released", name, owner, hold.version, b"disconnected")
                     self.delay(hold)
@@ -939,7 +941,7 @@ class Model:
                 return Cancelled(1)
         return Cancelled(0)
 
-    def undelivered(self, operation: Undelivered) -> Done:
+    def undelivered(self, operation: RevokeUndelivered) -> Done:
         answer = self.remembered.get((operation.owner, operation.request))
         for name in operation.names:
             hold = self.hold_of(name, operation.owner)
@@ -956,9 +958,9 @@ class Model:
     def tell(
         self, kind: str, name: LockName, owner: bytes, version: int, reason: bytes = b""
     ) -> None:
-        self.events.append(Event(kind, name, owner, version, reason))
+        self.events.append(LockEvent(kind, name, owner, version, reason))
         if kind in ("released", "broken", "deleted") and reason != b"replaced":
-            deletion = Event("del", name, b"", 0)
+            deletion = LockEvent("del", name, b"", 0)
             if not any(hold.name == name for hold in self.holds):
                 self.events.append(deletion)
         if kind not in ("queued", "cancelled"):
@@ -974,10 +976,10 @@ def names_of(operation: Acquire | AcquireAll) -> tuple[LockName, ...]:
 def granted(hold: ModelHold, ttl: int, waiters: int) -> Granted:
     if hold.number is None:
         return Granted(hold.version, ttl, waiters)
-    return GrantedNumber(hold.version, ttl, waiters, hold.number)
+    return GrantedWithSlot(hold.version, ttl, waiters, hold.number)
 
 
-def mode_of(options: Options) -> str:
+def mode_of(options: AcquireOptions) -> str:
     if options.shared:
         return "shared"
     return "semaphore" if options.limit else "exclusive"

@@ -14,36 +14,36 @@ from msgspec.structs import astuple
 
 from resplock.operations import (
     KEEP_TTL,
+    AcquireOptions,
     Append,
     Bulk,
     Copy,
-    Delete,
-    DeleteAll,
-    DeleteIf,
+    Del,
+    DelEx,
+    DelMany,
     Done,
-    Evaluate,
-    Execute,
-    Executed,
+    Eval,
+    Exec,
+    ExecResult,
     Expire,
-    FlushScripts,
-    GetDelete,
-    GetExpire,
+    GetDel,
+    GetEx,
     GetString,
-    Increment,
-    IncrementDecimal,
-    LoadScript,
-    Look,
+    IncrBy,
+    IncrByFloat,
+    LoggedQuery,
+    MSet,
     Number,
-    Options,
-    Overwrite,
     Persist,
     Query,
-    Refused,
+    Rejected,
     Rename,
     Restore,
-    Scripted,
-    SetAll,
+    ScriptFlush,
+    ScriptLoad,
+    ScriptReply,
     SetIf,
+    SetRange,
     SetString,
     Unblocked,
     Watch,
@@ -59,27 +59,27 @@ if TYPE_CHECKING:
 StringOperation = (
     SetString
     | SetIf
-    | Delete
-    | DeleteAll
-    | DeleteIf
-    | GetDelete
-    | GetExpire
+    | Del
+    | DelMany
+    | DelEx
+    | GetDel
+    | GetEx
     | Expire
     | Persist
-    | SetAll
-    | Increment
+    | MSet
+    | IncrBy
     | Append
-    | IncrementDecimal
-    | Overwrite
+    | IncrByFloat
+    | SetRange
     | Rename
     | Copy
     | Restore
-    | Evaluate
-    | LoadScript
-    | FlushScripts
+    | Eval
+    | ScriptLoad
+    | ScriptFlush
     | Watch
-    | Execute
-    | Look
+    | Exec
+    | LoggedQuery
 )
 Value: TypeAlias = int | bytes | None
 
@@ -97,51 +97,49 @@ def run(model: Model, operation: StringOperation) -> Value:
         case Restore(name, value, ttl, at, replaces):
             condition = "" if replaces else "NX"
             outcome = set_string(model, SetString(name, value, ttl, condition, at))
-            return Refused("") if outcome == Bulk(None) else outcome
-        case SetAll():
+            return Rejected("") if outcome == Bulk(None) else outcome
+        case MSet():
             return set_all(model, operation)
-        case Increment() | Append() | IncrementDecimal() | Overwrite():
+        case IncrBy() | Append() | IncrByFloat() | SetRange():
             return change_value(model, operation)
         case Rename() | Copy():
             return give_name(model, operation)
-        case Delete(name):
+        case Del(name):
             return Number(int(delete(model, name)))
-        case DeleteAll(names):
+        case DelMany(names):
             return Number(sum([delete(model, name) for name in names]))
-        case LoadScript(script):
+        case ScriptLoad(script):
             model.scripts[script_sha1(script)] = script
-            return Scripted(b"$40\r\n%b\r\n" % script_sha1(script))
-        case FlushScripts():
+            return ScriptReply(b"$40\r\n%b\r\n" % script_sha1(script))
+        case ScriptFlush():
             model.scripts.clear()
             return Done()
-        case Evaluate():
+        case Eval():
             return evaluate(model, operation)
         case Watch(names):
             return watch(model, names)
-        case Execute():
+        case Exec():
             return execute(model, operation)
-        case Look(query):
+        case LoggedQuery(query):
             return look(model, query)
         case _:
             return run_on_value(model, operation)
 
 
-def run_on_value(
-    model: Model, operation: DeleteIf | GetDelete | GetExpire | Expire | Persist
-) -> Value:
+def run_on_value(model: Model, operation: DelEx | GetDel | GetEx | Expire | Persist) -> Value:
     """What needs a key that has a value."""
     hold = value_of(model, operation.name)
     if isinstance(hold, WrongType):
         return hold
     match operation:
-        case DeleteIf(name, value, is_equal):
+        case DelEx(name, value, is_equal):
             return Number(delete_if(model, name, value, is_equal))
-        case GetDelete(name):
+        case GetDel(name):
             delete(model, name)
             return Bulk(hold and hold.owner)
-        case GetExpire():
+        case GetEx():
             if hold is not None and operation.error:
-                return Refused("")
+                return Rejected("")
             if hold is not None:
                 deadline = deadline_of(model, hold, operation)
                 if deadline != model.expiry(hold):
@@ -164,12 +162,12 @@ def watch(model: Model, names: tuple[LockName, ...]) -> Watched:
     return Watched(numbers)
 
 
-def execute(model: Model, operation: Execute) -> Executed:
+def execute(model: Model, operation: Exec) -> ExecResult:
     for each in operation.watched:
         model.settle(each[0])
         if model.watched.get(each) != model.changes[each[0]]:
-            return Executed(None)
-    return Executed(tuple([model.run(step) for step in operation.steps]))
+            return ExecResult(None)
+    return ExecResult(tuple([model.run(step) for step in operation.steps]))
 
 
 def look(model: Model, query: Query) -> Bulk | WrongType:
@@ -203,29 +201,29 @@ def set_if(model: Model, operation: SetIf) -> Value:
 
 def set_string(model: Model, operation: SetString) -> Value:
     hold = value_of(model, operation.name)
-    if isinstance(hold, WrongType) and operation.gives_old:
+    if isinstance(hold, WrongType) and operation.returns_old_value:
         return hold
     former = hold.owner if hold is not None and not isinstance(hold, WrongType) else None
     if operation.condition == "NX":
-        may = hold is None and model.is_free(operation.name, Options())
+        may = hold is None and model.is_free(operation.name, AcquireOptions())
     else:
         may = hold is not None or operation.condition != "XX"
     if not may:
-        if operation.counts:
+        if operation.returns_count:
             return Number(0)
-        return Bulk(former if operation.gives_old else None)
+        return Bulk(former if operation.returns_old_value else None)
     if isinstance(hold, WrongType):
         return hold
     put(model, operation.name, operation.value, deadline_of(model, hold, operation))
-    if operation.gives_old:
+    if operation.returns_old_value:
         return Bulk(former)
-    return Number(1) if operation.counts else Done()
+    return Number(1) if operation.returns_count else Done()
 
 
-def set_all(model: Model, operation: SetAll) -> Value:
+def set_all(model: Model, operation: MSet) -> Value:
     names = operation.names
     if operation.if_absent:
-        if any(model.held(name) or not model.is_free(name, Options()) for name in names):
+        if any(model.held(name) or not model.is_free(name, AcquireOptions()) for name in names):
             return Number(0)
     elif any(isinstance(value_of(model, name), WrongType) for name in names):
         return WrongType()
@@ -240,7 +238,7 @@ def give_name(model: Model, operation: Rename | Copy) -> Value:
     if isinstance(hold, WrongType):
         return hold
     if isinstance(operation, Rename):
-        refused, moves, if_absent = Refused(""), True, operation.if_absent
+        refused, moves, if_absent = Rejected(""), True, operation.if_absent
         done = Number(1) if if_absent else Done()
     else:
         refused, moves, if_absent = Number(0), operation.moves, not operation.replaces
@@ -249,7 +247,7 @@ def give_name(model: Model, operation: Rename | Copy) -> Value:
         return refused
     if name == to:
         return Number(0) if if_absent else done
-    if if_absent and (model.held(to) or not model.is_free(to, Options())):
+    if if_absent and (model.held(to) or not model.is_free(to, AcquireOptions())):
         return Number(0)
     if isinstance(value_of(model, to), WrongType):
         return WrongType()
@@ -260,19 +258,17 @@ def give_name(model: Model, operation: Rename | Copy) -> Value:
     return done
 
 
-def change_value(
-    model: Model, operation: Increment | Append | IncrementDecimal | Overwrite
-) -> Value:
+def change_value(model: Model, operation: IncrBy | Append | IncrByFloat | SetRange) -> Value:
     match operation:
-        case Increment(name, by):
+        case IncrBy(name, by):
             return change(model, name, lambda value: b"%d" % (int(value or b"0") + by), int)
         case Append(name, more):
             return change(model, name, lambda value: value + more, len)
-        case IncrementDecimal(name, added):
+        case IncrByFloat(name, added):
             told = change(model, name, lambda value: decimal_sum(value or b"0", added), len)
             hold = value_of(model, name)
             return Bulk(hold.owner) if isinstance(told, Number) and hold else told
-        case Overwrite(name, at, over):
+        case SetRange(name, at, over):
             return change(model, name, lambda old: over_written(old, at, over), len)
 
 
@@ -305,13 +301,13 @@ def change(
     try:
         value = changed(value)
     except ValueError:
-        return Refused("")
+        return Rejected("")
     if hold is None or hold.owner != value:
         put(model, name, value, model.expiry(hold) if hold is not None else 0)
     return Number(told(value))
 
 
-def deadline_of(model: Model, hold: ModelHold | None, operation: SetString | GetExpire) -> int:
+def deadline_of(model: Model, hold: ModelHold | None, operation: SetString | GetEx) -> int:
     if operation.at_ms:
         return max(operation.at_ms - model.unix_offset, 1)
     if operation.ttl_ms == KEEP_TTL:
@@ -344,7 +340,7 @@ def replace_holds(model: Model, name: LockName) -> None:
 
 
 def set_deadline(model: Model, hold: ModelHold, deadline: int) -> None:
-    model.heard(hold, Options())
+    model.heard(hold, AcquireOptions())
     hold.deadline = deadline
     hold.ttl = max(deadline - model.now, 1) if deadline else 0
     model.tell("renewed", hold.name, hold.owner, hold.version)
@@ -410,28 +406,28 @@ def move_end(model: Model, hold: ModelHold, deadline: int) -> None:
 
 def is_unknown_script(model: Model, operation: object) -> bool:
     """Return whether the operation is an EVALSHA that gets NOSCRIPT, and so never accesses its keys."""
-    is_by_sha = isinstance(operation, Evaluate) and operation.by_sha
+    is_by_sha = isinstance(operation, Eval) and operation.by_sha
     return is_by_sha and operation.script.lower() not in model.scripts
 
 
-def evaluate(model: Model, operation: Evaluate) -> Value:
+def evaluate(model: Model, operation: Eval) -> Value:
     source: bytes | None = operation.script
     if operation.by_sha:
         source = model.scripts.get(operation.script.lower())
     if source is None:
-        return Scripted(b"-NOSCRIPT")
+        return ScriptReply(b"-NOSCRIPT")
     model.scripts[script_sha1(source)] = source
     try:
         answer = MEANINGS[source](model, operation.names, operation.arguments)
     except WrongTypeError:
-        return Scripted(b"-WRONGTYPE")
+        return ScriptReply(b"-WRONGTYPE")
     match answer:
         case None:
-            return Scripted(b"$-1\r\n", b"_\r\n")
+            return ScriptReply(b"$-1\r\n", b"_\r\n")
         case int():
-            return Scripted(b":%d\r\n" % answer)
+            return ScriptReply(b":%d\r\n" % answer)
         case _:
-            return Scripted(b"$%d\r\n%b\r\n" % (len(answer), answer))
+            return ScriptReply(b"$%d\r\n%b\r\n" % (len(answer), answer))
 
 
 RELEASE = b"""

@@ -7,47 +7,47 @@ from msgspec.structs import replace
 
 from resplock import levels, limits
 from resplock.operations import (
-    AddMembers,
-    AddScores,
     Answer,
     Blocked,
+    BlockingPop,
+    BlockingPopResult,
     Bulk,
     Busy,
     Cancelled,
     ClientId,
     CountElements,
-    Delete,
+    Del,
     Disconnect,
-    Ended,
-    Evaluate,
-    Execute,
-    Executed,
+    Eval,
+    Exec,
+    ExecResult,
     Expire,
-    GetByRank,
-    GetItems,
     GetTtl,
+    ItemOffered,
+    ListPop,
+    ListPush,
+    LRange,
     NodeGone,
-    NoItem,
+    NullArray,
     Number,
-    Offered,
     Operation,
-    PopItems,
     PoppedItems,
     PoppedMember,
     PoppedScores,
-    PushItems,
     QueueFull,
     Rename,
-    ReportItems,
-    Scored,
-    Scripted,
+    ReportDeliveries,
+    SAdd,
+    ScoredMembers,
+    ScriptReply,
     SetString,
-    TakeItem,
-    Taken,
     Unblock,
     Unblocked,
     Values,
+    WaitEnded,
     WrongType,
+    ZAdd,
+    ZRange,
 )
 from resplock.state import queries
 from resplock.state.snapshots import TableSnapshot, restore
@@ -67,14 +67,14 @@ class Script:
         self.table.raise_level(level)
         self.index, self.now = 1, 1
         self.offered: list[int] = []
-        self._ended: list[Ended] = []
+        self._ended: list[WaitEnded] = []
 
     def run(self, *operations: Operation, after: int = 0) -> list[Answer]:
         self.now += after
         outcomes = self.table.apply(self.index, self.now, list(operations))
         self.index += len(operations) or 1
-        for each in self.table.take_ended():
-            if isinstance(each, Offered):
+        for each in self.table.take_ended_waits():
+            if isinstance(each, ItemOffered):
                 self.offered.append(each.ticket)
             else:
                 self._ended.append(each)
@@ -83,7 +83,7 @@ class Script:
 
     def claim(self) -> None:
         claimed, self.offered = tuple(self.offered), []
-        self.run(ReportItems(claimed=claimed))
+        self.run(ReportDeliveries(claimed=claimed))
 
     def ends(self) -> list[tuple[int, Answer]]:
         """Claim what is offered, and return the ends since the last call as (ticket, outcome)."""
@@ -92,7 +92,7 @@ class Script:
         return [(end.ticket, end.outcome) for end in ended]
 
     def items(self, name: LockName = A) -> tuple[bytes | None, ...]:
-        answer = queries.answer(self.table, GetItems(name, 0, -1), self.now)
+        answer = queries.evaluate(self.table, LRange(name, 0, -1), self.now)
         assert isinstance(answer, Values)
         return answer.values
 
@@ -106,20 +106,20 @@ def client(serial: int, node: str = "n1", life: int = 1) -> ClientId:
     return ClientId(NodeId(node), life, serial)
 
 
-def blpop(serial: int, *names: LockName, wait_ms: int = 0, node: str = "n1") -> TakeItem:
-    return TakeItem(names or (A,), True, wait_ms, client=client(serial, node))
+def blpop(serial: int, *names: LockName, wait_ms: int = 0, node: str = "n1") -> BlockingPop:
+    return BlockingPop(names or (A,), True, wait_ms, client=client(serial, node))
 
 
-def blmove(serial: int, source: LockName = A, target: LockName = B) -> TakeItem:
-    return TakeItem((source, target), True, moves=True, client=client(serial))
+def blmove(serial: int, source: LockName = A, target: LockName = B) -> BlockingPop:
+    return BlockingPop((source, target), True, moves=True, client=client(serial))
 
 
-def bzpopmin(serial: int, *names: LockName) -> TakeItem:
-    return TakeItem(names or (A,), True, client=client(serial), kind="zset")
+def bzpopmin(serial: int, *names: LockName) -> BlockingPop:
+    return BlockingPop(names or (A,), True, client=client(serial), kind="zset")
 
 
-def push(*items: bytes, name: LockName = A) -> PushItems:
-    return PushItems(name, items)
+def push(*items: bytes, name: LockName = A) -> ListPush:
+    return ListPush(name, items)
 
 
 # --- who gets an item ----------------------------------------------------------------------------
@@ -127,8 +127,8 @@ def push(*items: bytes, name: LockName = A) -> PushItems:
 
 def test_an_item_that_is_there_is_taken_at_once(script: Script) -> None:
     script.run(push(b"1", b"2", b"3", name=B))
-    assert script.run(blpop(1, A, B)) == [Taken(B, b"1", 2)]
-    assert script.run(TakeItem((A, B), client=client(1))) == [Taken(B, b"3", 3)]
+    assert script.run(blpop(1, A, B)) == [BlockingPopResult(B, b"1", 2)]
+    assert script.run(BlockingPop((A, B), client=client(1))) == [BlockingPopResult(B, b"3", 3)]
     assert script.items(B) == (b"2",)
 
 
@@ -140,43 +140,43 @@ def test_clients_are_served_in_the_order_of_the_log(script: Script) -> None:
     ]
     assert script.run(push(b"x", b"y")) == [Number(2)]
     assert script.items() == ()
-    assert script.ends() == [(1, Taken(A, b"x", 1)), (2, Taken(A, b"y", 2))]
+    assert script.ends() == [(1, BlockingPopResult(A, b"x", 1)), (2, BlockingPopResult(A, b"y", 2))]
     script.run(push(b"z", b"rest"))
-    assert script.ends() == [(3, Taken(A, b"z", 3))]
+    assert script.ends() == [(3, BlockingPopResult(A, b"z", 3))]
     assert script.items() == (b"rest",)
 
 
 def test_the_order_holds_over_several_lists(script: Script) -> None:
     """The first client gets the only item that it can have, although the second names that list first."""
     script.run(blpop(1, B), blpop(2, B, A))
-    script.run(Execute((push(b"x"), push(b"y", name=B))))
-    assert script.ends() == [(1, Taken(B, b"y", 1)), (2, Taken(A, b"x", 2))]
+    script.run(Exec((push(b"x"), push(b"y", name=B))))
+    assert script.ends() == [(1, BlockingPopResult(B, b"y", 1)), (2, BlockingPopResult(A, b"x", 2))]
 
 
 def test_a_transaction_and_a_script_end_before_anybody_is_served(script: Script) -> None:
     script.run(blpop(1))
-    assert script.run(Execute((push(b"1", b"2"), PopItems(A, True)))) == [
-        Executed((Number(2), Bulk(b"1")))
+    assert script.run(Exec((push(b"1", b"2"), ListPop(A, True)))) == [
+        ExecResult((Number(2), Bulk(b"1")))
     ]
-    assert script.ends() == [(1, Taken(A, b"2", 1))]
+    assert script.ends() == [(1, BlockingPopResult(A, b"2", 1))]
     script.run(blpop(1))
     both = b"redis.call('rpush', KEYS[1], 'x') return redis.call('lpop', KEYS[1])"
-    assert script.run(Evaluate(both, (A,))) == [Scripted(b"$1\r\nx\r\n")]
+    assert script.run(Eval(both, (A,))) == [ScriptReply(b"$1\r\nx\r\n")]
     assert script.ends() == [], "the list was empty again"
 
 
 def test_a_list_that_is_renamed_serves_its_new_name(script: Script) -> None:
     script.run(blpop(1), push(b"x", name=B), Rename((B, A)))
-    assert script.ends() == [(1, Taken(A, b"x", 1))]
+    assert script.ends() == [(1, BlockingPopResult(A, b"x", 1))]
 
 
 def test_nothing_waits_in_transactions_and_scripts(script: Script) -> None:
-    steps = (TakeItem((A,)), TakeItem((A, B), moves=True), push(b"x"), TakeItem((B, A)))
-    assert script.run(Execute(steps)) == [
-        Executed((NoItem(), Bulk(None), Number(1), Taken(A, b"x")))
+    steps = (BlockingPop((A,)), BlockingPop((A, B), moves=True), push(b"x"), BlockingPop((B, A)))
+    assert script.run(Exec(steps)) == [
+        ExecResult((NullArray(), Bulk(None), Number(1), BlockingPopResult(A, b"x")))
     ]
-    assert script.run(Evaluate(b"return redis.call('blpop', KEYS[1], 0)", (A,))) == [
-        Scripted(b"$-1\r\n", b"_\r\n")
+    assert script.run(Eval(b"return redis.call('blpop', KEYS[1], 0)", (A,))) == [
+        ScriptReply(b"$-1\r\n", b"_\r\n")
     ]
 
 
@@ -194,12 +194,12 @@ def test_lists_and_sorted_sets_of_one_name_have_separate_queues(script: Script) 
     """Each wakes those that wait for its type, whoever came first."""
     script.run(bzpopmin(1), blpop(2), bzpopmin(3))
     script.run(push(b"x"))
-    assert script.ends() == [(2, Taken(A, b"x", 2))]
-    script.run(AddScores(A, ((2.5, b"m"), (1.0, b"n"))))
+    assert script.ends() == [(2, BlockingPopResult(A, b"x", 2))]
+    script.run(ZAdd(A, ((2.5, b"m"), (1.0, b"n"))))
     lowest, next_one = PoppedMember(A, b"n", 1.0), PoppedMember(A, b"m", 2.5)
     assert script.ends() == [
-        (1, Taken(A, ticket=1, popped=lowest)),
-        (3, Taken(A, ticket=3, popped=next_one)),
+        (1, BlockingPopResult(A, ticket=1, popped=lowest)),
+        (3, BlockingPopResult(A, ticket=3, popped=next_one)),
     ]
 
 
@@ -207,31 +207,31 @@ def test_several_are_taken_at_once(script: Script) -> None:
     """As many as there are, up to the count."""
     script.run(
         replace(blpop(1), count=2),
-        TakeItem((B, C), False, client=client(2), kind="zset", count=9),
+        BlockingPop((B, C), False, client=client(2), kind="zset", count=9),
         push(b"x", b"y", b"z"),
-        AddScores(B, ((2.5, b"m"), (1.0, b"n"))),
+        ZAdd(B, ((2.5, b"m"), (1.0, b"n"))),
     )
     scores = PoppedScores(B, ((b"m", 2.5), (b"n", 1.0)))
     assert script.ends() == [
-        (1, Taken(A, ticket=1, popped=PoppedItems(A, (b"x", b"y")))),
-        (2, Taken(B, ticket=2, popped=scores)),
+        (1, BlockingPopResult(A, ticket=1, popped=PoppedItems(A, (b"x", b"y")))),
+        (2, BlockingPopResult(B, ticket=2, popped=scores)),
     ]
     assert script.items() == (b"z",)
 
 
 def test_a_key_of_another_type_wakes_nobody(script: Script) -> None:
     script.run(blpop(1, A))
-    script.run(Execute((push(b"x"), Delete(A), SetString(A, b"text"))))
-    script.run(Delete(A), AddMembers(A, (b"m",)))
+    script.run(Exec((push(b"x"), Del(A), SetString(A, b"text"))))
+    script.run(Del(A), SAdd(A, (b"m",)))
     assert script.ends() == []
-    script.run(Delete(A), push(b"y"))
-    assert script.ends() == [(1, Taken(A, b"y", 1))]
+    script.run(Del(A), push(b"y"))
+    assert script.ends() == [(1, BlockingPopResult(A, b"y", 1))]
 
 
 def test_an_item_is_moved_at_once_and_serves_the_next_list(script: Script) -> None:
     assert script.run(blmove(1), blpop(2, B)) == [Blocked(1), Blocked(2)]
     script.run(push(b"x"))
-    assert script.ends() == [(1, Bulk(b"x")), (2, Taken(B, b"x", 2))]
+    assert script.ends() == [(1, Bulk(b"x")), (2, BlockingPopResult(B, b"x", 2))]
     script.run(blmove(1))
     script.run(SetString(B, b"text"), push(b"y"))
     assert script.ends() == [(5, WrongType())]
@@ -245,9 +245,9 @@ def test_a_wait_ends_in_time_or_never(script: Script) -> None:
     script.run(blpop(1, wait_ms=100), blpop(2))
     script.run(after=99)
     assert script.ends() == []
-    assert script.table.end_due(script.now + 1)
+    assert script.table.is_expiry_due(script.now + 1)
     script.run(push(b"x"), after=1)
-    assert script.ends() == [(1, NoItem()), (2, Taken(A, b"x", 2))]
+    assert script.ends() == [(1, NullArray()), (2, BlockingPopResult(A, b"x", 2))]
     script.run(blpop(1))
     script.run(after=10**12)
     assert script.ends() == []
@@ -260,7 +260,7 @@ def test_an_operator_ends_a_wait(script: Script) -> None:
         Cancelled(1),
         Cancelled(0),
     ]
-    assert script.ends() == [(1, NoItem()), (2, Unblocked())]
+    assert script.ends() == [(1, NullArray()), (2, Unblocked())]
 
 
 def test_the_queues_have_bounds(script: Script, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -288,18 +288,18 @@ def test_an_offered_item_returns_when_its_client_has_gone(script: Script) -> Non
 def test_several_items_return_in_their_order(script: Script) -> None:
     script.run(replace(blpop(1), count=2), push(b"x", b"y", b"z"), Disconnect((client(1),)))
     assert script.items() == (b"x", b"y", b"z")
-    last = TakeItem((A,), client=client(1), count=2)
-    assert script.run(last) == [Taken(A, ticket=4, popped=PoppedItems(A, (b"z", b"y")))]
-    script.run(ReportItems(returned=(4,)))
+    last = BlockingPop((A,), client=client(1), count=2)
+    assert script.run(last) == [BlockingPopResult(A, ticket=4, popped=PoppedItems(A, (b"z", b"y")))]
+    script.run(ReportDeliveries(returned=(4,)))
     assert script.items() == (b"x", b"y", b"z")
 
 
 def test_a_member_returns_with_its_score_unless_it_has_a_new_one(script: Script) -> None:
-    script.run(TakeItem((A,), True, client=client(1), kind="zset", count=2))
-    script.run(AddScores(A, ((1.0, b"m"), (2.0, b"n"))), AddScores(A, ((7.0, b"n"),)))
+    script.run(BlockingPop((A,), True, client=client(1), kind="zset", count=2))
+    script.run(ZAdd(A, ((1.0, b"m"), (2.0, b"n"))), ZAdd(A, ((7.0, b"n"),)))
     script.run(Disconnect((client(1),)))
-    everything = GetByRank(A, 0, -1, with_scores=True)
-    assert queries.answer(script.table, everything, script.now) == Scored(
+    everything = ZRange(A, 0, -1, with_scores=True)
+    assert queries.evaluate(script.table, everything, script.now) == ScoredMembers(
         ((b"m", 1.0), (b"n", 7.0))
     )
 
@@ -307,50 +307,50 @@ def test_a_member_returns_with_its_score_unless_it_has_a_new_one(script: Script)
 def test_a_returned_item_goes_to_the_next_client(script: Script) -> None:
     script.run(blpop(1), blpop(2), push(b"x"))
     script.run(Disconnect((client(1),)))
-    assert script.ends() == [(1, GONE), (2, Taken(A, b"x", 2))]
+    assert script.ends() == [(1, GONE), (2, BlockingPopResult(A, b"x", 2))]
 
 
 def test_items_of_a_node_that_has_ended_return_unless_they_were_claimed(script: Script) -> None:
     script.run(blpop(1, node="n2"), blpop(2, node="n2"), push(b"x"))
     script.claim()
     script.run(push(b"y"), blpop(3, node="n2"))
-    assert script.table.attached_lives() == [(NodeId("n2"), 1)]
+    assert script.table.attached_incarnations() == [(NodeId("n2"), 1)]
     script.run(NodeGone(NodeId("n2")))
     assert script.items() == (b"y",), "the first client may have got its item"
-    assert script.ends() == [(1, Taken(A, b"x", 1)), (6, GONE), (2, GONE)]
-    assert not script.table.attached_lives()
+    assert script.ends() == [(1, BlockingPopResult(A, b"x", 1)), (6, GONE), (2, GONE)]
+    assert not script.table.attached_incarnations()
 
 
 def test_a_node_returns_an_item_that_came_too_late(script: Script) -> None:
     script.run(push(b"x", b"y"))
-    assert script.run(blpop(1)) == [Taken(A, b"x", 2)]
+    assert script.run(blpop(1)) == [BlockingPopResult(A, b"x", 2)]
     script.run(Disconnect((client(1),)))
     assert script.items() == (b"y",), "only the node knows whether the client got it"
-    script.run(*[ReportItems(returned=(2,))] * 2)
+    script.run(*[ReportDeliveries(returned=(2,))] * 2)
     assert script.items() == (b"x", b"y")
 
 
 def test_a_delivered_item_does_not_return(script: Script) -> None:
     script.run(blpop(1), push(b"x"))
-    assert script.ends() == [(1, Taken(A, b"x", 1))]
-    assert script.run(ReportItems(claimed=(1,)), ReportItems(delivered=(1,)))
-    script.run(ReportItems(claimed=(1,), returned=(1,)))
+    assert script.ends() == [(1, BlockingPopResult(A, b"x", 1))]
+    assert script.run(ReportDeliveries(claimed=(1,)), ReportDeliveries(delivered=(1,)))
+    script.run(ReportDeliveries(claimed=(1,), returned=(1,)))
     assert script.items() == ()
     assert script.ends() == []
 
 
 def test_an_item_returns_with_the_expiry_of_its_list(script: Script) -> None:
-    script.run(blpop(1), Execute((push(b"x"), Expire(A, 1_000))))
+    script.run(blpop(1), Exec((push(b"x"), Expire(A, 1_000))))
     script.run(Disconnect((client(1),)), after=400)
-    assert queries.answer(script.table, GetTtl(A, 1), script.now) == Number(600)
+    assert queries.evaluate(script.table, GetTtl(A, 1), script.now) == Number(600)
     script.run(blpop(1))
-    script.run(ReportItems(returned=(4,)), after=600)
+    script.run(ReportDeliveries(returned=(4,)), after=600)
     assert script.items() == (), "its list would have expired"
 
 
 def test_an_item_is_dropped_if_its_key_is_no_list_any_more(script: Script) -> None:
     script.run(blpop(1), push(b"x"), SetString(A, b"text"), Disconnect((client(1),)))
-    assert script.run(TakeItem((A,))) == [WrongType()]
+    assert script.run(BlockingPop((A,))) == [WrongType()]
 
 
 # --- snapshots and levels ------------------------------------------------------------------------
@@ -358,16 +358,16 @@ def test_an_item_is_dropped_if_its_key_is_no_list_any_more(script: Script) -> No
 
 def test_a_snapshot_keeps_waits_and_items_on_their_way(script: Script) -> None:
     script.run(blpop(1), blpop(2, B, A, wait_ms=500), push(b"x"), blpop(3, A, A))
-    script.run(bzpopmin(4, C), bzpopmin(5, C), AddScores(C, ((1.0, b"m"),)))
+    script.run(bzpopmin(4, C), bzpopmin(5, C), ZAdd(C, ((1.0, b"m"),)))
     chunks = image(script.table)
     script.table = restore(iter(chunks))
     script.table.check()
     assert image(script.table) == chunks
-    member = Taken(C, ticket=5, popped=PoppedMember(C, b"m", 1.0))
-    assert script.ends() == [(1, Taken(A, b"x", 1)), (5, member)]
+    member = BlockingPopResult(C, ticket=5, popped=PoppedMember(C, b"m", 1.0))
+    assert script.ends() == [(1, BlockingPopResult(A, b"x", 1)), (5, member)]
     script.run(after=500)
     script.run(push(b"y", b"z"))
-    assert script.ends() == [(2, NoItem()), (4, Taken(A, b"y", 4))]
+    assert script.ends() == [(2, NullArray()), (4, BlockingPopResult(A, b"y", 4))]
 
 
 def test_a_snapshot_is_not_changed_by_later_commands(script: Script) -> None:
@@ -388,14 +388,14 @@ def test_a_snapshot_is_not_changed_by_later_commands(script: Script) -> None:
     ],
 )
 def test_scripts_learn_the_commands_with_the_feature_level(call: str) -> None:
-    script = Evaluate(f"return redis.call({call})".encode(), (A,))
+    script = Eval(f"return redis.call({call})".encode(), (A,))
     (before,) = Script(levels.FIRST).run(script)
     (after,) = Script(levels.RELEASE_0_3).run(script)
-    assert isinstance(before, Scripted)
+    assert isinstance(before, ScriptReply)
     assert before.resp2.startswith(b"-ERR")
-    assert after == Scripted(b"$-1\r\n", b"_\r\n")
+    assert after == ScriptReply(b"$-1\r\n", b"_\r\n")
 
 
 def test_lists_are_counted_without_the_items_on_their_way(script: Script) -> None:
     script.run(blpop(1), push(b"x", b"y"))
-    assert queries.answer(script.table, CountElements(A, "list"), script.now) == Number(1)
+    assert queries.evaluate(script.table, CountElements(A, "list"), script.now) == Number(1)

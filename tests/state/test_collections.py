@@ -9,45 +9,45 @@ import pytest
 from resplock import levels
 from resplock.operations import (
     Acquire,
-    AddMembers,
-    AddScores,
+    AcquireOptions,
     Answer,
     Break,
     Broken,
     Busy,
-    CheckVersion,
+    CheckFencingToken,
     Copy,
     Done,
-    DrawElements,
     ElementPage,
-    Evaluate,
-    Event,
-    Execute,
-    Executed,
+    Eval,
+    Exec,
+    ExecResult,
     Expire,
     GetElements,
     GetLock,
+    HSet,
     KeepAlive,
-    Kept,
+    KeepAliveResult,
+    ListPop,
+    ListPush,
+    LockEvent,
     LockInfo,
-    Look,
+    LoggedQuery,
     Number,
     Operation,
-    Options,
-    PopItems,
-    PopMembers,
     Publish,
-    Published,
-    PushItems,
-    Refused,
+    PublishedMessage,
+    RandomElements,
+    Rejected,
     Release,
     RemoveElements,
+    SAdd,
     ScanElements,
-    Scripted,
-    SetFields,
+    SCombineStore,
+    ScriptReply,
     SetString,
-    StoreMembers,
+    SPop,
     WrongType,
+    ZAdd,
 )
 from resplock.resp.commands import find
 from resplock.state import queries
@@ -65,7 +65,7 @@ class Script:
     def __init__(self, level: int = levels.NEWEST) -> None:
         self.table = LockTable()
         self.table.raise_level(level)
-        self.table.keeps_events = True
+        self.table.collects_events = True
         self.index, self.now = 1, 1
 
     def run(self, *operations: Operation) -> list[Answer]:
@@ -76,7 +76,7 @@ class Script:
         return answers
 
     def info(self, name: LockName = A) -> LockInfo:
-        found = queries.answer(self.table, GetLock(name), self.now)
+        found = queries.evaluate(self.table, GetLock(name), self.now)
         assert isinstance(found, LockInfo)
         return found
 
@@ -90,31 +90,31 @@ def script() -> Script:
 
 
 def test_a_field_is_the_holder_and_keeps_its_version_until_it_goes(script: Script) -> None:
-    script.run(SetFields(A, (b"uuid:1", b"1")))
+    script.run(HSet(A, (b"uuid:1", b"1")))
     first = script.info()
     assert (first.owner, first.mode, first.key_type) == (b"uuid:1", "exclusive", "hash")
-    script.run(SetFields(A, (b"uuid:1", b"2")), Expire(A, 500))
+    script.run(HSet(A, (b"uuid:1", b"2")), Expire(A, 500))
     again = script.info()
     assert (again.version, again.ttl_ms) == (first.version, 500)
-    assert queries.answer(script.table, CheckVersion(A, first.version), script.now) == 1
-    script.run(RemoveElements(A, "hash", (b"uuid:1",)), SetFields(A, (b"uuid:1", b"1")))
+    assert queries.evaluate(script.table, CheckFencingToken(A, first.version), script.now) == 1
+    script.run(RemoveElements(A, "hash", (b"uuid:1",)), HSet(A, (b"uuid:1", b"1")))
     assert script.info().version > first.version
-    assert queries.answer(script.table, CheckVersion(A, first.version), script.now) == 0
+    assert queries.evaluate(script.table, CheckFencingToken(A, first.version), script.now) == 0
 
 
 def test_several_elements_are_holders_of_a_shared_lock(script: Script) -> None:
-    script.run(SetFields(A, (b"mode", b"read", b"one", b"1", b"two", b"3")))
+    script.run(HSet(A, (b"mode", b"read", b"one", b"1", b"two", b"3")))
     info = script.info()
     assert (info.owner, info.mode) == (None, "shared")
     assert [(each.owner, each.holds) for each in info.holders] == [(b"one", 1), (b"two", 3)]
-    script.run(SetFields(A, (b"mode", b"write")))
+    script.run(HSet(A, (b"mode", b"write")))
     assert script.info().mode == "exclusive"
-    script.run(AddScores(B, ((2e12, b"__write__"), (2e12, b"token"))))
+    script.run(ZAdd(B, ((2e12, b"__write__"), (2e12, b"token"))))
     assert (script.info(B).owner, script.info(B).mode) == (b"token", "exclusive")
 
 
 def test_a_key_ends_with_its_last_element_and_with_time(script: Script) -> None:
-    script.run(AddMembers(A, (b"m",)), AddMembers(B, (b"m",)), Expire(B, 5))
+    script.run(SAdd(A, (b"m",)), SAdd(B, (b"m",)), Expire(B, 5))
     script.run(RemoveElements(A, "set", (b"m", b"n")))
     script.now += 10
     script.run()
@@ -122,9 +122,11 @@ def test_a_key_ends_with_its_last_element_and_with_time(script: Script) -> None:
 
 
 def test_events_name_the_elements(script: Script) -> None:
-    script.run(SetFields(A, (b"me", b"1")), RemoveElements(A, "hash", (b"me",)))
+    script.run(HSet(A, (b"me", b"1")), RemoveElements(A, "hash", (b"me",)))
     told = [
-        (each.kind, each.owner) for each in script.table.take_events() if isinstance(each, Event)
+        (each.kind, each.owner)
+        for each in script.table.take_events()
+        if isinstance(each, LockEvent)
     ]
     assert told[:2] == [("acquired", b"me"), ("released", b"me")]
 
@@ -133,28 +135,28 @@ def test_events_name_the_elements(script: Script) -> None:
 
 
 def test_lock_commands_do_not_take_such_a_key(script: Script) -> None:
-    script.run(SetFields(A, (b"me", b"1")))
+    script.run(HSet(A, (b"me", b"1")))
     refused, released = script.run(Acquire(A, b"me"), Release(A, b"me"))
-    assert isinstance(refused, Refused)
+    assert isinstance(refused, Rejected)
     assert refused.code == "WRONGTYPE"
     assert released == WrongType()
 
 
 def test_nothing_that_selects_by_owner_changes_it(script: Script) -> None:
-    script.run(SetFields(A, (b"me", b"1")), Expire(A, 100), Acquire(B, b"me", 100))
+    script.run(HSet(A, (b"me", b"1")), Expire(A, 100), Acquire(B, b"me", 100))
     script.now += 50
-    assert script.run(KeepAlive(b"me", 1000)) == [Kept(1)]
+    assert script.run(KeepAlive(b"me", 1000)) == [KeepAliveResult(1)]
     assert script.info().ttl_ms < 60
 
 
 def test_break_deletes_it(script: Script) -> None:
-    script.run(SetFields(A, (b"me", b"1", b"you", b"1")))
+    script.run(HSet(A, (b"me", b"1", b"you", b"1")))
     assert script.run(Break(A)) == [Broken(b"me", 1)]
     assert len(script.table.collections) == 0
 
 
 def test_set_replaces_it_and_a_copy_has_versions_of_its_own(script: Script) -> None:
-    script.run(SetFields(A, (b"me", b"1")), Copy((A, B)))
+    script.run(HSet(A, (b"me", b"1")), Copy((A, B)))
     assert script.info(B).version > script.info(A).version
     assert script.run(SetString(A, b"me")) == [Done()]
     assert script.info().key_type == "string"
@@ -162,7 +164,7 @@ def test_set_replaces_it_and_a_copy_has_versions_of_its_own(script: Script) -> N
 
 def test_no_collection_takes_the_place_of_a_lock(script: Script) -> None:
     script.run(Acquire(A, b"me"))
-    assert script.run(SetFields(A, (b"f", b"v")), PushItems(A, (b"i",))) == [WrongType()] * 2
+    assert script.run(HSet(A, (b"f", b"v")), ListPush(A, (b"i",))) == [WrongType()] * 2
 
 
 # --- bounds --------------------------------------------------------------------------------------
@@ -171,11 +173,11 @@ def test_no_collection_takes_the_place_of_a_lock(script: Script) -> None:
 @pytest.mark.parametrize(
     ("bound", "operation"),
     [
-        ("ELEMENTS_MAX", AddMembers(A, (b"1", b"2", b"3"))),
-        ("ELEMENTS_MAX", SetFields(A, (b"1", b"", b"2", b"", b"3", b""))),
-        ("ELEMENTS_MAX", AddScores(A, ((1.0, b"1"), (1.0, b"2"), (1.0, b"3")))),
-        ("ELEMENTS_MAX", PushItems(A, (b"1", b"2", b"3"))),
-        ("COLLECTION_BYTES_MAX", SetFields(A, (b"1", bytes(200)))),
+        ("ELEMENTS_MAX", SAdd(A, (b"1", b"2", b"3"))),
+        ("ELEMENTS_MAX", HSet(A, (b"1", b"", b"2", b"", b"3", b""))),
+        ("ELEMENTS_MAX", ZAdd(A, ((1.0, b"1"), (1.0, b"2"), (1.0, b"3")))),
+        ("ELEMENTS_MAX", ListPush(A, (b"1", b"2", b"3"))),
+        ("COLLECTION_BYTES_MAX", HSet(A, (b"1", bytes(200)))),
     ],
 )
 def test_a_command_beyond_a_bound_changes_nothing(
@@ -183,7 +185,7 @@ def test_a_command_beyond_a_bound_changes_nothing(
 ) -> None:
     monkeypatch.setattr(f"resplock.limits.{bound}", 2 if "ELEMENTS" in bound else 150)
     [refused] = script.run(operation)
-    assert isinstance(refused, Refused)
+    assert isinstance(refused, Rejected)
     assert refused.text.startswith(("a key has at most", "the elements of a key have at most"))
     assert len(script.table.locks) == len(script.table.collections) == 0
 
@@ -198,25 +200,23 @@ def test_a_script_may_go_through_all_elements(script: Script) -> None:
         end
         return 'all'
     """
-    assert script.run(AddScores(A, members), Evaluate(source, (A,)))[1] == Scripted(
-        b"$3\r\nall\r\n"
-    )
+    assert script.run(ZAdd(A, members), Eval(source, (A,)))[1] == ScriptReply(b"$3\r\nall\r\n")
 
 
 # --- snapshots -----------------------------------------------------------------------------------
 
 
 def test_a_snapshot_has_the_elements_of_its_moment(script: Script) -> None:
-    script.run(SetFields(A, (b"f", b"1")), AddScores(B, ((1.5, b"m"), (-1.0, b"n"))))
-    script.run(PushItems(lock_name(0, b"l"), (b"x", b"y")), AddMembers(lock_name(1, b"s"), (b"m",)))
+    script.run(HSet(A, (b"f", b"1")), ZAdd(B, ((1.5, b"m"), (-1.0, b"n"))))
+    script.run(ListPush(lock_name(0, b"l"), (b"x", b"y")), SAdd(lock_name(1, b"s"), (b"m",)))
     before = image(script.table)
     snapshot = TableSnapshot(script.table)
-    script.run(SetFields(A, (b"f", b"2", b"g", b"3")), RemoveElements(B, "zset", (b"m",)))
-    script.run(AddMembers(lock_name(2, b"new"), (b"m",)), PushItems(lock_name(0, b"l"), (b"z",)))
+    script.run(HSet(A, (b"f", b"2", b"g", b"3")), RemoveElements(B, "zset", (b"m",)))
+    script.run(SAdd(lock_name(2, b"new"), (b"m",)), ListPush(lock_name(0, b"l"), (b"z",)))
     restored = restore(iter(list(iter(snapshot.next_chunk, None))))
     restored.check()
     assert image(restored) == before
-    script.run(SetFields(A, (b"f", b"4")))
+    script.run(HSet(A, (b"f", b"4")))
     assert image(restore(iter(list(iter(TableSnapshot(script.table).next_chunk, None))))) == image(
         script.table
     )
@@ -227,40 +227,43 @@ def test_a_snapshot_has_the_elements_of_its_moment(script: Script) -> None:
 
 def test_messages_come_in_the_order_of_the_log(script: Script) -> None:
     source = b"redis.call('hdel', KEYS[1], 'f'); return redis.call('publish', 'c', 'free')"
-    script.run(SetFields(A, (b"f", b"v")))
+    script.run(HSet(A, (b"f", b"v")))
     script.table.take_events()
-    answers = script.run(Publish(b"c", b"first"), Evaluate(source, (A,)))
-    assert answers == [Number(0), Scripted(b":0\r\n")]
-    messages = [each for each in script.table.take_events() if isinstance(each, Published)]
-    assert messages == [Published(b"c", b"first", False), Published(b"c", b"free", False)]
+    answers = script.run(Publish(b"c", b"first"), Eval(source, (A,)))
+    assert answers == [Number(0), ScriptReply(b":0\r\n")]
+    messages = [each for each in script.table.take_events() if isinstance(each, PublishedMessage)]
+    assert messages == [
+        PublishedMessage(b"c", b"first", False),
+        PublishedMessage(b"c", b"free", False),
+    ]
 
 
 @pytest.mark.parametrize("way", ["at once", "in pieces", "in a transaction"])
 def test_a_list_that_vanishes_twice_is_told_to_be_gone_twice(script: Script, way: str) -> None:
-    script.run(PushItems(A, (b"x",)))
+    script.run(ListPush(A, (b"x",)))
     script.table.take_events()
-    steps = (PopItems(A), PushItems(A, (b"y",)), PopItems(A))
+    steps = (ListPop(A), ListPush(A, (b"y",)), ListPop(A))
     told = []
     if way == "in pieces":
-        for _ in script.table.apply_in_pieces(script.index, script.now, steps):
+        for _ in script.table.apply_incrementally(script.index, script.now, steps):
             told += script.table.take_events()
     else:
-        script.run(*(steps if way == "at once" else [Execute(steps)]))
+        script.run(*(steps if way == "at once" else [Exec(steps)]))
     told += script.table.take_events()
     assert [event.kind for event in told] == ["deleted", "del"] * 2
 
 
 def test_scripts_do_not_have_them_at_earlier_levels() -> None:
     script = Script(levels.FIRST)
-    [answer] = script.run(Evaluate(b"return redis.call('hset', KEYS[1], 'f', 'v')", (A,)))
-    assert isinstance(answer, Scripted)
+    [answer] = script.run(Eval(b"return redis.call('hset', KEYS[1], 'f', 'v')", (A,)))
+    assert isinstance(answer, ScriptReply)
     assert b"resplock has no hashes: no HSET, see docs/reference.md" in answer.resp2
 
 
 def test_elements_are_told_in_the_order_of_their_insertion(script: Script) -> None:
-    script.run(AddMembers(A, (b"z", b"a", b"m")), RemoveElements(A, "set", (b"z",)))
-    script.run(AddMembers(A, (b"z",)))
-    found: Any = queries.answer(script.table, GetElements(A, "members"), script.now)
+    script.run(SAdd(A, (b"z", b"a", b"m")), RemoveElements(A, "set", (b"z",)))
+    script.run(SAdd(A, (b"z",)))
+    found: Any = queries.evaluate(script.table, GetElements(A, "members"), script.now)
     assert found.members == (b"a", b"m", b"z")
 
 
@@ -271,63 +274,64 @@ def test_random_choices_depend_on_the_log_alone(script: Script) -> None:
     """Also within a transaction and a script, where each choice is another one."""
     members = tuple([b"%d" % number for number in range(400)])
     source = b"return {redis.call('srandmember', KEYS[1]), redis.call('spop', KEYS[1], 2)}"
-    look = Look(DrawElements(A, "set", 3))
-    steps = Execute((look, look, PopMembers(A), PopMembers(A, 5)))
+    look = LoggedQuery(RandomElements(A, "set", 3))
+    steps = Exec((look, look, SPop(A), SPop(A, 5)))
     other = Script()
-    other.table.draws = 7  # it has answered other clients
-    operations = (AddMembers(A, members), PopMembers(A, 3), steps, Evaluate(source, (A,)))
+    other.table.local_random_count = 7  # it has answered other clients
+    operations = (SAdd(A, members), SPop(A, 3), steps, Eval(source, (A,)))
     answers = [each.run(*operations) for each in (script, other)]
     assert answers[0] == answers[1]
     [_, _, executed, _] = answers[0]
-    assert isinstance(executed, Executed)
+    assert isinstance(executed, ExecResult)
     assert executed.results is not None
     assert executed.results[0] != executed.results[1]
     assert image(script.table) == image(other.table)
 
 
 def test_a_node_draws_other_elements_each_time(script: Script) -> None:
-    script.run(AddMembers(A, tuple([b"%d" % number for number in range(400)])))
+    script.run(SAdd(A, tuple([b"%d" % number for number in range(400)])))
     drawn = {
-        repr(queries.answer(script.table, DrawElements(A, "set"), script.now)) for _ in range(20)
+        repr(queries.evaluate(script.table, RandomElements(A, "set"), script.now))
+        for _ in range(20)
     }
     assert len(drawn) > 5
 
 
 def test_pages_have_each_element_once_whatever_changes(script: Script) -> None:
-    script.run(AddMembers(A, tuple([b"%d" % number for number in range(300)])))
+    script.run(SAdd(A, tuple([b"%d" % number for number in range(300)])))
     cursor, found = 0, list[bytes]()
     while True:
-        page = queries.answer(script.table, ScanElements(A, "set", cursor, count=7), script.now)
+        page = queries.evaluate(script.table, ScanElements(A, "set", cursor, count=7), script.now)
         assert isinstance(page, ElementPage)
         found += page.items
         cursor = page.cursor
         if not cursor:
             break
-        script.run(RemoveElements(A, "set", (found[0], b"n")), AddMembers(A, (b"n", found[1])))
+        script.run(RemoveElements(A, "set", (found[0], b"n")), SAdd(A, (b"n", found[1])))
     assert len(set(found)) == len(found) >= 300
 
 
 def test_a_combination_takes_the_place_of_any_key_but_one_that_is_waited_for(
     script: Script,
 ) -> None:
-    script.run(AddMembers(A, (b"m", b"n")), Acquire(B, b"me"))
-    assert script.run(StoreMembers((B, A), "union")) == [Number(2)]
+    script.run(SAdd(A, (b"m", b"n")), Acquire(B, b"me"))
+    assert script.run(SCombineStore((B, A), "union")) == [Number(2)]
     assert script.info(B).version > script.info(A).version
     script.run(RemoveElements(B, "set", (b"m", b"n")), Acquire(B, b"me"))
-    script.run(Acquire(B, b"you", options=Options(wait_ms=1000)))
-    assert script.run(StoreMembers((B, A), "union")) == [WrongType()]
+    script.run(Acquire(B, b"you", options=AcquireOptions(wait_ms=1000)))
+    assert script.run(SCombineStore((B, A), "union")) == [WrongType()]
     assert script.info(B).owner == b"me"
 
 
 def test_combinations_are_refused_before_they_change_anything(
     script: Script, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    script.run(AddMembers(A, tuple([b"%d" % number for number in range(50)])), SetString(B, b"v"))
+    script.run(SAdd(A, tuple([b"%d" % number for number in range(50)])), SetString(B, b"v"))
     monkeypatch.setattr("resplock.limits.COMBINED_ELEMENTS_MAX", 99)
     monkeypatch.setattr("resplock.limits.KEYS_PER_ENTRY", 10)
-    stores = [StoreMembers((B, A, A), "union")] * 2
+    stores = [SCombineStore((B, A, A), "union")] * 2
     refused, busy = script.run(*stores)
-    assert isinstance(refused, Refused)
+    assert isinstance(refused, Rejected)
     assert refused.text == "the keys have more than 30000 elements together"
     assert isinstance(busy, Busy)
     assert script.info(B).owner == b"v"
@@ -335,9 +339,9 @@ def test_combinations_are_refused_before_they_change_anything(
 
 def test_searching_takes_a_script_steps(script: Script) -> None:
     source = b"for _ = 1, 100 do redis.call('lrem', KEYS[1], 0, 'x') end"
-    items = [PushItems(A, (b"i",) * 1_000)] * 10
-    answer = script.run(*items, Evaluate(source, (A,)))[-1]
-    assert isinstance(answer, Scripted)
+    items = [ListPush(A, (b"i",) * 1_000)] * 10
+    answer = script.run(*items, Eval(source, (A,)))[-1]
+    assert isinstance(answer, ScriptReply)
     assert b"the script takes more than 200000 steps" in answer.resp2
 
 
@@ -350,15 +354,15 @@ def test_results_do_not_depend_on_what_a_replica_has_read(removed: int) -> None:
     rolled_back = b"redis.call('SREM', KEYS[1], '250') string.rep('x', 1e7)"
     reader, other = Script(), Script()
     for operation in (
-        AddMembers(A, members),
+        SAdd(A, members),
         RemoveElements(A, "set", members[: 2 * removed : 2]),
-        AddMembers(A, members[:3]),
-        PopMembers(A, removed),
-        Evaluate(rolled_back, (A,)),
-        PopMembers(A, 5),
+        SAdd(A, members[:3]),
+        SPop(A, removed),
+        Eval(rolled_back, (A,)),
+        SPop(A, 5),
     ):
         assert reader.run(operation) == other.run(operation)
-        queries.answer(reader.table, DrawElements(A, "set"), reader.now)
+        queries.evaluate(reader.table, RandomElements(A, "set"), reader.now)
     assert image(reader.table) == image(other.table)
 
 

@@ -9,7 +9,7 @@ import subprocess
 import sys
 from pathlib import Path
 
-from resplock.operations import Ended, Granted, encode_batch
+from resplock.operations import Granted, WaitEnded, encode_batch
 from resplock.state.table import LockTable
 from tests.state.twin import STEPS, Chance, image
 
@@ -19,15 +19,15 @@ ROOT = Path(__file__).parents[2]
 def digest(seed: int) -> str:
     """Of everything that a run of random entries answers and leaves behind."""
     rng, table, seen = random.Random(seed), LockTable(), hashlib.sha256()
-    table.keeps_events = True
+    table.collects_events = True
     chance, index, stamp = Chance(rng), 1, 1
-    untold: list[Ended] = []
+    untold: list[WaitEnded] = []
     for _ in range(600):
         stamp += rng.choice(STEPS)
         commands = [chance.command(untold) for _ in range(rng.randint(0, 6))]
         seen.update(encode_batch(commands))
         seen.update(repr(table.apply(index, stamp, commands)).encode())
-        ended = table.take_ended()
+        ended = table.take_ended_waits()
         untold += [end for end in ended if isinstance(end.outcome, Granted)]
         seen.update(repr((ended, table.take_events())).encode())
         index += len(commands) or 1
@@ -54,7 +54,7 @@ def test_the_hash_seed_changes_nothing() -> None:
 
 def test_collecting_events_changes_nothing_that_replicas_share() -> None:
     tables = [LockTable(), LockTable()]
-    tables[1].keeps_events = True
+    tables[1].collects_events = True
     rng = random.Random(3)
     chance, index, stamp = Chance(rng), 1, 1
     for _ in range(200):
@@ -62,7 +62,7 @@ def test_collecting_events_changes_nothing_that_replicas_share() -> None:
         commands = [chance.command([]) for _ in range(rng.randint(0, 6))]
         outcomes = [table.apply(index, stamp, commands) for table in tables]
         assert outcomes[0] == outcomes[1]
-        assert tables[0].take_ended() == tables[1].take_ended()
+        assert tables[0].take_ended_waits() == tables[1].take_ended_waits()
         assert tables[0].take_events() == []
         index += len(commands) or 1
     assert image(tables[0]) == image(tables[1])

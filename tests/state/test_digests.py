@@ -11,7 +11,7 @@ import pytest
 from resplock import levels, limits
 from resplock.operations import Operation
 from resplock.resp.commands import find
-from resplock.state.digests import BUCKETS, TableDigest, meaning
+from resplock.state.digests import BUCKETS, TableDigest, canonical_form
 from resplock.state.records import Element, Hold, Lock, Totals
 from resplock.state.snapshots import restore
 from resplock.state.table import LockTable
@@ -29,7 +29,7 @@ def digest_of(table: LockTable, listed: tuple[int, ...] = ()) -> TableDigest:
 
 def all_of(table: LockTable) -> object:
     digest = digest_of(table)
-    return digest.buckets, digest.others
+    return digest.buckets, digest.non_key_digests
 
 
 def table_of(*lines: str) -> LockTable:
@@ -100,7 +100,7 @@ def test_a_key_that_differs_is_found_in_its_bucket(table: LockTable, line: str, 
     ]
     assert len(differing) == 1
     restored = restore(iter(image(table)))
-    [listed] = digest_of(restored, tuple(differing)).keys.values()
+    [listed] = digest_of(restored, tuple(differing)).key_digests.values()
     assert set(listed) <= {lock_name(0, key.encode())}
 
 
@@ -113,16 +113,16 @@ def test_a_key_that_differs_is_found_in_its_bucket(table: LockTable, line: str, 
     ],
 )
 def test_what_differs_besides_keys_has_a_name(table: LockTable, change: str, title: str) -> None:
-    before = digest_of(table).others
+    before = digest_of(table).non_key_digests
     run(table, change, 100)
-    after = digest_of(table).others
+    after = digest_of(table).non_key_digests
     assert title in {each for each in after if after[each] != before[each]}
 
 
 def test_counters_and_mean_hold_times_do_not_count(table: LockTable) -> None:
     before = all_of(table)
     table.totals = Totals(7, 7, 7, 7, 7, 7, 7)
-    table.means.means[LockName(b"\0lock")] = 7
+    table.hold_times.by_lock[LockName(b"\0lock")] = 7
     assert all_of(table) == before
 
 
@@ -134,16 +134,16 @@ def test_it_has_the_moment_at_which_it_was_begun(table: LockTable) -> None:
         run(table, line, 200)
     while digest.step():
         pass
-    assert (digest.buckets, digest.others) == expected
+    assert (digest.buckets, digest.non_key_digests) == expected
     table.check()
 
 
 def test_buckets_with_too_many_keys_are_left_out(monkeypatch: pytest.MonkeyPatch) -> None:
     table = table_of(*[f"SET key{number} value" for number in range(300)])
-    every = digest_of(table, tuple(range(BUCKETS))).keys
+    every = digest_of(table, tuple(range(BUCKETS))).key_digests
     assert sum(map(len, every.values())) == 300
-    monkeypatch.setattr(limits, "COMPARED_KEYS_BYTES_MAX", 1_000)
-    some = digest_of(table, tuple(range(BUCKETS))).keys
+    monkeypatch.setattr(limits, "DIGEST_KEYS_BYTES_MAX", 1_000)
+    some = digest_of(table, tuple(range(BUCKETS))).key_digests
     assert 0 < sum(map(len, some.values())) < 100
     assert all(every[bucket] == keys for bucket, keys in some.items())
 
@@ -164,18 +164,18 @@ class Later(msgspec.Struct, frozen=True, array_like=True):
 
 def test_a_field_that_a_later_release_adds_changes_nothing_while_it_has_its_default() -> None:
     for count in (0, 1):
-        assert meaning([Former(b"a", count)]) == meaning([Later(b"a", count)])
-    assert meaning(Later(b"a", 0, (1,))) != meaning(Later(b"a"))
+        assert canonical_form([Former(b"a", count)]) == canonical_form([Later(b"a", count)])
+    assert canonical_form(Later(b"a", 0, (1,))) != canonical_form(Later(b"a"))
 
 
 @pytest.mark.parametrize(
     ("record", "fields"),
     [
-        (Element, "value version acquired_at by"),
+        (Element, "value version acquired_at sender"),
         (Lock, "holds next_deadline_ms mode extra"),
         (
             Hold,
-            "owner version deadline_ms ttl_ms acquired_ms acquired_at modified_at metadata terms by",
+            "owner version deadline_ms ttl_ms acquired_ms acquired_at modified_at metadata terms sender",
         ),
     ],
 )

@@ -6,6 +6,7 @@ import pytest
 
 from resplock.operations import (
     Acquire,
+    AcquireOptions,
     Answer,
     Blocked,
     ClientId,
@@ -13,16 +14,15 @@ from resplock.operations import (
     Granted,
     KeepAlive,
     Operation,
-    Options,
     Release,
-    Undelivered,
+    RevokeUndelivered,
 )
 from resplock.state.table import LockTable
 from resplock.types import NodeId, lock_name
 
 NAME = lock_name(0, b"jobs")
 CLIENT = ClientId(NodeId("n1"), 1, 1)
-WAITING = Options(wait_ms=1000, client=CLIENT)
+WAITING = AcquireOptions(wait_ms=1000, client=CLIENT)
 
 
 def apply(table: LockTable, index: int, operation: Operation) -> Answer:
@@ -34,7 +34,7 @@ def test_a_grant_without_a_wait_that_nobody_hears_of_is_given_back(ttl_ms: int) 
     """It had asked to wait, the lock was free, and its connection broke before the answer came."""
     table = LockTable()
     assert apply(table, 1, Acquire(NAME, b"a", ttl_ms, options=WAITING)) == Granted(1, ttl_ms)
-    assert apply(table, 2, Undelivered((NAME,), b"a", 1)) == Done()
+    assert apply(table, 2, RevokeUndelivered((NAME,), b"a", 1)) == Done()
     assert table.locks.get(NAME) is None
     table.check()
 
@@ -44,7 +44,7 @@ def test_a_grant_that_its_owner_has_used_since_stays() -> None:
     table = LockTable()
     apply(table, 1, Acquire(NAME, b"a", 5000, options=WAITING))
     apply(table, 2, KeepAlive(b"a"))
-    apply(table, 3, Undelivered((NAME,), b"a", 1))
+    apply(table, 3, RevokeUndelivered((NAME,), b"a", 1))
     lock = table.locks.get(NAME)
     assert lock is not None
     assert [hold.owner for hold in lock.holds] == [b"a"]

@@ -1,5 +1,5 @@
 """What comes of scripts that change nothing, without an entry. (For other tries see
-`test_table_model`, and `tests.node.test_refusals`.)"""
+`test_table_model`, and `tests.node.test_contended_fast_path`.)"""
 
 from __future__ import annotations
 
@@ -12,20 +12,20 @@ import pytest
 from resplock import levels, limits
 from resplock.operations import (
     Acquire,
-    Evaluate,
-    LoadScript,
-    Look,
+    AcquireOptions,
+    Eval,
+    LoggedQuery,
     Operation,
-    Options,
-    Scripted,
+    ScriptLoad,
+    ScriptReply,
     SetString,
 )
 from resplock.script import script_sha1
 from resplock.state import dry_run
-from resplock.state.dry_run import DryRun, looks_refused
+from resplock.state.dry_run import DryRun, is_likely_rejected
 from resplock.state.snapshots import restore
 from resplock.state.table import LockTable
-from resplock.types import LockName, StampMs, lock_name
+from resplock.types import LockName, TimestampMs, lock_name
 from tests.releases.commands import Commands, scripts_in
 from tests.state.string_model import EXTEND, RELEASE, TAKE, TAKE_UNTIL
 from tests.state.test_elements_redis import (
@@ -43,7 +43,7 @@ TESTS = Path(__file__).parents[1]
 MINE, YOURS, FREE, SHARED, OVERDUE = (
     lock_name(0, key) for key in (b"mine", b"yours", b"free", b"shared", b"overdue")
 )
-NOW_MS = StampMs(2_000)
+NOW_MS = TimestampMs(2_000)
 LOOK = b"return {redis.call('GET', KEYS[1]), redis.call('PTTL', KEYS[1]), redis.call('TIME')[1]}"
 TRY = b"return redis.call('SET', KEYS[1], ARGV[1], 'NX', 'PX', 1000) and 1 or 0"
 TRY_ALL = b"return redis.call('MSETNX', KEYS[1], ARGV[1], KEYS[2], ARGV[1])"
@@ -54,25 +54,25 @@ def known_table(*sources: bytes) -> LockTable:
     """`mine` has the value `me`, and an entry is due that ends `overdue`."""
     table = LockTable()
     setup: list[Operation] = [
-        *(LoadScript(source) for source in (*SOURCES, *sources)),
+        *(ScriptLoad(source) for source in (*SOURCES, *sources)),
         SetString(MINE, b"me", 60_000),
         SetString(YOURS, b"you", 60_000),
-        Acquire(SHARED, b"they", options=Options(shared=True)),
+        Acquire(SHARED, b"they", options=AcquireOptions(shared=True)),
         SetString(OVERDUE, b"late", 500),
     ]
     table.apply(1, 1_000, setup)
     return table
 
 
-def by_sha(source: bytes, *names: LockName, value: bytes = b"me") -> Evaluate:
-    return Evaluate(script_sha1(source), names, (value, b"1000"), by_sha=True)
+def by_sha(source: bytes, *names: LockName, value: bytes = b"me") -> Eval:
+    return Eval(script_sha1(source), names, (value, b"1000"), by_sha=True)
 
 
 def tried(table: LockTable, operation: Operation) -> object:
     trial = DryRun(table)
-    trial.begin(NOW_MS)
+    trial.start_entry(NOW_MS)
     before = image(table)
-    outcome = trial.answer(operation)
+    outcome = trial.try_apply(operation)
     assert image(table) == before, "not even which script was used last"
     return outcome
 
@@ -93,19 +93,19 @@ IDLE = [
     by_sha(TRY, YOURS, FREE),
     by_sha(TRY_ALL, FREE, YOURS),
     by_sha(TRY_ALL, SHARED, FREE),
-    Evaluate(TRY, (YOURS,), (b"me",)),
-    Evaluate(LOOK, (YOURS,), (b"me",), read_only=True),
-    Evaluate(TRY, (YOURS,), (b"me",), read_only=True),
+    Eval(TRY, (YOURS,), (b"me",)),
+    Eval(LOOK, (YOURS,), (b"me",), read_only=True),
+    Eval(TRY, (YOURS,), (b"me",), read_only=True),
 ]
 
 
 @pytest.mark.parametrize("operation", IDLE)
-def test_a_script_that_changes_nothing_is_answered_as_in_an_entry(operation: Evaluate) -> None:
+def test_a_script_that_changes_nothing_is_answered_as_in_an_entry(operation: Eval) -> None:
     table = known_table()
     outcome = tried(table, operation)
     copy = restore(iter(image(table)))
     assert [outcome] == copy.apply(100, NOW_MS, [operation])
-    assert isinstance(outcome, Scripted)
+    assert isinstance(outcome, ScriptReply)
 
 
 CHANGING = [
@@ -118,12 +118,12 @@ CHANGING = [
     by_sha(TRY_ALL, FREE, lock_name(0, b"free too")),
     by_sha(TAKE, OVERDUE),
     by_sha(LOOK, OVERDUE),
-    Evaluate(b"return 7", (YOURS,), (b"me",)),  # it is to be known from then on
+    Eval(b"return 7", (YOURS,), (b"me",)),  # it is to be known from then on
 ]
 
 
 @pytest.mark.parametrize("operation", CHANGING)
-def test_nothing_is_known_of_one_that_may_change_something(operation: Evaluate) -> None:
+def test_nothing_is_known_of_one_that_may_change_something(operation: Eval) -> None:
     assert tried(known_table(), operation) is None
 
 
@@ -160,24 +160,26 @@ def test_scripts_are_tried_within_a_budget() -> None:
     table = known_table(source)
     trial = DryRun(table)
     for _ in range(2):
-        trial.begin(NOW_MS)
-        answers = [trial.answer(by_sha(source, YOURS)) for _ in range(100)]
+        trial.start_entry(NOW_MS)
+        answers = [trial.try_apply(by_sha(source, YOURS)) for _ in range(100)]
         count = answers.index(None)
         assert all(answers[:count])
         assert not any(answers[count:])
-        steps = limits.SCRIPT_STEPS_TRIED - trial.script_steps_left
-        assert limits.SCRIPT_STEPS_TRIED <= steps < 2 * limits.SCRIPT_STEPS_TRIED
+        steps = limits.SCRIPT_DRY_RUN_STEPS_PER_TURN - trial.script_steps_left
+        assert (
+            limits.SCRIPT_DRY_RUN_STEPS_PER_TURN <= steps < 2 * limits.SCRIPT_DRY_RUN_STEPS_PER_TURN
+        )
 
 
 def test_scripts_that_are_given_up_count_as_the_longest() -> None:
     """One that is not known yet, and one that looks for long before it changes something."""
     late = b"for i = 1, 1500 do end return redis.call('SET', KEYS[1], 'x')"
     trial = DryRun(known_table(late))
-    for operation in (Evaluate(b"return 7", (YOURS,), (b"me",)), by_sha(late, YOURS)):
-        trial.begin(NOW_MS)
+    for operation in (Eval(b"return 7", (YOURS,), (b"me",)), by_sha(late, YOURS)):
+        trial.start_entry(NOW_MS)
         for _ in range(2):
             assert trial.script_steps_left > 0
-            assert trial.answer(operation) is None
+            assert trial.try_apply(operation) is None
         assert trial.script_steps_left <= 0
 
 
@@ -186,10 +188,10 @@ def test_totals_count_as_an_entry_would() -> None:
     trial = DryRun(
         known_table(b"redis.call('SETNX', KEYS[1], 1) return redis.call('DEL', KEYS[1])")
     )
-    trial.begin(NOW_MS)
+    trial.start_entry(NOW_MS)
     both = b"redis.call('SETNX', KEYS[1], 1) return redis.call('DEL', KEYS[1])"
-    answers = [trial.answer(by_sha(source, YOURS)) for source in (TRY, RELEASE, both)]
-    assert answers == [Scripted(b":0\r\n"), Scripted(b":0\r\n"), None]
+    answers = [trial.try_apply(by_sha(source, YOURS)) for source in (TRY, RELEASE, both)]
+    assert answers == [ScriptReply(b":0\r\n"), ScriptReply(b":0\r\n"), None]
     assert trial.totals.refusals == 1
 
 
@@ -200,19 +202,19 @@ def test_totals_count_as_an_entry_would() -> None:
         (by_sha(TRY, MINE, YOURS), True),
         (by_sha(TRY, FREE), False),
         (by_sha(RELEASE, MINE), False),
-        (Evaluate(LOOK, (FREE,), (b"me",), read_only=True), True),
+        (Eval(LOOK, (FREE,), (b"me",), read_only=True), True),
     ],
 )
-def test_what_is_worth_a_trial(operation: Evaluate, looks: bool) -> None:
+def test_what_is_worth_a_trial(operation: Eval, looks: bool) -> None:
     """One for a lock whose owner it does not name, or that only looks."""
-    assert looks_refused(known_table(), operation) is looks
+    assert is_likely_rejected(known_table(), operation) is looks
 
 
 def test_a_mistake_is_not_taken_for_a_change_when_patched(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     """A misspelt name raises AttributeError, which has to come out."""
-    monkeypatch.setattr(dry_run.ReadOnlyMeans, "advice", lambda means, *_: means.misspelt)
+    monkeypatch.setattr(dry_run.ReadOnlyHoldTimes, "advice", lambda means, *_: means.misspelt)
     with pytest.raises(AttributeError, match="misspelt"):
         tried(known_table(), Acquire(YOURS, b"me"))
 
@@ -229,12 +231,14 @@ def test_random_tries_come_to_no_part_that_a_dry_run_lacks(level: int) -> None:
     for index in range(1, 3_000):
         stamp_ms += rng.choice((0, 1, 5, 40, 700))
         operation = commands.draw()
-        trial.begin(StampMs(stamp_ms))
-        expected = trial.answer(operation) if type(operation) in dry_run.TRIES else None
-        if type(operation) is Look:  # a GetTtl may have a unit of 0 here
+        trial.start_entry(TimestampMs(stamp_ms))
+        expected = (
+            trial.try_apply(operation) if type(operation) in dry_run.DRY_RUN_OPERATIONS else None
+        )
+        if type(operation) is LoggedQuery:  # a GetTtl may have a unit of 0 here
             continue
         (outcome,) = table.apply(index, stamp_ms, [operation])
-        if expected is not None and table.ended == []:
+        if expected is not None and table.ended_waits == []:
             answered += 1
             assert outcome == expected, operation
     assert answered > 100
@@ -266,9 +270,9 @@ def test_commands_on_elements_are_tried_as_they_are_done(
     trial, answered = DryRun(table), 0
     for index in range(1, 1_000):
         words = [rng.choice(KEYS) if word == "k" else word for word in draw(rng)]
-        call = Evaluate(CALL, (), tuple([word.encode() for word in words]))
-        trial.begin(StampMs(1))
-        outcome = trial.answer(call)
+        call = Eval(CALL, (), tuple([word.encode() for word in words]))
+        trial.start_entry(TimestampMs(1))
+        outcome = trial.try_apply(call)
         [done] = table.apply(index, 1, [call])
         assert outcome in (None, done) or words[0] in UNORDERED, words
         answered += outcome is not None

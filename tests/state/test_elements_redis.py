@@ -14,9 +14,9 @@ import pytest
 
 from resplock import levels
 from resplock.errors import CommandError
-from resplock.operations import Evaluate, Execute, Executed, Look, Query, Scripted
+from resplock.operations import Eval, Exec, ExecResult, LoggedQuery, Query, ScriptReply
 from resplock.redis.data_types import GRAMMARS
-from resplock.resp.binder import Call
+from resplock.resp.binder import LocalCall
 from resplock.resp.commands import find
 from resplock.resp.replies import encode_error, encode_result
 from tests.resp.real_redis import RealRedis, parsed
@@ -66,15 +66,15 @@ class Both:
             bound = find([words[0].encode()]).bind([word.encode() for word in words], 0)
         except CommandError as error:
             return parsed(encode_error(error)), theirs[0]
-        assert not isinstance(bound, Call)
-        answer = self._apply(Execute((Look(bound) if isinstance(bound, Query) else bound,)))
-        assert isinstance(answer, Executed)
+        assert not isinstance(bound, LocalCall)
+        answer = self._apply(Exec((LoggedQuery(bound) if isinstance(bound, Query) else bound,)))
+        assert isinstance(answer, ExecResult)
         assert answer.results is not None
         return parsed(encode_result(answer.results[0], 2)), theirs[0]
 
     def in_script(self, words: list[str]) -> tuple[Any, Any]:
-        answer = self._apply(Evaluate(CALL, (), tuple([word.encode() for word in words])))
-        assert isinstance(answer, Scripted)
+        answer = self._apply(Eval(CALL, (), tuple([word.encode() for word in words])))
+        assert isinstance(answer, ScriptReply)
         return parsed(answer.resp2), self.real.ask("EVAL", CALL, "0", *words)
 
     def _apply(self, operation: Any) -> Any:

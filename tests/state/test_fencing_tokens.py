@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from resplock import levels
-from resplock.operations import Delete, Evaluate, Increment, Number, Scripted, SetString
+from resplock.operations import Del, Eval, IncrBy, Number, ScriptReply, SetString
 from resplock.state.table import LockTable
 from resplock.types import lock_name
 
@@ -37,8 +37,8 @@ class Locks:
         return answers
 
     def take(self, owner: bytes = b"me") -> int:
-        (reply,) = self.apply(Evaluate(TAKE, (self.lock, self.token), (owner,)))
-        assert isinstance(reply, Scripted)
+        (reply,) = self.apply(Eval(TAKE, (self.lock, self.token), (owner,)))
+        assert isinstance(reply, ScriptReply)
         return int(reply.resp2[1:])
 
     @property
@@ -57,7 +57,7 @@ def test_the_token_is_the_version_of_the_lock(locks) -> None:
         tokens.append(locks.take(owner))
         assert tokens[-1] == locks.version
         assert locks.take(b"somebody") == -1
-        locks.apply(Delete(locks.lock))
+        locks.apply(Del(locks.lock))
     assert tokens == sorted(set(tokens))
 
 
@@ -69,13 +69,13 @@ def test_taken_again_the_lock_keeps_its_token(locks) -> None:
 
 def test_a_deleted_token_does_not_begin_anew(locks) -> None:
     first = locks.take()
-    locks.apply(Delete(locks.lock), Delete(locks.token))
+    locks.apply(Del(locks.lock), Del(locks.token))
     assert locks.take() > first
 
 
 def test_several_in_one_entry_of_the_log(locks) -> None:
-    take = Evaluate(TAKE, (locks.lock, locks.token), (b"me",))
-    first, _, second = locks.apply(take, Delete(locks.lock), take)
+    take = Eval(TAKE, (locks.lock, locks.token), (b"me",))
+    first, _, second = locks.apply(take, Del(locks.lock), take)
     assert int(second.resp2[1:]) == locks.version > int(first.resp2[1:])
 
 
@@ -90,9 +90,9 @@ def test_a_token_that_was_copied_from_redis_goes_on_rising(locks) -> None:
 
 
 def test_other_counters_count(locks) -> None:
-    count = Increment(lock_name(0, b"lock_token:{orders}"), 1)
+    count = IncrBy(lock_name(0, b"lock_token:{orders}"), 1)
     assert locks.apply(count, count) == [Number(1), Number(2)]
-    by_five = Increment(locks.token, 5)
+    by_five = IncrBy(locks.token, 5)
     assert locks.apply(by_five, by_five) == [Number(5), Number(10)]
 
 
@@ -100,7 +100,7 @@ def test_other_counters_count(locks) -> None:
 def test_the_token_of_a_short_name(name: bytes) -> None:
     """Even of none, which no lock has: the key could have any name."""
     locks = Locks(token=name)
-    assert locks.apply(Increment(locks.token, 1)) == [Number(locks.index + 1)]
+    assert locks.apply(IncrBy(locks.token, 1)) == [Number(locks.index + 1)]
 
 
 @pytest.mark.parametrize("token", [b"a", b"{a}"])
@@ -111,4 +111,4 @@ def test_a_lock_with_a_short_name(token: bytes) -> None:
 
 def test_at_earlier_levels_it_is_a_counter() -> None:
     locks = Locks(level=levels.FIRST)
-    assert locks.apply(*[Increment(locks.token, 1)] * 2) == [Number(1), Number(2)]
+    assert locks.apply(*[IncrBy(locks.token, 1)] * 2) == [Number(1), Number(2)]

@@ -10,21 +10,21 @@ from resplock import levels, limits
 from resplock.errors import CommandError
 from resplock.operations import (
     Acquire,
+    AcquireOptions,
     Bulk,
     Busy,
-    CallFunction,
     Done,
+    FCall,
+    FunctionLoad,
+    FunctionRestore,
     LibraryCounts,
-    LoadLibrary,
-    Options,
     Query,
-    Refused,
-    RestoreLibraries,
+    Rejected,
 )
-from resplock.redis.payloads import FUNCTIONS, unseal
+from resplock.redis.payloads import FUNCTIONS, decode_payload
 from resplock.resp.commands import find
 from resplock.resp.replies import encode_error, encode_result
-from resplock.script.library import GLOBALS
+from resplock.script.stdlib import GLOBALS
 from resplock.script.values import Function, Table
 from resplock.state import queries
 from resplock.types import lock_name
@@ -67,7 +67,7 @@ class Ours(Run):
             argv = [word.encode() for word in words]
             bound: Any = find(argv).bind(argv, 0)
             if isinstance(bound, Query):
-                answer = queries.answer(self.table, bound, self.stamp_ms)
+                answer = queries.evaluate(self.table, bound, self.stamp_ms)
                 return parsed(encode_result(answer, protocol))
         except CommandError as error:
             return parsed(encode_error(error))
@@ -155,8 +155,8 @@ def test_redis_and_this_restore_each_others_libraries(real_redis: RealRedis) -> 
     ours = Ours()
     real_redis.ask("FUNCTION", "FLUSH")
     real_redis.ask("FUNCTION", "LOAD", LOCKS)
-    sources = tuple(unseal(FUNCTIONS, real_redis.ask("FUNCTION", "DUMP")))
-    assert ours.apply(RestoreLibraries(sources)) == [Done()]
+    sources = tuple(decode_payload(FUNCTIONS, real_redis.ask("FUNCTION", "DUMP")))
+    assert ours.apply(FunctionRestore(sources)) == [Done()]
     assert real_redis.ask("FUNCTION", "RESTORE", ours.ask("FUNCTION", "DUMP"), "FLUSH") == b"OK"
 
 
@@ -166,17 +166,17 @@ def test_restoring_is_for_all_or_none() -> None:
     one, same = library("one", registers("f")).encode(), library("two", registers("f")).encode()
     before = ours.ask("FUNCTION", "LIST")
     for sources in ((one, LOCKS.encode()), (one, same), (one, b"nonsense")):
-        [outcome] = ours.apply(RestoreLibraries(sources))
-        assert isinstance(outcome, Refused)
+        [outcome] = ours.apply(FunctionRestore(sources))
+        assert isinstance(outcome, Rejected)
         assert ours.ask("FUNCTION", "LIST") == before
-    ours.apply(RestoreLibraries((one, LOCKS.encode()), replaces=True))
+    ours.apply(FunctionRestore((one, LOCKS.encode()), replaces=True))
     assert counts_of(ours) == LibraryCounts(2, 6)
-    ours.apply(RestoreLibraries((same,), flushes=True))
+    ours.apply(FunctionRestore((same,), flushes=True))
     assert counts_of(ours) == LibraryCounts(1, 1)
 
 
 def counts_of(ours: Ours) -> Any:
-    return queries.answer(ours.table, find([b"FUNCTION", b"STATS"]).bind([b"", b""], 0), 1)  # type: ignore[arg-type]
+    return queries.evaluate(ours.table, find([b"FUNCTION", b"STATS"]).bind([b"", b""], 0), 1)  # type: ignore[arg-type]
 
 
 def test_a_library_cannot_offer_a_name_twice() -> None:
@@ -216,11 +216,11 @@ def test_functions_end_and_are_so_many() -> None:
     ours.ask("FUNCTION", "LOAD", library("endless", endless))
     assert "takes more than" in str(ours.ask("FCALL", "endless", "0"))
     calls = limits.SCRIPT_STEPS_PER_ENTRY // limits.SCRIPT_STEPS_MAX + 1
-    *_, last = ours.apply(*[CallFunction(b"endless")] * calls, LoadLibrary(LOCKS.encode()))
+    *_, last = ours.apply(*[FCall(b"endless")] * calls, FunctionLoad(LOCKS.encode()))
     assert isinstance(last, Busy)
     for number in range(1, limits.LIBRARIES_MAX):
         source = library(f"l{number}", registers(f"f{number}")).encode()
-        assert ours.apply(LoadLibrary(source)) == [Bulk(b"l%d" % number)]
+        assert ours.apply(FunctionLoad(source)) == [Bulk(b"l%d" % number)]
     assert "limit of 100 function libraries" in str(ours.ask("FUNCTION", "LOAD", LOCKS))
 
 
@@ -239,7 +239,7 @@ def test_the_library_s_own_functions_may_be_called_with_anything() -> None:
     names = [
         name if type(value) is Function else f"{name}.{field.decode()}"
         for name, value in GLOBALS.items()
-        for field in (value.others if isinstance(value, Table) else [b""])
+        for field in (value.hash_part if isinstance(value, Table) else [b""])
         if type(value) is Function
         or (isinstance(value, Table) and type(value.get(field)) is Function)
     ]
@@ -256,5 +256,5 @@ def test_a_function_may_touch_its_keys_only() -> None:
     ours = Ours()
     ours.ask("FUNCTION", "LOAD", library("l", registers("f", "return redis.call('GET', args[1])")))
     assert "did not declare in KEYS" in str(ours.ask("FCALL", "f", "1", "a", "b"))
-    ours.apply(Acquire(lock_name(0, b"a"), b"me", options=Options(shared=True)))
+    ours.apply(Acquire(lock_name(0, b"a"), b"me", options=AcquireOptions(shared=True)))
     assert "WRONGTYPE" in str(ours.ask("FCALL", "f", "1", "a", "a"))

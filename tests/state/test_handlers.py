@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from typing import get_args
 
-from resplock.operations import Look, Operation
+from resplock.operations import LoggedQuery, Operation
 from resplock.state.table import LockTable
 
 
 def test_every_operation_has_a_handler() -> None:
-    handled = {Look, *LockTable().handlers}
+    handled = {LoggedQuery, *LockTable().handlers}
     missing = {kind.__name__ for kind in set(get_args(Operation)) - handled}
     assert not missing, "add them in resplock/state/table.py, to LockTable.handlers"

@@ -8,18 +8,18 @@ from resplock import levels, limits
 from resplock.operations import (
     Acquire,
     AcquireAll,
-    AcquireHold,
+    AcquireExtended,
+    ExtendedOptions,
     Granted,
     Held,
     HeldAtHolderLimit,
-    HoldOptions,
     Release,
     TimedOut,
     TimedOutAtHolderLimit,
 )
 from resplock.state import snapshots
 from resplock.state.dry_run import DryRun
-from resplock.types import StampMs
+from resplock.types import TimestampMs
 from tests.state.test_waiting import A, B, Script, wait
 from tests.state.twin import image
 
@@ -32,8 +32,8 @@ def low_limit(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(limits, "HOLDERS_PER_LOCK", MAX_HOLDERS)
 
 
-def acquire(owner: bytes, request: bytes = b"", **options: int) -> AcquireHold:
-    return AcquireHold(A, owner, 10_000, request, options=HoldOptions(**options))
+def acquire(owner: bytes, request: bytes = b"", **options: int) -> AcquireExtended:
+    return AcquireExtended(A, owner, 10_000, request, options=ExtendedOptions(**options))
 
 
 def full(level: int = levels.RELEASE_0_5, **options: int) -> Script:
@@ -48,10 +48,10 @@ def full(level: int = levels.RELEASE_0_5, **options: int) -> Script:
 def test_a_rejection_names_the_limit(kind: dict[str, int]) -> None:
     script = full(**kind)
     dry_run = DryRun(script.table)
-    dry_run.begin(StampMs(script.now))
+    dry_run.start_entry(TimestampMs(script.now))
     (held,) = script.run(acquire(b"me", b"r", **kind))
     assert held == HeldAtHolderLimit(b"h0", 1, 10_000, 0, held.advice, MAX_HOLDERS)
-    assert dry_run.answer(acquire(b"me", **kind)) == held
+    assert dry_run.try_apply(acquire(b"me", **kind)) == held
     script.table = snapshots.restore(iter(image(script.table)))
     assert script.run(acquire(b"me", b"r", **kind)) == [held]
 
@@ -84,7 +84,7 @@ def test_exclusive_requests_get_a_plain_rejection(kind: dict[str, int]) -> None:
 
 @pytest.mark.parametrize("numbered", [False, True])
 def test_a_semaphore_without_free_permits_gives_a_plain_rejection(numbered: bool) -> None:
-    kind = {"limit": MAX_HOLDERS, "numbered": numbered}
+    kind = {"limit": MAX_HOLDERS, "wants_slot": numbered}
     assert type(full(**kind).run(acquire(b"me", **kind))[0]) is Held
 
 

@@ -7,16 +7,16 @@ import pytest
 from resplock import levels, limits
 from resplock.operations import (
     Acquire,
+    AcquireOptions,
     Expire,
     GetLock,
+    HSet,
     KeepAlive,
     LockInfo,
     Operation,
-    Options,
     Release,
     Renew,
     Senders,
-    SetFields,
     SetString,
     pack_sender,
 )
@@ -43,7 +43,7 @@ class Signed(Script):
     def shown(self, *, hides_addresses: bool = False) -> tuple[bytes | None, ...]:
         """What LOCK.GET shows of the client, or of the clients of several holds."""
         query = GetLock(A, hides_addresses=hides_addresses)
-        info = queries.answer(self.table, query, self.now)
+        info = queries.evaluate(self.table, query, self.now)
         assert isinstance(info, LockInfo)
         holds = info.holders or (info,)
         return tuple(
@@ -61,7 +61,7 @@ def script() -> Signed:
     [
         Acquire(A, b"me"),
         SetString(A, b"me", 1_000, "NX"),
-        SetFields(A, (b"me", b"1")),
+        HSet(A, (b"me", b"1")),
     ],
 )
 def test_a_hold_names_the_client_that_has_taken_it(script: Signed, taken: Operation) -> None:
@@ -88,8 +88,8 @@ def test_who_has_waited_is_named_and_not_who_released(script: Signed) -> None:
 
 
 def test_each_of_several_holds_names_its_own(script: Signed) -> None:
-    script.by(ONE, Acquire(A, b"me", options=Options(shared=True)))
-    script.by(TWO, Acquire(A, b"you", options=Options(shared=True)))
+    script.by(ONE, Acquire(A, b"me", options=AcquireOptions(shared=True)))
+    script.by(TWO, Acquire(A, b"you", options=AcquireOptions(shared=True)))
     assert script.shown() == SHOWN[ONE] + SHOWN[TWO]
 
 
@@ -122,11 +122,11 @@ def test_many_holds_of_a_client_share_its_name(script: Signed) -> None:
     second = script.table.locks.get(A)
     assert first is not None
     assert second is not None
-    assert first.holds[0].by is second.holds[0].by
+    assert first.holds[0].sender is second.holds[0].sender
 
 
 def test_long_names_are_cut_off(script: Signed) -> None:
     long = b"x" * 1_000
     script.by(pack_sender(long, long, "h:1"), Acquire(A, b"me"))
-    cut = long[: limits.SENDER_WORD_BYTES_MAX]
+    cut = long[: limits.SENDER_FIELD_BYTES_MAX]
     assert script.shown() == (cut, cut, b"h:1")

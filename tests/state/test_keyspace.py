@@ -13,33 +13,33 @@ from resplock.errors import CommandError
 from resplock.operations import (
     Acquire,
     AcquireAll,
+    AcquireOptions,
     Blocked,
     Bulk,
     Busy,
-    DescribeKey,
     Done,
-    Flush,
+    FlushDb,
     Granted,
     KeyPage,
-    ListKeys,
+    Keys,
+    MSet,
     Number,
-    Options,
+    ObjectInfo,
     Query,
     RandomKey,
-    ScanKeys,
-    SetAll,
+    Scan,
     SetString,
     Values,
     WrongType,
 )
 from resplock.state import queries
 from resplock.state.redis import keyspace
-from resplock.state.sorted_slots import Scans
+from resplock.state.sorted_slots import ScanSorts
 from resplock.state.table import LockTable
 from resplock.types import LockName, lock_name
 
-SHARED = Options(shared=True)
-WAITS = Options(wait_ms=60_000)
+SHARED = AcquireOptions(shared=True)
+WAITS = AcquireOptions(wait_ms=60_000)
 A, B, C = (lock_name(0, key) for key in (b"a", b"b", b"c"))
 
 
@@ -48,12 +48,12 @@ class Keyspace:
 
     def __init__(self, *keys: bytes) -> None:
         self.table = LockTable()
-        self.table.keeps_events = True
+        self.table.collects_events = True
         self.index = 1
         self.now_ms = 1_000
         if keys:
             names = tuple(lock_name(0, key) for key in keys)
-            self.apply(SetAll(names, (b"v",) * len(names)))
+            self.apply(MSet(names, (b"v",) * len(names)))
 
     def apply(self, *operations: Any) -> Any:
         outcomes = self.table.apply(self.index, self.now_ms, operations)
@@ -61,10 +61,10 @@ class Keyspace:
         return outcomes[0] if len(outcomes) == 1 else outcomes
 
     def ask(self, query: Query) -> Any:
-        return queries.answer(self.table, query, self.now_ms)
+        return queries.evaluate(self.table, query, self.now_ms)
 
     def keys(self, pattern: bytes = b"*", db: int = 0) -> list[bytes | None]:
-        found = self.ask(ListKeys(db, pattern))
+        found = self.ask(Keys(db, pattern))
         assert isinstance(found, Values)
         return sorted(found.values, key=lambda key: key or b"")
 
@@ -77,7 +77,7 @@ class Keyspace:
         while not found or cursor:
             if found and between is not None:
                 between()
-            page = self.ask(ScanKeys(**{"db": 0, **query, "cursor": cursor}))
+            page = self.ask(Scan(**{"db": 0, **query, "cursor": cursor}))
             assert isinstance(page, KeyPage)
             assert page.cursor < 2**53 + 1, "clients may have doubles only"
             found.append(page.names)
@@ -122,7 +122,7 @@ def test_keys_is_refused_when_it_would_take_long(monkeypatch: pytest.MonkeyPatch
     with pytest.raises(CommandError, match="they are together longer than 19 bytes: use SCAN"):
         space.keys()
     space.keys(b"1")
-    monkeypatch.setattr(limits, "KEYS_LOOKED_AT_MAX", 9)
+    monkeypatch.setattr(limits, "KEYS_EXAMINED_MAX", 9)
     with pytest.raises(CommandError, match="there are more than 9 keys: use SCAN"):
         space.keys(b"x", db=1)
 
@@ -139,7 +139,7 @@ def test_a_random_key_is_not_looked_for_for_ever(monkeypatch: pytest.MonkeyPatch
     space = Keyspace(*many(50))
     space.apply(Acquire(lock_name(1, b"other"), b"me"))
     assert space.ask(RandomKey(1)) == Bulk(b"other")
-    monkeypatch.setattr(limits, "SCAN_LOOKED_AT_MAX", 0)
+    monkeypatch.setattr(limits, "SCAN_EXAMINED_MAX", 0)
     with pytest.raises(CommandError, match="use SCAN"):
         space.ask(RandomKey(1))
 
@@ -173,9 +173,9 @@ def test_a_scan_finds_what_it_is_asked_for() -> None:
 
 def test_a_page_ends_after_so_much_work(monkeypatch: pytest.MonkeyPatch) -> None:
     space = Keyspace(*many(100))
-    monkeypatch.setattr(limits, "SCAN_LOOKED_AT_MAX", 10)
+    monkeypatch.setattr(limits, "SCAN_EXAMINED_MAX", 10)
     assert len(space.pages(pattern=b"x")) == 10
-    monkeypatch.setattr(limits, "SCAN_LOOKED_AT_MAX", 1000)
+    monkeypatch.setattr(limits, "SCAN_EXAMINED_MAX", 1000)
     monkeypatch.setattr(limits, "LIST_STEPS_MAX", 30)
     assert len(space.pages(pattern=b"*[x]*")) > 5
 
@@ -195,10 +195,10 @@ def scan_while_keys_come_and_go(tag: bytes = b"") -> None:
             ]
             space.apply(*come, *go)
             if rng.random() < 0.3:
-                other = space.ask(ScanKeys(0, count=rng.randint(1, 30)))
-                space.ask(ScanKeys(0, other.cursor))
+                other = space.ask(Scan(0, count=rng.randint(1, 30)))
+                space.ask(Scan(0, other.cursor))
             if rng.random() < 0.1:
-                space.table.scans = Scans()  # another node leads
+                space.table.scan_sorts = ScanSorts()  # another node leads
 
         found = [name for page in space.pages(change, count=7) for name in page]
         assert len(set(found)) == len(found), "a key was found twice"
@@ -211,8 +211,8 @@ def test_a_scan_while_keys_come_and_go() -> None:
 
 def scan_a_crowded_slot() -> None:
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(keyspace, "CROWDED", 10)
-        patch.setattr("resplock.state.sorted_slots.SORTED_AT_ONCE", 16)
+        patch.setattr(keyspace, "LARGE_SLOT_THRESHOLD", 10)
+        patch.setattr("resplock.state.sorted_slots.RUN_LENGTH", 16)
         scan_while_keys_come_and_go(b"{t}")
 
 
@@ -229,9 +229,9 @@ def test_keys_at_one_place_are_on_one_page(monkeypatch: pytest.MonkeyPatch) -> N
 def test_a_cursor_that_no_page_gave_finds_something_or_nothing() -> None:
     space = Keyspace(*many(30))
     for cursor in (1, 2**52 + 17, 2**53, 2**63 - 1):
-        page = space.ask(ScanKeys(0, cursor))
+        page = space.ask(Scan(0, cursor))
         assert set(page.names) <= {lock_name(0, key) for key in many(30)}
-    assert space.ask(ScanKeys(0, 2**53)) == KeyPage(0, ())
+    assert space.ask(Scan(0, 2**53)) == KeyPage(0, ())
 
 
 # --- flushing ------------------------------------------------------------------------------------
@@ -242,18 +242,18 @@ def test_flushdb_deletes_the_keys_of_one_database() -> None:
     space.apply(Acquire(lock_name(0, b"shared"), b"me", options=SHARED))
     space.apply(Acquire(lock_name(1, b"a"), b"me"))
     space.table.take_events()
-    assert space.apply(Flush(0)) == Done()
+    assert space.apply(FlushDb(0)) == Done()
     assert (space.keys(), space.keys(db=1)) == ([], [b"a"])
     events = [(event.kind, event.owner) for event in space.table.take_events()]
     assert sorted(events) == [*[("del", b"")] * 3, ("deleted", b"me"), *[("deleted", b"v")] * 2]
-    assert space.apply(Flush(0)) == Done()
+    assert space.apply(FlushDb(0)) == Done()
     space.table.check()
 
 
 def test_flushall_deletes_the_keys_of_all_databases() -> None:
     space = Keyspace(b"a")
     space.apply(Acquire(lock_name(15, b"a"), b"me"))
-    assert space.apply(Flush()) == Done()
+    assert space.apply(FlushDb()) == Done()
     assert sum(space.table.locks_by_db) == len(space.table.locks) == 0
 
 
@@ -261,9 +261,9 @@ def test_flush_serves_who_waits() -> None:
     space = Keyspace(b"a", b"b")
     ticket = space.apply(Acquire(A, b"me", options=WAITS)).ticket
     both = space.apply(AcquireAll((B, C), b"you", options=WAITS)).ticket
-    space.table.take_ended()
-    assert space.apply(Flush(0)) == Done()
-    ended = space.table.take_ended()
+    space.table.take_ended_waits()
+    assert space.apply(FlushDb(0)) == Done()
+    ended = space.table.take_ended_waits()
     assert {end.ticket for end in ended} == {ticket, both}
     assert all(isinstance(end.outcome, Granted) for end in ended)
     assert space.keys() == [b"a", b"b", b"c"]
@@ -274,14 +274,14 @@ def test_flush_does_so_much_in_one_entry() -> None:
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(limits, "KEYS_PER_ENTRY", 5_000)
         space = Keyspace(*many(2_000))
-        outcomes = space.apply(Flush(0), *[SetString(A, b"v"), Flush(0)] * 3)
+        outcomes = space.apply(FlushDb(0), *[SetString(A, b"v"), FlushDb(0)] * 3)
         assert outcomes[:5] == [Done()] * 5
         assert isinstance(outcomes[-1], Busy)
         patch.setattr(limits, "KEYS_PER_ENTRY", 1_999)
         space = Keyspace(b"x")
         space.apply(*[SetString(lock_name(0, key), b"v") for key in many(1_999)])
-        assert isinstance(space.apply(Flush(1)), Done), "nothing to do"
-        assert isinstance(space.apply(Flush(0)), Busy)
+        assert isinstance(space.apply(FlushDb(1)), Done), "nothing to do"
+        assert isinstance(space.apply(FlushDb(0)), Busy)
         assert len(space.keys()) == 2_000, "nothing is done when it is too much"
 
 
@@ -302,38 +302,38 @@ def test_flush_does_so_much_in_one_entry() -> None:
 def test_encodings_are_those_of_redis(value: bytes, encoding: bytes) -> None:
     space = Keyspace()
     space.apply(SetString(A, value))
-    assert space.ask(DescribeKey(A, "encoding")) == Bulk(encoding)
+    assert space.ask(ObjectInfo(A, "encoding")) == Bulk(encoding)
 
 
 def test_what_is_told_of_a_key() -> None:
     space = Keyspace(b"a")
     space.now_ms += 2_999
-    assert space.ask(DescribeKey(A, "idletime")) == Number(2)
+    assert space.ask(ObjectInfo(A, "idletime")) == Number(2)
     space.apply(SetString(A, b"v", 60_000))
-    assert space.ask(DescribeKey(A, "idletime")) == Number(0)
-    assert space.ask(DescribeKey(A, "refcount")) == Number(1)
-    small = space.ask(DescribeKey(A, "memory")).value
+    assert space.ask(ObjectInfo(A, "idletime")) == Number(0)
+    assert space.ask(ObjectInfo(A, "refcount")) == Number(1)
+    small = space.ask(ObjectInfo(A, "memory")).value
     space.apply(SetString(A, b"v" * 1001))
-    assert space.ask(DescribeKey(A, "memory")) == Number(small + 1000)
+    assert space.ask(ObjectInfo(A, "memory")) == Number(small + 1000)
     with pytest.raises(CommandError, match="An LFU maxmemory policy is not selected"):
-        space.ask(DescribeKey(A, "freq"))
+        space.ask(ObjectInfo(A, "freq"))
 
 
 @pytest.mark.parametrize("aspect", ["encoding", "idletime", "refcount", "freq"])
 def test_what_is_told_of_others(aspect: str) -> None:
     space = Keyspace()
     space.apply(Acquire(A, b"me", options=SHARED))
-    assert space.ask(DescribeKey(A, aspect)) == WrongType()
-    assert space.ask(DescribeKey(A, "memory")).value > 0
-    assert space.ask(DescribeKey(B, aspect)) == Bulk(None)
+    assert space.ask(ObjectInfo(A, aspect)) == WrongType()
+    assert space.ask(ObjectInfo(A, "memory")).value > 0
+    assert space.ask(ObjectInfo(B, aspect)) == Bulk(None)
 
 
 def test_the_second_scan_of_a_crowded_slot() -> None:
     """It finds what came after the first had begun."""
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(keyspace, "CROWDED", 10)
+        patch.setattr(keyspace, "LARGE_SLOT_THRESHOLD", 10)
         space = Keyspace(*many(50, b"{t}"))
-        first = space.ask(ScanKeys(0, count=7))
+        first = space.ask(Scan(0, count=7))
         assert len(first.names) == 7
         space.apply(SetString(lock_name(0, b"{t}new"), b"v"))
         assert len(space.scanned(count=7)) == 51

@@ -16,7 +16,7 @@ import hiredis
 import pytest
 from redis.lock import Lock
 
-from resplock.operations import Evaluate, LoadScript, Operation, Scripted, SetString
+from resplock.operations import Eval, Operation, ScriptLoad, ScriptReply, SetString
 from resplock.script import script_sha1
 from resplock.state.table import LockTable
 from resplock.types import lock_name
@@ -300,9 +300,9 @@ class Servers:
     def run(self, source: bytes, keys: list[bytes], arguments: list[bytes]) -> tuple[Any, Any]:
         """EVALSHA; both replies."""
         sha = self.ask(b"SCRIPT", b"LOAD", source)
-        assert self.apply(LoadScript(source)) == Scripted(b"$40\r\n%b\r\n" % script_sha1(source))
+        assert self.apply(ScriptLoad(source)) == ScriptReply(b"$40\r\n%b\r\n" % script_sha1(source))
         names = tuple(lock_name(0, key) for key in keys)
-        ours = self.apply(Evaluate(script_sha1(source), names, tuple(arguments), by_sha=True))
+        ours = self.apply(Eval(script_sha1(source), names, tuple(arguments), by_sha=True))
         reader = hiredis.Reader()
         reader.feed(ours.resp2)
         count = b"%d" % len(keys)

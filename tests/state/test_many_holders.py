@@ -11,7 +11,7 @@ from typing import Any
 import pytest
 
 from resplock import compiled, levels, limits
-from resplock.operations import Acquire, ListLocks, LockPage, Options, Release, Renew
+from resplock.operations import Acquire, AcquireOptions, ListLocks, LockPage, Release, Renew
 from resplock.state import queries, undo
 from resplock.state.digests import TableDigest
 from resplock.types import lock_name
@@ -58,7 +58,7 @@ def index_from(monkeypatch: pytest.MonkeyPatch, holds: int, per_block: int) -> N
 
 @pytest.mark.parametrize("name", WORKLOADS)
 def test_cost_per_client_does_not_grow(monkeypatch: pytest.MonkeyPatch, name: str) -> None:
-    monkeypatch.setattr(limits, "ENDS_PER_ENTRY", 2 * limits.PLACE_END_COST)
+    monkeypatch.setattr(limits, "EXPIRATIONS_PER_ENTRY", 2 * limits.WAITER_REMOVAL_COST)
     few, many = (lines_run(WORKLOADS[name](Run(), count)) / count for count in (64, 400))
     assert many < 1.3 * few
 
@@ -85,7 +85,7 @@ def test_a_command_does_not_copy_all_holds(operation: Any) -> None:
 def test_many_free_slots_are_not_a_tuple() -> None:
     """Copying a tuple touches each element, which no count of lines shows."""
     run = Run()
-    run.hold(100, limit=100, numbered=True)
+    run.hold(100, limit=100, wants_slot=True)
     run.each(Release(KEY, owner(number)) for number in range(99, 0, -1))
     before = run.table.locks.get(KEY)
     run.restore()
@@ -93,15 +93,15 @@ def test_many_free_slots_are_not_a_tuple() -> None:
     assert lock == before
     assert lock is not None
     assert lock.extra is not None
-    assert lock.extra.free_numbers == array("q", range(99, 0, -1))
+    assert lock.extra.free_slots == array("q", range(99, 0, -1))
 
 
 def test_a_rollback_does_not_visit_all_holds() -> None:
     def cost(count: int) -> int:
         run = Run()
         run.hold(count, shared=True)
-        savepoint = undo.begin(run.table)
-        run.table.carry_out_step(Release(KEY, owner(3)), run.index)
+        savepoint = undo.create_savepoint(run.table)
+        run.table.apply_transaction_step(Release(KEY, owner(3)), run.index)
         return lines_run(lambda: undo.roll_back(run.table, savepoint))
 
     assert cost(1280) < 1.3 * cost(128)
@@ -126,14 +126,14 @@ def test_a_list_page_counts_the_holds_that_it_filters(monkeypatch: pytest.Monkey
     for name in names:
         run.apply(
             [
-                Acquire(name, owner(each), HOUR_MS, options=Options(shared=True))
+                Acquire(name, owner(each), HOUR_MS, options=AcquireOptions(shared=True))
                 for each in range(50)
             ]
         )
     pages, cursor = 0, b""
     while cursor != b"0":
         query = ListLocks(0, cursor or b"0", owner=b"nobody")
-        page = queries.answer(run.table, query, run.table.clock_ms)
+        page = queries.evaluate(run.table, query, run.table.clock_ms)
         assert isinstance(page, LockPage)
         pages, cursor = pages + 1, page.cursor
     assert pages == len(names)

@@ -11,28 +11,28 @@ from redis.lock import Lock
 from resplock import levels
 from resplock.operations import (
     Acquire,
+    AcquireOptions,
     Answer,
-    Delete,
-    Evaluate,
-    Event,
+    Del,
+    Eval,
     GetLock,
+    HSet,
+    LockEvent,
     Operation,
-    Options,
     RemoveElements,
     Renew,
-    SetFields,
     SetString,
 )
 from resplock.script import Program
 from resplock.state.dry_run import DryRun
-from resplock.state.queries import answer
+from resplock.state.queries import evaluate
 from resplock.state.redis import scripts
-from resplock.state.redis.native import NATIVES
-from resplock.state.redis.native_hashes import KNOWN as HASH_LOCKS
-from resplock.state.redis.native_strings import KNOWN as STRING_LOCKS
+from resplock.state.redis.native import NATIVE_BY_SHAPE
+from resplock.state.redis.native_hashes import NATIVE_SCRIPTS as HASH_LOCKS
+from resplock.state.redis.native_strings import NATIVE_SCRIPTS as STRING_LOCKS
 from resplock.state.snapshots import TableSnapshot
 from resplock.state.table import LockTable
-from resplock.types import StampMs, lock_name
+from resplock.types import TimestampMs, lock_name
 
 K, OTHER = lock_name(0, b"k"), lock_name(1, b"k")
 REDIS_PY = [Lock.LUA_RELEASE_SCRIPT, Lock.LUA_EXTEND_SCRIPT, Lock.LUA_REACQUIRE_SCRIPT]
@@ -61,17 +61,17 @@ def _operation(chance: Random) -> Operation:
             arguments = arguments[: chance.randint(0, 2)]
         names = chance.choice(NAMES) if chance.random() < 0.1 else (K,)
         is_reader = chance.random() < 0.1
-        return Evaluate(chance.choice(SCRIPTS), names, arguments, read_only=is_reader)
+        return Eval(chance.choice(SCRIPTS), names, arguments, read_only=is_reader)
     return chance.choice(
         [
             SetString(K, owner, chance.choice([0, 5, 20])),
             SetString(K, owner, 20, "NX"),
-            Acquire(K, owner, 5, options=Options(shared=True)),
-            Acquire(K, owner, 20, options=Options(delay_ms=4)),
-            Acquire(K, owner, 0, options=Options(wait_ms=20, blocking=True)),
+            Acquire(K, owner, 5, options=AcquireOptions(shared=True)),
+            Acquire(K, owner, 20, options=AcquireOptions(delay_ms=4)),
+            Acquire(K, owner, 0, options=AcquireOptions(wait_ms=20, blocking=True)),
             Renew(K, owner, 3),
-            Delete(K),
-            Delete(K),
+            Del(K),
+            Del(K),
         ]
     )
 
@@ -99,34 +99,34 @@ def _hash_operation(chance: Random) -> Operation:
     if kind < 0.4:
         arguments = (ttl, holder) if chance.random() < 0.95 else (ttl,)
         names = (HASH,) if chance.random() < 0.97 else ()
-        return Evaluate(TAKES, names, arguments, read_only=chance.random() < 0.03)
+        return Eval(TAKES, names, arguments, read_only=chance.random() < 0.03)
     if kind < 0.8:
         publish = chance.choice([b"PUBLISH", b"PUBLISH", b"publish", b"SPUBLISH", b"GET", b"X"])
         names = (HASH, CHANNEL, LATCH)[: 3 if chance.random() < 0.97 else 2]
-        return Evaluate(RELEASES, names, (b"0", ttl, holder, publish, latch_ttl))
+        return Eval(RELEASES, names, (b"0", ttl, holder, publish, latch_ttl))
     return chance.choice(
         [
-            Delete(LATCH),
-            Delete(LATCH),
-            Delete(HASH),
+            Del(LATCH),
+            Del(LATCH),
+            Del(HASH),
             SetString(LATCH, chance.choice([b"1", b"1.7", b"x"]), 20),
             SetString(HASH, b"text", 5),
-            SetFields(HASH, (holder, chance.choice([b"2", b"x", b"9223372036854775807"]))),
-            SetFields(HASH, (b"mode", b"write")),
+            HSet(HASH, (holder, chance.choice([b"2", b"x", b"9223372036854775807"]))),
+            HSet(HASH, (b"mode", b"write")),
             RemoveElements(HASH, "hash", (holder,)),
             Acquire(HASH, holder, 5),
-            Acquire(HASH, holder, 0, options=Options(wait_ms=20, blocking=True)),
-            Acquire(LATCH, holder, 5, options=Options(delay_ms=4)),
+            Acquire(HASH, holder, 0, options=AcquireOptions(wait_ms=20, blocking=True)),
+            Acquire(LATCH, holder, 5, options=AcquireOptions(delay_ms=4)),
         ]
     )
 
 
 def outcome_of(
     sequence: Steps, level: int
-) -> tuple[list[list[Answer]], list[list[Event]], list[bytes]]:
+) -> tuple[list[list[Answer]], list[list[LockEvent]], list[bytes]]:
     table = LockTable()
     table.feature_level = level
-    table.keeps_events = True
+    table.collects_events = True
     index, stamp_ms = 1, 1000
     outcomes, events = [], []
     for later_ms, operations in sequence:
@@ -148,7 +148,7 @@ def test_a_native_script_on_a_hash_does_what_the_interpreter_does(seed: int) -> 
 
 
 def assert_equal(sequence: Steps, level: int = levels.FIRST) -> None:
-    with patch.object(scripts, "NATIVES", {}):
+    with patch.object(scripts, "NATIVE_BY_SHAPE", {}):
         interpreted = outcome_of(sequence, level)
     assert outcome_of(sequence, level) == interpreted
 
@@ -175,7 +175,7 @@ def assert_equal(sequence: Steps, level: int = levels.FIRST) -> None:
     ],
 )
 def test_libraries_scripts_are_known_however_they_are_written(source: str) -> None:
-    assert Program(source.encode()).shape in NATIVES
+    assert Program(source.encode()).fingerprint in NATIVE_BY_SHAPE
 
 
 @pytest.mark.parametrize(
@@ -194,15 +194,17 @@ def test_libraries_scripts_are_known_however_they_are_written(source: str) -> No
     ],
 )
 def test_a_script_that_does_something_else_is_not_known(source: str) -> None:
-    assert Program(source.encode()).shape not in NATIVES
+    assert Program(source.encode()).fingerprint not in NATIVE_BY_SHAPE
 
 
 def test_a_release_serves_who_waits() -> None:
     table = LockTable()
     table.apply(1, 1000, [SetString(K, b"me")])
-    table.apply(2, 1000, [Acquire(K, b"you", 900, options=Options(wait_ms=500, blocking=True))])
-    table.apply(3, 1000, [Evaluate(SCRIPTS[0], (K,), (b"me",))])
-    assert answer(table, GetLock(K), 1000).owner == b"you"
+    table.apply(
+        2, 1000, [Acquire(K, b"you", 900, options=AcquireOptions(wait_ms=500, blocking=True))]
+    )
+    table.apply(3, 1000, [Eval(SCRIPTS[0], (K,), (b"me",))])
+    assert evaluate(table, GetLock(K), 1000).owner == b"you"
 
 
 @pytest.mark.parametrize("seed", range(20))
@@ -216,8 +218,8 @@ def test_a_dry_run_of_a_native_script_changes_nothing_and_answers_alike(seed: in
         stamp_ms += later_ms
         for operation in operations:
             table.apply(index, stamp_ms, [])
-            trial.begin(StampMs(stamp_ms))
-            tried = trial.answer(operation)
+            trial.start_entry(TimestampMs(stamp_ms))
+            tried = trial.try_apply(operation)
             [outcome] = table.apply(index, stamp_ms, [operation])
             index += 1
             if tried is not None:

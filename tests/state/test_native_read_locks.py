@@ -10,23 +10,23 @@ import pytest
 from resplock import levels
 from resplock.operations import (
     Acquire,
-    Delete,
-    Evaluate,
+    AcquireOptions,
+    Del,
+    Eval,
+    HSet,
     Operation,
-    Options,
     RemoveElements,
-    Scripted,
-    SetFields,
+    ScriptReply,
     SetString,
 )
 from resplock.state.dry_run import DryRun
 from resplock.state.redis import native_read_locks, scripts
 from resplock.state.table import LockTable
-from resplock.types import LockName, StampMs, lock_name
+from resplock.types import LockName, TimestampMs, lock_name
 from tests.state.test_native import TTLS, Steps, assert_equal
 
 LOCK, CHANNEL, TIMES, LATCH = (lock_name(0, each) for each in (b"rw", b"c", b"{rw}", b"latch"))
-RELEASE = native_read_locks.RELEASE.encode()
+RELEASE = native_read_locks.RELEASE_SCRIPT.encode()
 TAKE = b"""
     local mode = redis.call('hget', KEYS[1], 'mode')
     if mode == 'write' then
@@ -43,13 +43,13 @@ def own_times(reader: bytes) -> LockName:
     return LockName(b"%b:%b:rwlock_timeout" % (TIMES, reader))
 
 
-def take(reader: bytes, ttl: bytes = b"20") -> Evaluate:
-    return Evaluate(TAKE, (LOCK, own_times(reader)), (ttl, reader))
+def take(reader: bytes, ttl: bytes = b"20") -> Eval:
+    return Eval(TAKE, (LOCK, own_times(reader)), (ttl, reader))
 
 
-def release(reader: bytes, publish: bytes = b"PUBLISH", latch_ttl: bytes = b"3") -> Evaluate:
+def release(reader: bytes, publish: bytes = b"PUBLISH", latch_ttl: bytes = b"3") -> Eval:
     names = (LOCK, CHANNEL, own_times(reader), TIMES, LATCH)
-    return Evaluate(RELEASE, names, (b"0", reader, publish, latch_ttl))
+    return Eval(RELEASE, names, (b"0", reader, publish, latch_ttl))
 
 
 def steps(seed: int) -> Steps:
@@ -69,19 +69,19 @@ def _operation(chance: Random) -> Operation:
         publish = chance.choice([b"PUBLISH"] * 5 + [b"publish", b"SPUBLISH", b"GET", b"X"])
         ttl = chance.choice(TTLS) if chance.random() < 0.1 else b"3"
         released = release(reader, publish, ttl)
-        return released if chance.random() < 0.97 else Evaluate(RELEASE, released.names[:4])
+        return released if chance.random() < 0.97 else Eval(RELEASE, released.names[:4])
     return chance.choice(
         [
-            *[Delete(LATCH)] * 4,
-            Delete(LOCK),
-            Delete(LockName(own_times(reader) + b":1")),
+            *[Del(LATCH)] * 4,
+            Del(LOCK),
+            Del(LockName(own_times(reader) + b":1")),
             SetString(LockName(own_times(reader) + b":1"), b"1"),
             SetString(LATCH, chance.choice([b"1", b"x"]), 20),
             SetString(LOCK, b"text", 5),
-            SetFields(LOCK, (reader, chance.choice([b"2", b"02", b"x", b"-1", b"9999"]))),
-            SetFields(LOCK, (b"mode", chance.choice([b"write", b"read"]))),
+            HSet(LOCK, (reader, chance.choice([b"2", b"02", b"x", b"-1", b"9999"]))),
+            HSet(LOCK, (b"mode", chance.choice([b"write", b"read"]))),
             RemoveElements(LOCK, "hash", (chance.choice([reader, b"mode"]),)),
-            Acquire(LATCH, reader, 5, options=Options(delay_ms=4)),
+            Acquire(LATCH, reader, 5, options=AcquireOptions(delay_ms=4)),
         ]
     )
 
@@ -97,11 +97,11 @@ def test_it_is_for_common_releases() -> None:
     table.raise_level(levels.NEWEST)
     readers = [b"%d" % number for number in range(200)]
     table.apply(1, 1, [take(reader) for reader in readers])
-    with patch.object(scripts, "Caller", side_effect=AssertionError("the interpreter runs")):
+    with patch.object(scripts, "ScriptContext", side_effect=AssertionError("the interpreter runs")):
         for index, reader in enumerate(readers, 1000):
-            table.apply(index, 1, [Delete(LATCH)])
+            table.apply(index, 1, [Del(LATCH)])
             [answer] = table.apply(index + 1000, 1, [release(reader)])
-            assert isinstance(answer, Scripted)
+            assert isinstance(answer, ScriptReply)
             ran.append(answer.resp2)
     assert ran == [b":0\r\n"] * 199 + [b":1\r\n"]
     assert table.locks.get(LOCK) is None
@@ -116,7 +116,7 @@ def test_a_dry_run_changes_nothing_and_answers_alike(seed: int) -> None:
         stamp_ms += later_ms
         table.apply(10 * index, stamp_ms, [])
         for number, operation in enumerate(operations):
-            trial.begin(StampMs(stamp_ms))
-            tried = trial.answer(operation)
+            trial.start_entry(TimestampMs(stamp_ms))
+            tried = trial.try_apply(operation)
             [outcome] = table.apply(10 * index + number, stamp_ms, [operation])
             assert tried in (None, outcome)

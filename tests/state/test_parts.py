@@ -13,23 +13,23 @@ from resplock import levels, limits
 from resplock.operations import (
     Acquire,
     AcquireAll,
-    AddScores,
     Answer,
+    ExpireOverdue,
     Granted,
     Held,
     KeepAlive,
-    Kept,
+    KeepAliveResult,
     Lost,
     Operation,
-    Refused,
+    Rejected,
     Release,
-    RemoveByRank,
     Renew,
     Renewed,
-    Settle,
+    ZAdd,
+    ZRemRangeByRank,
 )
 from resplock.state import sorted_slots
-from resplock.state.groups import Groups
+from resplock.state.multimap import MultiMap
 from resplock.state.table import LockTable
 from resplock.state.timers import Timers
 from resplock.types import LockName, hash_slot, lock_name
@@ -54,7 +54,7 @@ A, B = lock_name(0, b"a"), lock_name(0, b"b")
 )
 def test_timers_give_what_is_due_in_order(steps: list[tuple[str, int, int]], prepared: int) -> None:
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(limits, "ENDS_PREPARED", prepared)
+        patch.setattr(limits, "DEADLINES_PRESORTED_PER_TICK", prepared)
         give_what_is_due_in_order(steps)
 
 
@@ -87,31 +87,31 @@ def give_what_is_due_in_order(steps: list[tuple[str, int, int]]) -> None:
             assert given_out == expected
         if deadlines:
             assert timers
-            assert 0 < timers.soonest_ms <= max(min(deadlines.values()), 1)
-        elif not timers._near:  # where stale names may lie
+            assert 0 < timers.earliest_ms <= max(min(deadlines.values()), 1)
+        elif not timers._heap:  # where stale names may lie
             assert not timers
-        assert timers._filled == sum(map(bool, timers._buckets.values()))
-        assert sorted(timers._order) == sorted(timers._buckets)
+        assert timers._nonempty_buckets == sum(map(bool, timers._buckets.values()))
+        assert sorted(timers._bucket_heap) == sorted(timers._buckets)
 
 
 def test_what_is_prepared_need_not_be_moved_at_once(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(limits, "ENDS_PREPARED", 10)
+    monkeypatch.setattr(limits, "DEADLINES_PRESORTED_PER_TICK", 10)
     timers: Timers[int] = Timers(lambda _: 5_000)
     for name in range(95):
         timers.add(name, 5_000)
     assert not timers.prepare(4_000)
-    assert len(timers._near) == 0, "it is not soon enough"
-    assert timers.soonest_ms == 4_352, "there is something to do half a second earlier"
+    assert len(timers._heap) == 0, "it is not soon enough"
+    assert timers.earliest_ms == 4_352, "there is something to do half a second earlier"
     moved = []
     for _ in range(20):
-        before = len(timers._near)
+        before = len(timers._heap)
         is_left = timers.prepare(4_400)
-        moved.append(len(timers._near) - before)
+        moved.append(len(timers._heap) - before)
         assert is_left == bool(moved[-1])
     assert moved == [10] * 9 + [0] * 11
     assert timers.due(4_999) is None
     assert timers.due(5_000) == (5_000, 0)
-    assert len(timers._near) == 95
+    assert len(timers._heap) == 95
 
 
 # --- slots ---------------------------------------------------------------------------------------
@@ -140,15 +140,15 @@ def test_hash_slots_are_redis_clusters(key: bytes, slot: int) -> None:
 
 
 def test_an_owner_of_one_lock_and_of_many() -> None:
-    owners = Groups()
-    assert owners.members_of(b"me") == []
+    owners = MultiMap()
+    assert owners.sorted_members(b"me") == []
     owners.add(b"me", B)
     owners.add(b"me", B)
-    assert owners.members_of(b"me") == [B]
+    assert owners.sorted_members(b"me") == [B]
     owners.add(b"me", A)
-    assert owners.members_of(b"me") == [A, B]
+    assert owners.sorted_members(b"me") == [A, B]
     owners.remove(b"me", B)
-    assert owners.members_of(b"me") == [A]
+    assert owners.sorted_members(b"me") == [A]
     owners.remove(b"me", A)
     assert len(owners) == 0
 
@@ -160,7 +160,7 @@ def test_ends_are_bounded_per_entry_and_never_seen_by_commands(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     """Past the cap holds stay for later entries, but no command sees one that is overdue."""
-    monkeypatch.setattr(limits, "ENDS_PER_ENTRY", 3)
+    monkeypatch.setattr(limits, "EXPIRATIONS_PER_ENTRY", 3)
     table = LockTable()
     names = [lock_name(0, b"k%02d" % i) for i in range(10)]
     table.apply(1, 1, [Acquire(name, b"me", 5) for name in names])
@@ -168,16 +168,16 @@ def test_ends_are_bounded_per_entry_and_never_seen_by_commands(
     (outcome,) = table.apply(11, 6, [Acquire(last, b"you", 100)])
     assert outcome == Granted(11, 100)
     assert table.totals.expired == 4
-    assert table.end_due(6)
+    assert table.is_expiry_due(6)
     for _ in range(2):
         table.apply(12, 6, [])
     assert table.totals.expired == 10
-    assert not table.end_due(6)
+    assert not table.is_expiry_due(6)
     table.check()
 
 
 def test_ends_come_in_the_order_of_their_deadlines(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(limits, "ENDS_PER_ENTRY", 1)
+    monkeypatch.setattr(limits, "EXPIRATIONS_PER_ENTRY", 1)
     table = LockTable()
     table.apply(1, 1, [Acquire(A, b"me", 9), Acquire(B, b"me", 5)])
     table.apply(3, 50, [])
@@ -185,12 +185,12 @@ def test_ends_come_in_the_order_of_their_deadlines(monkeypatch: pytest.MonkeyPat
 
 
 def test_settle_ends_what_is_overdue_on_its_locks(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(limits, "ENDS_PER_ENTRY", 0)
+    monkeypatch.setattr(limits, "EXPIRATIONS_PER_ENTRY", 0)
     table = LockTable()
     table.apply(1, 1, [Acquire(A, b"me", 5), Acquire(B, b"me", 5)])
-    assert table.overdue(A, 6)
-    assert not table.overdue(A, 5)
-    table.apply(3, 6, [Settle((A,))])
+    assert table.is_overdue(A, 6)
+    assert not table.is_overdue(A, 5)
+    table.apply(3, 6, [ExpireOverdue((A,))])
     assert [name for name, _ in table.locks] == [B]
 
 
@@ -201,8 +201,8 @@ def test_the_table_says_whether_anything_ends_with_time() -> None:
     assert not table.has_deadlines
     table.apply(2, 1, [Acquire(B, b"me", 5)])
     assert table.has_deadlines
-    assert not table.end_due(5)
-    assert table.end_due(6)
+    assert not table.is_expiry_due(5)
+    assert table.is_expiry_due(6)
 
 
 # --- request ids ---------------------------------------------------------------------------------
@@ -253,7 +253,7 @@ def test_a_request_for_another_lock_is_not_the_same() -> None:
     table = LockTable()
     table.apply(1, 1, [acquire(b"r1", A), Acquire(B, b"you", 1000)])
     (refused,) = table.apply(3, 2, [acquire(b"r1", B)])
-    assert isinstance(refused, Refused)
+    assert isinstance(refused, Rejected)
     assert table.apply(4, 2, [AcquireAll((A, B), b"me", 1000, b"r1")]) == [refused]
     assert table.apply(5, 2, [acquire(b"r1", A)]) == [Granted(1, 1000)]
 
@@ -261,10 +261,10 @@ def test_a_request_for_another_lock_is_not_the_same() -> None:
 def test_requests_are_forgotten_after_their_time() -> None:
     table = LockTable()
     table.apply(1, 1, [acquire(b"r1"), Release(A, b"me")])
-    table.apply(3, limits.REQUEST_REMEMBERED_MS, [])
-    assert len(table.requests) == 1
-    table.apply(3, limits.REQUEST_REMEMBERED_MS + 1, [])
-    assert len(table.requests) == 0
+    table.apply(3, limits.REPLY_CACHE_TTL_MS, [])
+    assert len(table.reply_cache) == 1
+    table.apply(3, limits.REPLY_CACHE_TTL_MS + 1, [])
+    assert len(table.reply_cache) == 0
     assert table.apply(4, table.clock_ms, [acquire(b"r1")]) == [Granted(4, 1000)]
 
 
@@ -273,16 +273,16 @@ def test_an_owner_has_a_bounded_number_of_remembered_requests() -> None:
     for number in range(limits.REQUESTS_PER_OWNER + 5):
         table.apply(number + 1, number + 1, [acquire(b"r%d" % number)])
     table.apply(1000, 1000, [acquire(b"r", A, b"you")])
-    assert len(table.requests) == limits.REQUESTS_PER_OWNER + 1
-    assert table.requests.get(b"me", b"r4") is None
-    assert table.requests.get(b"me", b"r5") is not None
+    assert len(table.reply_cache) == limits.REQUESTS_PER_OWNER + 1
+    assert table.reply_cache.get(b"me", b"r4") is None
+    assert table.reply_cache.get(b"me", b"r5") is not None
 
 
 def test_all_owners_together_have_a_bounded_number_too(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(limits, "REQUESTS_MAX", 3)
     table = LockTable()
     table.apply(1, 1, [acquire(b"r", A, b"%d" % number) for number in range(5)])
-    remembered = [table.requests.get(b"%d" % number, b"r") is not None for number in range(5)]
+    remembered = [table.reply_cache.get(b"%d" % number, b"r") is not None for number in range(5)]
     assert remembered == [False, False, True, True, True]
 
 
@@ -311,7 +311,7 @@ def test_keepalive_renews_every_hold_and_names_the_lost() -> None:
     table = LockTable()
     table.apply(1, 1, [Acquire(A, b"me", 100), Acquire(B, b"me", 10)])
     (kept,) = table.apply(3, 50, [KeepAlive(b"me", 500, ((A, 1), (B, 2)))])
-    assert kept == Kept(1, (B,))
+    assert kept == KeepAliveResult(1, (B,))
     table.apply(4, 549, [])
     assert len(table.locks) == 1
 
@@ -327,8 +327,8 @@ class Counted(bytes):
 
 
 def test_renewing_many_holds_takes_only_short_steps(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(sorted_slots, "SORTED_AT_ONCE", 20)
-    monkeypatch.setattr(limits, "KEEPALIVE_PIECE", 20)
+    monkeypatch.setattr(sorted_slots, "RUN_LENGTH", 20)
+    monkeypatch.setattr(limits, "KEEPALIVE_HOLDS_PER_YIELD", 20)
     table = LockTable()
     table.feature_level = levels.NEWEST
     names = [LockName(Counted(lock_name(0, b"%d" % number))) for number in range(1000)]
@@ -336,10 +336,10 @@ def test_renewing_many_holds_takes_only_short_steps(monkeypatch: pytest.MonkeyPa
     answers: list[Answer] = []
 
     def renew() -> Iterator[None]:
-        answers.extend((yield from table.apply_in_pieces(2000, 500, [KeepAlive(b"me", 2000)])))
+        answers.extend((yield from table.apply_incrementally(2000, 500, [KeepAlive(b"me", 2000)])))
 
     compared = [Counted.compared, *(Counted.compared for _ in renew())]
-    assert answers == [Kept(1000)]
+    assert answers == [KeepAliveResult(1000)]
     assert table.owners.count(b"me") == 1000
     in_steps = [after - before for before, after in pairwise(compared)]
     assert sum(in_steps) > 2000, "nothing was sorted"
@@ -350,10 +350,10 @@ def test_an_entry_pauses_after_each_command_that_may_take_long() -> None:
     table = LockTable()
     table.feature_level = levels.NEWEST
     scores = tuple([(float(number), b"%d" % number) for number in range(100)])
-    large: list[Operation] = [AddScores(A, scores), RemoveByRank(A, 0, 98), RemoveByRank(A, 0, 0)]
+    large: list[Operation] = [ZAdd(A, scores), ZRemRangeByRank(A, 0, 98), ZRemRangeByRank(A, 0, 0)]
     light: list[Operation] = [Acquire(B, b"me", 100), Release(B, b"me", 0)]
-    assert table.may_take_long(large)
-    assert not table.may_take_long(light)
-    pieces = table.apply_in_pieces(1, 1, [*light, *large, *light])
+    assert table.is_expensive(large)
+    assert not table.is_expensive(light)
+    pieces = table.apply_incrementally(1, 1, [*light, *large, *light])
     sizes = [len(table.collections.get(A) or ()) for _ in pieces]
     assert sizes == [100, 1, 0]

@@ -7,17 +7,17 @@ import pytest
 from resplock import levels
 from resplock.operations import (
     Acquire,
-    AddMembers,
-    AddScores,
+    AcquireOptions,
     GetLock,
+    HSet,
     ListLocks,
+    ListPush,
     LockInfo,
     LockPage,
     Operation,
-    Options,
-    PushItems,
-    SetFields,
+    SAdd,
     SetString,
+    ZAdd,
 )
 from resplock.state import queries
 from resplock.state.table import LockTable
@@ -31,7 +31,7 @@ def name_of(key: bytes) -> LockName:
     return lock_name(0, key)
 
 
-LIMITER = SetFields(name_of(b"rate"), (b"rate", b"5", b"interval", b"1000", b"type", b"0"))
+LIMITER = HSet(name_of(b"rate"), (b"rate", b"5", b"interval", b"1000", b"type", b"0"))
 
 
 def table_after(*operations: Operation) -> LockTable:
@@ -42,13 +42,13 @@ def table_after(*operations: Operation) -> LockTable:
 
 
 def info_of(table: LockTable, name: LockName) -> LockInfo:
-    found = queries.answer(table, GetLock(name), 1)
+    found = queries.evaluate(table, GetLock(name), 1)
     assert isinstance(found, LockInfo)
     return found
 
 
 def listed(table: LockTable) -> list[LockName]:
-    page = queries.answer(table, ListLocks(0), 1)
+    page = queries.evaluate(table, ListLocks(0), 1)
     assert isinstance(page, LockPage)
     return [each.name for each in page.locks]
 
@@ -56,25 +56,25 @@ def listed(table: LockTable) -> list[LockName]:
 @pytest.mark.parametrize(
     "made",
     [
-        AddScores(name_of(b"redisson_lock_timeout:{x}"), ((NOW, HOLDER),)),
-        PushItems(name_of(b"redisson_lock_queue:{x}"), (HOLDER,)),
+        ZAdd(name_of(b"redisson_lock_timeout:{x}"), ((NOW, HOLDER),)),
+        ListPush(name_of(b"redisson_lock_queue:{x}"), (HOLDER,)),
         SetString(name_of(b"redisson_unlock_latch:{x}:5d2b"), b"1"),
         SetString(name_of(b"redisson_lock_token:{x}"), b"7"),
         SetString(name_of(b"{x}:" + HOLDER + b":rwlock_timeout:1"), b"1"),
-        AddScores(name_of(b"{rate}:permits"), ((NOW, b"\x08random"),)),
-        AddScores(name_of(b"{rate}:permits:5d2b"), ((NOW, b"\x08random"),)),
+        ZAdd(name_of(b"{rate}:permits"), ((NOW, b"\x08random"),)),
+        ZAdd(name_of(b"{rate}:permits:5d2b"), ((NOW, b"\x08random"),)),
         SetString(name_of(b"{rate}:value"), b"4"),
-        SetFields(name_of(b"throttle"), (b"start", b"1", b"end", b"2", b"count", b"1")),
-        SetFields(name_of(b"group"), (b"resource", HOLDER, b"resource:lock_count", b"1")),
-        SetFields(name_of(b"user"), (b"age", b"41", b"name", b"Ada")),
-        SetFields(name_of(b"settings"), (b"mode", b"dark")),
-        AddScores(name_of(b"scores"), ((10.0, b"ada"),)),
-        PushItems(name_of(b"jobs"), (b"job",)),
+        HSet(name_of(b"throttle"), (b"start", b"1", b"end", b"2", b"count", b"1")),
+        HSet(name_of(b"group"), (b"resource", HOLDER, b"resource:lock_count", b"1")),
+        HSet(name_of(b"user"), (b"age", b"41", b"name", b"Ada")),
+        HSet(name_of(b"settings"), (b"mode", b"dark")),
+        ZAdd(name_of(b"scores"), ((10.0, b"ada"),)),
+        ListPush(name_of(b"jobs"), (b"job",)),
     ],
 )
 def test_what_is_no_lock_has_no_owner_and_is_not_listed(made: Operation) -> None:
     table = table_after(LIMITER, made)
-    assert isinstance(made, AddScores | PushItems | SetString | SetFields)
+    assert isinstance(made, ZAdd | ListPush | SetString | HSet)
     for name in (LIMITER.name, made.name):
         info = info_of(table, name)
         assert (info.owner, info.mode, info.holders, info.holds) == (None, "data", (), 0)
@@ -85,18 +85,18 @@ def test_what_is_no_lock_has_no_owner_and_is_not_listed(made: Operation) -> None
 @pytest.mark.parametrize(
     "made",
     [
-        SetFields(name_of(b"rlock"), (HOLDER, b"2")),
-        SetFields(name_of(b"rwlock"), (b"mode", b"write", HOLDER, b"2")),
-        SetFields(name_of(b"ruby"), (b"0", b"1800000000.25")),
-        AddScores(name_of(b"symfony"), ((NOW, b"token"),)),
-        AddMembers(name_of(b"readers"), (b"one",)),
+        HSet(name_of(b"rlock"), (HOLDER, b"2")),
+        HSet(name_of(b"rwlock"), (b"mode", b"write", HOLDER, b"2")),
+        HSet(name_of(b"ruby"), (b"0", b"1800000000.25")),
+        ZAdd(name_of(b"symfony"), ((NOW, b"token"),)),
+        SAdd(name_of(b"readers"), (b"one",)),
         SetString(name_of(b"{x}:value"), b"token"),
         Acquire(name_of(b"plain"), b"me"),
     ],
 )
 def test_locks_have_owners(made: Operation) -> None:
     table = table_after(made)
-    assert isinstance(made, AddScores | AddMembers | SetString | SetFields | Acquire)
+    assert isinstance(made, ZAdd | SAdd | SetString | HSet | Acquire)
     info = info_of(table, made.name)
     assert info.mode == "exclusive"
     assert info.owner is not None
@@ -106,5 +106,5 @@ def test_locks_have_owners(made: Operation) -> None:
 
 def test_a_lock_taken_again_by_its_owner_says_how_often() -> None:
     name = name_of(b"again")
-    table = table_after(*[Acquire(name, b"me", options=Options(reentrant=True))] * 3)
+    table = table_after(*[Acquire(name, b"me", options=AcquireOptions(reentrant=True))] * 3)
     assert info_of(table, name).holds == 3

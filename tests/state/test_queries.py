@@ -12,11 +12,11 @@ from resplock import limits
 from resplock.errors import CommandError
 from resplock.operations import (
     Acquire,
-    Advice,
-    Advised,
+    BackoffAdvice,
+    BackoffResult,
     Break,
-    CheckVersion,
-    CountLocks,
+    CheckFencingToken,
+    DbSize,
     GetBackoff,
     GetLock,
     GetStats,
@@ -45,7 +45,7 @@ def pages(table: LockTable, **query: object) -> list[LockPage]:
     found: list[LockPage] = []
     cursor = b"0"
     while True:
-        page = queries.answer(table, ListLocks(0, cursor, **query), table.clock_ms)  # type: ignore[arg-type]
+        page = queries.evaluate(table, ListLocks(0, cursor, **query), table.clock_ms)  # type: ignore[arg-type]
         assert isinstance(page, LockPage)
         found.append(page)
         cursor = page.cursor
@@ -61,7 +61,7 @@ def test_get_shows_unix_times_and_what_is_left_of_the_ttl() -> None:
     table = LockTable()
     table.apply(1, 100, [SetUnixOffset(1_700_000_000_000)])
     table.apply(2, 200, [Acquire(A, b"me", 5000, metadata=((b"host", b"x"),))])
-    assert queries.answer(table, GetLock(A), 1200) == LockInfo(
+    assert queries.evaluate(table, GetLock(A), 1200) == LockInfo(
         name=A,
         owner=b"me",
         mode="exclusive",
@@ -78,32 +78,34 @@ def test_get_shows_unix_times_and_what_is_left_of_the_ttl() -> None:
 
 
 def test_get_of_a_free_lock_is_none() -> None:
-    assert queries.answer(LockTable(), GetLock(A), 1) is None
+    assert queries.evaluate(LockTable(), GetLock(A), 1) is None
 
 
 def test_a_lock_without_expiry_has_no_end() -> None:
-    info = queries.answer(table_with(A, ttl_ms=0), GetLock(A), 10**9)
+    info = queries.evaluate(table_with(A, ttl_ms=0), GetLock(A), 10**9)
     assert isinstance(info, LockInfo)
     assert (info.ttl_ms, info.expires_at) == (0, 0)
 
 
 def test_check_is_true_of_the_current_version_only() -> None:
     table = table_with(A)
-    assert queries.answer(table, CheckVersion(A, 1), 1) == 1
-    assert queries.answer(table, CheckVersion(A, 2), 1) == 0
+    assert queries.evaluate(table, CheckFencingToken(A, 1), 1) == 1
+    assert queries.evaluate(table, CheckFencingToken(A, 2), 1) == 0
     table.apply(2, 2, [Break(A)])
-    assert queries.answer(table, CheckVersion(A, 1), 1) == 0
+    assert queries.evaluate(table, CheckFencingToken(A, 1), 1) == 0
 
 
 def test_backoff_of_a_free_lock() -> None:
-    assert queries.answer(LockTable(), GetBackoff(A), 1) == Advised(Advice(0, 50, 1000, 150, 20))
+    assert queries.evaluate(LockTable(), GetBackoff(A), 1) == BackoffResult(
+        BackoffAdvice(0, 50, 1000, 150, 20)
+    )
 
 
 def test_backoff_is_what_a_refusal_advises() -> None:
     table = table_with(A)
     (outcome,) = table.apply(2, 1, [Acquire(A, b"you")])
     assert isinstance(outcome, Held)
-    assert queries.answer(table, GetBackoff(A), 1) == Advised(outcome.advice)
+    assert queries.evaluate(table, GetBackoff(A), 1) == BackoffResult(outcome.advice)
 
 
 def test_refusals_advise_from_observed_hold_times() -> None:
@@ -117,7 +119,7 @@ def test_refusals_advise_from_observed_hold_times() -> None:
     table.apply(index, stamp, [Acquire(A, b"me", 30_000)])
     (outcome,) = table.apply(index + 1, stamp, [Acquire(A, b"you", 30_000)])
     assert isinstance(outcome, Held)
-    assert outcome.advice == Advice(retry_after_ms=6, initial_ms=6, max_ms=1000)
+    assert outcome.advice == BackoffAdvice(retry_after_ms=6, initial_ms=6, max_ms=1000)
 
 
 def test_advice_is_capped_by_what_is_left_of_the_ttl() -> None:
@@ -138,25 +140,25 @@ def test_a_lock_that_differs_from_the_rest_has_a_mean_of_its_own() -> None:
         table.apply(index + 2, stamp + 2, [Release(name, b"me")])
         table.apply(index + 3, stamp + 500, [Release(slow, b"me")])
         index, stamp = index + 4, stamp + 500
-    assert 400 <= table.means.mean_ms(slow) <= 501
-    assert table.means.mean_ms(lock_name(0, b"quick-0")) < 400
+    assert 400 <= table.hold_times.mean_ms(slow) <= 501
+    assert table.hold_times.mean_ms(lock_name(0, b"quick-0")) < 400
 
 
 def test_hold_means_are_bounded(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(limits, "HOLD_MEANS_MAX", 3)
+    monkeypatch.setattr(limits, "MEAN_HOLD_TIMES_MAX", 3)
     table = LockTable()
     for turn in range(20):
         name = lock_name(0, b"%d" % turn)
         held_ms = 10 ** (turn % 6)
         table.apply(2 * turn + 1, table.clock_ms, [Acquire(name, b"me", 0)])
         table.apply(2 * turn + 2, table.clock_ms + held_ms, [Release(name, b"me")])
-    assert len(table.means.means) <= 3
+    assert len(table.hold_times.by_lock) <= 3
 
 
 def test_stats_count_and_average() -> None:
     table = table_with(A, lock_name(0, b"b"))
     table.apply(3, 11, [Acquire(A, b"you"), Release(A, b"me"), Break(lock_name(0, b"b"))])
-    stats = queries.answer(table, GetStats(), 11)
+    stats = queries.evaluate(table, GetStats(), 11)
     assert isinstance(stats, Stats)
     assert stats.active_locks == 0
     assert (stats.acquisitions, stats.refusals, stats.releases, stats.broken) == (2, 1, 1, 1)
@@ -166,9 +168,9 @@ def test_stats_count_and_average() -> None:
 
 def test_databases_are_counted_apart() -> None:
     table = table_with(A, lock_name(0, b"b"), lock_name(9, b"a"))
-    assert queries.answer(table, CountLocks(0), 1) == 2
-    assert queries.answer(table, CountLocks(9), 1) == 1
-    assert queries.answer(table, CountLocks(1), 1) == 0
+    assert queries.evaluate(table, DbSize(0), 1) == 2
+    assert queries.evaluate(table, DbSize(9), 1) == 1
+    assert queries.evaluate(table, DbSize(1), 1) == 0
 
 
 # --- LOCK.LIST -----------------------------------------------------------------------------------
@@ -197,7 +199,7 @@ def test_list_is_stable_while_the_table_changes(count: int, rng: object) -> None
     table = table_with(*MANY[:100])
     index, cursor, found = 1000, b"0", []
     for turn in range(10_000):
-        page = queries.answer(table, ListLocks(0, cursor, count=count), table.clock_ms)
+        page = queries.evaluate(table, ListLocks(0, cursor, count=count), table.clock_ms)
         assert isinstance(page, LockPage)
         found.extend(key_of(lock.name) for lock in page.locks)
         cursor = page.cursor
@@ -241,14 +243,14 @@ def test_a_page_ends_when_its_reply_grows_long(monkeypatch: pytest.MonkeyPatch) 
 
 
 def test_a_page_looks_at_a_bounded_number_of_locks(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(limits, "LIST_LOOKED_AT_MAX", 50)
+    monkeypatch.setattr(limits, "LIST_EXAMINED_MAX", 50)
     table = table_with(*MANY)
     assert len(pages(table, match=b"nothing")) == len(MANY) // 50
     assert sorted(listed(table, count=1000)) == sorted(map(key_of, MANY))
 
 
 def test_a_page_ends_within_a_slot_too(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(limits, "LIST_LOOKED_AT_MAX", 7)
+    monkeypatch.setattr(limits, "LIST_EXAMINED_MAX", 7)
     names = [lock_name(0, b"{tag}%d" % i) for i in range(50)]
     table = table_with(*names)
     assert len(pages(table, match=b"nothing")) == -(-50 // 7)
@@ -271,7 +273,7 @@ def test_a_page_does_a_bounded_amount_of_work(
     monkeypatch: pytest.MonkeyPatch, query: dict[str, Any], locks_per_page: int
 ) -> None:
     """Long keys and slow globs make it look at fewer locks. All are found on the way."""
-    monkeypatch.setattr(limits, "LIST_LOOKED_AT_MAX", 50)
+    monkeypatch.setattr(limits, "LIST_EXAMINED_MAX", 50)
     monkeypatch.setattr(limits, "LIST_STEPS_MAX", 40)
     names = [lock_name(0, b"k%02d" % i) for i in range(50)]
     assert {len(name) for name in names} == {4}
@@ -289,7 +291,7 @@ def test_a_page_does_a_bounded_amount_of_work(
 )
 def test_a_cursor_that_no_page_gave_is_refused(cursor: bytes) -> None:
     with pytest.raises(CommandError, match=r"LOCK\.LIST: CURSOR"):
-        queries.answer(table_with(A), ListLocks(0, cursor), 1)
+        queries.evaluate(table_with(A), ListLocks(0, cursor), 1)
 
 
 def test_moments_stay_when_the_offset_to_unix_time_changes() -> None:
@@ -297,7 +299,7 @@ def test_moments_stay_when_the_offset_to_unix_time_changes() -> None:
     table = LockTable()
     table.apply(1, 100, [SetUnixOffset(1_000_000), Acquire(A, b"me", 60_000)])
     table.apply(3, 200, [SetUnixOffset(9_000_000)])
-    info = queries.answer(table, GetLock(A), 200)
+    info = queries.evaluate(table, GetLock(A), 200)
     assert isinstance(info, LockInfo)
     assert (info.acquired_at, info.last_modified) == (1_000_100, 1_000_100)
     assert info.expires_at == 9_060_100

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from resplock import levels
-from resplock.operations import Delete, Evaluate, Scripted, SetString, SetUnixOffset
+from resplock.operations import Del, Eval, ScriptReply, SetString, SetUnixOffset
 from resplock.state.snapshots import TableSnapshot, restore
 from resplock.state.table import LockTable
 from resplock.types import lock_name
@@ -35,8 +35,8 @@ class Run:
 
     def ask(self, script: bytes) -> int:
         """Run a script, and return the number that it gives."""
-        reply = self.apply(Evaluate(script, (KEY,), ()))
-        assert isinstance(reply, Scripted)
+        reply = self.apply(Eval(script, (KEY,), ()))
+        assert isinstance(reply, ScriptReply)
         assert reply.resp2.startswith(b":"), reply
         return int(reply.resp2[1:])
 
@@ -73,7 +73,7 @@ def test_it_goes_back_at_once(run) -> None:
 
 def test_it_is_unix_time_again_once_there_are_no_keys(run) -> None:
     run.jump(HOUR_MS)
-    run.apply(Delete(KEY))
+    run.apply(Del(KEY))
     run.jump(1)
     assert run.ask(TIME) == START_MS + run.clock_ms + HOUR_MS + 1
 

@@ -7,18 +7,18 @@ import pytest
 
 from resplock import levels
 from resplock.operations import (
-    CallFunction,
-    Evaluate,
-    Execute,
-    LoadScript,
-    Scripted,
-    SetFields,
+    Eval,
+    Exec,
+    FCall,
+    HSet,
+    ScriptLoad,
+    ScriptReply,
     SetString,
     decode_batch,
     encode_batch,
 )
 from resplock.state.dry_run import DryRun
-from resplock.types import LockName, StampMs, lock_name
+from resplock.types import LockName, TimestampMs, lock_name
 from tests.state.test_script_limits import Replica, waiting
 
 K0, K1 = lock_name(0, b"k"), lock_name(1, b"k")
@@ -26,16 +26,16 @@ ACQUIRE = b"redis.call('SELECT', 0) return redis.call('SET', KEYS[1], 'me', 'NX'
 DBSIZE = b"return redis.call('DBSIZE')"
 
 
-def dry_run(replica: Replica, operation: Evaluate, stamp_ms: int = 1_000) -> object:
-    replica.apply(LoadScript(operation.script))
+def dry_run(replica: Replica, operation: Eval, stamp_ms: int = 1_000) -> object:
+    replica.apply(ScriptLoad(operation.script))
     trial = DryRun(replica.table)
-    trial.begin(StampMs(stamp_ms))
-    return trial.answer(operation)
+    trial.start_entry(TimestampMs(stamp_ms))
+    return trial.try_apply(operation)
 
 
 def test_events_name_the_selected_database() -> None:
     replica = Replica()
-    replica.table.keeps_events = True
+    replica.table.collects_events = True
     assert replica.run(ACQUIRE, (K1,)) == b":1\r\n"
     assert [event.name for event in replica.table.take_events()] == [K0]
 
@@ -43,13 +43,13 @@ def test_events_name_the_selected_database() -> None:
 @pytest.mark.parametrize("is_in_transaction", [False, True])
 def test_a_limit_rolls_back_every_database(is_in_transaction: bool) -> None:
     replica = Replica()
-    replica.apply(SetFields(K0, (b"f", b"v")))
-    script = Evaluate(
+    replica.apply(HSet(K0, (b"f", b"v")))
+    script = Eval(
         b"redis.call('MOVE', 'k', 1) redis.call('SELECT', 2) redis.call('SET', 'k', 'v') "
         b"while true do end",
         (K0,),
     )
-    [outcome] = replica.apply(Execute((script,)) if is_in_transaction else script)
+    [outcome] = replica.apply(Exec((script,)) if is_in_transaction else script)
     assert "the script takes more than" in repr(outcome)
     assert [name for name, _ in replica.table.locks] == [K0]
     replica.table.check()
@@ -65,8 +65,8 @@ def test_a_dry_run_reads_the_selected_database() -> None:
     held_there, held_here = Replica(), Replica()
     held_there.apply(SetString(K0, b"other", 500))
     held_here.apply(SetString(K1, b"other"))
-    operation = Evaluate(ACQUIRE, (K1,))
-    assert dry_run(held_there, operation) == Scripted(b":0\r\n")
+    operation = Eval(ACQUIRE, (K1,))
+    assert dry_run(held_there, operation) == ScriptReply(b":0\r\n")
     assert dry_run(held_there, operation, stamp_ms=2_000) is None, "the lock has expired"
     assert dry_run(held_here, operation) is None
 
@@ -77,7 +77,7 @@ def test_a_dry_run_reads_the_selected_database() -> None:
 def test_a_dry_run_does_not_report_an_expired_key(source: bytes) -> None:
     replica = Replica()
     replica.apply(SetString(K0, b"v", 500))
-    assert dry_run(replica, Evaluate(source), stamp_ms=2_000) is None
+    assert dry_run(replica, Eval(source), stamp_ms=2_000) is None
 
 
 def test_lcs_is_charged_for_its_work() -> None:
@@ -99,7 +99,7 @@ def test_the_database_field_is_ignored_below_level_15() -> None:
         read_only: bool = False
         user: bytes = b""
 
-    operation = Evaluate(b"return redis.call('SET', 'k', 'v')", db=1)
+    operation = Eval(b"return redis.call('SET', 'k', 'v')", db=1)
     decoded = msgspec.msgpack.decode(encode_batch([operation]), type=list[Evaluate04])
     assert decoded == [Evaluate04(operation.script)]
     for level, name in ((levels.RELEASE_0_4, K0), (levels.RELEASE_0_5, K1)):
@@ -108,7 +108,7 @@ def test_the_database_field_is_ignored_below_level_15() -> None:
         assert [each for each, _ in replica.table.locks] == [name]
 
 
-@pytest.mark.parametrize("operation", [Evaluate(b"x", db=16), CallFunction(b"f", db=-1)])
-def test_an_invalid_database_is_not_decoded(operation: Evaluate | CallFunction) -> None:
+@pytest.mark.parametrize("operation", [Eval(b"x", db=16), FCall(b"f", db=-1)])
+def test_an_invalid_database_is_not_decoded(operation: Eval | FCall) -> None:
     with pytest.raises(msgspec.DecodeError):
         decode_batch(encode_batch([operation]))

@@ -8,22 +8,22 @@ import pytest
 
 from resplock import levels
 from resplock.operations import (
-    AddMembers,
-    AddScores,
-    CallFunction,
-    Evaluate,
-    Execute,
-    Executed,
-    GetLength,
-    LoadLibrary,
-    Look,
+    Eval,
+    Exec,
+    ExecResult,
+    FCall,
+    FunctionLoad,
+    HSet,
+    ListPush,
+    LoggedQuery,
     Operation,
-    PopMembers,
-    PushItems,
-    Refused,
-    Scripted,
-    SetFields,
-    StoreMembers,
+    Rejected,
+    SAdd,
+    SCombineStore,
+    ScriptReply,
+    SPop,
+    StrLen,
+    ZAdd,
 )
 from resplock.state.table import LockTable
 from resplock.types import LockName, lock_name
@@ -47,8 +47,8 @@ class Replica:
         return outcomes
 
     def run(self, source: bytes, names: tuple[LockName, ...] = (), *arguments: bytes) -> bytes:
-        [outcome] = self.apply(Evaluate(source, names, arguments))
-        assert isinstance(outcome, Scripted)
+        [outcome] = self.apply(Eval(source, names, arguments))
+        assert isinstance(outcome, ScriptReply)
         return outcome.resp2
 
 
@@ -58,8 +58,8 @@ def waiting(count: int, level: int = levels.NEWEST) -> Replica:
     waiters = [b"%d" % number for number in range(count)]
     for begin in range(0, count, 500):
         some = waiters[begin : begin + 500]
-        replica.apply(PushItems(QUEUE, tuple(some)))
-        replica.apply(AddScores(TIMES, tuple([(900.0, each) for each in some])))
+        replica.apply(ListPush(QUEUE, tuple(some)))
+        replica.apply(ZAdd(TIMES, tuple([(900.0, each) for each in some])))
     return replica
 
 
@@ -101,7 +101,7 @@ def test_a_script_is_never_told_busy_after_it_has_written() -> None:
     replica = Replica()
     for begin in range(0, 2_000, 1_000):
         members = [b"%d" % number for number in range(begin, begin + 1_000)]
-        replica.apply(AddMembers(SET, tuple(members)))
+        replica.apply(SAdd(SET, tuple(members)))
     answer = replica.run(COMBINES, (LOCK, SET))
     assert answer.startswith(b"-ERR the script takes more than 200000 steps ")
     assert replica.table.locks.get(LOCK) is None
@@ -120,7 +120,7 @@ def test_a_command_that_redis_would_carry_out_undoes_the_script(source: bytes) -
     replica = Replica()
     for begin in range(0, 10_000, 1_000):
         members = [b"%d" % number for number in range(begin, begin + 1_000)]
-        replica.apply(AddMembers(SET, tuple(members)))
+        replica.apply(SAdd(SET, tuple(members)))
     writes = b"redis.call('set', KEYS[1], 1) "
     assert replica.run(writes + source, (LOCK, SET)).startswith(b"-ERR ")
     assert replica.table.locks.get(LOCK) is None
@@ -149,8 +149,8 @@ end)
 def test_a_function_may_do_as_much_as_a_script() -> None:
     replica = Replica()
     fields = [word for number in range(700) for word in (b"%d" % number, b"")]
-    replica.apply(SetFields(HASH, tuple(fields)), LoadLibrary(LIBRARY, False))
-    assert replica.apply(CallFunction(b"touch", (HASH,), (b"1",))) == [Scripted(b":700\r\n")]
+    replica.apply(HSet(HASH, tuple(fields)), FunctionLoad(LIBRARY, False))
+    assert replica.apply(FCall(b"touch", (HASH,), (b"1",))) == [ScriptReply(b":700\r\n")]
 
 
 def test_scores_in_scripts_are_read_as_redis_does() -> None:
@@ -169,41 +169,41 @@ def full(replica: Replica, keys: int) -> list[LockName]:
     for name in names:
         for begin in range(0, 5_000, 1_000):
             members = [b"%d" % number for number in range(begin, begin + 1_000)]
-            replica.apply(AddMembers(name, tuple(members)))
+            replica.apply(SAdd(name, tuple(members)))
     return names
 
 
 def test_a_transaction_pays_for_the_elements_that_it_removes() -> None:
     replica = Replica()
     names = full(replica, 20)
-    [outcome] = replica.apply(Execute(tuple([PopMembers(name, 4_999) for name in names])))
-    assert outcome == Refused(
+    [outcome] = replica.apply(Exec(tuple([SPop(name, 4_999) for name in names])))
+    assert outcome == Rejected(
         "Transaction discarded because of: it takes more than 6000 steps", "EXECABORT"
     )
     assert {len(replica.table.collections.get(name) or ()) for name in names} == {5_000}
     replica.table.check()
-    [few] = replica.apply(Execute(tuple([PopMembers(name, 4_999) for name in names[:5]])))
-    assert isinstance(few, Executed)
+    [few] = replica.apply(Exec(tuple([SPop(name, 4_999) for name in names[:5]])))
+    assert isinstance(few, ExecResult)
 
 
 def test_a_transaction_is_never_busy_halfway() -> None:
     replica = Replica()
     one, two = full(replica, 2)
-    combine: Operation = StoreMembers((SET, one, two), "union")
-    steps = (PushItems(QUEUE, (b"1",)), *[combine] * 6, Look(GetLength(LOCK)))
-    [outcome] = replica.apply(Execute(steps))
-    assert isinstance(outcome, Refused)
+    combine: Operation = SCombineStore((SET, one, two), "union")
+    steps = (ListPush(QUEUE, (b"1",)), *[combine] * 6, LoggedQuery(StrLen(LOCK)))
+    [outcome] = replica.apply(Exec(steps))
+    assert isinstance(outcome, Rejected)
     assert replica.table.locks.get(QUEUE) is None
     assert outcome.code == "EXECABORT"
 
 
 def test_a_script_in_a_transaction_is_undone_alone() -> None:
     replica = Replica()
-    endless = Evaluate(b"redis.call('incr', KEYS[1]) while true do end", (LOCK,))
-    count = Evaluate(b"return redis.call('incr', KEYS[1])", (LOCK,))
-    [outcome] = replica.apply(Execute((count, endless, count)))
-    assert isinstance(outcome, Executed)
+    endless = Eval(b"redis.call('incr', KEYS[1]) while true do end", (LOCK,))
+    count = Eval(b"return redis.call('incr', KEYS[1])", (LOCK,))
+    [outcome] = replica.apply(Exec((count, endless, count)))
+    assert isinstance(outcome, ExecResult)
     first, stopped, last = outcome.results or ()
-    assert (first, last) == (Scripted(b":1\r\n"), Scripted(b":2\r\n"))
-    assert isinstance(stopped, Scripted)
+    assert (first, last) == (ScriptReply(b":1\r\n"), ScriptReply(b":2\r\n"))
+    assert isinstance(stopped, ScriptReply)
     assert stopped.resp2.startswith(b"-ERR the script takes more than ")

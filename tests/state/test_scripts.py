@@ -7,21 +7,21 @@ import pytest
 from resplock import limits
 from resplock.operations import (
     Acquire,
+    AcquireOptions,
     Busy,
-    CallFunction,
     Done,
-    Evaluate,
-    FlushScripts,
+    Eval,
+    FCall,
+    FunctionLoad,
     GetLock,
-    LoadLibrary,
-    LoadScript,
-    Options,
-    Scripted,
-    ScriptsExist,
+    ScriptExists,
+    ScriptFlush,
+    ScriptLoad,
+    ScriptReply,
     SetString,
 )
 from resplock.script import script_sha1
-from resplock.state.queries import answer
+from resplock.state.queries import evaluate
 from resplock.state.snapshots import TableSnapshot, restore
 from resplock.state.table import LockTable
 from resplock.types import lock_name
@@ -30,7 +30,7 @@ K = lock_name(0, b"k")
 RELEASE = (
     b"if redis.call('GET', KEYS[1]) == ARGV[1] then return redis.call('DEL', KEYS[1]) end return 0"
 )
-NO_SCRIPT = Scripted(b"-NOSCRIPT No matching script. Please use EVAL.\r\n")
+NO_SCRIPT = ScriptReply(b"-NOSCRIPT No matching script. Please use EVAL.\r\n")
 
 
 class Replica:
@@ -46,8 +46,8 @@ class Replica:
         return list(outcomes)
 
     def run(self, source: bytes, *arguments: bytes, read_only: bool = False) -> bytes:
-        (outcome,) = self.apply(Evaluate(source, (K,), arguments, read_only=read_only))
-        assert isinstance(outcome, Scripted)
+        (outcome,) = self.apply(Eval(source, (K,), arguments, read_only=read_only))
+        assert isinstance(outcome, ScriptReply)
         return outcome.resp2
 
 
@@ -62,7 +62,7 @@ def test_a_script_takes_and_releases_a_lock_with_a_version() -> None:
         replica.run(b"return redis.call('SET', KEYS[1], ARGV[1], 'NX', 'PX', 500)", b"me")
         == b"+OK\r\n"
     )
-    info = answer(replica.table, GetLock(K), 1000)
+    info = evaluate(replica.table, GetLock(K), 1000)
     assert (info.owner, info.version, info.ttl_ms) == (b"me", 1, 500)
     assert replica.run(RELEASE, b"other") == b":0\r\n"
     assert replica.run(RELEASE, b"me") == b":1\r\n"
@@ -72,8 +72,8 @@ def test_a_script_takes_and_releases_a_lock_with_a_version() -> None:
 def test_an_overdue_hold_is_not_seen() -> None:
     replica = Replica()
     replica.apply(Acquire(K, b"me", 500))
-    (outcome,) = replica.apply(Evaluate(b"return redis.call('GET', KEYS[1])", (K,)), stamp_ms=1500)
-    assert outcome == Scripted(b"$-1\r\n", b"_\r\n")
+    (outcome,) = replica.apply(Eval(b"return redis.call('GET', KEYS[1])", (K,)), stamp_ms=1500)
+    assert outcome == ScriptReply(b"$-1\r\n", b"_\r\n")
 
 
 @pytest.mark.parametrize(
@@ -129,8 +129,8 @@ def test_a_script_can_do_two_things_to_each_of_its_keys() -> None:
     names = tuple([lock_name(0, b"%d" % at) for at in range(limits.ARGUMENTS_MAX - 5)])
     replica = Replica()
     for source in (TAKE_ALL, EXTEND_ALL):
-        outcome = replica.apply(Evaluate(source, names, (b"me", b"30000")))
-        assert outcome == [Scripted(b":%d\r\n" % len(names))]
+        outcome = replica.apply(Eval(source, names, (b"me", b"30000")))
+        assert outcome == [ScriptReply(b":%d\r\n" % len(names))]
 
 
 def test_a_function_can_do_two_things_to_each_of_its_keys() -> None:
@@ -138,9 +138,9 @@ def test_a_function_can_do_two_things_to_each_of_its_keys() -> None:
     body = TAKE_ALL.replace(b"KEYS", b"keys").replace(b"ARGV", b"args")
     source = b"#!lua name=l\nredis.register_function('take', function(keys, args) %b end)" % body
     replica = Replica()
-    replica.apply(LoadLibrary(source))
-    outcome = replica.apply(CallFunction(b"take", names, (b"me", b"30000")))
-    assert outcome == [Scripted(b":1000\r\n")]
+    replica.apply(FunctionLoad(source))
+    outcome = replica.apply(FCall(b"take", names, (b"me", b"30000")))
+    assert outcome == [ScriptReply(b":1000\r\n")]
 
 
 @pytest.mark.parametrize("call", ["'APPEND', KEYS[1], 'x'", "'SETRANGE', KEYS[1], i % 9, i"])
@@ -154,7 +154,7 @@ def test_rewriting_long_values_is_bounded(call: str) -> None:
 
 def test_a_shared_lock_is_of_the_wrong_type() -> None:
     replica = Replica()
-    replica.apply(Acquire(K, b"me", options=Options(shared=True)))
+    replica.apply(Acquire(K, b"me", options=AcquireOptions(shared=True)))
     reply = replica.run(b"return redis.pcall('GET', KEYS[1])")
     assert reply == b"-WRONGTYPE Operation against a key holding the wrong kind of value\r\n"
 
@@ -174,21 +174,21 @@ def test_the_time_is_the_entrys() -> None:
 def test_known_scripts() -> None:
     replica = Replica()
     sha = script_sha1(RELEASE)
-    assert replica.apply(Evaluate(sha, (K,), (b"me",), by_sha=True)) == [NO_SCRIPT]
-    assert replica.apply(LoadScript(RELEASE)) == [Scripted(b"$40\r\n%b\r\n" % sha)]
-    assert replica.apply(Evaluate(sha.upper(), (K,), (b"me",), by_sha=True)) == [
-        Scripted(b":0\r\n")
-    ]
-    assert answer(replica.table, ScriptsExist((sha, b"x")), 1000) == Scripted(b"*2\r\n:1\r\n:0\r\n")
-    assert replica.apply(FlushScripts()) == [Done()]
-    assert replica.apply(Evaluate(sha, (K,), (b"me",), by_sha=True)) == [NO_SCRIPT]
+    assert replica.apply(Eval(sha, (K,), (b"me",), by_sha=True)) == [NO_SCRIPT]
+    assert replica.apply(ScriptLoad(RELEASE)) == [ScriptReply(b"$40\r\n%b\r\n" % sha)]
+    assert replica.apply(Eval(sha.upper(), (K,), (b"me",), by_sha=True)) == [ScriptReply(b":0\r\n")]
+    assert evaluate(replica.table, ScriptExists((sha, b"x")), 1000) == ScriptReply(
+        b"*2\r\n:1\r\n:0\r\n"
+    )
+    assert replica.apply(ScriptFlush()) == [Done()]
+    assert replica.apply(Eval(sha, (K,), (b"me",), by_sha=True)) == [NO_SCRIPT]
 
 
 def test_eval_makes_a_script_known() -> None:
     replica = Replica()
     replica.run(RELEASE, b"me")
-    assert replica.apply(Evaluate(script_sha1(RELEASE), (K,), (b"me",), by_sha=True)) == [
-        Scripted(b":0\r\n")
+    assert replica.apply(Eval(script_sha1(RELEASE), (K,), (b"me",), by_sha=True)) == [
+        ScriptReply(b":0\r\n")
     ]
 
 
@@ -196,9 +196,9 @@ def test_the_script_that_was_used_longest_ago_goes_first() -> None:
     replica = Replica()
     sources = [b"return %d" % at for at in range(limits.SCRIPTS_MAX)]
     for source in sources:
-        replica.apply(LoadScript(source))
-    replica.apply(Evaluate(script_sha1(sources[0]), by_sha=True))
-    replica.apply(LoadScript(b"return 'one more'"))
+        replica.apply(ScriptLoad(source))
+    replica.apply(Eval(script_sha1(sources[0]), by_sha=True))
+    replica.apply(ScriptLoad(b"return 'one more'"))
     known = [script_sha1(source) in replica.table.scripts for source in sources[:3]]
     assert known == [True, False, True]
 
@@ -206,7 +206,7 @@ def test_the_script_that_was_used_longest_ago_goes_first() -> None:
 def test_a_snapshot_has_the_scripts_and_their_order() -> None:
     replica = Replica()
     for source in (b"return 1", b"return 2", RELEASE):
-        replica.apply(LoadScript(source))
+        replica.apply(ScriptLoad(source))
     replica.run(b"return 1")
     again = restore(iter(chunks(replica.table)))
     assert again.scripts.sources() == [b"return 2", RELEASE, b"return 1"]
@@ -215,10 +215,10 @@ def test_a_snapshot_has_the_scripts_and_their_order() -> None:
 
 def test_the_scripts_of_one_entry_have_a_budget_together() -> None:
     replica, twin = Replica(), Replica()
-    entry = [Evaluate(b"while true do end", (K,))] * 28
+    entry = [Eval(b"while true do end", (K,))] * 28
     outcomes = replica.apply(*entry)
     assert outcomes == twin.apply(*entry)
-    assert isinstance(outcomes[0], Scripted)
+    assert isinstance(outcomes[0], ScriptReply)
     assert isinstance(outcomes[-1], Busy)
     assert sum(isinstance(each, Busy) for each in outcomes) == 3
     assert replica.run(b"return 1") == b":1\r\n"
@@ -270,6 +270,6 @@ def test_lines_are_counted_from_the_first_one() -> None:
 
 def test_compiling_takes_steps_of_the_entry() -> None:
     """Also of what is refused: whoever sends such scripts without end holds nobody up for long."""
-    wrong = [Evaluate(b"return (%d" % at, (K,)) for at in range(25)]
+    wrong = [Eval(b"return (%d" % at, (K,)) for at in range(25)]
     outcomes = Replica().apply(*wrong)
     assert [isinstance(each, Busy) for each in outcomes] == [False] * 20 + [True] * 5

@@ -19,7 +19,7 @@ def chunks_of(table: LockTable) -> list[bytes]:
     copy = restore(iter(chunks))
     copy.check()
     assert list(copy.locks) == list(table.locks)
-    assert copy.means.means == table.means.means
+    assert copy.hold_times.by_lock == table.hold_times.by_lock
     return chunks
 
 
@@ -45,7 +45,7 @@ def test_a_hash_slot_with_everything() -> None:
 def test_long_names_that_only_the_means_have() -> None:
     table = LockTable()
     for key in range(500):
-        table.means.means[lock_name(0, b"%d" % key + b"x" * 1000)] = key
+        table.hold_times.by_lock[lock_name(0, b"%d" % key + b"x" * 1000)] = key
     assert max(map(len, chunks_of(table))) < LONG
 
 

@@ -6,19 +6,19 @@ import pytest
 
 from resplock import levels, limits
 from resplock.operations import (
-    AddMembers,
     Answer,
     Busy,
-    Evaluate,
-    GetSorted,
-    Look,
+    Eval,
+    HSet,
+    ListPush,
+    LoggedQuery,
     Operation,
-    PushItems,
-    Refused,
-    Scripted,
-    SetFields,
+    Rejected,
+    SAdd,
+    ScriptReply,
     SetString,
-    SortElements,
+    Sort,
+    SortRo,
     Values,
 )
 from resplock.state.table import LockTable
@@ -46,50 +46,50 @@ def log() -> Log:
     return Log()
 
 
-def sort(by: bytes | None = None, *gets: bytes) -> SortElements:
-    return SortElements(GetSorted(A, by, gets))
+def sort(by: bytes | None = None, *gets: bytes) -> Sort:
+    return Sort(SortRo(A, by, gets))
 
 
 def test_texts_sort_by_their_values_and_equal_ones_keep_their_order(log: Log) -> None:
-    log.run(PushItems(A, (b"x", b"y", b"z", b"none")))
+    log.run(ListPush(A, (b"x", b"y", b"z", b"none")))
     for member, value in {b"x": b"b", b"y": b"", b"z": b"b"}.items():
-        log.run(SetFields(lock_name(0, b"h_" + member), (b"f", value)))
-    by_text = GetSorted(A, b"h_*->f", as_text=True)
-    assert log.run(Look(by_text)) == [Values((b"none", b"y", b"x", b"z"))]
+        log.run(HSet(lock_name(0, b"h_" + member), (b"f", value)))
+    by_text = SortRo(A, b"h_*->f", is_alpha=True)
+    assert log.run(LoggedQuery(by_text)) == [Values((b"none", b"y", b"x", b"z"))]
 
 
 def test_a_value_counts_until_it_expires(log: Log, monkeypatch: pytest.MonkeyPatch) -> None:
     """Also when so much expires at once that the entry does not come to it."""
-    log.run(PushItems(A, (b"1", b"2")), SetString(lock_name(0, b"w_1"), b"9", 100))
+    log.run(ListPush(A, (b"1", b"2")), SetString(lock_name(0, b"w_1"), b"9", 100))
     assert log.run(sort(b"w_*"), at_ms=100) == [Values((b"2", b"1"))]
-    monkeypatch.setattr(limits, "ENDS_PER_ENTRY", 0)
+    monkeypatch.setattr(limits, "EXPIRATIONS_PER_ENTRY", 0)
     assert log.run(sort(b"w_*", b"w_*"), at_ms=101) == [Values((None, None))]
 
 
 def test_its_work_is_bounded(log: Log) -> None:
     members = tuple([b"%d" % number for number in range(limits.ELEMENTS_MAX)])
-    log.run(AddMembers(A, members))
+    log.run(SAdd(A, members))
     assert isinstance(log.run(sort(b"w_*", b"w_*"))[0], Values)
     for too_much in (sort(b"h_*->f", b"#"), sort(None, b"#", b"#", b"#")):
-        assert isinstance(log.run(too_much)[0], Refused)
+        assert isinstance(log.run(too_much)[0], Rejected)
     assert isinstance(log.run(*[sort(b"w_*", b"w_*")] * 3)[2], Busy), "for the next entry"
     again = b"for i = 1, 9 do local r = redis.pcall('sort', KEYS[1]) if r.err then return r end end"
-    (answer,) = log.run(Evaluate(again, (A,)))
-    assert isinstance(answer, Scripted)
+    (answer,) = log.run(Eval(again, (A,)))
+    assert isinstance(answer, ScriptReply)
     assert answer.resp2.startswith(b"-ERR the script takes more than 200000 steps")
 
 
 def test_values_are_bounded_together(log: Log) -> None:
     long = b"x" * limits.ARGUMENT_BYTES_MAX
-    log.run(SetString(lock_name(0, b"w_1"), long), PushItems(A, (b"1",) * 17))
-    assert isinstance(log.run(sort(None, b"w_*"))[0], Refused)
-    assert isinstance(log.run(SortElements(GetSorted(A, None, (b"w_*",)), A))[0], Refused)
+    log.run(SetString(lock_name(0, b"w_1"), long), ListPush(A, (b"1",) * 17))
+    assert isinstance(log.run(sort(None, b"w_*"))[0], Rejected)
+    assert isinstance(log.run(Sort(SortRo(A, None, (b"w_*",)), A))[0], Rejected)
     assert log.run(sort()) == [Values((b"1",) * 17)]
 
 
 def test_scripts_learn_it_with_the_feature_level() -> None:
-    call = Evaluate(b"return redis.call('sort', KEYS[1])", (A,))
+    call = Eval(b"return redis.call('sort', KEYS[1])", (A,))
     (before,) = Log(levels.FIRST).run(call)
-    assert isinstance(before, Scripted)
+    assert isinstance(before, ScriptReply)
     assert b"no SORT, see docs/reference.md" in before.resp2
-    assert Log().run(call) == [Scripted(b"*0\r\n")]
+    assert Log().run(call) == [ScriptReply(b"*0\r\n")]

@@ -11,26 +11,26 @@ from resplock.operations import (
     KEEP_TTL,
     Append,
     Copy,
-    Delete,
-    DeleteAll,
-    DeleteIf,
-    Ended,
-    Evaluate,
+    Del,
+    DelEx,
+    DelMany,
+    Eval,
     Expire,
-    FlushScripts,
-    GetDelete,
-    GetExpire,
-    Increment,
-    IncrementDecimal,
-    LoadScript,
+    GetDel,
+    GetEx,
+    IncrBy,
+    IncrByFloat,
+    MSet,
     Operation,
-    Overwrite,
     Persist,
     Rename,
     Restore,
-    SetAll,
+    ScriptFlush,
+    ScriptLoad,
     SetIf,
+    SetRange,
     SetString,
+    WaitEnded,
 )
 from resplock.script import script_sha1
 from tests.state.string_model import EXTEND, MEANINGS, RELEASE, TAKE
@@ -42,7 +42,7 @@ DATABASE = [name for name in NAMES if name[0] == 0]
 class StringChance(Chance):
     """Random commands, most of which know keys and values."""
 
-    def command(self, untold: list[Ended]) -> Operation:
+    def command(self, untold: list[WaitEnded]) -> Operation:
         pick = self.rng.choice
         name, value, ttl = pick(self.names), pick(self.owners), pick(TTLS)
         at = pick([0, 0, 0, self.rng.randint(1, 100_000)])
@@ -55,29 +55,29 @@ class StringChance(Chance):
                 ttl = pick([KEEP_TTL, ttl])
                 return SetString(name, value, 0 if at else ttl, condition, at, gives_old, counts)
             case 17 | 18:
-                return Delete(name)
+                return Del(name)
             case 19:
-                return pick([DeleteAll((name, pick(self.names))), Persist(name)])
+                return pick([DelMany((name, pick(self.names))), Persist(name)])
             case 20:
                 wanted = SetIf(
                     name, value, pick(self.owners), pick([True, False]), 0 if at else ttl, at
                 )
-                return pick([DeleteIf(name, value, pick([True, True, False])), wanted])
+                return pick([DelEx(name, value, pick([True, True, False])), wanted])
             case 21:
-                moves = GetExpire(name, pick([KEEP_TTL, ttl]), at, pick(["", "", "no time"]))
-                return pick([GetDelete(name), moves])
+                moves = GetEx(name, pick([KEEP_TTL, ttl]), at, pick(["", "", "no time"]))
+                return pick([GetDel(name), moves])
             case 22 | 23:
                 condition = pick([(), ("NX",), ("XX",), ("GT",), ("LT",), ("GT", "XX")])
                 ms, is_unix = (at, True) if at else (pick([-5, *TTLS]), False)
                 return Expire(name, ms, is_unix, condition)
             case 24:
-                return pick([FlushScripts(), LoadScript(pick(list(MEANINGS)))])
+                return pick([ScriptFlush(), ScriptLoad(pick(list(MEANINGS)))])
             case 25:
                 values = pick([(b"7", value), (value, value)])
                 names = tuple(self.rng.sample(NAMES, 2))
-                return pick([Increment(name, -3), Append(name, b"1"), SetAll(names, values, True)])
+                return pick([IncrBy(name, -3), Append(name, b"1"), MSet(names, values, True)])
             case 26:
-                return SetAll((name,), (b"12",))
+                return MSet((name,), (b"12",))
             case 27 | 28:
                 names = (name, pick(self.names))
                 same = names[0] == names[1]
@@ -85,7 +85,7 @@ class StringChance(Chance):
                 return Rename(names, pick([True, False])) if same else pick([copy, Rename(names)])
             case 29:
                 restored = Restore(name, value, 0 if at else ttl, at, pick([True, False]))
-                return pick([restored, IncrementDecimal(name, b"-1.25"), Overwrite(name, 2, b"5")])
+                return pick([restored, IncrByFloat(name, b"-1.25"), SetRange(name, 2, b"5")])
             case _:
                 return self.script()
 
@@ -99,7 +99,7 @@ class StringChance(Chance):
             arguments.append(b"%d" % self.rng.choice(TTLS if source == EXTEND else TTLS[1:]))
         by_sha = self.rng.random() < 0.5
         script = script_sha1(source) if by_sha else source
-        return Evaluate(script, tuple(names), tuple(arguments), by_sha)
+        return Eval(script, tuple(names), tuple(arguments), by_sha)
 
 
 @pytest.mark.parametrize("level", [levels.FIRST, levels.RELEASE_0_4, levels.NEWEST])

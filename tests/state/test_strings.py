@@ -10,23 +10,23 @@ from msgspec.structs import replace
 from resplock.errors import CommandError
 from resplock.limits import (
     ARGUMENT_BYTES_MAX,
-    COMPARED_MAX,
     EXPIRY_MS_MAX,
     KEYS_PER_ENTRY,
+    LCS_CELLS_MAX,
     VALUES_BYTES_MAX,
 )
 from resplock.operations import (
     Acquire,
     AcquireAll,
+    AcquireOptions,
     Append,
     Blocked,
     Bulk,
     Busy,
     ClientId,
-    DeleteAll,
+    DelMany,
     Disconnect,
     Done,
-    Ended,
     Expire,
     GetLock,
     GetString,
@@ -34,24 +34,24 @@ from resplock.operations import (
     Held,
     KeepAlive,
     LockInfo,
+    MSet,
     Number,
     Operation,
-    Options,
-    Overwrite,
     Query,
-    Refused,
+    Rejected,
     Release,
     Renew,
     Restore,
-    SetAll,
+    SetRange,
     SetString,
     SetUnixOffset,
     Status,
     Unblocked,
     Values,
+    WaitEnded,
     WrongType,
 )
-from resplock.redis.payloads import STRING, unseal
+from resplock.redis.payloads import STRING, decode_payload
 from resplock.redis.strings import GRAMMARS
 from resplock.state import queries, snapshots
 from resplock.state.records import Hold
@@ -72,11 +72,11 @@ class Strings:
 
     def __init__(self) -> None:
         self.table = LockTable()
-        self.table.keeps_events = True
+        self.table.collects_events = True
         self.index = 1
         self.now_ms = 1_000
         self.events: list[tuple[str, bytes, bytes]] = []
-        self.ended: list[Ended] = []
+        self.ended: list[WaitEnded] = []
         self.apply(SetUnixOffset(UNIX_OFFSET_MS))
 
     def apply(self, operation: Operation) -> Any:
@@ -84,7 +84,7 @@ class Strings:
         self.index += 1
         told = self.table.take_events()
         self.events += [(event.kind, event.owner, event.reason) for event in told]
-        self.ended += self.table.take_ended()
+        self.ended += self.table.take_ended_waits()
         self.table.check()
         return outcome
 
@@ -93,7 +93,7 @@ class Strings:
         words = text.encode().split()
         bound = GRAMMARS[words[0]].bind(words, 0)
         if isinstance(bound, Query):
-            return queries.answer(self.table, bound, self.now_ms)
+            return queries.evaluate(self.table, bound, self.now_ms)
         return self.apply(bound)
 
     def hold(self, name: LockName = K) -> Hold:
@@ -102,7 +102,7 @@ class Strings:
         return lock.holds[0]
 
     def wait(self, owner: bytes, name: LockName = K, priority: int = 0) -> int:
-        options = Options(wait_ms=60_000, priority=priority, client=CLIENT)
+        options = AcquireOptions(wait_ms=60_000, priority=priority, client=CLIENT)
         outcome = self.apply(Acquire(name, owner, options=options))
         assert isinstance(outcome, Blocked)
         return outcome.ticket
@@ -174,7 +174,7 @@ def test_set_nx_on_a_held_key_is_refused_also_when_the_value_is_equal(run: Strin
     assert run.table.totals.refusals == 3
 
 
-REPEATABLE = SetString(K, b"me", 500, "NX", is_repeatable=True)
+REPEATABLE = SetString(K, b"me", 500, "NX", is_retry_safe=True)
 
 
 def test_a_try_that_may_be_repeated_is_answered_as_the_first_one(run: Strings) -> None:
@@ -185,8 +185,8 @@ def test_a_try_that_may_be_repeated_is_answered_as_the_first_one(run: Strings) -
     assert (run.hold().version, run("PTTL k")) == (version, Number(500))
     assert run.apply(replace(REPEATABLE, ttl_ms=70)) == Done()
     assert run("PTTL k") == Number(500), "it is never shortened"
-    assert run.apply(replace(REPEATABLE, gives_old=True)) == NOTHING
-    assert run.apply(replace(REPEATABLE, counts=True)) == YES
+    assert run.apply(replace(REPEATABLE, returns_old_value=True)) == NOTHING
+    assert run.apply(replace(REPEATABLE, returns_count=True)) == YES
     assert run.apply(replace(REPEATABLE, ttl_ms=0)) == Done()
     assert (run.hold().version, run("PTTL k")) == (version, Number(-1))
     assert run.apply(REPEATABLE) == Done()
@@ -200,7 +200,7 @@ def test_another_value_is_another_request(run: Strings) -> None:
     assert run.apply(REPEATABLE) == NOTHING
     assert run.hold() is before
     run("DEL k")
-    run.apply(Acquire(K, b"me", options=Options(shared=True)))
+    run.apply(Acquire(K, b"me", options=AcquireOptions(shared=True)))
     assert run.apply(REPEATABLE) == NOTHING
 
 
@@ -260,7 +260,7 @@ def test_what_changes_no_value_is_no_grant(run: Strings) -> None:
 
 
 def test_numbers_have_64_bits(run: Strings) -> None:
-    overflow = Refused("increment or decrement would overflow")
+    overflow = Rejected("increment or decrement would overflow")
     run("SET k 9223372036854775806")
     assert run("INCR k") == Number(2**63 - 1)
     before = run.hold()
@@ -275,7 +275,7 @@ def test_numbers_have_64_bits(run: Strings) -> None:
 def test_what_is_no_number_is_not_counted(run: Strings, value: str) -> None:
     run.apply(SetString(K, value.encode()))
     before = run.hold()
-    assert run("INCR k") == Refused("value is not an integer or out of range")
+    assert run("INCR k") == Rejected("value is not an integer or out of range")
     assert run.hold() is before
 
 
@@ -313,11 +313,11 @@ def test_decimals_are_added_exactly(run: Strings, value: str, by: str, total: st
 def test_a_sum_of_decimals_is_finite(run: Strings) -> None:
     run("SET k 9e400")
     before = run.hold()
-    assert run("INCRBYFLOAT k 9e400") == Refused("increment would produce NaN or Infinity")
+    assert run("INCRBYFLOAT k 9e400") == Rejected("increment would produce NaN or Infinity")
     run.apply(SetString(L, b"me"))
-    assert run("INCRBYFLOAT l 1") == Refused("value is not a valid float")
+    assert run("INCRBYFLOAT l 1") == Rejected("value is not a valid float")
     run.apply(SetString(L, b"0" * 512))
-    assert run("INCRBYFLOAT l 1") == Refused("value is not a valid float")
+    assert run("INCRBYFLOAT l 1") == Rejected("value is not a valid float")
     assert run.hold() is before
 
 
@@ -329,16 +329,16 @@ def test_what_is_written_over_a_value_is_a_new_grant_with_the_same_end(run: Stri
     assert run("SETRANGE k 4 you") == Number(7)
     assert run("GET k") == Bulk(b"me\0\0you")
     assert (run.hold().version, run("PTTL k")) == (run.index - 1, Number(500))
-    assert run.apply(Overwrite(L, 9, b"")) == Number(0)
+    assert run.apply(SetRange(L, 9, b"")) == Number(0)
     assert run("EXISTS l") == NO
     assert run(f"SETRANGE k {ARGUMENT_BYTES_MAX - 1} v") == Number(ARGUMENT_BYTES_MAX)
-    too_long = Refused("string exceeds maximum allowed size (proto-max-bulk-len)")
+    too_long = Rejected("string exceeds maximum allowed size (proto-max-bulk-len)")
     assert run(f"SETRANGE k {ARGUMENT_BYTES_MAX} v") == too_long
 
 
 def test_values_that_would_take_long_to_compare_are_not(run: Strings) -> None:
     run.apply(SetString(K, b"v" * 256))
-    run.apply(SetString(L, b"v" * (COMPARED_MAX // 256)))
+    run.apply(SetString(L, b"v" * (LCS_CELLS_MAX // 256)))
     assert run("LCS k l LEN") == Number(256)
     run("APPEND l v")
     with pytest.raises(CommandError, match="may multiply to 65536"):
@@ -349,7 +349,7 @@ def test_a_value_does_not_grow_beyond_its_bound(run: Strings) -> None:
     run.apply(SetString(K, b"v" * (ARGUMENT_BYTES_MAX - 1)))
     assert run("APPEND k v") == Number(ARGUMENT_BYTES_MAX)
     before = run.hold()
-    assert run("APPEND k v") == Refused("string exceeds maximum allowed size (proto-max-bulk-len)")
+    assert run("APPEND k v") == Rejected("string exceeds maximum allowed size (proto-max-bulk-len)")
     assert run.hold() is before
 
 
@@ -413,7 +413,7 @@ def test_who_waits_for_the_old_name_is_next_and_who_waits_for_the_new_one_waits_
 
 def test_who_waits_for_both_names_is_not_granted_one_and_loses_it(run: Strings) -> None:
     run("SET k me")
-    run.apply(AcquireAll((K, L), b"you", options=Options(wait_ms=60_000, client=CLIENT)))
+    run.apply(AcquireAll((K, L), b"you", options=AcquireOptions(wait_ms=60_000, client=CLIENT)))
     assert run("RENAME k l") == Done()
     assert run("MGET k l") == Values((None, b"me"))
     assert run.ended == []
@@ -436,7 +436,7 @@ def test_a_name_that_has_to_be_free_passes_nobody_who_waits(run: Strings, comman
     run("SET k me")
     run("SET a you")
     names = (LockName(b"\0a"), LockName(b"\1k") if command == "MOVE k 1" else L)
-    run.apply(AcquireAll(names, b"he", options=Options(wait_ms=60_000, client=CLIENT)))
+    run.apply(AcquireAll(names, b"he", options=AcquireOptions(wait_ms=60_000, client=CLIENT)))
     assert run(command) == NO
     assert run("GET k") == Bulk(b"me")
     run("DEL a")
@@ -452,7 +452,7 @@ def test_a_key_is_moved_to_another_database(run: Strings) -> None:
 
 
 def test_another_name_is_given_to_a_value_and_its_end_and_to_nothing_else(run: Strings) -> None:
-    options = Options(on_close=True, delay_ms=900, client=CLIENT)
+    options = AcquireOptions(on_close=True, delay_ms=900, client=CLIENT)
     run.apply(Acquire(K, b"me", 500, metadata=((b"host", b"h"),), options=options))
     run("RENAME k l")
     assert (run.hold(L).metadata, run.hold(L).terms) == ((), None)
@@ -462,7 +462,7 @@ def test_another_name_is_given_to_a_value_and_its_end_and_to_nothing_else(run: S
 
 
 def test_locks_of_several_holders_are_not_renamed_nor_replaced(run: Strings) -> None:
-    run.apply(Acquire(K, b"me", options=Options(shared=True)))
+    run.apply(Acquire(K, b"me", options=AcquireOptions(shared=True)))
     run("SET l you")
     for command in ("RENAME k l", "RENAMENX k x", "RENAME l k", "COPY l k REPLACE", "MOVE k 1"):
         assert run(command) == WrongType()
@@ -473,7 +473,7 @@ def test_locks_of_several_holders_are_not_renamed_nor_replaced(run: Strings) -> 
 def test_a_key_that_is_not_there_has_no_other_name(run: Strings) -> None:
     run("SET k me PX 10")
     run.now_ms += 10
-    assert run("RENAME k l") == run("RENAMENX k l") == run("RENAME k k") == Refused("no such key")
+    assert run("RENAME k l") == run("RENAMENX k l") == run("RENAME k k") == Rejected("no such key")
     assert run("COPY k l") == run("MOVE k 1") == NO
     run("SET k me")
     before = run.hold()
@@ -484,11 +484,11 @@ def test_a_key_that_is_not_there_has_no_other_name(run: Strings) -> None:
 def test_a_restored_key_is_set_with_its_end(run: Strings) -> None:
     run("SET k me")
     dumped = run("DUMP k").value
-    [value] = unseal(STRING, dumped)
+    [value] = decode_payload(STRING, dumped)
     assert run("DUMP l") == NOTHING
     assert run.apply(Restore(L, value, 500)) == Done()
     assert (run("GET l"), run("PTTL l")) == (Bulk(b"me"), Number(500))
-    exists = Refused("Target key name already exists.", "BUSYKEY")
+    exists = Rejected("Target key name already exists.", "BUSYKEY")
     assert run.apply(Restore(L, value)) == exists
     at_ms = UNIX_OFFSET_MS + run.now_ms + 70
     assert run.apply(Restore(L, b"you", 0, at_ms, replaces=True)) == Done()
@@ -520,7 +520,7 @@ def test_msetnx_sets_all_or_none(run: Strings) -> None:
 def test_msetnx_passes_nobody_who_waits(run: Strings) -> None:
     """The first in line waits for two locks, of which one is free."""
     run("SET l me")
-    run.apply(AcquireAll((K, L), b"you", options=Options(wait_ms=60_000, client=CLIENT)))
+    run.apply(AcquireAll((K, L), b"you", options=AcquireOptions(wait_ms=60_000, client=CLIENT)))
     assert run("MSETNX a he k he") == NO
     assert run("EXISTS a k") == NO
 
@@ -533,8 +533,8 @@ def test_msetnx_sees_no_overdue_hold(run: Strings) -> None:
 
 def test_one_entry_touches_so_many_keys_at_most(run: Strings) -> None:
     names = tuple(LockName(b"\0%d" % number) for number in range(KEYS_PER_ENTRY // 4))
-    full = [SetAll(names, (b"v",) * len(names)), DeleteAll(names)] * 2
-    refused = [SetAll((K,), (b"v",)), SetAll((K,), (b"v",), if_absent=True), DeleteAll((K,))]
+    full = [MSet(names, (b"v",) * len(names)), DelMany(names)] * 2
+    refused = [MSet((K,), (b"v",)), MSet((K,), (b"v",), if_absent=True), DelMany((K,))]
     outcomes = run.table.apply(run.index, run.now_ms, [*full, *refused])
     run.index += len(outcomes)
     assert outcomes[:4] == [Done(), Number(len(names))] * 2
@@ -574,7 +574,7 @@ def test_no_end_is_later_than_integers_go(run: Strings, offset_ms: int, renewal:
     run.now_ms += 1_000
     run.apply(renewal)
     assert run("PEXPIRETIME k").value <= 2**63 - 1
-    info = queries.answer(run.table, GetLock(K), run.now_ms)
+    info = queries.evaluate(run.table, GetLock(K), run.now_ms)
     assert isinstance(info, LockInfo)
     assert info.expires_at <= 2**63 - 1
     assert image(snapshots.restore(iter(image(run.table)))) == image(run.table)
@@ -641,8 +641,8 @@ def test_getex_changes_the_end_and_nothing_else(run: Strings) -> None:
 def test_getex_judges_the_time_when_there_is_a_value(run: Strings) -> None:
     assert run("GETEX k EX 0") == run("GETEX k EX x") == NOTHING
     run("SET k me PX 100")
-    assert run("GETEX k EX 0") == Refused("invalid expire time in 'getex' command")
-    assert run("GETEX k EX x") == Refused("value is not an integer or out of range")
+    assert run("GETEX k EX 0") == Rejected("invalid expire time in 'getex' command")
+    assert run("GETEX k EX x") == Rejected("value is not an integer or out of range")
     assert run("PTTL k") == Number(100)
 
 
@@ -702,7 +702,7 @@ def test_who_sets_the_key_to_a_waiter_ends_its_wait(run: Strings) -> None:
 def test_who_takes_a_free_lock_by_set_grants_it_to_nobody_behind_his_place(run: Strings) -> None:
     """His place gone, the next would be granted the lock, and lose it, in the same command."""
     run("SET l me")
-    run.apply(AcquireAll((K, L), b"you", options=Options(wait_ms=60_000, client=CLIENT)))
+    run.apply(AcquireAll((K, L), b"you", options=AcquireOptions(wait_ms=60_000, client=CLIENT)))
     run.wait(b"third")
     run.wait(b"fourth", L)
     run.events.clear()
@@ -721,7 +721,7 @@ def test_who_takes_a_free_lock_by_set_grants_it_to_nobody_behind_his_place(run: 
 def test_set_nx_passes_nobody_who_waits(run: Strings) -> None:
     """The first in line waits for two locks, of which one is free."""
     run("SET l me")
-    both = AcquireAll((K, L), b"you", options=Options(wait_ms=60_000, client=CLIENT))
+    both = AcquireAll((K, L), b"you", options=AcquireOptions(wait_ms=60_000, client=CLIENT))
     assert isinstance(run.apply(both), Blocked)
     assert run("EXISTS k") == NO
     assert run("SET k he NX") == NOTHING
@@ -731,7 +731,7 @@ def test_set_nx_passes_nobody_who_waits(run: Strings) -> None:
 
 def test_set_without_nx_takes_a_lock_that_others_wait_for(run: Strings) -> None:
     run("SET l me")
-    run.apply(AcquireAll((K, L), b"you", options=Options(wait_ms=60_000, client=CLIENT)))
+    run.apply(AcquireAll((K, L), b"you", options=AcquireOptions(wait_ms=60_000, client=CLIENT)))
     assert run("SET k he") == Done()
     run("DEL l")
     assert run("GET l") == NOTHING
@@ -740,7 +740,7 @@ def test_set_without_nx_takes_a_lock_that_others_wait_for(run: Strings) -> None:
 
 
 def test_a_delay_keeps_the_lock_from_tries_after_a_delete(run: Strings) -> None:
-    run.apply(Acquire(K, b"me", options=Options(delay_ms=500)))
+    run.apply(Acquire(K, b"me", options=AcquireOptions(delay_ms=500)))
     run("DEL k")
     assert run("SET k you NX") == NOTHING
     run.now_ms += 500
@@ -748,7 +748,7 @@ def test_a_delay_keeps_the_lock_from_tries_after_a_delete(run: Strings) -> None:
 
 
 def test_who_knows_the_value_releases_without_a_delay(run: Strings) -> None:
-    run.apply(Acquire(K, b"me", options=Options(delay_ms=500)))
+    run.apply(Acquire(K, b"me", options=AcquireOptions(delay_ms=500)))
     run("DELIFEQ k me")
     assert run("SET k you NX") == Done()
 
@@ -758,8 +758,10 @@ def test_who_knows_the_value_releases_without_a_delay(run: Strings) -> None:
 WRONG = ["GET", "STRLEN", "GETDEL", "GETEX", "PERSIST", "INCR", "DECR"]
 
 
-@pytest.mark.parametrize("options", [Options(shared=True), Options(limit=2)])
-def test_locks_that_may_have_several_holders_have_no_value(run: Strings, options: Options) -> None:
+@pytest.mark.parametrize("options", [AcquireOptions(shared=True), AcquireOptions(limit=2)])
+def test_locks_that_may_have_several_holders_have_no_value(
+    run: Strings, options: AcquireOptions
+) -> None:
     run.apply(Acquire(K, b"me", 500, options=options))
     run.apply(Acquire(K, b"you", 700, options=options))
     wrong = [f"{command} k" for command in WRONG]
@@ -782,24 +784,24 @@ def test_locks_that_may_have_several_holders_have_no_value(run: Strings, options
 
 
 def test_the_ttl_of_several_holds_is_that_of_the_last(run: Strings) -> None:
-    run.apply(Acquire(K, b"me", 500, options=Options(shared=True)))
-    run.apply(Acquire(K, b"you", 0, options=Options(shared=True)))
+    run.apply(Acquire(K, b"me", 500, options=AcquireOptions(shared=True)))
+    run.apply(Acquire(K, b"you", 0, options=AcquireOptions(shared=True)))
     assert run("PTTL k") == Number(-1)
 
 
 def test_a_reentrant_hold_is_deleted_whole(run: Strings) -> None:
     for _ in range(2):
-        run.apply(Acquire(K, b"me", options=Options(reentrant=True)))
+        run.apply(Acquire(K, b"me", options=AcquireOptions(reentrant=True)))
     assert run("DELIFEQ k me") == YES
     assert run("EXISTS k") == NO
 
 
 def test_a_hold_that_goes_with_its_client_still_does_after_set(run: Strings) -> None:
-    run.apply(Acquire(K, b"me", options=Options(on_close=True, client=CLIENT)))
+    run.apply(Acquire(K, b"me", options=AcquireOptions(on_close=True, client=CLIENT)))
     run("SET k me")
-    assert run.table.tied.members_of(CLIENT) == [(K, b"me")]
+    assert run.table.on_close_holds.sorted_members(CLIENT) == [(K, b"me")]
     run("SET k you")
-    assert run.table.tied.members_of(CLIENT) == []
+    assert run.table.on_close_holds.sorted_members(CLIENT) == []
 
 
 def test_what_was_set_can_be_released(run: Strings) -> None:

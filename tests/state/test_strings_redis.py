@@ -17,7 +17,7 @@ import pytest
 from resplock.errors import CommandError
 from resplock.operations import Query, SetUnixOffset
 from resplock.redis.strings import GRAMMARS
-from resplock.resp.binder import Call
+from resplock.resp.binder import LocalCall
 from resplock.resp.commands import find
 from resplock.resp.replies import encode_error, encode_result
 from resplock.state import queries
@@ -55,12 +55,12 @@ class Ours:
         try:
             argv = [word.encode() for word in words]
             bound = find(argv).bind(argv, 0)
-            assert not isinstance(bound, Call)
+            assert not isinstance(bound, LocalCall)
         except CommandError as error:
             return parsed(encode_error(error))
         if isinstance(bound, Query):
             self.table.apply(self.index, now_ms, [])
-            return parsed(encode_result(queries.answer(self.table, bound, now_ms), 2))
+            return parsed(encode_result(queries.evaluate(self.table, bound, now_ms), 2))
         (outcome,) = self.table.apply(self.index, now_ms, [bound])
         return parsed(encode_result(outcome, 2))
 

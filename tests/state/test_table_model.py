@@ -15,34 +15,34 @@ from resplock.operations import (
     KEEP_TTL,
     Acquire,
     AcquireAll,
+    AcquireOptions,
     Break,
     Cancel,
     ClientId,
     Disconnect,
-    Execute,
+    Exec,
+    ExpireOverdue,
     Held,
     KeepAlive,
     NodeGone,
     Operation,
-    Options,
     Release,
     Renew,
+    RevokeUndelivered,
     SetString,
-    Settle,
     Unblock,
-    Undelivered,
     Watch,
     Watched,
     decode_batch,
     encode_batch,
 )
 from resplock.state import snapshots
-from resplock.state.dry_run import DryRun, is_try, looks_refused
-from resplock.state.ledger import Ledger
-from resplock.state.records import Head
+from resplock.state.dry_run import DryRun, is_dry_run_candidate, is_likely_rejected
+from resplock.state.records import SnapshotHeader
 from resplock.state.snapshots import TableSnapshot
+from resplock.state.store import Store
 from resplock.state.table import LockTable
-from resplock.types import NodeId, StampMs
+from resplock.types import NodeId, TimestampMs
 from tests.state.twin import CLIENTS, NAMES, OWNERS, STEPS, Chance, Twin, compare, image
 
 A, B = NAMES[0], NAMES[2]
@@ -66,10 +66,12 @@ waiting = {
 }
 options = st.one_of(
     st.none(),
-    st.builds(Options, **waiting),
-    st.builds(Options, **waiting, shared=st.just(True)),
-    st.builds(Options, **waiting, limit=st.sampled_from([1, 2, 3]), permits=st.integers(1, 3)),
-    st.builds(Options, **waiting, reentrant=st.just(True)),
+    st.builds(AcquireOptions, **waiting),
+    st.builds(AcquireOptions, **waiting, shared=st.just(True)),
+    st.builds(
+        AcquireOptions, **waiting, limit=st.sampled_from([1, 2, 3]), permits=st.integers(1, 3)
+    ),
+    st.builds(AcquireOptions, **waiting, reentrant=st.just(True)),
 )
 operations = st.one_of(
     st.builds(Acquire, names, owners, ttls, requests, metadata, options),
@@ -80,7 +82,7 @@ operations = st.one_of(
         ttls,
         requests,
         metadata,
-        st.builds(Options, **waiting),
+        st.builds(AcquireOptions, **waiting),
     ),
     st.builds(Release, names, owners, versions),
     st.builds(Renew, names, owners, versions, renewals),
@@ -91,16 +93,18 @@ operations = st.one_of(
         st.lists(st.tuples(names, st.integers(1, 40)), max_size=2).map(tuple),
     ),
     st.builds(Break, names, versions),
-    st.builds(Settle, st.lists(names, max_size=2).map(tuple)),
+    st.builds(ExpireOverdue, st.lists(names, max_size=2).map(tuple)),
     st.builds(Cancel, names, owners),
     st.builds(Disconnect, st.lists(clients, min_size=1, max_size=2).map(tuple)),
     st.builds(NodeGone, st.sampled_from([NodeId("n"), NodeId("m")]), st.integers(0, 2)),
     st.builds(Unblock, clients, st.booleans()),
-    st.builds(Undelivered, names.map(lambda name: (name,)), owners, st.integers(1, 40), requests),
+    st.builds(
+        RevokeUndelivered, names.map(lambda name: (name,)), owners, st.integers(1, 40), requests
+    ),
 )
 entries = st.lists(
     st.tuples(
-        st.sampled_from([0, 1, 3, 60, 900, limits.WAITER_GRACE_MS, limits.REQUEST_REMEMBERED_MS]),
+        st.sampled_from([0, 1, 3, 60, 900, limits.WAITER_GRACE_MS, limits.REPLY_CACHE_TTL_MS]),
         st.lists(operations, max_size=5),
     ),
     max_size=25,
@@ -147,7 +151,7 @@ def test_the_oldest_answer_is_forgotten_first(monkeypatch: pytest.MonkeyPatch, s
 def test_a_grant_that_ends_as_it_is_made_takes_its_turn() -> None:
     """Nobody came back for the place: its locks go on in the order of their names."""
     first, second = NAMES[0], NAMES[2]
-    lines = [Options(wait_ms=60_000, client=client) for client in CLIENTS[:3]]
+    lines = [AcquireOptions(wait_ms=60_000, client=client) for client in CLIENTS[:3]]
     twin = Twin()
     twin.step(
         0,
@@ -188,21 +192,21 @@ def _compare_trials(table: LockTable, run: Entries) -> None:
         index += 1
         for operation in commands:
             before = image(table)
-            trial.begin(StampMs(stamp))
-            tried = trial.answer(operation)
+            trial.start_entry(TimestampMs(stamp))
+            tried = trial.try_apply(operation)
             assert image(table) == before
-            looked = looks_refused(table, operation)
+            looked = is_likely_rejected(table, operation)
             [outcome] = table.apply(index, stamp, [operation])
             index += 1
             if tried is not None:
                 assert tried == outcome
                 assert _without_totals(image(table)) == _without_totals(before)
             elif looked and isinstance(outcome, Held):
-                assert not is_try(operation) or table.end_due(stamp)
+                assert not is_dry_run_candidate(operation) or table.is_expiry_due(stamp)
 
 
 def _without_totals(chunks: list[bytes]) -> list[bytes]:
-    head = msgspec.msgpack.decode(chunks[0], type=Head)
+    head = msgspec.msgpack.decode(chunks[0], type=SnapshotHeader)
     totals = replace(head.totals, refusals=0)
     return [msgspec.msgpack.encode(replace(head, totals=totals)), *chunks[1:]]
 
@@ -219,10 +223,10 @@ def test_a_restored_snapshot_goes_on_as_the_original(run: Entries, cut: int) -> 
         stamp += elapsed
         logged = decode_batch(encode_batch(commands))
         outcomes = table.apply(index, stamp, logged)
-        ended = table.take_ended()
+        ended = table.take_ended_waits()
         if copy is not None:
             assert copy.apply(index, stamp, logged) == outcomes
-            assert copy.take_ended() == ended
+            assert copy.take_ended_waits() == ended
             copy.check()
         index += len(commands) or 1
     if copy is not None:
@@ -257,14 +261,14 @@ def test_a_snapshot_holds_the_moment_it_was_taken(before: Entries, during: Entri
 def test_ends_that_come_late_leave_everything_in_order(
     monkeypatch: pytest.MonkeyPatch, ends_max: int, level: int
 ) -> None:
-    monkeypatch.setattr(limits, "ENDS_PER_ENTRY", ends_max)
+    monkeypatch.setattr(limits, "EXPIRATIONS_PER_ENTRY", ends_max)
     monkeypatch.setattr(limits, "WAITERS_PER_LOCK", 3)
     for seed in range(4):
         compare(seed, 150, 20, level)
 
 
-def _waiting(client: ClientId) -> Options:
-    return Options(wait_ms=200, on_close=True, client=client)
+def _waiting(client: ClientId) -> AcquireOptions:
+    return AcquireOptions(wait_ms=200, on_close=True, client=client)
 
 
 def test_an_owner_queues_leaves_queues_again_and_takes_its_place_over_at_once() -> None:
@@ -296,7 +300,7 @@ def test_a_place_that_is_taken_over_left_and_taken_anew_is_granted_to_the_last_c
             Release(A, b"you"),
         ],
     )
-    assert twin.table.attached_lives() == [(THREE.node, THREE.incarnation)]
+    assert twin.table.attached_incarnations() == [(THREE.node, THREE.incarnation)]
 
 
 def test_a_hold_outlives_the_client_from_which_its_place_was_taken_over() -> None:
@@ -311,22 +315,22 @@ def test_a_hold_outlives_the_client_from_which_its_place_was_taken_over() -> Non
 def execute_behind_a_release() -> None:
     """Of one of two acquisitions of what is watched."""
     twin = Twin()
-    again = Acquire(A, b"me", options=Options(reentrant=True))
+    again = Acquire(A, b"me", options=AcquireOptions(reentrant=True))
     twin.step(1, [again, again])
     [watched] = twin.step(1, [Watch((A,))])
     assert isinstance(watched, Watched)
     twin.step(1, [Release(A, b"me")])
-    twin.step(1, [Execute((SetString(B, b"v1"),), ((A, watched.numbers[0]),))])
+    twin.step(1, [Exec((SetString(B, b"v1"),), ((A, watched.change_numbers[0]),))])
 
 
 def test_exec_is_not_given_up_for_nothing(monkeypatch: pytest.MonkeyPatch) -> None:
     execute_behind_a_release()
-    real = Ledger.put_hold
+    real = Store.put_hold
 
     def put_hold(self, name, lock, old, new):  # type: ignore[no-untyped-def]
         real(self, name, lock, old, new)
-        self.changed(name)
+        self.touch_watched(name)
 
-    monkeypatch.setattr(Ledger, "put_hold", put_hold)
-    with pytest.raises(AssertionError, match="Executed"):
+    monkeypatch.setattr(Store, "put_hold", put_hold)
+    with pytest.raises(AssertionError, match="ExecResult"):
         execute_behind_a_release()

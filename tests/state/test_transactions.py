@@ -8,32 +8,32 @@ import pytest
 from resplock import limits
 from resplock.operations import (
     Acquire,
+    AcquireOptions,
     Append,
     Bulk,
     Busy,
-    CountKeys,
-    Delete,
+    Del,
     Done,
-    Evaluate,
-    Execute,
-    Executed,
-    GetExpire,
+    Eval,
+    Exec,
+    ExecResult,
+    Exists,
+    GetEx,
     GetLock,
     GetStats,
     GetString,
     GetTtl,
-    Increment,
-    IncrementDecimal,
+    IncrBy,
+    IncrByFloat,
     KeepAlive,
     ListLocks,
     LockInfo,
-    Look,
+    LoggedQuery,
     Number,
     Operation,
-    Options,
-    Overwrite,
-    Refused,
+    Rejected,
     Release,
+    SetRange,
     SetString,
     Watch,
 )
@@ -62,14 +62,14 @@ def test_exec_does_nothing_exactly_if_a_watched_key_has_changed(seed: int) -> No
 
 def test_an_acquisition_that_is_counted_less_changes_nothing_that_is_watched() -> None:
     run = Run()
-    again = Acquire(A, b"me", options=Options(reentrant=True))
+    again = Acquire(A, b"me", options=AcquireOptions(reentrant=True))
     run.apply(again, again)
     watched = run.watch(A)
     run.apply(Release(A, b"me"))
-    assert run.execute(watched, Look(GetString(A))) == Executed((Bulk(b"me"),))
+    assert run.execute(watched, LoggedQuery(GetString(A))) == ExecResult((Bulk(b"me"),))
     watched = run.watch(A)
     run.apply(Release(A, b"me"))
-    assert run.execute(watched, Look(GetString(A))) == Executed(None)
+    assert run.execute(watched, LoggedQuery(GetString(A))) == ExecResult(None)
 
 
 def test_what_is_overdue_has_ended_whatever_the_cap_has_left() -> None:
@@ -79,45 +79,50 @@ def test_what_is_overdue_has_ended_whatever_the_cap_has_left() -> None:
 def test_all_steps_see_one_moment() -> None:
     run = Run()
     run.apply(SetString(A, b"v", 10))
-    steps = (Look(GetString(A)), Look(GetTtl(A, 1)), SetString(B, b"w", 5), Look(GetTtl(B, 1)))
-    [executed] = run.apply(Execute(steps), at_ms=run.stamp_ms + 9)
-    assert executed == Executed((Bulk(b"v"), Number(1), Done(), Number(5)))
-    [executed] = run.apply(Execute(steps), at_ms=run.stamp_ms + 1)
-    assert executed == Executed((Bulk(None), Number(-2), Done(), Number(5)))
+    steps = (
+        LoggedQuery(GetString(A)),
+        LoggedQuery(GetTtl(A, 1)),
+        SetString(B, b"w", 5),
+        LoggedQuery(GetTtl(B, 1)),
+    )
+    [executed] = run.apply(Exec(steps), at_ms=run.stamp_ms + 9)
+    assert executed == ExecResult((Bulk(b"v"), Number(1), Done(), Number(5)))
+    [executed] = run.apply(Exec(steps), at_ms=run.stamp_ms + 1)
+    assert executed == ExecResult((Bulk(None), Number(-2), Done(), Number(5)))
 
 
 def test_an_error_of_one_step_is_its_answer() -> None:
     run = Run()
-    wrong = Evaluate(b"return redis.call('INCR', KEYS[1])", (A,))
-    [executed] = run.apply(Execute((SetString(A, b"v"), wrong, SetString(B, b"w"))))
+    wrong = Eval(b"return redis.call('INCR', KEYS[1])", (A,))
+    [executed] = run.apply(Exec((SetString(A, b"v"), wrong, SetString(B, b"w"))))
     assert executed.results[1].resp2.startswith(b"-")
-    assert run.apply(Look(CountKeys((A, B)))) == [Number(2)]
+    assert run.apply(LoggedQuery(Exists((A, B)))) == [Number(2)]
 
 
 def test_a_key_that_is_deleted_and_set_again_has_changed() -> None:
     run = Run()
     run.apply(SetString(A, b"v"))
     numbers = run.watch(A, B)
-    run.apply(Delete(A), SetString(A, b"v"))
-    assert run.execute(numbers, SetString(B, b"w")) == Executed(None)
+    run.apply(Del(A), SetString(A, b"v"))
+    assert run.execute(numbers, SetString(B, b"w")) == ExecResult(None)
     assert run.table.locks.get(B) is None
     numbers = run.watch(A, B)
-    run.apply(SetString(B, b"v"), Delete(B))
-    assert run.execute(numbers) == Executed(None), "it was absent, and is absent again"
+    run.apply(SetString(B, b"v"), Del(B))
+    assert run.execute(numbers) == ExecResult(None), "it was absent, and is absent again"
 
 
 @pytest.mark.parametrize(
     ("command", "has_changed"),
     [
-        (Increment(A, 0), True),
-        (IncrementDecimal(A, b"0"), True),
+        (IncrBy(A, 0), True),
+        (IncrByFloat(A, b"0"), True),
         (Append(A, b""), True),
-        (Overwrite(A, 0, b"7"), True),
-        (Overwrite(A, 0, b""), False),
-        (GetExpire(A, 0, at_ms=ENDS_MS), True),
-        (GetExpire(A), False),
-        (Evaluate(b"return redis.call('INCRBY', KEYS[1], 0)", (A,)), True),
-        (Evaluate(b"return redis.call('GET', KEYS[1])", (A,)), False),
+        (SetRange(A, 0, b"7"), True),
+        (SetRange(A, 0, b""), False),
+        (GetEx(A, 0, at_ms=ENDS_MS), True),
+        (GetEx(A), False),
+        (Eval(b"return redis.call('INCRBY', KEYS[1], 0)", (A,)), True),
+        (Eval(b"return redis.call('GET', KEYS[1])", (A,)), False),
     ],
 )
 def test_writing_what_is_there_is_noticed(command: Operation, has_changed: bool) -> None:
@@ -127,15 +132,15 @@ def test_writing_what_is_there_is_noticed(command: Operation, has_changed: bool)
     numbers = run.watch(A)
     run.apply(command)
     assert run.table.locks.get(A) == hold, "it is the same grant"
-    assert run.execute(numbers) == Executed(None if has_changed else ())
+    assert run.execute(numbers) == ExecResult(None if has_changed else ())
 
 
 def test_a_key_that_runs_out_has_changed() -> None:
     run = Run()
     run.apply(SetString(A, b"v", 10))
     numbers = run.watch(A)
-    assert run.execute(numbers, at_ms=run.stamp_ms + 9) == Executed(())
-    assert run.execute(numbers, at_ms=run.stamp_ms + 1) == Executed(None)
+    assert run.execute(numbers, at_ms=run.stamp_ms + 9) == ExecResult(())
+    assert run.execute(numbers, at_ms=run.stamp_ms + 1) == ExecResult(None)
 
 
 def test_a_key_that_had_run_out_at_watch_has_not_changed() -> None:
@@ -146,23 +151,23 @@ def test_a_key_that_had_run_out_at_watch_has_not_changed() -> None:
     run.stamp_ms += 5
     numbers = run.watch(A)
     assert run.table.locks.get(A) is None
-    assert run.execute(numbers) == Executed(())
+    assert run.execute(numbers) == ExecResult(())
 
 
 def test_a_change_in_the_entry_of_the_watch_is_noticed() -> None:
     run = Run()
     watched, *_ = run.apply(Watch((A,)), SetString(A, b"v"))
-    assert run.execute(((A, watched.numbers[0]),)) == Executed(None)
+    assert run.execute(((A, watched.change_numbers[0]),)) == ExecResult(None)
 
 
 def test_a_transaction_changes_what_others_watch() -> None:
     run = Run()
     numbers = run.watch(A)
     one, other = run.apply(
-        Execute((SetString(A, b"1"),), numbers), Execute((SetString(A, b"2"),), numbers)
+        Exec((SetString(A, b"1"),), numbers), Exec((SetString(A, b"2"),), numbers)
     )
-    assert one == Executed((Done(),))
-    assert other == Executed(None)
+    assert one == ExecResult((Done(),))
+    assert other == ExecResult(None)
 
 
 def test_waiting_in_line_changes_nothing() -> None:
@@ -170,9 +175,9 @@ def test_waiting_in_line_changes_nothing() -> None:
     run.apply(Acquire(A, b"me"))
     numbers = run.watch(A)
     run.enqueue(A, b"you")
-    assert run.execute(numbers) == Executed(())
+    assert run.execute(numbers) == ExecResult(())
     run.apply(Release(A, b"me"))
-    assert run.execute(numbers) == Executed(None)
+    assert run.execute(numbers) == ExecResult(None)
 
 
 def test_of_too_many_watched_keys_the_oldest_is_given_up(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -182,12 +187,12 @@ def test_of_too_many_watched_keys_the_oldest_is_given_up(monkeypatch: pytest.Mon
     second = run.watch(B)
     for other in b"cd":
         run.watch(lock_name(0, bytes([other])))
-    assert run.execute(first) == Executed(None)
-    assert run.execute(second) == Executed(())
+    assert run.execute(first) == ExecResult(None)
+    assert run.execute(second) == ExecResult(())
     run.watch(B)
     run.watch(A)
-    assert run.execute(first) == Executed(None), "it has another number now"
-    assert run.execute(second) == Executed(()), "who is watched again stays"
+    assert run.execute(first) == ExecResult(None), "it has another number now"
+    assert run.execute(second) == ExecResult(()), "who is watched again stays"
 
 
 def test_watched_keys_are_in_a_snapshot() -> None:
@@ -195,21 +200,21 @@ def test_watched_keys_are_in_a_snapshot() -> None:
     numbers = run.watch(A, B)
     run.apply(SetString(A, b"v"))
     run.restore()
-    assert run.execute(numbers) == Executed(None)
-    assert run.execute(run.watch(A, B)) == Executed(())
+    assert run.execute(numbers) == ExecResult(None)
+    assert run.execute(run.watch(A, B)) == ExecResult(())
 
 
 def test_what_a_step_may_be_told() -> None:
     run = Run()
-    looks = [GetLock(A), GetStats(), ListLocks(0), ListLocks(0, b"nonsense"), CountKeys((A, A))]
+    looks = [GetLock(A), GetStats(), ListLocks(0), ListLocks(0, b"nonsense"), Exists((A, A))]
     info, stats, page, refused, count = run.execute(
-        (), SetString(A, b"v"), *map(Look, looks)
+        (), SetString(A, b"v"), *map(LoggedQuery, looks)
     ).results[1:]
     assert isinstance(info, LockInfo)
     assert info.owner == b"v"
     assert stats.active_locks == 1
     assert [lock.name for lock in page.locks] == [A]
-    assert isinstance(refused, Refused)
+    assert isinstance(refused, Rejected)
     assert count == Number(2)
 
 
@@ -219,7 +224,7 @@ def test_what_a_step_may_be_told() -> None:
 def test_replies_are_bounded() -> None:
     run = Run()
     run.apply(SetString(A, b"x" * 65_536))
-    results = run.execute((), *[Look(GetString(A))] * 80).results
+    results = run.execute((), *[LoggedQuery(GetString(A))] * 80).results
     answered = [result for result in results if isinstance(result, Bulk)]
     assert len(answered) * 65_536 <= limits.TRANSACTION_REPLY_BYTES_MAX
     assert results[len(answered) :] == (results[-1],) * (80 - len(answered))
@@ -230,43 +235,43 @@ def test_the_work_of_one_is_bounded() -> None:
     run = Run()
     run.apply(*(Acquire(lock_name(1, b"%d" % n), b"me") for n in range(2000)))
     results = run.execute((), *[KeepAlive(b"me")] * 12, SetString(A, b"v")).results
-    kept = sum(not isinstance(result, Refused) for result in results)
+    kept = sum(not isinstance(result, Rejected) for result in results)
     assert kept == 1 + limits.TRANSACTION_STEPS_PER_ENTRY // 2001
     assert "steps" in results[-1].text
 
 
 def test_the_work_of_an_entry_is_bounded() -> None:
     run = Run()
-    one = Execute((Look(CountKeys((A,) * 4096)), SetString(A, b"v")))
+    one = Exec((LoggedQuery(Exists((A,) * 4096)), SetString(A, b"v")))
     outcomes = run.apply(*[one] * 6)
-    assert [isinstance(outcome, Executed) for outcome in outcomes] == [True] * 4 + [False] * 2
+    assert [isinstance(outcome, ExecResult) for outcome in outcomes] == [True] * 4 + [False] * 2
     assert isinstance(outcomes[-1], Busy)
-    assert isinstance(run.apply(one)[0], Executed)
+    assert isinstance(run.apply(one)[0], ExecResult)
 
 
 def test_what_later_releases_show_of_a_lock_does_not_count() -> None:
     """The budget of a transaction is the same on every replica, also while a cluster is being updated."""
     run = Run()
     run.apply(Acquire(A, b"me", metadata=((b"host", b"a"),)))
-    query = Look(GetLock(A))
+    query = LoggedQuery(GetLock(A))
     [info] = run.apply(query)
     assert info.holds == 1
     fields_of_0_2_0 = msgspec.to_builtins(info, builtin_types=(bytes,))[:15]
-    assert transactions._size(query, info) == len(msgspec.msgpack.encode(fields_of_0_2_0))
+    assert transactions._reply_size(query, info) == len(msgspec.msgpack.encode(fields_of_0_2_0))
 
 
 def test_long_answers_to_queries_are_bounded_and_short_ones_are_not() -> None:
     run = Run()
     run.apply(SetString(A, b"x" * 65_536), SetString(B, b"x" * limits.OWNER_BYTES_MAX))
-    long = run.apply(*[Look(GetString(A))] * 80)
+    long = run.apply(*[LoggedQuery(GetString(A))] * 80)
     answered = sum(isinstance(answer, Bulk) for answer in long)
     assert answered == 1 + limits.ANSWER_BYTES_PER_ENTRY // (65_536 - limits.OWNER_BYTES_MAX)
     assert isinstance(long[-1], Busy)
-    short = run.apply(*[Look(GetString(B))] * limits.BATCH_COMMANDS_MAX)
+    short = run.apply(*[LoggedQuery(GetString(B))] * limits.BATCH_COMMANDS_MAX)
     assert set(short) == {Bulk(b"x" * limits.OWNER_BYTES_MAX)}
 
 
 def test_the_keys_of_queries_are_bounded() -> None:
     run = Run()
-    answers = run.apply(*[Look(CountKeys((A,) * 4096))] * 6)
+    answers = run.apply(*[LoggedQuery(Exists((A,) * 4096))] * 6)
     assert [isinstance(answer, Busy) for answer in answers] == [False] * 4 + [True] * 2

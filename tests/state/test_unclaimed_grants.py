@@ -9,42 +9,42 @@ from resplock.operations import (
     KEEP_TTL,
     Acquire,
     AcquireAll,
-    AcquireHold,
+    AcquireExtended,
+    AcquireOptions,
     Answer,
     Append,
     Copy,
     Disconnect,
-    Evaluate,
-    Execute,
-    Executed,
+    Eval,
+    Exec,
+    ExecResult,
     Expire,
-    GetExpire,
+    ExtendedOptions,
+    GetEx,
     GetLock,
     GetTtl,
     Granted,
     Held,
-    HoldOptions,
     KeepAlive,
     ListLocks,
     LockInfo,
     LockPage,
-    Look,
+    LoggedQuery,
     Number,
     Operation,
-    Options,
     Persist,
     Query,
     Release,
     Renew,
-    Scripted,
+    RevokeUndelivered,
+    ScriptReply,
     SetString,
     TimedOut,
-    Undelivered,
 )
 from resplock.state import queries
 from resplock.state.dry_run import DryRun
 from resplock.state.redis import native_strings
-from resplock.types import StampMs
+from resplock.types import TimestampMs
 from tests.state.test_waiting import A, B, Script, client, wait
 
 TTL_MS = 60_000
@@ -54,9 +54,9 @@ BOTH_LEVELS = pytest.mark.parametrize(
 )
 
 
-def request(ttl_ms: int = TTL_MS, **options: int) -> AcquireHold:
-    waiting = HoldOptions(wait_ms=60_000, client=client(1), **options)
-    return AcquireHold(A, b"me", ttl_ms, b"r", options=waiting)
+def request(ttl_ms: int = TTL_MS, **options: int) -> AcquireExtended:
+    waiting = ExtendedOptions(wait_ms=60_000, client=client(1), **options)
+    return AcquireExtended(A, b"me", ttl_ms, b"r", options=waiting)
 
 
 def unclaimed(level: int = levels.RELEASE_0_5, ttl_ms: int = TTL_MS, **options: int) -> Script:
@@ -70,7 +70,7 @@ def unclaimed(level: int = levels.RELEASE_0_5, ttl_ms: int = TTL_MS, **options: 
 
 
 def ask(script: Script, query: Query) -> Answer:
-    return queries.answer(script.table, query, script.now)
+    return queries.evaluate(script.table, query, script.now)
 
 
 def pttl(script: Script) -> int:
@@ -78,7 +78,7 @@ def pttl(script: Script) -> int:
 
 
 @BOTH_LEVELS
-@pytest.mark.parametrize("kind", [{}, {"shared": True}, {"limit": 2, "numbered": True}], ids=str)
+@pytest.mark.parametrize("kind", [{}, {"shared": True}, {"limit": 2, "wants_slot": True}], ids=str)
 def test_lock_get_and_lock_list(level: int, left_ms: int, kind: dict[str, int]) -> None:
     script = unclaimed(level, **kind)
     end_ms = script.now + left_ms
@@ -98,16 +98,16 @@ def test_ttl_commands_in_queries_transactions_and_scripts(level: int, left_ms: i
     assert ask(script, GetTtl(A, 1000)) == Number(left_ms // 1000)
     assert ask(script, GetTtl(A, 1, is_unix=True)) == Number(script.now + left_ms)
     assert script.run(
-        Execute((Look(GetTtl(A, 1)),)), Evaluate(b"return redis.call('pttl', KEYS[1])", (A,))
-    ) == [Executed((Number(left_ms),)), Scripted(b":%d\r\n" % left_ms)]
+        Exec((LoggedQuery(GetTtl(A, 1)),)), Eval(b"return redis.call('pttl', KEYS[1])", (A,))
+    ) == [ExecResult((Number(left_ms),)), ScriptReply(b":%d\r\n" % left_ms)]
 
 
 @BOTH_LEVELS
 @pytest.mark.parametrize("prefix", ["", "local interpreted = 1 "], ids=["native", "interpreted"])
 def test_redis_py_extends_from_the_reported_time(level: int, left_ms: int, prefix: str) -> None:
     script = unclaimed(level)
-    source = next(source for source, _ in native_strings.KNOWN if "pttl" in source)
-    script.run(Evaluate((prefix + source).encode(), (A,), (b"me", b"500", b"0")))
+    source = next(source for source, _ in native_strings.NATIVE_SCRIPTS if "pttl" in source)
+    script.run(Eval((prefix + source).encode(), (A,), (b"me", b"500", b"0")))
     assert pttl(script) == left_ms + 500
 
 
@@ -116,8 +116,8 @@ def test_rejections_dry_runs_and_timeouts(level: int, left_ms: int) -> None:
     script = unclaimed(level)
     tries = [Acquire(A, b"you"), AcquireAll((B, A), b"you")]
     dry_run = DryRun(script.table)
-    dry_run.begin(StampMs(script.now))
-    for held in [*map(dry_run.answer, tries), *script.run(*tries)]:
+    dry_run.start_entry(TimestampMs(script.now))
+    for held in [*map(dry_run.try_apply, tries), *script.run(*tries)]:
         assert isinstance(held, Held)
         assert held.ttl_ms == left_ms
     script.run(wait(b"you", wait_ms=100))
@@ -129,7 +129,7 @@ def test_rejections_dry_runs_and_timeouts(level: int, left_ms: int) -> None:
 
 def test_retry_advice_does_not_exceed_the_claim_deadline() -> None:
     script = unclaimed()
-    script.table.means.means[A] = 3_000_000
+    script.table.hold_times.by_lock[A] = 3_000_000
     script.run(*[wait(b"w%d" % number) for number in range(5)])
     (held,) = script.run(Acquire(A, b"you"))
     assert held.advice.retry_after_ms == CLAIM_MS
@@ -147,7 +147,7 @@ def test_a_grant_whose_reply_could_not_be_delivered() -> None:
     script = Script()
     script.table.raise_level(levels.RELEASE_0_5)
     (granted,) = script.run(request())
-    script.run(Undelivered((A,), b"me", granted.version, b"r"))
+    script.run(RevokeUndelivered((A,), b"me", granted.version, b"r"))
     assert pttl(script) == CLAIM_MS
 
 
@@ -162,11 +162,11 @@ def test_a_claim_restores_the_full_ttl(claim: Operation) -> None:
 
 @pytest.mark.parametrize(
     "options",
-    [{"at_least_ms": 30_000}, {"delay_ms": 30_000}, {"limit": 1, "numbered": True}],
+    [{"at_least_ms": 30_000}, {"delay_ms": 30_000}, {"limit": 1, "wants_slot": True}],
     ids=str,
 )
 def test_atleast_delay_and_slots_apply_only_if_the_ttl_ends_first(options: dict[str, int]) -> None:
-    other = Acquire(A, b"you", options=Options())
+    other = Acquire(A, b"you", options=AcquireOptions())
     assert isinstance(unclaimed(**options).run(other, after=CLAIM_MS)[0], Granted)
     assert isinstance(unclaimed(ttl_ms=500, **options).run(other, after=500)[0], Held)
 
@@ -178,7 +178,7 @@ def test_atleast_delay_and_slots_apply_only_if_the_ttl_ends_first(options: dict[
         (TTL_MS, Expire(A, 30_000, conditions=("LT",)), 30_000, CLAIM_MS),
         (0, Expire(A, 30_000, conditions=("XX",)), -1, 30_000),
         (0, Expire(A, 30_000, conditions=("NX",)), 30_000, CLAIM_MS),
-        (TTL_MS, GetExpire(A, KEEP_TTL), TTL_MS, CLAIM_MS),
+        (TTL_MS, GetEx(A, KEEP_TTL), TTL_MS, CLAIM_MS),
         (TTL_MS, SetString(A, b"me", KEEP_TTL), TTL_MS, CLAIM_MS),
         (TTL_MS, Append(A, b"+"), TTL_MS, CLAIM_MS),
     ],
@@ -199,7 +199,7 @@ def test_a_copy_gets_the_reported_expiry(level: int, left_ms: int) -> None:
     assert ask(script, GetTtl(B, 1)) == Number(left_ms)
 
 
-@pytest.mark.parametrize("command", [Persist(A), GetExpire(A, 0)])
+@pytest.mark.parametrize("command", [Persist(A), GetEx(A, 0)])
 @pytest.mark.parametrize(
     ("level", "owner"), [(levels.RELEASE_0_4, None), (levels.RELEASE_0_5, b"me")]
 )

@@ -12,34 +12,34 @@ from hypothesis import strategies as st
 from resplock import levels, limits
 from resplock.operations import (
     Acquire,
-    AddMembers,
-    AddScores,
-    CombineScores,
-    Delete,
-    Evaluate,
-    Execute,
-    FlushLibraries,
-    FlushScripts,
-    IncrementField,
-    LoadLibrary,
-    LoadScript,
-    Look,
-    MoveItem,
+    AcquireOptions,
+    BlockingPop,
+    Del,
+    Eval,
+    Exec,
+    FunctionFlush,
+    FunctionLoad,
+    HIncrBy,
+    HSet,
+    ListPop,
+    ListPush,
+    LMove,
+    LoggedQuery,
+    LRem,
+    LTrim,
     Operation,
-    Options,
-    PopItems,
-    PopScores,
     Publish,
-    PushItems,
-    Refused,
+    Rejected,
     RemoveElements,
-    RemoveItems,
     Rename,
-    Scripted,
-    SetFields,
-    TakeItem,
-    TrimList,
+    SAdd,
+    ScriptFlush,
+    ScriptLoad,
+    ScriptReply,
     Watch,
+    ZAdd,
+    ZCombine,
+    ZPop,
 )
 from resplock.script import script_sha1
 from resplock.state.table import LockTable
@@ -59,7 +59,7 @@ class Replica:
     def __init__(self) -> None:
         self.table = LockTable()
         self.table.raise_level(levels.NEWEST)
-        self.table.keeps_events = True
+        self.table.collects_events = True
         self.index = 1
         self.stamp_ms = 1_000
 
@@ -80,24 +80,24 @@ class Elements:
         one, two = [b"%d" % self._rng.randint(0, 9) for _ in range(2)]
         score = float(self._rng.randint(-3, 3))
         steps: list[Operation] = [
-            SetFields(HASH, (one, two)),
-            IncrementField(HASH, one, 1),
+            HSet(HASH, (one, two)),
+            HIncrBy(HASH, one, 1),
             RemoveElements(HASH, "hash", (one, two)),
-            AddMembers(SET, (one, two)),
+            SAdd(SET, (one, two)),
             RemoveElements(SET, "set", (one,)),
-            AddScores(SCORES, ((score, one), (score, two))),
-            AddScores(SCORES, ((score, one),), increments=True),
+            ZAdd(SCORES, ((score, one), (score, two))),
+            ZAdd(SCORES, ((score, one),), increments=True),
             RemoveElements(SCORES, "zset", (one, two)),
-            PopScores(SCORES, 2, pick([True, False])),
-            PushItems(LIST, (one, two), pick([True, False])),
-            PopItems(LIST, pick([True, False]), pick([None, 2])),
-            RemoveItems(LIST, pick([-1, 0, 1]), one),
-            TrimList(LIST, pick([0, 1]), pick([-1, 4])),
-            MoveItem((LIST, OTHER), pick([True, False]), pick([True, False])),
-            TakeItem((LIST, OTHER)),
-            Delete(pick(KEYS)),
+            ZPop(SCORES, 2, pick([True, False])),
+            ListPush(LIST, (one, two), pick([True, False])),
+            ListPop(LIST, pick([True, False]), pick([None, 2])),
+            LRem(LIST, pick([-1, 0, 1]), one),
+            LTrim(LIST, pick([0, 1]), pick([-1, 4])),
+            LMove((LIST, OTHER), pick([True, False]), pick([True, False])),
+            BlockingPop((LIST, OTHER)),
+            Del(pick(KEYS)),
             Rename((pick(KEYS), pick(KEYS))),
-            Look(CombineScores((SCORES, SET), "union")),
+            LoggedQuery(ZCombine((SCORES, SET), "union")),
             Publish(b"channel", one),
         ]
         return pick(steps)
@@ -106,12 +106,12 @@ class Elements:
 def prepared(rng: random.Random) -> Replica:
     """Return a table with all kinds of records: holds, queues, elements, answers, watched keys."""
     replica, chance, elements = Replica(), Chance(rng, is_present=True), Elements(rng)
-    replica.apply(Watch((*NAMES, *KEYS)), LoadLibrary(LIBRARY % (1, 1), False))
-    replica.apply(LoadScript(b"return 1"))
+    replica.apply(Watch((*NAMES, *KEYS)), FunctionLoad(LIBRARY % (1, 1), False))
+    replica.apply(ScriptLoad(b"return 1"))
     for number in range(30):
         replica.stamp_ms += rng.choice([0, 1, 40])
         waits = Acquire(
-            rng.choice(NAMES), b"w%d" % number, 500, b"r", options=Options(blocking=False)
+            rng.choice(NAMES), b"w%d" % number, 500, b"r", options=AcquireOptions(blocking=False)
         )
         replica.apply(rng.choice([chance.command([]), waits]), elements.step(), elements.step())
     return replica
@@ -126,7 +126,12 @@ def steps_of(rng: random.Random) -> list[Operation]:
 def state_of(table: LockTable) -> tuple[Any, ...]:
     """Return everything that a command may change, whether replicas share it or not."""
     table.check()
-    parts = (dict(table.watched), table.changes, list(table.events), list(table.ended))
+    parts = (
+        dict(table.watched),
+        table.last_change_number,
+        list(table.events),
+        list(table.ended_waits),
+    )
     return (*image(table), *parts, table.scripts.sources(), [each.name for each in table.libraries])
 
 
@@ -136,13 +141,13 @@ def test_a_transaction_that_reaches_a_limit_has_changed_nothing(seed: int) -> No
     replica = prepared(rng)
     replica.apply()
     steps = steps_of(rng)
-    for each in (FlushScripts(), FlushLibraries(), LoadLibrary(LIBRARY % (2, 2), False)):
+    for each in (ScriptFlush(), FunctionFlush(), FunctionLoad(LIBRARY % (2, 2), False)):
         steps.insert(rng.randint(0, len(steps)), each)
     before = state_of(replica.table)
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(limits, "TRANSACTION_STEPS_MAX", rng.randint(1, len(steps) - 1))
-        [outcome] = replica.apply(Execute(tuple(steps)))
-    assert isinstance(outcome, Refused)
+        [outcome] = replica.apply(Exec(tuple(steps)))
+    assert isinstance(outcome, Rejected)
     assert (outcome.code, outcome.text[:12]) == ("EXECABORT", "Transaction ")
     assert state_of(replica.table) == before
     undisturbed = prepared(random.Random(seed))
@@ -171,9 +176,9 @@ def test_a_script_that_reaches_a_limit_has_changed_nothing(seed: int) -> None:
     calls = [rng.choice(CALLS) for _ in range(rng.randint(1, 30))]
     words = [b"redis.pcall(%b)" % b",".join([b"'%b'" % word for word in call]) for call in calls]
     source = b" ".join(words) + FOREVER
-    replica.apply(LoadScript(source))
+    replica.apply(ScriptLoad(source))
     before = state_of(replica.table)
-    [outcome] = replica.apply(Evaluate(script_sha1(source), KEYS, by_sha=True))
-    assert isinstance(outcome, Scripted)
+    [outcome] = replica.apply(Eval(script_sha1(source), KEYS, by_sha=True))
+    assert isinstance(outcome, ScriptReply)
     assert outcome.resp2.startswith(b"-ERR the script takes more than ")
     assert state_of(replica.table) == before

@@ -8,9 +8,10 @@ from resplock import levels, limits
 from resplock.operations import (
     Acquire,
     AcquireAll,
-    Advice,
-    Advised,
+    AcquireOptions,
     Answer,
+    BackoffAdvice,
+    BackoffResult,
     Blocked,
     Break,
     Broken,
@@ -20,15 +21,15 @@ from resplock.operations import (
     ClientId,
     Deadlock,
     Disconnect,
-    Ended,
-    Execute,
+    Exec,
+    ExpireOverdue,
     GetBackoff,
     GetLock,
     GetStats,
     Granted,
     Held,
     KeepAlive,
-    Kept,
+    KeepAliveResult,
     ListLocks,
     LockInfo,
     LockPage,
@@ -36,17 +37,16 @@ from resplock.operations import (
     NotHeld,
     NotWaiting,
     Operation,
-    Options,
     Queued,
     QueueFull,
-    Refused,
+    Rejected,
     Release,
     Released,
-    Settle,
+    RevokeUndelivered,
     Stats,
     TimedOut,
     Unblocked,
-    Undelivered,
+    WaitEnded,
 )
 from resplock.state import queries, snapshots
 from resplock.state.table import LockTable
@@ -62,13 +62,13 @@ class Script:
     def __init__(self) -> None:
         self.table = LockTable()
         self.index, self.now = 1, 1
-        self.ended: list[Ended] = []
+        self.ended: list[WaitEnded] = []
 
     def run(self, *operations: Operation, after: int = 0) -> list[Answer]:
         self.now += after
         outcomes = self.table.apply(self.index, self.now, list(operations))
         self.index += len(operations) or 1
-        self.ended += self.table.take_ended()
+        self.ended += self.table.take_ended_waits()
         self.table.check()
         return outcomes
 
@@ -78,7 +78,7 @@ class Script:
         return [(end.ticket, end.outcome) for end in ended]
 
     def owner(self, name: LockName = A) -> bytes | None:
-        info = queries.answer(self.table, GetLock(name), self.now)
+        info = queries.evaluate(self.table, GetLock(name), self.now)
         assert info is None or isinstance(info, LockInfo)
         return info and info.owner
 
@@ -95,12 +95,12 @@ def client(serial: int, node: str = "n1", life: int = 1) -> ClientId:
 def wait(
     owner: bytes, name: LockName = A, wait_ms: int = 60_000, request: bytes = b"", **more: object
 ) -> Acquire:
-    options = Options(wait_ms=wait_ms, **{"client": client(owner[-1]), **more})  # type: ignore[arg-type]
+    options = AcquireOptions(wait_ms=wait_ms, **{"client": client(owner[-1]), **more})  # type: ignore[arg-type]
     return Acquire(name, owner, 5_000, request, (), options)
 
 
 def enqueue(owner: bytes, name: LockName = A, lifetime_ms: int = 0) -> Acquire:
-    return Acquire(name, owner, 5_000, options=Options(wait_ms=lifetime_ms, blocking=False))
+    return Acquire(name, owner, 5_000, options=AcquireOptions(wait_ms=lifetime_ms, blocking=False))
 
 
 # --- the line ------------------------------------------------------------------------------------
@@ -121,7 +121,7 @@ def test_a_release_hands_over_in_the_same_entry(script: Script) -> None:
 def test_an_expiry_hands_over_by_the_first_index_of_its_entry(script: Script) -> None:
     script.run(Acquire(A, b"me", 10), wait(b"w1"))
     assert script.run(Acquire(A, b"late"), after=500)[0] == Held(
-        b"w1", 3, 5_000, 0, Advice(50, 50, 1000)
+        b"w1", 3, 5_000, 0, BackoffAdvice(50, 50, 1000)
     )
     assert script.ends() == [(2, Granted(3, 5_000))]
 
@@ -130,7 +130,7 @@ def test_a_wait_runs_out_on_the_replicated_clock(script: Script) -> None:
     script.run(Acquire(A, b"me"), wait(b"w1", wait_ms=100))
     script.run(after=99)
     assert script.ends() == []
-    assert script.table.end_due(script.now + 1)
+    assert script.table.is_expiry_due(script.now + 1)
     script.run(after=1)
     ((ticket, outcome),) = script.ends()
     assert ticket == 2
@@ -189,17 +189,17 @@ def test_the_advice_counts_who_is_ahead(script: Script) -> None:
     assert held.waiters == 4
     assert held.advice.retry_after_ms == 11 + 4 * 11
     assert script.run(enqueue(b"w2")) == [Queued(2, 11 + 2 * 11)]
-    assert queries.answer(script.table, GetBackoff(A), script.now) == Advised(held.advice)
+    assert queries.evaluate(script.table, GetBackoff(A), script.now) == BackoffResult(held.advice)
 
 
 def test_a_reader_passes_no_writer_but_one_of_lower_priority(script: Script) -> None:
-    script.run(Acquire(A, b"r1", options=Options(shared=True)), wait(b"w1"))
-    shared = Options(shared=True)
+    script.run(Acquire(A, b"r1", options=AcquireOptions(shared=True)), wait(b"w1"))
+    shared = AcquireOptions(shared=True)
     (held,) = script.run(Acquire(A, b"r2", options=shared))
     assert isinstance(held, Held)
     assert (held.owner, held.version) == (b"w1", 0), "the writer in front is in the way"
     assert isinstance(
-        script.run(Acquire(A, b"r3", options=Options(shared=True, priority=1)))[0], Granted
+        script.run(Acquire(A, b"r3", options=AcquireOptions(shared=True, priority=1)))[0], Granted
     )
 
 
@@ -207,15 +207,15 @@ def test_advice_ends_with_what_is_in_the_way(script: Script) -> None:
     """However long the queue is: whoever is in front may give up."""
     script.run(Acquire(A, b"me", 5_000))
     script.run(Release(A, b"me"), after=3_000)  # as holds of this lock usually last
-    script.run(Acquire(A, b"a", 60_000, options=Options(limit=3, permits=2)))
+    script.run(Acquire(A, b"a", 60_000, options=AcquireOptions(limit=3, permits=2)))
     script.run(wait(b"w1", wait_ms=400, limit=3, permits=3))
-    (held,) = script.run(Acquire(A, b"b", options=Options(limit=3)))
+    (held,) = script.run(Acquire(A, b"b", options=AcquireOptions(limit=3)))
     assert isinstance(held, Held)
     assert (held.owner, held.ttl_ms, held.advice.retry_after_ms) == (b"w1", 400, 400)
 
 
 def test_a_delay_is_shown_as_nobodys(script: Script) -> None:
-    script.run(Acquire(A, b"me", 10, options=Options(delay_ms=300)))
+    script.run(Acquire(A, b"me", 10, options=AcquireOptions(delay_ms=300)))
     (held,) = script.run(Acquire(A, b"you"), after=20)
     assert isinstance(held, Held)
     assert (held.owner, held.version, held.ttl_ms) == (None, 0, 300)
@@ -225,7 +225,7 @@ def test_a_delay_is_shown_as_nobodys(script: Script) -> None:
 
 
 def test_a_break_ends_a_delay_and_serves_who_waits_for_its_end(script: Script) -> None:
-    script.run(Acquire(A, b"me", 10, options=Options(delay_ms=300)))
+    script.run(Acquire(A, b"me", 10, options=AcquireOptions(delay_ms=300)))
     script.run(wait(b"you"), after=20)
     assert script.owner() is None
     assert script.run(Break(A, version=3)) == [NotHeld(A)], "no hold has this version"
@@ -240,7 +240,7 @@ def test_a_queue_has_a_bound(script: Script, monkeypatch: pytest.MonkeyPatch) ->
     monkeypatch.setattr(limits, "WAITERS_PER_LOCK", 2)
     script.run(Acquire(A, b"me"), wait(b"w1"), enqueue(b"w2"))
     assert script.run(wait(b"w3"), enqueue(b"w4")) == [QueueFull(A, 2), QueueFull(A, 2)]
-    several = AcquireAll((B, A), b"w5", options=Options(wait_ms=10))
+    several = AcquireAll((B, A), b"w5", options=AcquireOptions(wait_ms=10))
     assert script.run(several) == [QueueFull(A, 2)]
     assert script.run(wait(b"w1"))[0] == Blocked(7), "who has a place keeps it"
 
@@ -256,15 +256,15 @@ def test_all_queues_together_have_a_bound(script: Script, monkeypatch: pytest.Mo
 
 def test_holders_have_a_bound(script: Script, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(limits, "HOLDERS_PER_LOCK", 2)
-    reads = [Acquire(A, b"r%d" % n, options=Options(shared=True)) for n in range(3)]
+    reads = [Acquire(A, b"r%d" % n, options=AcquireOptions(shared=True)) for n in range(3)]
     assert [type(outcome) for outcome in script.run(*reads)] == [Granted, Granted, Held]
 
 
 def test_a_connection_has_a_bound_on_what_is_tied_to_it(
     script: Script, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(limits, "HOLDS_TIED_PER_CLIENT", 2)
-    tied = Options(on_close=True, client=client(1))
+    monkeypatch.setattr(limits, "ONCLOSE_HOLDS_PER_CLIENT", 2)
+    tied = AcquireOptions(on_close=True, client=client(1))
     outcomes = script.run(*(Acquire(name, b"me", options=tied) for name in (A, B, C)))
     assert [type(outcome) for outcome in outcomes] == [Granted, Granted, Busy]
 
@@ -273,11 +273,11 @@ def test_a_keepalive_has_a_bound(script: Script, monkeypatch: pytest.MonkeyPatch
     monkeypatch.setattr(limits, "KEEPALIVE_HOLDS_MAX", 1)
     script.run(Acquire(A, b"me", 10), Acquire(B, b"me", 10))
     (refused,) = script.run(KeepAlive(b"me", 5_000))
-    assert isinstance(refused, Refused)
+    assert isinstance(refused, Rejected)
     assert "the owner holds 2 locks" in refused.text
     script.table.raise_level(levels.RELEASE_0_3)
-    assert script.run(KeepAlive(b"me", 5_000)) == [Kept(2)]
-    (within,) = script.run(Execute((KeepAlive(b"me", 5_000),)))
+    assert script.run(KeepAlive(b"me", 5_000)) == [KeepAliveResult(2)]
+    (within,) = script.run(Exec((KeepAlive(b"me", 5_000),)))
     assert within.results == (refused,)
 
 
@@ -285,11 +285,11 @@ def test_ends_of_places_are_bounded_per_entry(
     script: Script, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Past the cap a place stays for later entries, but nobody who is late is served."""
-    monkeypatch.setattr(limits, "ENDS_PER_ENTRY", 3 * limits.PLACE_END_COST)
+    monkeypatch.setattr(limits, "EXPIRATIONS_PER_ENTRY", 3 * limits.WAITER_REMOVAL_COST)
     script.run(Acquire(A, b"me"), *(wait(b"w%d" % n, wait_ms=10) for n in range(8)))
     script.run(after=10)
     assert len(script.ends()) == 3
-    assert script.table.end_due(script.now)
+    assert script.table.is_expiry_due(script.now)
     assert script.run(Release(A, b"me")) == [Released()]
     assert len(script.ends()) == 5
     assert script.owner() is None
@@ -298,7 +298,7 @@ def test_ends_of_places_are_bounded_per_entry(
 def test_a_place_that_is_over_is_not_taken_over(
     script: Script, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(limits, "ENDS_PER_ENTRY", 0)
+    monkeypatch.setattr(limits, "EXPIRATIONS_PER_ENTRY", 0)
     script.run(Acquire(A, b"me"), wait(b"w1", wait_ms=10), wait(b"w2"))
     (again,) = script.run(wait(b"w1"), after=10)
     assert again == Blocked(4)
@@ -310,7 +310,7 @@ def test_a_place_that_is_over_is_not_taken_over(
 
 
 def test_who_asks_again_in_time_takes_the_grant_that_was_made_meanwhile(script: Script) -> None:
-    asked = Acquire(A, b"w1", 60_000, b"r", (), Options(wait_ms=60_000, client=client(1)))
+    asked = Acquire(A, b"w1", 60_000, b"r", (), AcquireOptions(wait_ms=60_000, client=client(1)))
     script.run(Acquire(A, b"me"), asked)
     script.run(Disconnect((client(1),)))
     assert script.ends() == [(2, Unblocked("disconnected"))]
@@ -345,22 +345,22 @@ def test_a_place_that_nobody_came_back_for_may_be_asked_for_anew(script: Script)
 def test_a_grant_that_could_not_be_told_is_released_by_version(script: Script) -> None:
     script.run(Acquire(A, b"me"), wait(b"w1"), wait(b"w2"))
     script.run(Release(A, b"me"))
-    script.run(Undelivered((A,), b"w1", 3))
+    script.run(RevokeUndelivered((A,), b"w1", 3))
     assert script.owner() == b"w1", "another version"
-    script.run(Undelivered((A,), b"w1", 4))
+    script.run(RevokeUndelivered((A,), b"w1", 4))
     assert script.owner() == b"w2"
 
 
 def test_a_grant_is_not_taken_back_once_its_owner_knows(script: Script) -> None:
     """The client came over another connection before its node said that the first one had gone."""
     script.run(Acquire(A, b"me"), wait(b"w1"))
-    script.run(Release(A, b"me"), Acquire(A, b"w1", 5_000), Undelivered((A,), b"w1", 3))
+    script.run(Release(A, b"me"), Acquire(A, b"w1", 5_000), RevokeUndelivered((A,), b"w1", 3))
     assert script.owner() == b"w1"
 
 
 def test_an_untold_grant_with_a_request_waits_for_its_owner(script: Script) -> None:
     script.run(Acquire(A, b"me"), wait(b"w1", request=b"r"))
-    script.run(Release(A, b"me"), Undelivered((A,), b"w1", 3, b"r"))
+    script.run(Release(A, b"me"), RevokeUndelivered((A,), b"w1", 3, b"r"))
     script.run(after=4_000)
     assert script.run(wait(b"w1", request=b"r")) == [Granted(3, 5_000)]
 
@@ -369,7 +369,7 @@ def test_a_wait_that_is_granted_late_has_one_effect(
     script: Script, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Who asks again brings the grant about, and it is the one that was asked for."""
-    monkeypatch.setattr(limits, "ENDS_PER_ENTRY", 0)
+    monkeypatch.setattr(limits, "EXPIRATIONS_PER_ENTRY", 0)
     script.run(Acquire(A, b"other", 1_000), wait(b"w1", request=b"r", reentrant=True))
     again = wait(b"w1", request=b"r", reentrant=True, client=client(9))
     assert script.run(again, after=1_000) == [Granted(3, 5_000)]
@@ -381,8 +381,8 @@ def test_a_wait_that_is_granted_late_has_one_effect(
 def test_a_place_that_is_over_late_has_one_answer(
     script: Script, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(limits, "ENDS_PER_ENTRY", 0)
-    asked = Acquire(A, b"w1", 5_000, b"r", (), Options(wait_ms=1_000, blocking=False))
+    monkeypatch.setattr(limits, "EXPIRATIONS_PER_ENTRY", 0)
+    asked = Acquire(A, b"w1", 5_000, b"r", (), AcquireOptions(wait_ms=1_000, blocking=False))
     script.run(Acquire(A, b"other", 0), asked)
     (over,) = script.run(asked, after=1_000)
     assert isinstance(over, TimedOut)
@@ -395,20 +395,20 @@ def test_replicas_forget_answers_that_came_late_in_one_order(
     script: Script, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Also one that was restored from a snapshot."""
-    monkeypatch.setattr(limits, "ENDS_PER_ENTRY", 0)
+    monkeypatch.setattr(limits, "EXPIRATIONS_PER_ENTRY", 0)
     waits = [wait(owner, request=b"r", shared=True) for owner in (b"w1", b"w2")]
     script.run(Acquire(A, b"other", 1_000), *waits)
     script.run(waits[0], after=1_000)  # grants both
     tables = [script.table, snapshots.restore(iter(image(script.table)))]
-    monkeypatch.setattr(limits, "ENDS_PER_ENTRY", 3)  # both holds, and one answer
+    monkeypatch.setattr(limits, "EXPIRATIONS_PER_ENTRY", 3)  # both holds, and one answer
     for table in tables:
-        table.apply(script.index, script.now + limits.REQUEST_REMEMBERED_MS, [])
-    assert [len(table.requests) for table in tables] == [1, 1]
+        table.apply(script.index, script.now + limits.REPLY_CACHE_TTL_MS, [])
+    assert [len(table.reply_cache) for table in tables] == [1, 1]
     assert image(tables[0]) == image(tables[1])
 
 
 def test_what_is_tied_moves_with_a_second_ask(script: Script) -> None:
-    tied = [Options(on_close=True, client=client(serial)) for serial in (1, 2)]
+    tied = [AcquireOptions(on_close=True, client=client(serial)) for serial in (1, 2)]
     script.run(*(Acquire(A, b"me", options=options) for options in tied))
     script.run(Disconnect((client(1),)))
     assert script.owner() == b"me"
@@ -419,7 +419,8 @@ def test_what_is_tied_moves_with_a_second_ask(script: Script) -> None:
 def test_what_is_tied_stays_so_when_a_second_ask_does_not_say_it(script: Script) -> None:
     """ONCLOSE KEEP is the same as nothing, as `tests/resp/test_binding.py` has it."""
     script.run(
-        Acquire(A, b"me", options=Options(on_close=True, client=client(1))), Acquire(A, b"me")
+        Acquire(A, b"me", options=AcquireOptions(on_close=True, client=client(1))),
+        Acquire(A, b"me"),
     )
     script.run(Disconnect((client(1),)))
     assert script.owner() is None
@@ -428,25 +429,27 @@ def test_what_is_tied_stays_so_when_a_second_ask_does_not_say_it(script: Script)
 def test_clients_that_go_together_end_bit_by_bit(
     script: Script, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(limits, "ENDS_PER_ENTRY", 2 * limits.PLACE_END_COST)
+    monkeypatch.setattr(limits, "EXPIRATIONS_PER_ENTRY", 2 * limits.WAITER_REMOVAL_COST)
     names = [lock_name(0, b"k%d" % number) for number in range(5)]
     script.run(
         *(
-            Acquire(name, b"me", 0, options=Options(on_close=True, client=client(number // 3)))
+            Acquire(
+                name, b"me", 0, options=AcquireOptions(on_close=True, client=client(number // 3))
+            )
             for number, name in enumerate(names)
         )
     )
-    assert script.table.attached_lives() == [(NodeId("n1"), 1)]
+    assert script.table.attached_incarnations() == [(NodeId("n1"), 1)]
     script.run(NodeGone(NodeId("n1")))
     assert sum(script.table.locks_by_db) == 3
-    assert script.table.end_due(script.now), "the clock is to be carried on"
+    assert script.table.is_expiry_due(script.now), "the clock is to be carried on"
     script.table = snapshots.restore(iter(image(script.table)))
-    script.run(Settle(()))
+    script.run(ExpireOverdue(()))
     assert sum(script.table.locks_by_db) == 1
     script.run()
     assert sum(script.table.locks_by_db) == 0
-    assert not script.table.end_due(script.now)
-    assert script.table.attached_lives() == []
+    assert not script.table.is_expiry_due(script.now)
+    assert script.table.attached_incarnations() == []
 
 
 def test_the_table_knows_which_waits_go_on(script: Script) -> None:
@@ -462,7 +465,7 @@ def test_the_table_knows_which_waits_go_on(script: Script) -> None:
 
 
 def several(owner: bytes, *names: LockName) -> AcquireAll:
-    return AcquireAll(names, owner, 5_000, options=Options(wait_ms=60_000))
+    return AcquireAll(names, owner, 5_000, options=AcquireOptions(wait_ms=60_000))
 
 
 def test_several_locks_come_together_with_one_version(script: Script) -> None:
@@ -475,7 +478,7 @@ def test_several_locks_come_together_with_one_version(script: Script) -> None:
     assert [script.owner(A), script.owner(B)] == [b"w1", b"w1"]
     assert script.run(several(b"w1", A, B))[0] == Granted(4, 5_000), "asked again"
     script.run(Release(A, b"w1"))
-    assert isinstance(script.run(several(b"w1", A, B))[0], Refused), "B is held, A is not"
+    assert isinstance(script.run(several(b"w1", A, B))[0], Rejected), "B is held, A is not"
 
 
 def test_places_of_several_locks_never_wait_for_each_other_in_a_circle(script: Script) -> None:
@@ -500,7 +503,7 @@ def test_a_cycle_is_refused_and_named(script: Script) -> None:
 
 def in_a_circle(script: Script, first: Operation, *gone: ClientId) -> None:
     """o1 holds A, and has a place for B that nobody is blocked for; o2 holds B and waits for A."""
-    script.run(Acquire(A, b"o1"), Acquire(B, b"o2", options=Options(shared=True)), first)
+    script.run(Acquire(A, b"o1"), Acquire(B, b"o2", options=AcquireOptions(shared=True)), first)
     script.run(Disconnect(gone), wait(b"o2", A))
     script.ends()
 
@@ -525,11 +528,11 @@ def test_a_place_without_a_wait_goes_with_the_wait_that_is_refused(script: Scrip
 
 def test_who_was_behind_a_refused_wait_is_served(script: Script) -> None:
     """Also in the other queues of its place."""
-    script.table.keeps_events = True
-    in_a_circle(script, AcquireAll((B, C), b"o1", options=Options(blocking=False)))
+    script.table.collects_events = True
+    in_a_circle(script, AcquireAll((B, C), b"o1", options=AcquireOptions(blocking=False)))
     script.run(wait(b"r1", B, shared=True), wait(b"w1", C))
     assert script.ends() == []
-    again = AcquireAll((B, C), b"o1", options=Options(wait_ms=60_000, client=client(1)))
+    again = AcquireAll((B, C), b"o1", options=AcquireOptions(wait_ms=60_000, client=client(1)))
     assert isinstance(script.run(again)[0], Deadlock)
     assert script.ends() == [(6, Granted(8, 5_000)), (7, Granted(9, 5_000))]
     given_up = [each for each in script.table.take_events() if each.kind == "cancelled"]
@@ -541,10 +544,10 @@ def test_a_refused_wait_may_serve_its_own_request_elsewhere(
 ) -> None:
     """One REQUEST for two locks: the first end that it comes to is its answer."""
     in_a_circle(script, enqueue(b"o1", B))
-    late = AcquireAll((B, C), b"late", options=Options(wait_ms=10, client=client(9)))
-    other = Acquire(C, b"o1", 5_000, b"r", (), Options(blocking=False))
+    late = AcquireAll((B, C), b"late", options=AcquireOptions(wait_ms=10, client=client(9)))
+    other = Acquire(C, b"o1", 5_000, b"r", (), AcquireOptions(blocking=False))
     script.run(late, other)
-    monkeypatch.setattr(limits, "ENDS_PER_ENTRY", 0)
+    monkeypatch.setattr(limits, "EXPIRATIONS_PER_ENTRY", 0)
     (refused,) = script.run(wait(b"o1", B, request=b"r"), after=10)
     assert isinstance(refused, Deadlock)
     assert script.owner(C) == b"o1"
@@ -555,7 +558,10 @@ def test_a_semaphore_closes_no_cycle(script: Script) -> None:
     """Any of its holders may make room."""
     permits = {"limit": 2, "permits": 2}
     script.run(
-        *(Acquire(name, b"o%d" % n, options=Options(**permits)) for n, name in ((1, A), (2, B)))
+        *(
+            Acquire(name, b"o%d" % n, options=AcquireOptions(**permits))
+            for n, name in ((1, A), (2, B))
+        )
     )
     assert script.run(wait(b"o1", B, **permits), wait(b"o2", A, **permits)) == [
         Blocked(3),
@@ -565,7 +571,7 @@ def test_a_semaphore_closes_no_cycle(script: Script) -> None:
 
 def test_a_semaphore_of_one_permit_closes_a_cycle(script: Script) -> None:
     """There is nobody else who may make room."""
-    one = Options(limit=1)
+    one = AcquireOptions(limit=1)
     script.run(
         Acquire(A, b"o1", options=one), Acquire(B, b"o2", options=one), wait(b"o1", B, limit=1)
     )
@@ -586,18 +592,20 @@ def test_a_search_has_a_bound_past_which_the_wait_is_admitted(
 
 def test_stats_and_listings_tell_who_is_waited_for(script: Script) -> None:
     script.run(Acquire(A, b"me"), Acquire(B, b"me"), enqueue(b"w1"), enqueue(b"w2"))
-    stats = queries.answer(script.table, GetStats(), script.now)
+    stats = queries.evaluate(script.table, GetStats(), script.now)
     assert isinstance(stats, Stats)
     assert (stats.active_locks, stats.waiters, stats.contested_locks) == (2, 2, 1)
 
     def listed(**filters: bool) -> list[LockName]:
-        page = queries.answer(script.table, ListLocks(0, **filters), script.now)  # type: ignore[arg-type]
+        page = queries.evaluate(script.table, ListLocks(0, **filters), script.now)  # type: ignore[arg-type]
         assert isinstance(page, LockPage)
         return [info.name for info in page.locks]
 
     assert listed(contested=True) == [A]
     script.run(
-        several(b"w3", A, C), Break(B), Acquire(B, b"me", 1, options=Options(delay_ms=10_000))
+        several(b"w3", A, C),
+        Break(B),
+        Acquire(B, b"me", 1, options=AcquireOptions(delay_ms=10_000)),
     )
     script.run(after=1)
     assert sorted(listed()) == [A, C], "nobody holds C, but somebody waits; B is only delayed"
@@ -610,7 +618,7 @@ def test_waiters_are_shown_from_the_front_as_many_as_fit(
 ) -> None:
     monkeypatch.setattr(limits, "WAITERS_LISTED_MAX", 3)
     script.run(Acquire(A, b"me"), *(enqueue(b"w%d" % number) for number in range(5)))
-    info = queries.answer(script.table, GetLock(A, waiters=True), script.now)
+    info = queries.evaluate(script.table, GetLock(A, waiters=True), script.now)
     assert isinstance(info, LockInfo)
     assert info.waiters is not None
     assert info.waiter_count == 5
@@ -618,7 +626,7 @@ def test_waiters_are_shown_from_the_front_as_many_as_fit(
     bulky = [enqueue(b"%d" % number + b"x" * 4000, C) for number in range(200)]
     script.run(Acquire(C, b"me"), *bulky)
     monkeypatch.setattr(limits, "WAITERS_LISTED_MAX", 1_000)
-    info = queries.answer(script.table, GetLock(C, waiters=True), script.now)
+    info = queries.evaluate(script.table, GetLock(C, waiters=True), script.now)
     assert isinstance(info, LockInfo)
     assert info.waiters is not None
     assert sum(len(each.owner) for each in info.waiters) < limits.LIST_BYTES_MAX
@@ -630,15 +638,15 @@ def test_a_crowded_slot_is_listed_while_it_changes(
     script: Script, monkeypatch: pytest.MonkeyPatch, count: int
 ) -> None:
     """What is there from the first page to the last is listed exactly once."""
-    monkeypatch.setattr("resplock.state.views.lock_list.CROWDED", 10)
-    monkeypatch.setattr("resplock.state.sorted_slots.SORTED_AT_ONCE", 16)
+    monkeypatch.setattr("resplock.state.views.lock_list.LARGE_SLOT_THRESHOLD", 10)
+    monkeypatch.setattr("resplock.state.sorted_slots.RUN_LENGTH", 16)
     names = [lock_name(0, b"{t}%03d" % number) for number in range(100)]
     table = script.table
     table.apply(1, 1, [Acquire(name, b"me") for name in [*names, A]])
     index, cursor, listed = 200, b"0", list[LockName]()
     going, coming = names[::10], iter(lock_name(0, b"{t}%03dx" % number) for number in range(999))
     while True:
-        page = queries.answer(table, ListLocks(0, cursor, count=count), 1)
+        page = queries.evaluate(table, ListLocks(0, cursor, count=count), 1)
         assert isinstance(page, LockPage)
         listed += [info.name for info in page.locks]
         cursor = page.cursor
@@ -657,7 +665,7 @@ def test_a_listing_goes_on_when_its_sorting_was_lost(script: Script) -> None:
     script.table.apply(1, 1, [Acquire(name, b"me") for name in names])
 
     def page(cursor: bytes) -> LockPage:
-        found = queries.answer(script.table, ListLocks(0, cursor, count=1_000), 1)
+        found = queries.evaluate(script.table, ListLocks(0, cursor, count=1_000), 1)
         assert isinstance(found, LockPage)
         return found
 

@@ -11,23 +11,23 @@ from resplock import limits
 from resplock.operations import (
     Acquire,
     AcquireAll,
-    Advice,
-    Advised,
+    AcquireOptions,
+    BackoffAdvice,
+    BackoffResult,
     Bulk,
-    CountKeys,
-    Delete,
-    DeleteIf,
-    Execute,
-    Executed,
+    Del,
+    DelEx,
+    Exec,
+    ExecResult,
+    Exists,
     Expire,
     GetBackoff,
-    GetDelete,
+    GetDel,
     GetLock,
     GetString,
     GetTtl,
-    Look,
+    LoggedQuery,
     Operation,
-    Options,
     Persist,
     SetString,
     Watch,
@@ -46,7 +46,7 @@ class Run:
 
     def __init__(self) -> None:
         self.table = LockTable()
-        self.table.keeps_events = True
+        self.table.collects_events = True
         self.index = 1
         self.stamp_ms = 1000
         self.changed: set[LockName] = set()
@@ -63,23 +63,23 @@ class Run:
 
     def watch(self, *names: LockName) -> tuple[tuple[LockName, int], ...]:
         [watched] = self.apply(Watch(names))
-        return tuple(zip(names, watched.numbers, strict=True))
+        return tuple(zip(names, watched.change_numbers, strict=True))
 
     def execute(
         self, watched: tuple[tuple[LockName, int], ...], *steps: Operation, at_ms: int = 0
-    ) -> Executed:
-        [outcome] = self.apply(Execute(steps, watched), at_ms=at_ms)
-        assert isinstance(outcome, Executed)
+    ) -> ExecResult:
+        [outcome] = self.apply(Exec(steps, watched), at_ms=at_ms)
+        assert isinstance(outcome, ExecResult)
         return outcome
 
     def enqueue(self, name: LockName, owner: bytes) -> None:
-        self.apply(Acquire(name, owner, options=Options(blocking=False)))
+        self.apply(Acquire(name, owner, options=AcquireOptions(blocking=False)))
 
     def restored(self) -> LockTable:
         """Return a copy of the state machine, restored from a snapshot."""
         before = image(self.table)
         table = snapshots.restore(iter(before))
-        table.keeps_events = True
+        table.collects_events = True
         assert image(table) == before
         return table
 
@@ -101,14 +101,16 @@ class Steps:
         match self._rng.randint(0, 13):
             case 0 | 1 | 2:
                 condition = pick(["", "", "NX", "XX"])
-                return SetString(name, value, pick(TTLS), condition, gives_old=pick([True, False]))
+                return SetString(
+                    name, value, pick(TTLS), condition, returns_old_value=pick([True, False])
+                )
             case 3:
                 return Expire(name, pick([-1, 0, 5, 900]), conditions=pick([(), ("NX",), ("GT",)]))
             case 4:
-                return pick([Delete(name), DeleteIf(name, value), GetDelete(name), Persist(name)])
+                return pick([Del(name), DelEx(name, value), GetDel(name), Persist(name)])
             case 5 | 6 | 7:
-                looks = [GetString(name), GetTtl(name, 1), CountKeys((name, NAMES[0]))]
-                return Look(pick([*looks, GetLock(name, waiters=True), GetBackoff(name)]))
+                looks = [GetString(name), GetTtl(name, 1), Exists((name, NAMES[0]))]
+                return LoggedQuery(pick([*looks, GetLock(name, waiters=True), GetBackoff(name)]))
             case _:
                 return self._lock_command()
 
@@ -140,9 +142,9 @@ def one_by_one(run: Run, steps: tuple[Operation, ...], index: int, stamp_ms: int
     table, answers = run.table, []
     table.apply(index, stamp_ms, [])
     for step in steps:
-        if isinstance(step, Look):
-            answer = queries.answer(table, step.query, stamp_ms)
-            answers.append(Advised(answer) if isinstance(answer, Advice) else answer)
+        if isinstance(step, LoggedQuery):
+            answer = queries.evaluate(table, step.query, stamp_ms)
+            answers.append(BackoffResult(answer) if isinstance(answer, BackoffAdvice) else answer)
         else:
             answers += table.apply(index, stamp_ms, [step])
     run.index, run.stamp_ms = index + 1, stamp_ms
@@ -153,15 +155,15 @@ def see_what_the_cap_has_left() -> None:
     """Check that every command sees overdue holds as expired, although an entry expires only some."""
     run, last = Run(), lock_name(0, b"last")
     numbers = run.watch(last)
-    many = (lock_name(0, b"%d" % number) for number in range(limits.ENDS_PER_ENTRY + 1))
+    many = (lock_name(0, b"%d" % number) for number in range(limits.EXPIRATIONS_PER_ENTRY + 1))
     run.apply(*(SetString(name, b"v", 4) for name in many), SetString(last, b"v", 5))
-    assert run.execute(numbers) == Executed(None)
+    assert run.execute(numbers) == ExecResult(None)
     numbers = run.watch(last)
     before = run.restored()
-    assert run.execute(numbers, at_ms=run.stamp_ms + 5) == Executed(None)
+    assert run.execute(numbers, at_ms=run.stamp_ms + 5) == ExecResult(None)
     run.table = before
-    look = Look(GetString(last))
-    assert run.execute((), look, at_ms=run.stamp_ms) == Executed((Bulk(None),))
+    look = LoggedQuery(GetString(last))
+    assert run.execute((), look, at_ms=run.stamp_ms) == ExecResult((Bulk(None),))
 
 
 def watch_at_random(seed: int, rounds: int = 40) -> None:

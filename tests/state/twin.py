@@ -12,7 +12,8 @@ from resplock.operations import (
     KEEP_TTL,
     Acquire,
     AcquireAll,
-    AcquireHold,
+    AcquireExtended,
+    AcquireOptions,
     Answer,
     Break,
     Busy,
@@ -20,31 +21,30 @@ from resplock.operations import (
     ClientId,
     Deadlock,
     Disconnect,
-    Ended,
-    Event,
-    Executed,
+    ExecResult,
+    ExpireOverdue,
+    ExtendedOptions,
     GetLock,
     Granted,
     Held,
-    HoldOptions,
     KeepAlive,
+    LockEvent,
     LockInfo,
     NodeGone,
     Operation,
-    Options,
     Queued,
-    Refused,
+    Rejected,
     Release,
     Renew,
-    Scripted,
-    Settle,
+    RevokeUndelivered,
+    ScriptReply,
     TimedOut,
     Unblock,
-    Undelivered,
+    WaitEnded,
     Watched,
 )
 from resplock.state import queries, snapshots
-from resplock.state.records import FREE_LOCK, USUAL_TERMS
+from resplock.state.records import DEFAULT_TERMS, FREE_LOCK
 from resplock.state.snapshots import TableSnapshot
 from resplock.state.table import LockTable
 from resplock.types import LockName, NodeId, lock_name
@@ -64,16 +64,16 @@ def plain(outcome: Answer) -> Answer:
             return replace(outcome, advice=NO_ADVICE)
         case Queued():
             return replace(outcome, estimated_wait_ms=0)
-        case Refused():
+        case Rejected():
             return SOME
         case Deadlock():
             return Deadlock(())
         case Busy():
             return Busy("")
-        case Executed(results) if results is not None:
-            return Executed(tuple([plain(result) for result in results]))
-        case Scripted(resp2) if resp2.startswith(b"-"):
-            return Scripted(resp2.split()[0])
+        case ExecResult(results) if results is not None:
+            return ExecResult(tuple([plain(result) for result in results]))
+        case ScriptReply(resp2) if resp2.startswith(b"-"):
+            return ScriptReply(resp2.split()[0])
         case _:
             return outcome
 
@@ -81,7 +81,7 @@ def plain(outcome: Answer) -> Answer:
 def numbers_of(first: int, outcomes: Sequence[Answer]) -> dict[int, tuple[int, ...]]:
     """Return the answers to an entry's WATCH commands; see `Model.numbers`."""
     return {
-        index: outcome.numbers
+        index: outcome.change_numbers
         for index, outcome in enumerate(outcomes, first)
         if isinstance(outcome, Watched)
     }
@@ -93,12 +93,12 @@ class Twin:
     def __init__(self, level: int = levels.FIRST) -> None:
         self.table, self.model = LockTable(), Model(level=level)
         self.table.raise_level(level)
-        self.table.keeps_events = True
+        self.table.collects_events = True
         self.index, self.stamp = 1, 1
         self.owed: set[int] = set()
         """Tickets of waits that have not ended."""
-        self.untold: list[Ended] = []
-        """Grants that ended a wait, for `Undelivered`."""
+        self.untold: list[WaitEnded] = []
+        """Grants that ended a wait, for `RevokeUndelivered`."""
 
     def step(self, elapsed: int, commands: list[Operation]) -> list[Answer]:
         table, model = self.table, self.model
@@ -110,19 +110,19 @@ class Twin:
         self.index += len(commands) or 1
         answered = [plain(outcome) for outcome in outcomes]
         assert answered == expected, f"{answered} is not {expected}"
-        self.check_ends(table.take_ended())
+        self.check_ends(table.take_ended_waits())
         assert by_lock(table.take_events()) == by_lock(model.events)
         self.check_cycles(commands, outcomes)
         self.check_state()
         assert table.last_version == model.last_version >= version
         return outcomes
 
-    def check_ends(self, ended: list[Ended]) -> None:
+    def check_ends(self, ended: list[WaitEnded]) -> None:
         """Check that both ended the same waits in the same order, and each ticket once."""
         told = [replace(end, outcome=plain(end.outcome)) for end in ended]
         assert told == self.model.ended, f"{told} is not {self.model.ended}"
         open_before = self.owed
-        self.owed = {place.ticket for place in self.table.queues.places.values() if place.ticket}
+        self.owed = {place.ticket for place in self.table.queues.entries.values() if place.ticket}
         assert self.owed == {place.ticket for place in self.model.places if place.ticket}
         tickets = [end.ticket for end in ended]
         assert len(set(tickets)) == len(tickets), "two ends of one ticket"
@@ -146,7 +146,7 @@ class Twin:
         for name in model.names():
             assert seen(table, name) == expected_info(model, name)
             assert records(table, name) == expected_records(model, name)
-        assert table.attached_lives() == sorted(
+        assert table.attached_incarnations() == sorted(
             {(client.node, client.incarnation) for client in model.attached()}
         )
         assert sum(table.locks_by_db) == len({hold.name for hold in model.holds})
@@ -155,13 +155,13 @@ class Twin:
     def restore(self) -> None:
         """Continue with a table that was restored from a snapshot."""
         self.table = snapshots.restore(iter(image(self.table)))
-        self.table.keeps_events = True
+        self.table.collects_events = True
         self.table.check()
 
 
-def by_lock(events: Iterable[Event]) -> dict[LockName, list[Event]]:
+def by_lock(events: Iterable[LockEvent]) -> dict[LockName, list[LockEvent]]:
     """Sort events by lock. Those of one lock are in order; between locks, the ends of one entry are not."""
-    sorted_out: dict[LockName, list[Event]] = {}
+    sorted_out: dict[LockName, list[LockEvent]] = {}
     for event in events:
         sorted_out.setdefault(event.name, []).append(event)
     return sorted_out
@@ -183,21 +183,21 @@ def records(table: LockTable, name: LockName) -> object:
         [
             (
                 *(hold.owner, hold.version, hold.deadline_ms, hold.ttl_ms, hold.metadata),
-                *(hold.number, terms.holds, terms.client, terms.claim_ms),
+                *(hold.semaphore_slot, terms.reentry_count, terms.client, terms.claim_deadline_ms),
             )
             for hold in lock.holds
-            for terms in [hold.terms or USUAL_TERMS]
+            for terms in [hold.terms or DEFAULT_TERMS]
         ],
         lock.delayed_until_ms,
         [
             (
                 each.version,
-                each.number,
+                each.semaphore_slot,
                 each.delayed_until_ms,
-                each.closed_until_ms,
+                each.min_hold_until_ms,
                 each.is_released,
             )
-            for each in lock.spent
+            for each in lock.cooldowns
         ],
         [(place.index, place.ticket, place.ends_ms) for place in table.queues.waiters(name)],
     )
@@ -224,7 +224,7 @@ def expected_records(model: Model, name: LockName) -> object:
 
 def seen(table: LockTable, name: LockName) -> object:
     """Return what LOCK.GET WAITERS shows, as far as the model knows it."""
-    info = queries.answer(table, GetLock(name, waiters=True), table.clock_ms)
+    info = queries.evaluate(table, GetLock(name, waiters=True), table.clock_ms)
     if info is None:
         return None
     assert isinstance(info, LockInfo)
@@ -238,7 +238,7 @@ def seen(table: LockTable, name: LockName) -> object:
         info.limit,
         info.waiter_count,
         [
-            (each.owner, each.version, each.permits, each.holds, each.number, each.ttl_ms)
+            (each.owner, each.version, each.permits, each.holds, each.semaphore_slot, each.ttl_ms)
             for each in info.holders
         ],
         [
@@ -310,17 +310,17 @@ class Chance:
         self.clients = CLIENTS[: rng.choice([2, 8])]
         self.requests = [b"", *([b"", b"r", b"s"] if rng.random() < 0.7 else [])]
 
-    def options(self) -> Options:
+    def options(self) -> AcquireOptions:
         pick = self.rng.choice
         kind = pick(self.kinds)
-        if kind == "numbered":
+        if kind == "wants_slot":
             others = astuple(self.options_of("exclusive"))
-            return replace(HoldOptions(*others), limit=pick([1, 2, 3, 3]), numbered=True)
+            return replace(ExtendedOptions(*others), limit=pick([1, 2, 3, 3]), wants_slot=True)
         return self.options_of(kind)
 
-    def options_of(self, kind: str) -> Options:
+    def options_of(self, kind: str) -> AcquireOptions:
         pick = self.rng.choice
-        return Options(
+        return AcquireOptions(
             wait_ms=pick([0, 1, 40, 800, 5000, 30_000]),
             priority=pick([0, 0, 0, 0, 5, -5]),
             shared=kind == "shared",
@@ -343,17 +343,17 @@ class Chance:
         if kind < 8:
             name, options = pick(self.names), self.options()
             at_least_ms = pick([0, 0, 50, 3000]) if self.is_present else 0
-            if not at_least_ms and not options.numbered:
+            if not at_least_ms and not options.wants_slot:
                 return Acquire(name, owner, ttl, request, metadata, options)
-            fuller = HoldOptions(
-                *astuple(options)[:10], at_least_ms=at_least_ms, numbered=options.numbered
+            fuller = ExtendedOptions(
+                *astuple(options)[:10], at_least_ms=at_least_ms, wants_slot=options.wants_slot
             )
-            return AcquireHold(name, owner, ttl, request, metadata, fuller)
+            return AcquireExtended(name, owner, ttl, request, metadata, fuller)
         names = tuple(pick(self.names) for _ in range(self.rng.randint(1, 3)))
         options = replace(self.options_of("exclusive"), delay_ms=0)
         return AcquireAll(names, owner, ttl, request, metadata, options)
 
-    def command(self, untold: list[Ended]) -> Operation:
+    def command(self, untold: list[WaitEnded]) -> Operation:
         pick = self.rng.choice
         name, owner = pick(self.names), pick(self.owners)
         version = pick([0, 0, self.rng.randint(1, 60)])
@@ -375,13 +375,15 @@ class Chance:
             case 21:
                 return NodeGone(NodeId(pick("nm")), pick([0, 1, 2]))
             case 22:
-                return pick([Unblock(pick(self.clients), pick([True, False])), Settle((name,))])
+                return pick(
+                    [Unblock(pick(self.clients), pick([True, False])), ExpireOverdue((name,))]
+                )
             case _:
                 if not untold:
-                    return Settle((name,))
+                    return ExpireOverdue((name,))
                 end = pick(untold)
                 assert isinstance(end.outcome, Granted)
-                return Undelivered(end.names, end.owner, end.outcome.version, end.request)
+                return RevokeUndelivered(end.names, end.owner, end.outcome.version, end.request)
 
 
 def compare(

@@ -1,7 +1,8 @@
 """The command table: all command declarations, by name.
 
 Pure. `find` and `Command.bind` turn a client's argv into an Operation, a Query or a Call. Each `*_commands`
-module declares one family of commands, and `elements` has the definitions shared by the collection commands.
+module declares one family of commands, and `collection_arguments` has the definitions shared by the
+collection commands.
 """
 
 from collections.abc import Iterator
@@ -10,7 +11,7 @@ from typing import NamedTuple
 
 from resplock.errors import CommandError
 from resplock.redis.unsupported import explanation
-from resplock.resp.binder import Bound, Call
+from resplock.resp.binder import BoundCommand, LocalCall
 from resplock.resp.command import Command, Group, Route
 from resplock.resp.commands import (
     acl_commands,
@@ -40,16 +41,16 @@ from resplock.resp.suggestions import Suggestions
 
 __all__ = [
     "COMMANDS",
-    "Bound",
-    "Call",
+    "BoundCommand",
+    "LocalCall",
     "Command",
     "Flag",
     "Group",
     "Route",
-    "Promise",
+    "DocumentedBehavior",
     "find",
-    "look_up",
-    "promises",
+    "find_by_full_name",
+    "documented_behaviors",
 ]
 
 _MODULES = (
@@ -78,14 +79,14 @@ _MODULES = (
 
 def _with_subcommands(declared: list[Command]) -> Iterator[Command]:
     """Yield the top-level commands, with each subcommand attached to its container."""
-    inside: dict[str, list[Command]] = {}
+    by_container: dict[str, list[Command]] = {}
     for command in declared:
         container, _, subcommand = command.name.partition(" ")
         if subcommand:
-            inside.setdefault(container, []).append(command)
+            by_container.setdefault(container, []).append(command)
     for command in declared:
-        if command.name in inside:
-            yield replace(command, subcommands=tuple(inside[command.name]))
+        if command.name in by_container:
+            yield replace(command, subcommands=tuple(by_container[command.name]))
         elif " " not in command.name:
             yield command
 
@@ -119,9 +120,9 @@ def _find_subcommand(container: Command, argv: list[bytes]) -> Command:
         raise container.wrong_arity()
     command = container.children.get(argv[1]) or container.children.get(argv[1].upper())
     if command is None:
-        why = explanation(argv[0], argv[1])
+        reason = explanation(argv[0], argv[1])
         text = f"unknown subcommand '{verbatim(argv[1])}'. Try {container.name} HELP."
-        raise CommandError(f"{text} {why}" if why else text)
+        raise CommandError(f"{text} {reason}" if reason else text)
     return command
 
 
@@ -140,7 +141,7 @@ def _unknown_command(argv: list[bytes]) -> CommandError:
     return CommandError(f"unknown command '{name}', with args beginning with: {shown}{hint}")
 
 
-def look_up(full_name: bytes) -> Command | None:
+def find_by_full_name(full_name: bytes) -> Command | None:
     """Look up a command by its COMMAND name, such as `client|id`, ignoring case. Return None if unknown."""
     name, bar, subcommand = full_name.upper().partition(b"|")
     command = COMMANDS.get(name)
@@ -149,7 +150,7 @@ def look_up(full_name: bytes) -> Command | None:
     return command.children.get(subcommand)
 
 
-class Promise(NamedTuple):
+class DocumentedBehavior(NamedTuple):
     """A documented behavior that tests must cover. `kind` is "command", "reply" or "error"."""
 
     command: str
@@ -157,8 +158,9 @@ class Promise(NamedTuple):
     name: str
 
 
-def promises() -> Iterator[Promise]:
-    """Yield a `Promise` for each callable command, and for each of its declared replies and error codes.
+def documented_behaviors() -> Iterator[DocumentedBehavior]:
+    """Yield a `DocumentedBehavior` for each callable command, and for each of its declared replies and error
+    codes.
 
     A test compares these with the replies that it observes, to verify that every one of them can occur.
     """
@@ -166,8 +168,8 @@ def promises() -> Iterator[Promise]:
         for command in top.walk():
             if command.subcommands and not command.bare:
                 continue
-            yield Promise(command.name, "command", command.name)
+            yield DocumentedBehavior(command.name, "command", command.name)
             for reply in command.replies:
-                yield Promise(command.name, "reply", reply.name)
+                yield DocumentedBehavior(command.name, "reply", reply.name)
             for code in command.all_errors:
-                yield Promise(command.name, "error", code)
+                yield DocumentedBehavior(command.name, "error", code)

@@ -3,21 +3,21 @@
 from functools import partial
 
 from resplock import levels, limits
-from resplock.resp.arguments import Integer, Text, Wording
-from resplock.resp.command import Group, command, help_of
-from resplock.resp.flags import ADMIN_ANYTIME, ANYTIME, Flag
-from resplock.resp.notation import Glossary
+from resplock.resp.arguments import Integer, IntegerErrors, Text
+from resplock.resp.command import Group, command, help_subcommand
+from resplock.resp.flags import ADMIN_LOADING_STALE, LOADING_STALE, Flag
+from resplock.resp.page_parser import Glossary
 
-_FLAGS = (Flag.NOSCRIPT, *ANYTIME)
+_FLAGS = (Flag.NOSCRIPT, *LOADING_STALE)
 _GLOSSARY = Glossary(
     "* username: The name of the user.",
     {
-        "username": Text(most=limits.USER_NAME_BYTES_MAX),
-        "username ...": Text(field="usernames", most=limits.USER_NAME_BYTES_MAX),
+        "username": Text(maximum=limits.USER_NAME_BYTES_MAX),
+        "username ...": Text(field="usernames", maximum=limits.USER_NAME_BYTES_MAX),
         "bits": Integer(
-            least=1,
-            most=4096,
-            wording=Wording(
+            minimum=1,
+            maximum=4096,
+            errors=IntegerErrors(
                 out_of_range="ACL GENPASS argument must be the number of bits for the output password, a "
                 "positive number up to 4096"
             ),
@@ -27,7 +27,7 @@ _GLOSSARY = Glossary(
     },
 )
 
-_command = partial(command, group=Group.SERVER, flags=ADMIN_ANYTIME, glossary=_GLOSSARY)
+_command = partial(command, group=Group.SERVER, flags=ADMIN_LOADING_STALE, glossary=_GLOSSARY)
 
 COMMANDS = (
     _command(flags=())("""
@@ -79,7 +79,7 @@ COMMANDS = (
         -> nil: The user doesn't exist.
         O(N) where N is the number of the user's rules
     """),
-    help_of("ACL", Group.SERVER),
+    help_subcommand("ACL", Group.SERVER),
     _command()("""
         ACL LIST
         Returns the rules of all users, in the format of a Redis ACL file.

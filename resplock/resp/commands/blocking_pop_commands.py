@@ -9,13 +9,18 @@ from resplock import operations as ops
 from resplock.limits import WAITERS_MAX, WAITERS_PER_LOCK
 from resplock.resp.arguments import Decimal, Key
 from resplock.resp.command import Group, command
-from resplock.resp.commands.elements import BOUNDS, GLOSSARY, MOVING, POPPED
-from resplock.resp.flags import ADD_SLOWLY, WRITE, WRITE_SLOWLY, Flag
+from resplock.resp.commands.collection_arguments import (
+    GLOSSARY,
+    MOVE_GLOSSARY,
+    POP_KEYS,
+    SIZE_LIMIT_NOTE,
+)
+from resplock.resp.flags import WRITE_DENYOOM_SLOW, WRITE_FAST, WRITE_SLOW, Flag
 
-_TAKE = (*WRITE_SLOWLY, Flag.BLOCKING)
-_TAKE_MEMBER = (*WRITE, Flag.BLOCKING)
-_MOVE = (*ADD_SLOWLY, Flag.BLOCKING)
-_WAITING = (
+_POP_FLAGS = (*WRITE_SLOW, Flag.BLOCKING)
+_ZPOP_FLAGS = (*WRITE_FAST, Flag.BLOCKING)
+_MOVE_FLAGS = (*WRITE_DENYOOM_SLOW, Flag.BLOCKING)
+_BLOCKING_NOTES = (
     (
         "Blocked clients are served in arrival order, across all nodes. If a client disconnects before it "
         "receives the popped elements, they are put back into their key."
@@ -30,20 +35,20 @@ _TIMEOUT = (
     {"timeout": Decimal()},
 )
 _GLOSSARY = GLOSSARY.extended(*_TIMEOUT)
-_MOVING = MOVING.extended(*_TIMEOUT)
+_MOVE_GLOSSARY = MOVE_GLOSSARY.extended(*_TIMEOUT)
 
 _command = partial(
     command,
-    ops.TakeItem,
+    ops.BlockingPop,
     group=Group.LIST,
     since="0.3.0",
     errors=("WRONGTYPE", "UNBLOCKED", "QUEUEFULL"),
-    notes=_WAITING,
+    notes=_BLOCKING_NOTES,
     glossary=_GLOSSARY,
 )
 
 COMMANDS = (
-    _command(_TAKE, "RW access delete", where={"key ...": Key()})("""
+    _command(_POP_FLAGS, "RW access delete", where={"key ...": Key()})("""
         BLPOP key [key ...] timeout
         Pops an item from the head of a list, blocking until one is available. A list that becomes empty is
         deleted.
@@ -53,7 +58,7 @@ COMMANDS = (
            blocking.
         O(N) where N is the number of keys
     """),
-    _command(_TAKE, "RW access delete", where={"key ...": Key()})("""
+    _command(_POP_FLAGS, "RW access delete", where={"key ...": Key()})("""
         BRPOP key [key ...] timeout
         Pops an item from the tail of a list, blocking until one is available. A list that becomes empty is
         deleted.
@@ -63,7 +68,7 @@ COMMANDS = (
            blocking.
         O(N) where N is the number of keys
     """),
-    _command(_TAKE, where={"key ...": POPPED})("""
+    _command(_POP_FLAGS, where={"key ...": POP_KEYS})("""
         BLMPOP timeout numkeys key [key ...] <LEFT | RIGHT> [COUNT count]
         Pops items from the first non-empty list, blocking until an item is available. A list that becomes
         empty is deleted.
@@ -73,7 +78,7 @@ COMMANDS = (
            blocking.
         O(N+M) where N is the number of keys and M the number of elements returned
     """),
-    _command(_TAKE_MEMBER, "RW access delete", group=Group.SORTED_SET, where={"key ...": Key()})("""
+    _command(_ZPOP_FLAGS, "RW access delete", group=Group.SORTED_SET, where={"key ...": Key()})("""
         BZPOPMIN key [key ...] timeout
         Pops the lowest-scoring member of a sorted set, blocking until one is available. A sorted set that
         becomes empty is deleted.
@@ -83,7 +88,7 @@ COMMANDS = (
            blocking.
         O(log(N)) where N is the number of members
     """),
-    _command(_TAKE_MEMBER, "RW access delete", group=Group.SORTED_SET, where={"key ...": Key()})("""
+    _command(_ZPOP_FLAGS, "RW access delete", group=Group.SORTED_SET, where={"key ...": Key()})("""
         BZPOPMAX key [key ...] timeout
         Pops the highest-scoring member of a sorted set, blocking until one is available. A sorted set that
         becomes empty is deleted.
@@ -93,7 +98,7 @@ COMMANDS = (
            blocking.
         O(log(N)) where N is the number of members
     """),
-    _command(_TAKE, group=Group.SORTED_SET, where={"key ...": POPPED})("""
+    _command(_POP_FLAGS, group=Group.SORTED_SET, where={"key ...": POP_KEYS})("""
         BZMPOP timeout numkeys key [key ...] <MIN | MAX> [COUNT count]
         Pops members and their scores from the first non-empty sorted set, blocking until a member is
         available. A sorted set that becomes empty is deleted.
@@ -105,7 +110,7 @@ COMMANDS = (
            blocking.
         O(N+M) where N is the number of keys and M the number of elements returned
     """),
-    _command(_MOVE, notes=_WAITING + BOUNDS, glossary=_MOVING)("""
+    _command(_MOVE_FLAGS, notes=_BLOCKING_NOTES + SIZE_LIMIT_NOTE, glossary=_MOVE_GLOSSARY)("""
         BLMOVE source destination <LEFT | RIGHT> <LEFT | RIGHT> timeout
         Moves an item from one list to another and returns it, blocking until one is available. The source
         list is deleted if it becomes empty.
@@ -115,7 +120,7 @@ COMMANDS = (
         -> nil: The timeout expired. In a transaction or script, the command replies immediately instead of
            blocking.
     """),
-    _command(_MOVE, notes=_WAITING + BOUNDS, glossary=_MOVING)("""
+    _command(_MOVE_FLAGS, notes=_BLOCKING_NOTES + SIZE_LIMIT_NOTE, glossary=_MOVE_GLOSSARY)("""
         BRPOPLPUSH source destination timeout
         Moves the tail item of one list to the head of another and returns it, blocking until one is
         available. The source list is deleted if it becomes empty.

@@ -3,13 +3,13 @@
 from functools import partial
 
 from resplock import limits
-from resplock.resp.arguments import ANY_INTEGER, Integer, OneOf, Text, Wording
-from resplock.resp.command import Group, command, help_of
-from resplock.resp.flags import ADMIN_ANYTIME, ANYTIME, Flag
-from resplock.resp.notation import Glossary
+from resplock.resp.arguments import ANY_INTEGER, Integer, IntegerErrors, OneOf, Text
+from resplock.resp.command import Group, command, help_subcommand
+from resplock.resp.flags import ADMIN_LOADING_STALE, LOADING_STALE, Flag
+from resplock.resp.page_parser import Glossary
 
 CLIENT_NAME_ERROR = "Client names cannot contain spaces, newlines or special characters."
-TIMEOUT = Wording(
+TIMEOUT_ERRORS = IntegerErrors(
     "timeout is not an integer or out of range", "timeout is out of range", "timeout is negative"
 )
 
@@ -17,10 +17,12 @@ TIMEOUT = Wording(
 def _printable(error: str, field: str = "") -> Text:
     """Return a `Text` argument that rejects spaces, newlines and special characters with `error`."""
     most = limits.ARGUMENT_BYTES_UNAUTHENTICATED_MAX
-    return Text(field=field, most=most, printable=error)
+    return Text(field=field, maximum=most, unprintable_error=error)
 
 
-_IDS = Integer(field="ids", least=-limits.INTEGER_MAX - 1, wording=Wording("Invalid client ID"))
+_IDS = Integer(
+    field="ids", minimum=-limits.INTEGER_MAX - 1, errors=IntegerErrors("Invalid client ID")
+)
 _GLOSSARY = Glossary(
     """
     * ON | OFF as enabled
@@ -29,13 +31,13 @@ _GLOSSARY = Glossary(
     """,
     {
         "capability ...": Text(
-            field="capabilities", most=limits.ARGUMENT_BYTES_UNAUTHENTICATED_MAX
+            field="capabilities", maximum=limits.ARGUMENT_BYTES_UNAUTHENTICATED_MAX
         ),
-        "ip:port": Text(field="address", least=1),
-        "ID": Integer(least=1, wording=Wording("client-id should be greater than 0")),
-        "TYPE": OneOf(field="type", wording="Unknown client type '{}'"),
-        "timeout": Integer(most=limits.CONFIG_INTEGER_MAX, unit="ms", wording=TIMEOUT),
-        "LIB-NAME | LIB-VER": OneOf(wording="Unrecognized option '{}'"),
+        "ip:port": Text(field="address", minimum=1),
+        "ID": Integer(minimum=1, errors=IntegerErrors("client-id should be greater than 0")),
+        "TYPE": OneOf(field="type", unknown_word_error="Unknown client type '{}'"),
+        "timeout": Integer(maximum=limits.CONFIG_INTEGER_MAX, unit="ms", errors=TIMEOUT_ERRORS),
+        "LIB-NAME | LIB-VER": OneOf(unknown_word_error="Unrecognized option '{}'"),
         "LIB-NAME": _printable("lib-name cannot contain spaces, newlines or special characters."),
         "LIB-VER": _printable("lib-ver cannot contain spaces, newlines or special characters."),
         "connection-name": _printable(CLIENT_NAME_ERROR, field="name"),
@@ -44,12 +46,12 @@ _GLOSSARY = Glossary(
     },
 )
 
-_SILENCE = Integer(most=limits.TTL_MS_MAX, unit="ms")
+_IDLE_TIMEOUT = Integer(maximum=limits.TTL_MS_MAX, unit="ms")
 
 _command = partial(
-    command, group=Group.CONNECTION, flags=(Flag.NOSCRIPT, *ANYTIME), glossary=_GLOSSARY
+    command, group=Group.CONNECTION, flags=(Flag.NOSCRIPT, *LOADING_STALE), glossary=_GLOSSARY
 )
-_admin = partial(command, group=Group.CONNECTION, flags=ADMIN_ANYTIME, glossary=_GLOSSARY)
+_admin = partial(command, group=Group.CONNECTION, flags=ADMIN_LOADING_STALE, glossary=_GLOSSARY)
 
 COMMANDS = (
     _command(flags=())("""
@@ -58,7 +60,8 @@ COMMANDS = (
         Depends on subcommand.
     """),
     _command(
-        since="0.4.0", where={"silence": _SILENCE, "owner": Text(most=limits.OWNER_BYTES_MAX)}
+        since="0.4.0",
+        where={"silence": _IDLE_TIMEOUT, "owner": Text(maximum=limits.OWNER_BYTES_MAX)},
     )("""
         CLIENT ALIVE silence [owner]
         Asks the node to close this connection if the client is idle for too long, or if an owner loses a
@@ -88,7 +91,7 @@ COMMANDS = (
         supported.
         -> integer: Always -1, because tracking is not supported.
     """),
-    help_of("CLIENT", Group.CONNECTION),
+    help_subcommand("CLIENT", Group.CONNECTION),
     _command()("""
         CLIENT ID
         Returns this connection's ID.

@@ -7,12 +7,12 @@ are its replicas.
 from functools import partial
 
 from resplock import limits
-from resplock.resp.arguments import Integer, Wording
-from resplock.resp.command import Group, command, help_of
-from resplock.resp.flags import ANYTIME, Flag
+from resplock.resp.arguments import Integer, IntegerErrors
+from resplock.resp.command import Group, command, help_subcommand
+from resplock.resp.flags import LOADING_STALE, Flag
 
-_SLOT = Wording(out_of_range="Invalid slot")
-_KEYS_IN_SLOT = Wording(out_of_range="Invalid slot or number of keys")
+_SLOT_ERRORS = IntegerErrors(out_of_range="Invalid slot")
+_KEYS_IN_SLOT_ERRORS = IntegerErrors(out_of_range="Invalid slot or number of keys")
 
 _command = partial(command, group=Group.CLUSTER, flags=(Flag.STALE,))
 _connection = partial(command, group=Group.CLUSTER, categories=("connection",))
@@ -23,15 +23,15 @@ COMMANDS = (
         Describes the cluster to Redis Cluster clients.
         Depends on subcommand.
     """),
-    _command(where={"slot": Integer(most=limits.SLOTS - 1, wording=_SLOT)})("""
+    _command(where={"slot": Integer(maximum=limits.SLOTS - 1, errors=_SLOT_ERRORS)})("""
         CLUSTER COUNTKEYSINSLOT slot
         Counts the locks in a hash slot across all databases, using this node's local state.
         -> integer: The number of locks that are held.
     """),
     _command(
         where={
-            "slot": Integer(most=limits.SLOTS - 1, wording=_KEYS_IN_SLOT),
-            "count": Integer(most=limits.LIST_COUNT_MAX, wording=_KEYS_IN_SLOT),
+            "slot": Integer(maximum=limits.SLOTS - 1, errors=_KEYS_IN_SLOT_ERRORS),
+            "count": Integer(maximum=limits.LIST_COUNT_MAX, errors=_KEYS_IN_SLOT_ERRORS),
         }
     )("""
         CLUSTER GETKEYSINSLOT slot count
@@ -40,7 +40,7 @@ COMMANDS = (
         O(N log(N)) where N is the number of keys returned
         Tips: nondeterministic_output
     """),
-    help_of("CLUSTER", Group.CLUSTER),
+    help_subcommand("CLUSTER", Group.CLUSTER),
     _command()("""
         CLUSTER INFO
         Returns this node's view of the cluster state.
@@ -100,7 +100,7 @@ COMMANDS = (
         Accepted for compatibility with Redis. Individual hash slots are never migrated.
         -> simple string: OK.
     """),
-    _connection(flags=(*ANYTIME, Flag.FAST))("""
+    _connection(flags=(*LOADING_STALE, Flag.FAST))("""
         READONLY
         Lets a follower serve this connection's Redis read commands from its local state, which may be stale.
 
@@ -108,7 +108,7 @@ COMMANDS = (
         READONLY automatically and route unknown commands to arbitrary nodes.
         -> simple string: OK.
     """),
-    _connection(flags=(*ANYTIME, Flag.FAST))("""
+    _connection(flags=(*LOADING_STALE, Flag.FAST))("""
         READWRITE
         Reverts READONLY, so that all reads on this connection are linearizable again.
         -> simple string: OK.

@@ -3,21 +3,21 @@
 from functools import partial
 
 from resplock import limits
-from resplock.resp.arguments import ANY_INTEGER, Integer, Text, Wording
+from resplock.resp.arguments import ANY_INTEGER, Integer, IntegerErrors, Text
 from resplock.resp.command import Group, command
-from resplock.resp.commands.client_commands import CLIENT_NAME_ERROR, TIMEOUT
-from resplock.resp.flags import ANYTIME, Flag
-from resplock.resp.notation import Glossary
+from resplock.resp.commands.client_commands import CLIENT_NAME_ERROR, TIMEOUT_ERRORS
+from resplock.resp.flags import LOADING_STALE, Flag
+from resplock.resp.page_parser import Glossary
 
-_FAST_ANYTIME = (*ANYTIME, Flag.FAST)
-_WITHOUT_LOGIN = (Flag.NOSCRIPT, *_FAST_ANYTIME, Flag.NO_AUTH, Flag.ALLOW_BUSY)
+_FAST_LOADING_STALE = (*LOADING_STALE, Flag.FAST)
+_NO_AUTH_FLAGS = (Flag.NOSCRIPT, *_FAST_LOADING_STALE, Flag.NO_AUTH, Flag.ALLOW_BUSY)
 _GLOSSARY = Glossary(
     types={
         "arg ...": Text(field="arguments"),
         "protover": Integer(
-            least=2,
-            most=3,
-            wording=Wording(
+            minimum=2,
+            maximum=3,
+            errors=IntegerErrors(
                 "Protocol version is not an integer or out of range",
                 "unsupported protocol version",
                 out_of_range_code="NOPROTO",
@@ -25,16 +25,17 @@ _GLOSSARY = Glossary(
         ),
         "SETNAME": Text(
             field="name",
-            most=limits.ARGUMENT_BYTES_UNAUTHENTICATED_MAX,
-            printable=CLIENT_NAME_ERROR,
+            maximum=limits.ARGUMENT_BYTES_UNAUTHENTICATED_MAX,
+            unprintable_error=CLIENT_NAME_ERROR,
         ),
         "index": Integer(
-            most=limits.DATABASES - 1, wording=Wording(out_of_range="DB index is out of range")
+            maximum=limits.DATABASES - 1,
+            errors=IntegerErrors(out_of_range="DB index is out of range"),
         ),
-        "timeout": Integer(unit="milliseconds", note="0 = no timeout", wording=TIMEOUT),
+        "timeout": Integer(unit="milliseconds", note="0 = no timeout", errors=TIMEOUT_ERRORS),
         "numlocal": Integer(
-            most=1,
-            wording=Wording(out_of_range="value is out of range, value must between 0 and 1"),
+            maximum=1,
+            errors=IntegerErrors(out_of_range="value is out of range, value must between 0 and 1"),
         ),
     }
 )
@@ -51,24 +52,24 @@ COMMANDS = (
         -> array: `pong` and the message, on a RESP2 connection that has subscriptions.
         Tips: request_policy:all_shards response_policy:all_succeeded
     """),
-    _command(flags=_FAST_ANYTIME)("""
+    _command(flags=_FAST_LOADING_STALE)("""
         ECHO message
         Replies with the given message.
         -> bulk string: The message.
     """),
-    _command(flags=_WITHOUT_LOGIN)("""
+    _command(flags=_NO_AUTH_FLAGS)("""
         QUIT [arg [arg ...]]
         Asks the node to close this connection.
         * arg ...: Ignored, as in Redis.
         -> simple string: OK.
     """),
-    _command(flags=_WITHOUT_LOGIN)("""
+    _command(flags=_NO_AUTH_FLAGS)("""
         RESET
         Resets the connection to its initial state: RESP2, database 0, no name and not authenticated.
         -> simple string: The text RESET.
     """),
     _command(
-        flags=_WITHOUT_LOGIN,
+        flags=_NO_AUTH_FLAGS,
         errors=("NOPROTO", "NOAUTH", "WRONGPASS"),
         syntax_error="Syntax error in HELLO option '{}'",
     )("""
@@ -87,14 +88,14 @@ COMMANDS = (
         - role (bulk string): `master` on the leader, otherwise `replica`.
         - modules (array): Always empty.
     """),
-    _command(flags=_WITHOUT_LOGIN, errors=("WRONGPASS",), excess="syntax error")("""
+    _command(flags=_NO_AUTH_FLAGS, errors=("WRONGPASS",), excess="syntax error")("""
         AUTH [username] password
         Authenticates this connection with a password, and optionally a username.
         * username (default default)
         -> simple string: OK.
         O(N) where N is the number of passwords defined for the user
     """),
-    _command(flags=_FAST_ANYTIME)("""
+    _command(flags=_FAST_LOADING_STALE)("""
         SELECT index
         Switches this connection to another database. Each lock belongs to one database.
         -> simple string: OK.
@@ -111,7 +112,9 @@ COMMANDS = (
     """),
     _command(
         flags=(Flag.NOSCRIPT,),
-        where={"numreplicas": Integer(wording=Wording("value is out of range, must be positive"))},
+        where={
+            "numreplicas": Integer(errors=IntegerErrors("value is out of range, must be positive"))
+        },
     )("""
         WAITAOF numlocal numreplicas timeout
         Blocks until this node and the given number of other nodes have persisted this connection's earlier

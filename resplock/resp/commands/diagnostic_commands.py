@@ -4,10 +4,10 @@ from functools import partial
 
 from resplock import limits
 from resplock import operations as ops
-from resplock.resp.arguments import Integer, Key, Text, Wording
-from resplock.resp.command import Group, command, help_of
-from resplock.resp.flags import ADMIN_ANYTIME, ANYTIME, READ_SLOWLY, Flag
-from resplock.resp.notation import Glossary
+from resplock.resp.arguments import Integer, IntegerErrors, Key, Text
+from resplock.resp.command import Group, command, help_subcommand
+from resplock.resp.flags import ADMIN_LOADING_STALE, LOADING_STALE, READ_SLOW, Flag
+from resplock.resp.page_parser import Glossary
 
 _EVENT_BYTES_MAX = 64
 _GLOSSARY = Glossary(
@@ -15,16 +15,20 @@ _GLOSSARY = Glossary(
     {
         "key": Key(),
         "SAMPLES": Integer(),
-        "count": Integer(least=-1, wording=Wording("count should be greater than or equal to -1")),
-        "command ...": Text(field="commands", most=_EVENT_BYTES_MAX),
-        "event": Text(most=_EVENT_BYTES_MAX),
-        "event ...": Text(field="events", most=_EVENT_BYTES_MAX),
+        "count": Integer(
+            minimum=-1, errors=IntegerErrors("count should be greater than or equal to -1")
+        ),
+        "command ...": Text(field="commands", maximum=_EVENT_BYTES_MAX),
+        "event": Text(maximum=_EVENT_BYTES_MAX),
+        "event ...": Text(field="events", maximum=_EVENT_BYTES_MAX),
     },
 )
 
 _command = partial(command, group=Group.SERVER, glossary=_GLOSSARY)
-_admin = partial(command, group=Group.SERVER, flags=ADMIN_ANYTIME, glossary=_GLOSSARY)
-_slowlog = partial(command, group=Group.SERVER, flags=(Flag.ADMIN, *ANYTIME), glossary=_GLOSSARY)
+_admin = partial(command, group=Group.SERVER, flags=ADMIN_LOADING_STALE, glossary=_GLOSSARY)
+_slowlog = partial(
+    command, group=Group.SERVER, flags=(Flag.ADMIN, *LOADING_STALE), glossary=_GLOSSARY
+)
 
 COMMANDS = (
     _admin()("""
@@ -58,7 +62,7 @@ COMMANDS = (
         O(N) where N is the number of entries returned
         Tips: request_policy:all_nodes nondeterministic_output
     """),
-    help_of("SLOWLOG", Group.SERVER),
+    help_subcommand("SLOWLOG", Group.SERVER),
     _slowlog()("""
         SLOWLOG LEN
         Returns the length of this node's slow log.
@@ -83,7 +87,7 @@ COMMANDS = (
         -> verbatim string: The report.
         Tips: nondeterministic_output request_policy:all_nodes response_policy:special
     """),
-    help_of("LATENCY", Group.SERVER),
+    help_subcommand("LATENCY", Group.SERVER),
     _admin()("""
         LATENCY HISTOGRAM [command [command ...]]
         Returns latency histograms for node-local commands.
@@ -129,7 +133,7 @@ COMMANDS = (
         Injects faults, to test how clients handle them.
         Depends on subcommand.
     """),
-    help_of("DEBUG", Group.SERVER, flags=ADMIN_ANYTIME),
+    help_subcommand("DEBUG", Group.SERVER, flags=ADMIN_LOADING_STALE),
     _admin()(f"""
         DEBUG SLEEP seconds
         Blocks the node for the given time, during which it responds to neither clients nor peers.
@@ -150,7 +154,7 @@ COMMANDS = (
         O(N) where N is the number of connections
         Tips: nondeterministic_output request_policy:all_shards response_policy:special
     """),
-    help_of("MEMORY", Group.SERVER),
+    help_subcommand("MEMORY", Group.SERVER),
     _command()("""
         MEMORY MALLOC-STATS
         Accepted for compatibility with Redis. Allocator statistics are not available.
@@ -170,7 +174,7 @@ COMMANDS = (
         O(N) where N is the number of connections
         Tips: nondeterministic_output request_policy:all_shards response_policy:special
     """),
-    _command(ops.DescribeKey, READ_SLOWLY, "RO")("""
+    _command(ops.ObjectInfo, READ_SLOW, "RO")("""
         MEMORY USAGE key [SAMPLES count]
         Returns the approximate amount of memory that a key uses.
         * SAMPLES (default 0): Accepted for compatibility with Redis, but has no effect.

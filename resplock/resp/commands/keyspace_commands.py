@@ -8,12 +8,12 @@ from functools import partial
 from resplock import limits
 from resplock import operations as ops
 from resplock.resp.arguments import Integer, Key, Pattern
-from resplock.resp.command import Group, command, help_of
-from resplock.resp.flags import READ_SLOWLY, WRITE_SLOWLY
-from resplock.resp.notation import Glossary
+from resplock.resp.command import Group, command, help_subcommand
+from resplock.resp.flags import READ_SLOW, WRITE_SLOW
+from resplock.resp.page_parser import Glossary
 
 _GLOB = f"Only keys that match this glob pattern, of at most {limits.PATTERN_BYTES_MAX} bytes."
-FLUSHING = """
+FLUSH_MODE_DOCS = """
     * ASYNC | SYNC as flush-type (default SYNC): Accepted for compatibility with Redis, but has no effect.
     * ASYNC: As in Redis.
     * SYNC: As in Redis.
@@ -24,44 +24,44 @@ _GLOSSARY = Glossary(
     * pattern (default any): {_GLOB}
     * cursor: The cursor returned by the previous call, or 0 to start an iteration.
     * MATCH (default any): {_GLOB}
-    {FLUSHING}
+    {FLUSH_MODE_DOCS}
     """,
     {
         "key": Key(),
-        "pattern": Pattern(least=0),
+        "pattern": Pattern(minimum=0),
         "cursor": Integer(),
-        "MATCH": Pattern(least=0),
-        "COUNT": Integer(least=1),
+        "MATCH": Pattern(minimum=0),
+        "COUNT": Integer(minimum=1),
     },
 )
-_LIKE_DEL = (
+_FLUSH_NOTE = (
     "Each key is deleted as with DEL: the next waiter is granted the lock, and the event is `deleted`. The "
     f"deletion is atomic if all databases combined have at most {limits.KEYS_PER_ENTRY} keys. Otherwise, "
     "every key that existed at the start is still deleted, but other clients may observe a partial result."
 )
 
-_command = partial(command, group=Group.GENERIC, flags=READ_SLOWLY, glossary=_GLOSSARY)
-_object = _command(ops.DescribeKey, key_flags="RO", errors=("WRONGTYPE",))
+_command = partial(command, group=Group.GENERIC, flags=READ_SLOW, glossary=_GLOSSARY)
+_object = _command(ops.ObjectInfo, key_flags="RO", errors=("WRONGTYPE",))
 _flush = command(
-    ops.Flush,
-    WRITE_SLOWLY,
+    ops.FlushDb,
+    WRITE_SLOW,
     group=Group.SERVER,
     categories=("keyspace", "dangerous"),
     glossary=_GLOSSARY,
-    notes=(_LIKE_DEL,),
+    notes=(_FLUSH_NOTE,),
 )
 
 COMMANDS = (
-    _command(ops.ListKeys, categories=("dangerous",))(f"""
+    _command(ops.Keys, categories=("dangerous",))(f"""
         KEYS pattern
         Lists the keys that match a glob pattern.
         -> array: The keys. The reply is an error if all databases combined have more than
-           {limits.KEYS_LOOKED_AT_MAX} keys, or if the matching keys exceed {limits.VALUES_BYTES_MAX} bytes.
+           {limits.KEYS_EXAMINED_MAX} keys, or if the matching keys exceed {limits.VALUES_BYTES_MAX} bytes.
            In that case, use SCAN.
         O(N) where N is the number of keys
         Tips: request_policy:all_shards nondeterministic_output_order
     """),
-    _command(ops.ScanKeys)(f"""
+    _command(ops.Scan)(f"""
         SCAN cursor [MATCH pattern] [COUNT count] [TYPE type]
         Scans the keys of the selected database, one page at a time.
 
@@ -129,5 +129,5 @@ COMMANDS = (
         -> nil: The key doesn't exist.
         Tips: nondeterministic_output
     """),
-    help_of("OBJECT", Group.GENERIC),
+    help_subcommand("OBJECT", Group.GENERIC),
 )

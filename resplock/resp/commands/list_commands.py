@@ -9,39 +9,51 @@ from resplock import operations as ops
 from resplock.limits import INTEGER_MAX
 from resplock.resp.arguments import ANY_INTEGER, Integer
 from resplock.resp.command import Group, command
-from resplock.resp.commands.elements import BOUNDS, GLOSSARY, MOVING, POPPED
-from resplock.resp.flags import ADD, ADD_SLOWLY, READ, READ_SLOWLY, WRITE, WRITE_SLOWLY
+from resplock.resp.commands.collection_arguments import (
+    GLOSSARY,
+    MOVE_GLOSSARY,
+    POP_KEYS,
+    SIZE_LIMIT_NOTE,
+)
+from resplock.resp.flags import (
+    READ_FAST,
+    READ_SLOW,
+    WRITE_DENYOOM_FAST,
+    WRITE_DENYOOM_SLOW,
+    WRITE_FAST,
+    WRITE_SLOW,
+)
 
 _command = partial(
     command, group=Group.LIST, since="0.3.0", errors=("WRONGTYPE",), glossary=GLOSSARY
 )
 
 COMMANDS = (
-    _command(ops.PushItems, ADD, "RW insert", notes=BOUNDS)("""
+    _command(ops.ListPush, WRITE_DENYOOM_FAST, "RW insert", notes=SIZE_LIMIT_NOTE)("""
         LPUSH key element [element ...]
         Pushes items onto the head of a list, creating the list if necessary.
         -> integer: The length of the list after the operation.
         O(N) where N is the number of items
     """),
-    _command(ops.PushItems, ADD, "RW insert", notes=BOUNDS)("""
+    _command(ops.ListPush, WRITE_DENYOOM_FAST, "RW insert", notes=SIZE_LIMIT_NOTE)("""
         RPUSH key element [element ...]
         Pushes items onto the tail of a list, creating the list if necessary.
         -> integer: The length of the list after the operation.
         O(N) where N is the number of items
     """),
-    _command(ops.PushItems, ADD, "RW insert", notes=BOUNDS)("""
+    _command(ops.ListPush, WRITE_DENYOOM_FAST, "RW insert", notes=SIZE_LIMIT_NOTE)("""
         LPUSHX key element [element ...]
         Pushes items onto the head of an existing list.
         -> integer: The length of the list after the operation.
         O(N) where N is the number of items
     """),
-    _command(ops.PushItems, ADD, "RW insert", notes=BOUNDS)("""
+    _command(ops.ListPush, WRITE_DENYOOM_FAST, "RW insert", notes=SIZE_LIMIT_NOTE)("""
         RPUSHX key element [element ...]
         Pushes items onto the tail of an existing list.
         -> integer: The length of the list after the operation.
         O(N) where N is the number of items
     """),
-    _command(ops.PopItems, WRITE, "RW access delete")("""
+    _command(ops.ListPop, WRITE_FAST, "RW access delete")("""
         LPOP key [count]
         Pops items from the head of a list. A list that becomes empty is deleted.
         * count (default one item): The number of items.
@@ -50,7 +62,7 @@ COMMANDS = (
         -> nil: The key doesn't exist.
         O(N) where N is the number of items returned
     """),
-    _command(ops.PopItems, WRITE, "RW access delete")("""
+    _command(ops.ListPop, WRITE_FAST, "RW access delete")("""
         RPOP key [count]
         Pops items from the tail of a list. A list that becomes empty is deleted.
         * count (default one item): The number of items.
@@ -59,12 +71,12 @@ COMMANDS = (
         -> nil: The key doesn't exist.
         O(N) where N is the number of items returned
     """),
-    _command(ops.SetItem, ADD_SLOWLY, "RW update", notes=BOUNDS)("""
+    _command(ops.LSet, WRITE_DENYOOM_SLOW, "RW update", notes=SIZE_LIMIT_NOTE)("""
         LSET key index element
         Replaces the list item at an index.
         -> simple string: OK.
     """),
-    _command(ops.InsertItem, ADD_SLOWLY, "RW insert", notes=BOUNDS)("""
+    _command(ops.LInsert, WRITE_DENYOOM_SLOW, "RW insert", notes=SIZE_LIMIT_NOTE)("""
         LINSERT key <BEFORE | AFTER> pivot element
         Inserts an item into a list, next to a pivot item.
         * BEFORE | AFTER as where: The side of the pivot on which to insert.
@@ -72,7 +84,7 @@ COMMANDS = (
         -> integer: The new length of the list, -1 if the pivot was not found, or 0 if the key doesn't exist.
         O(N) where N is the number of items before the pivot
     """),
-    _command(ops.RemoveItems, WRITE_SLOWLY, "RW delete", where={"count": ANY_INTEGER})("""
+    _command(ops.LRem, WRITE_SLOW, "RW delete", where={"count": ANY_INTEGER})("""
         LREM key count element
         Removes occurrences of an item from a list. A list that becomes empty is deleted.
         * count: The maximum number of occurrences to remove, or 0 for all. A negative count searches from the
@@ -80,13 +92,13 @@ COMMANDS = (
         -> integer: The number of items that were removed.
         O(N) where N is the number of items searched
     """),
-    _command(ops.TrimList, WRITE_SLOWLY, "RW delete")("""
+    _command(ops.LTrim, WRITE_SLOW, "RW delete")("""
         LTRIM key start stop
         Trims a list to a range of indexes. A list that becomes empty is deleted.
         -> simple string: OK.
         O(N) where N is the number of items removed
     """),
-    _command(ops.MoveItem, ADD_SLOWLY, notes=BOUNDS, glossary=MOVING)("""
+    _command(ops.LMove, WRITE_DENYOOM_SLOW, notes=SIZE_LIMIT_NOTE, glossary=MOVE_GLOSSARY)("""
         LMOVE source destination <LEFT | RIGHT> <LEFT | RIGHT>
         Moves an item from one list to another and returns it. The source list is deleted if it becomes empty.
         * LEFT | RIGHT as wherefrom: The end of the source list to pop from.
@@ -94,14 +106,14 @@ COMMANDS = (
         -> bulk string: The item.
         -> nil: The key doesn't exist.
     """),
-    _command(ops.MoveItem, ADD_SLOWLY, notes=BOUNDS, glossary=MOVING)("""
+    _command(ops.LMove, WRITE_DENYOOM_SLOW, notes=SIZE_LIMIT_NOTE, glossary=MOVE_GLOSSARY)("""
         RPOPLPUSH source destination
         Moves the tail item of one list to the head of another and returns it. The source list is deleted if
         it becomes empty.
         -> bulk string: The item.
         -> nil: The key doesn't exist.
     """),
-    _command(ops.PopFirstItems, WRITE_SLOWLY, where={"key ...": POPPED})("""
+    _command(ops.LMPop, WRITE_SLOW, where={"key ...": POP_KEYS})("""
         LMPOP numkeys key [key ...] <LEFT | RIGHT> [COUNT count]
         Pops items from the first non-empty list.
         * LEFT | RIGHT as where: The end of the list to pop from.
@@ -110,9 +122,9 @@ COMMANDS = (
         O(N+M) where N is the number of keys and M the number of items returned
     """),
     _command(
-        ops.FindItems,
-        READ_SLOWLY,
-        where={"RANK": Integer(least=-INTEGER_MAX), "COUNT": Integer(), "MAXLEN": Integer()},
+        ops.LPos,
+        READ_SLOW,
+        where={"RANK": Integer(minimum=-INTEGER_MAX), "COUNT": Integer(), "MAXLEN": Integer()},
     )("""
         LPOS key element [RANK rank] [COUNT num-matches] [MAXLEN len]
         Finds the indexes at which an item occurs in a list.
@@ -124,18 +136,18 @@ COMMANDS = (
         -> nil: No item matches, and COUNT was not given.
         O(N) where N is the number of items searched
     """),
-    _command(ops.CountElements, READ, "RO")("""
+    _command(ops.CountElements, READ_FAST, "RO")("""
         LLEN key
         Counts the items in a list.
         -> integer: The number of items, or 0 if the key doesn't exist.
     """),
-    _command(ops.GetItem, READ_SLOWLY)("""
+    _command(ops.LIndex, READ_SLOW)("""
         LINDEX key index
         Gets the list item at an index.
         -> bulk string: The item.
         -> nil: The index is out of range, or the key doesn't exist.
     """),
-    _command(ops.GetItems, READ_SLOWLY)("""
+    _command(ops.LRange, READ_SLOW)("""
         LRANGE key start stop
         Gets the list items in a range of indexes.
         -> array: The items.

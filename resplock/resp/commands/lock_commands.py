@@ -4,23 +4,23 @@ from functools import partial
 
 from resplock import limits
 from resplock import operations as ops
-from resplock.resp import shapes
+from resplock.resp import reply_schemas
 from resplock.resp.arguments import (
     Block,
     Conflict,
-    Count,
     Integer,
     Key,
+    ListLength,
     OneOf,
     Pattern,
     PureToken,
     Text,
 )
-from resplock.resp.command import Group, Nested, command
-from resplock.resp.flags import ANYTIME, READ, READ_SLOWLY, WRITE, WRITE_SLOWLY, Flag
-from resplock.resp.notation import Glossary
+from resplock.resp.command import Group, NestedOptions, command
+from resplock.resp.flags import LOADING_STALE, READ_FAST, READ_SLOW, WRITE_FAST, WRITE_SLOW, Flag
+from resplock.resp.page_parser import Glossary
 
-_WATCH = (Flag.PUBSUB, Flag.NOSCRIPT, *ANYTIME)
+_WATCH_FLAGS = (Flag.PUBSUB, Flag.NOSCRIPT, *LOADING_STALE)
 _KEYS_MAX = limits.ARGUMENTS_MAX // 2
 """The maximum number of keys after VERSIONS. The parser's limit on arguments is reached first."""
 _ACQUIRE_COMPLEXITY = "O(sqrt(N) + log(M)) for a lock with N holders and M waiters"
@@ -33,7 +33,7 @@ _CONFLICTS = (
     Conflict("LIMIT", "REENTRANT", "only exclusive holds can be reentrant"),
 )
 
-_VERSION = Integer(least=1, most=limits.VERSION_MAX)
+_VERSION = Integer(minimum=1, maximum=limits.VERSION_MAX)
 _GLOSSARY = Glossary(
     f"""
     * key: The lock.
@@ -67,57 +67,61 @@ _GLOSSARY = Glossary(
     """,
     {
         "key": Key(),
-        "owner": Text(least=1, most=limits.OWNER_BYTES_MAX),
+        "owner": Text(minimum=1, maximum=limits.OWNER_BYTES_MAX),
         "version": _VERSION,
         "VERSION": _VERSION,
         "TTL": Integer(
-            most=limits.TTL_MS_MAX, unit="milliseconds", note="0 = no expiry", cached=True
+            maximum=limits.TTL_MS_MAX, unit="milliseconds", note="0 = no expiry", cached=True
         ),
         "WAIT": Integer(
-            most=limits.WAIT_MS_MAX, unit="milliseconds", note="0 = do not wait", cached=True
+            maximum=limits.WAIT_MS_MAX, unit="milliseconds", note="0 = do not wait", cached=True
         ),
-        "PRIORITY": Integer(least=limits.PRIORITY_MIN, most=limits.PRIORITY_MAX),
-        "LIMIT n": Integer(field="limit", known_as="LIMIT", least=1, most=limits.LIMIT_MAX),
-        "PERMITS": Integer(least=1, most=limits.LIMIT_MAX, note="at most LIMIT", at_most="limit"),
-        "REQUEST": Text(least=1, most=limits.REQUEST_BYTES_MAX),
+        "PRIORITY": Integer(minimum=limits.PRIORITY_MIN, maximum=limits.PRIORITY_MAX),
+        "LIMIT n": Integer(field="limit", error_label="LIMIT", minimum=1, maximum=limits.LIMIT_MAX),
+        "PERMITS": Integer(
+            minimum=1, maximum=limits.LIMIT_MAX, note="at most LIMIT", bounded_by="limit"
+        ),
+        "REQUEST": Text(minimum=1, maximum=limits.REQUEST_BYTES_MAX),
         "ONCLOSE": OneOf(field="on_close", flag="RELEASE"),
-        "SLOT": PureToken(field="numbered"),
-        "DELAY": Integer(most=limits.TTL_MS_MAX, unit="milliseconds"),
-        "ATLEAST": Integer(field="at_least_ms", most=limits.TTL_MS_MAX, unit="milliseconds"),
+        "SLOT": PureToken(field="wants_slot"),
+        "DELAY": Integer(maximum=limits.TTL_MS_MAX, unit="milliseconds"),
+        "ATLEAST": Integer(field="at_least_ms", maximum=limits.TTL_MS_MAX, unit="milliseconds"),
         "META": Block(unique=True),
-        "META n": Count(0, limits.METADATA_PAIRS_MAX),
-        "field": Text(least=1, most=limits.METADATA_KEY_BYTES_MAX),
-        "value": Text(most=limits.METADATA_VALUE_BYTES_MAX),
-        "REASON": Text(least=1, most=limits.REASON_BYTES_MAX),
-        "CURSOR": Text(least=1, most=4 * limits.KEY_BYTES_MAX),
+        "META n": ListLength(0, limits.METADATA_PAIRS_MAX),
+        "field": Text(minimum=1, maximum=limits.METADATA_KEY_BYTES_MAX),
+        "value": Text(maximum=limits.METADATA_VALUE_BYTES_MAX),
+        "REASON": Text(minimum=1, maximum=limits.REASON_BYTES_MAX),
+        "CURSOR": Text(minimum=1, maximum=4 * limits.KEY_BYTES_MAX),
         "MATCH": Pattern(),
         "OWNER": Pattern(),
         "BEFORE": Integer(
-            field="expires_before", least=1, unit="unix milliseconds", unix_time=True
+            field="expires_before", minimum=1, unit="unix milliseconds", unix_time=True
         ),
-        "AFTER": Integer(field="expires_after", least=1, unit="unix milliseconds", unix_time=True),
-        "COUNT": Integer(least=1, most=limits.LIST_COUNT_MAX, cached=True),
+        "AFTER": Integer(
+            field="expires_after", minimum=1, unit="unix milliseconds", unix_time=True
+        ),
+        "COUNT": Integer(minimum=1, maximum=limits.LIST_COUNT_MAX, cached=True),
     },
 )
 
-_FULLER = (ops.HoldOptions, ops.AcquireHold)
+_EXTENDED_OPTIONS = (ops.ExtendedOptions, ops.AcquireExtended)
 _command = partial(command, group=Group.LOCK, glossary=_GLOSSARY)
 
 COMMANDS = (
     _command(
         ops.Acquire,
-        (*WRITE, Flag.BLOCKING),
+        (*WRITE_FAST, Flag.BLOCKING),
         shapes=(
-            shapes.GRANTED,
-            shapes.GRANTED_SLOT,
-            shapes.HELD,
-            shapes.HELD_AT_HOLDER_LIMIT,
-            shapes.TIMEOUT,
-            shapes.TIMEOUT_AT_HOLDER_LIMIT,
-            shapes.LOST,
+            reply_schemas.GRANTED,
+            reply_schemas.GRANTED_SLOT,
+            reply_schemas.HELD,
+            reply_schemas.HELD_AT_HOLDER_LIMIT,
+            reply_schemas.TIMEOUT,
+            reply_schemas.TIMEOUT_AT_HOLDER_LIMIT,
+            reply_schemas.LOST,
         ),
         errors=_QUEUE_ERRORS,
-        nested=Nested("options", ops.Options, fuller=_FULLER),
+        nested=NestedOptions("options", ops.AcquireOptions, extended=_EXTENDED_OPTIONS),
         conflicts=_CONFLICTS,
     )(f"""
         LOCK.ACQUIRE key owner [TTL ms] [WAIT ms] [PRIORITY n] [SHARED] [LIMIT n [PERMITS k] [SLOT]]
@@ -152,12 +156,17 @@ COMMANDS = (
     """),
     _command(
         ops.AcquireAll,
-        (*WRITE_SLOWLY, Flag.BLOCKING),
-        shapes=(shapes.GRANTED, shapes.HELD, shapes.TIMEOUT, shapes.LOST),
+        (*WRITE_SLOW, Flag.BLOCKING),
+        shapes=(
+            reply_schemas.GRANTED,
+            reply_schemas.HELD,
+            reply_schemas.TIMEOUT,
+            reply_schemas.LOST,
+        ),
         errors=_QUEUE_ERRORS,
-        nested=Nested("options", ops.Options),
+        nested=NestedOptions("options", ops.AcquireOptions),
         where={
-            "n": Count(1, limits.ACQUIRE_ALL_KEYS_MAX),
+            "n": ListLength(1, limits.ACQUIRE_ALL_KEYS_MAX),
             "key ...": Key(field="names", unique=True),
         },
     )("""
@@ -173,7 +182,7 @@ COMMANDS = (
         * key ...: The locks to acquire.
         O(N) where N is the number of keys
     """),
-    _command(ops.Release, WRITE, shapes=(shapes.RELEASED,), errors=_HOLD_ERRORS)("""
+    _command(ops.Release, WRITE_FAST, shapes=(reply_schemas.RELEASED,), errors=_HOLD_ERRORS)("""
         LOCK.RELEASE key owner [VERSION version]
         Releases a lock.
 
@@ -185,7 +194,7 @@ COMMANDS = (
         O(sqrt(N)) where N is the number of holders, for the release and for each waiter that is granted the
             lock
     """),
-    _command(ops.Renew, WRITE, shapes=(shapes.RENEWED,), errors=_HOLD_ERRORS)("""
+    _command(ops.Renew, WRITE_FAST, shapes=(reply_schemas.RENEWED,), errors=_HOLD_ERRORS)("""
         LOCK.RENEW key owner [VERSION version] [TTL ms]
         Renews a lock, so that it expires exactly TTL milliseconds from now. The fencing token does not
         change.
@@ -194,11 +203,11 @@ COMMANDS = (
     """),
     _command(
         ops.KeepAlive,
-        WRITE_SLOWLY,
-        shapes=(shapes.KEPT, shapes.KEPT_LOST),
+        WRITE_SLOW,
+        shapes=(reply_schemas.KEEPALIVE_COUNT, reply_schemas.KEEPALIVE_LOST),
         where={
             "VERSIONS": Block(unique=True),
-            "VERSIONS n": Count(1, _KEYS_MAX),
+            "VERSIONS n": ListLength(1, _KEYS_MAX),
             "VERSIONS key": Key(),
         },
     )("""
@@ -212,13 +221,15 @@ COMMANDS = (
         * VERSIONS: The keys and fencing tokens that the owner expects to hold. The reply lists the lost keys.
         O(N) where N is the number of locks that the owner holds
     """),
-    _command(ops.GetLock, READ, shapes=(shapes.LOCK_INFO, shapes.NOT_THERE))("""
+    _command(
+        ops.GetLock, READ_FAST, shapes=(reply_schemas.LOCK_INFO, reply_schemas.NO_SUCH_LOCK)
+    )("""
         LOCK.GET key [WAITERS]
         Returns the state of a lock: its holders, expiry, fencing token and metadata.
         * WAITERS: Also return the waiters, in queue order.
         O(N) where N is the number of holders and waiters returned
     """),
-    _command(ops.ListLocks, READ_SLOWLY, shapes=(shapes.LOCK_PAGE,))("""
+    _command(ops.ListLocks, READ_SLOW, shapes=(reply_schemas.LOCK_PAGE,))("""
         LOCK.LIST [CURSOR cursor] [MATCH glob] [OWNER glob] [HELD] [CONTESTED]
             [EXPIRES <BEFORE unix-ms | AFTER unix-ms> [EXPIRES <BEFORE unix-ms | AFTER unix-ms> ...]]
             [META n field value [field value ...]] [COUNT n]
@@ -240,19 +251,23 @@ COMMANDS = (
     """),
     _command(
         ops.Acquire,
-        WRITE,
+        WRITE_FAST,
         shapes=(
-            shapes.GRANTED,
-            shapes.GRANTED_SLOT,
-            shapes.QUEUED,
-            shapes.TIMEOUT,
-            shapes.TIMEOUT_AT_HOLDER_LIMIT,
-            shapes.LOST,
+            reply_schemas.GRANTED,
+            reply_schemas.GRANTED_SLOT,
+            reply_schemas.QUEUED,
+            reply_schemas.TIMEOUT,
+            reply_schemas.TIMEOUT_AT_HOLDER_LIMIT,
+            reply_schemas.LOST,
         ),
         errors=("QUEUEFULL", "UNBLOCKED", "WRONGTYPE"),
-        nested=Nested("options", ops.Options, always={"blocking": False}, fuller=_FULLER),
+        nested=NestedOptions(
+            "options", ops.AcquireOptions, always={"blocking": False}, extended=_EXTENDED_OPTIONS
+        ),
         conflicts=_CONFLICTS,
-        where={"WAIT": Integer(least=1, most=limits.WAIT_MS_MAX, unit="milliseconds", cached=True)},
+        where={
+            "WAIT": Integer(minimum=1, maximum=limits.WAIT_MS_MAX, unit="milliseconds", cached=True)
+        },
     )(f"""
         LOCK.ENQUEUE key owner [TTL ms] [WAIT ms] [PRIORITY n] [SHARED] [LIMIT n [PERMITS k] [SLOT]]
             [REENTRANT] [REQUEST id] [ONCLOSE <RELEASE | KEEP>] [DELAY ms] [ATLEAST ms]
@@ -267,7 +282,7 @@ COMMANDS = (
         * WAIT (default {limits.WAIT_MS_MAX}): How long the owner stays in the queue unless it enqueues again.
         {_ACQUIRE_COMPLEXITY}
     """),
-    _command(ops.Cancel, WRITE, shapes=(shapes.CANCELLED,), errors=("NOTWAITING",))("""
+    _command(ops.Cancel, WRITE_FAST, shapes=(reply_schemas.CANCELLED,), errors=("NOTWAITING",))("""
         LOCK.CANCEL key owner
         Leaves the queue for a lock.
 
@@ -275,11 +290,11 @@ COMMANDS = (
         is not revoked, and must be released.
         O(log(N) + M) where N is the number of waiters and M the number that are granted the lock as a result
     """),
-    _command(ops.GetBackoff, READ, shapes=(shapes.ADVICE,))("""
+    _command(ops.GetBackoff, READ_FAST, shapes=(reply_schemas.BACKOFF_ADVICE,))("""
         LOCK.BACKOFF key
         Returns the recommended retry delay and backoff parameters for a lock.
     """),
-    _command(ops.CheckVersion, READ, shapes=(shapes.CHECKED,))("""
+    _command(ops.CheckFencingToken, READ_FAST, shapes=(reply_schemas.CHECKED,))("""
         LOCK.CHECK key version
         Checks whether a fencing token belongs to a current holder of a lock.
 
@@ -291,7 +306,7 @@ COMMANDS = (
     _command(
         ops.Break,
         (Flag.WRITE, Flag.ADMIN, Flag.FAST),
-        shapes=(shapes.BROKEN,),
+        shapes=(reply_schemas.BROKEN,),
         errors=("NOTHELD", "STALE"),
     )("""
         LOCK.BREAK key [VERSION version] [REASON text]
@@ -303,14 +318,14 @@ COMMANDS = (
         O(N + M) where N is the number of holders removed and M the number of waiters that are granted the
             lock
     """),
-    _command(ops.GetStats, READ, shapes=(shapes.STATS,))("""
+    _command(ops.GetStats, READ_FAST, shapes=(reply_schemas.STATS,))("""
         LOCK.STATS
         Returns cluster-wide lock statistics.
     """),
     _command(
-        flags=_WATCH,
+        flags=_WATCH_FLAGS,
         errors=("BUSY",),
-        where={"owner ...": Text(field="owners", least=1, most=limits.OWNER_BYTES_MAX)},
+        where={"owner ...": Text(field="owners", minimum=1, maximum=limits.OWNER_BYTES_MAX)},
     )(f"""
         LOCK.WATCH owner [owner ...]
         Notifies this connection when an owner loses a lock without releasing it.
@@ -326,7 +341,8 @@ COMMANDS = (
         O(N) where N is the number of owners
     """),
     _command(
-        flags=_WATCH, where={"owner ...": Text(field="owners", most=limits.OWNER_BYTES_MAX)}
+        flags=_WATCH_FLAGS,
+        where={"owner ...": Text(field="owners", maximum=limits.OWNER_BYTES_MAX)},
     )("""
         LOCK.UNWATCH [owner [owner ...]]
         Stops the LOCK.WATCH notifications for the given owners.
@@ -334,7 +350,7 @@ COMMANDS = (
         -> integer: The number of owners that this connection still watches.
         O(N) where N is the number of owners
     """),
-    _command(flags=ANYTIME, shapes=(shapes.HELP,))("""
+    _command(flags=LOADING_STALE, shapes=(reply_schemas.HELP,))("""
         LOCK.HELP
         Returns a summary of the LOCK commands.
     """),

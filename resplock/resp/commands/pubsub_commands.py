@@ -5,12 +5,12 @@ from functools import partial
 from resplock import limits
 from resplock import operations as ops
 from resplock.resp.arguments import Pattern, Text
-from resplock.resp.command import Group, command, help_of
-from resplock.resp.flags import ANYTIME, Flag
-from resplock.resp.notation import Glossary
+from resplock.resp.command import Group, command, help_subcommand
+from resplock.resp.flags import LOADING_STALE, Flag
+from resplock.resp.page_parser import Glossary
 
-_CHANNEL = Text(most=limits.CHANNEL_BYTES_MAX)
-_CHANNELS = Text(field="channels", most=limits.CHANNEL_BYTES_MAX)
+_CHANNEL = Text(maximum=limits.CHANNEL_BYTES_MAX)
+_CHANNELS = Text(field="channels", maximum=limits.CHANNEL_BYTES_MAX)
 _GLOSSARY = Glossary(
     """
     * message: The message.
@@ -24,14 +24,19 @@ _GLOSSARY = Glossary(
         "channel ...": _CHANNELS,
         "shardchannel ...": _CHANNELS,
         "pattern": Pattern(),
-        "pattern ...": Pattern(field="patterns", least=0),
+        "pattern ...": Pattern(field="patterns", minimum=0),
     },
 )
 
 _command = partial(
-    command, group=Group.PUBSUB, flags=(Flag.PUBSUB, Flag.NOSCRIPT, *ANYTIME), glossary=_GLOSSARY
+    command,
+    group=Group.PUBSUB,
+    flags=(Flag.PUBSUB, Flag.NOSCRIPT, *LOADING_STALE),
+    glossary=_GLOSSARY,
 )
-_look = partial(command, group=Group.PUBSUB, flags=(Flag.PUBSUB, *ANYTIME), glossary=_GLOSSARY)
+_introspection = partial(
+    command, group=Group.PUBSUB, flags=(Flag.PUBSUB, *LOADING_STALE), glossary=_GLOSSARY
+)
 
 COMMANDS = (
     _command(ops.Publish, flags=(Flag.PUBSUB, Flag.FAST), since="0.3.0")("""
@@ -58,8 +63,9 @@ COMMANDS = (
 
         Each message arrives as an array: `message`, the channel and the payload. A RESP2 connection that has
         subscriptions can only call (P|S)SUBSCRIBE, (P|S)UNSUBSCRIBE, PING, QUIT and RESET. The node
-        disconnects a slow subscriber when its output buffer reaches {limits.PUSHED_BYTES_MAX} bytes, or when
-        the buffer exceeds {limits.OUTPUT_BUFFER_BYTES_MAX} bytes and the client has read nothing for
+        disconnects a slow subscriber when its output buffer reaches {limits.PUBSUB_BUFFER_BYTES_MAX} bytes,
+        or when the buffer exceeds {limits.OUTPUT_BUFFER_BYTES_MAX} bytes and the client has read
+        nothing for
         {limits.UNREAD_MS_MAX} ms.
 
         Every node also publishes [lock events](#events).
@@ -120,32 +126,32 @@ COMMANDS = (
         Inspects channels and subscriptions.
         Depends on subcommand.
     """),
-    _look()("""
+    _introspection()("""
         PUBSUB CHANNELS [pattern]
         Lists the channels that have subscribers.
         -> array: The channels. A very long list is truncated.
         O(N) where N is the number of channels
     """),
-    help_of("PUBSUB", Group.PUBSUB),
-    _look()("""
+    help_subcommand("PUBSUB", Group.PUBSUB),
+    _introspection()("""
         PUBSUB NUMPAT
         Returns the number of distinct patterns with subscribers.
         -> integer: The number of patterns.
     """),
-    _look()("""
+    _introspection()("""
         PUBSUB NUMSUB [channel [channel ...]]
         Counts the subscribers of each given channel.
         * channel ... (default none)
         -> array: Each channel, followed by the number of its subscribers.
         O(N) where N is the number of channels
     """),
-    _look()("""
+    _introspection()("""
         PUBSUB SHARDCHANNELS [pattern]
         Lists the shard channels that have subscribers.
         -> array: The channels. A very long list is truncated.
         O(N) where N is the number of channels
     """),
-    _look()("""
+    _introspection()("""
         PUBSUB SHARDNUMSUB [shardchannel [shardchannel ...]]
         Counts the subscribers of each given shard channel.
         * shardchannel ... (default none)

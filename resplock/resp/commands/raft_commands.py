@@ -5,21 +5,21 @@ from functools import partial
 from resplock import limits
 from resplock.resp.arguments import Integer, Text
 from resplock.resp.command import Group, command
-from resplock.resp.flags import ANYTIME, Flag
-from resplock.resp.notation import Glossary
+from resplock.resp.flags import LOADING_STALE, Flag
+from resplock.resp.page_parser import Glossary
 
 _GLOSSARY = Glossary(
     types={
-        "id": Text(least=1, most=64),
-        "TRUST": Text(least=1, most=64),
-        "address": Text(least=1, most=300),
+        "id": Text(minimum=1, maximum=64),
+        "TRUST": Text(minimum=1, maximum=64),
+        "address": Text(minimum=1, maximum=300),
         "index": Integer(),
         "term": Integer(),
         "offset": Integer(),
     }
 )
 _NO_LEADER = ("CLUSTERDOWN",)
-_STATE = """
+_STATE_FIELDS = """
         - state (bulk string): `leading` or `following`; `forming` (waiting for the other nodes of a new
           cluster), `joining` (waiting for RAFT.ADD), `loading` (applying its log), `leaderless` (there is no
           leader), `unlinked` (disconnected from the leader), `removed`, `claimed` (another cluster lists this
@@ -29,12 +29,12 @@ _STATE = """
         - state_ms (integer): How long the node has been in this state, in milliseconds.
 """
 
-_look = command(group=Group.RAFT, flags=(*ANYTIME, Flag.FAST))
+_status_command = command(group=Group.RAFT, flags=(*LOADING_STALE, Flag.FAST))
 _command = partial(command, group=Group.RAFT, flags=(Flag.ADMIN, Flag.NOSCRIPT), glossary=_GLOSSARY)
-_led = _command(errors=_NO_LEADER)
+_leader_command = _command(errors=_NO_LEADER)
 
 COMMANDS = (
-    _look(f"""
+    _status_command(f"""
         RAFT.STATUS
         Returns this node's view of the cluster.
 
@@ -48,7 +48,7 @@ COMMANDS = (
         which the states were compared), `groups` (the node IDs, grouped by identical state, largest group
         first), `is_decided` (whether the first group is a majority, and therefore authoritative), `differing`
         (the nodes that have diverged from that group, or all nodes if there is no majority), `keys` (up to
-        {limits.DIFFERING_KEYS_MAX} diverged keys that the user may read, each preceded by its database),
+        {limits.DIVERGED_KEYS_MAX} diverged keys that the user may read, each preceded by its database),
         `has_more` (whether more keys have diverged) and `others` (a description of any other differences).
         -> map: The state of Raft on this node.
         - id (bulk string): The ID of this node.
@@ -74,14 +74,14 @@ COMMANDS = (
         - newest_level (integer): The highest feature level that this node supports.
         - upgrade (bulk string or nil): On the leader, what a pending feature level upgrade is waiting for;
           otherwise nil.
-        {_STATE}
+        {_STATE_FIELDS}
         - message (bulk string): The same text as in `RAFT.HEALTH`.
         - advice (bulk string): The recommended operator action, or an empty string if none is needed.
         - build (bulk string): The build identifier, as shown by `resplock --version`.
         - tables (map or nil): On the leader, the result of the last consistency check, with the fields
           described above. Nil on other nodes, and before the first check.
     """),
-    _look("""
+    _status_command("""
         RAFT.PROPOSALS
         Returns statistics for the commands that this node proposed or forwarded.
         -> map: Counters since the node started, including the node's internal commands.
@@ -94,7 +94,7 @@ COMMANDS = (
         - average_latency_ms (double): The average time from proposal or forwarding to reply, in milliseconds.
         - max_latency_ms (double): The maximum latency, in milliseconds.
     """),
-    _led("""
+    _leader_command("""
         RAFT.ADD id address
         Adds a node to the cluster. The node must have been started with --join.
 
@@ -106,7 +106,7 @@ COMMANDS = (
         -> simple string: OK.
         Depends on the round-trip time between nodes.
     """),
-    _led("""
+    _leader_command("""
         RAFT.REMOVE id
         Removes a node from the cluster permanently. Its data directory cannot be used to rejoin.
 
@@ -116,7 +116,7 @@ COMMANDS = (
         -> simple string: OK.
         Depends on the round-trip time between nodes.
     """),
-    _led("""
+    _leader_command("""
         RAFT.TRANSFER [id]
         Transfers leadership to another node.
         * id: The new leader. Defaults to the most up-to-date node.
@@ -137,7 +137,8 @@ COMMANDS = (
         RAFT.COMPARE [TRUST id]
         Runs a consistency check across all nodes immediately, and resyncs the nodes that have diverged.
 
-        The leader also runs this check automatically every {limits.COMPARED_EVERY_MS // 60_000} minutes.
+        The leader also runs this check automatically every
+        {limits.CONSISTENCY_CHECK_INTERVAL_MS // 60_000} minutes.
         Nodes that run 0.3.0 or earlier are excluded. `RAFT.STATUS` on the leader lists the diverged keys.
         Nodes that have diverged from the majority are resynced from a snapshot, one at a time.
         * TRUST (default the majority, if there is one): The node whose state is authoritative. It becomes the
@@ -176,7 +177,7 @@ COMMANDS = (
         -> bulk string: Up to {limits.SNAPSHOT_PART_BYTES // 1024} KiB; empty at the end of the file.
         O(N) where N is the number of bytes returned
     """),
-    _look(f"""
+    _status_command(f"""
         RAFT.HEALTH
         Returns whether this node can serve commands.
         -> map: The health of this node.
@@ -188,7 +189,7 @@ COMMANDS = (
         - locks (integer): The number of locks that are held.
         - waiters (integer): The number of clients that are waiting.
         - uptime_ms (integer): The time since the node was started, in milliseconds.
-        {_STATE}
+        {_STATE_FIELDS}
         - advice (bulk string): The recommended operator action, or an empty string if none is needed.
         - differing (array): On the leader, the IDs of the nodes that have diverged from the majority, or of
           all nodes if there is no majority. See `RAFT.STATUS`.

@@ -10,13 +10,13 @@ from functools import partial
 from resplock import limits
 from resplock import operations as ops
 from resplock.errors import CommandError
-from resplock.redis.payloads import FUNCTIONS, unseal
-from resplock.redis.strings import Grammar, Parse, integer
-from resplock.resp.arguments import Count, Key, Pattern
-from resplock.resp.command import Group, command, help_of
-from resplock.resp.commands.keyspace_commands import FLUSHING
+from resplock.redis.payloads import FUNCTIONS, decode_payload
+from resplock.redis.strings import Grammar, Parse, parse_int64
+from resplock.resp.arguments import Key, ListLength, Pattern
+from resplock.resp.command import Group, command, help_subcommand
+from resplock.resp.commands.keyspace_commands import FLUSH_MODE_DOCS
 from resplock.resp.flags import Flag
-from resplock.resp.notation import Glossary
+from resplock.resp.page_parser import Glossary
 from resplock.resp.quoting import verbatim
 from resplock.types import LockName, lock_name
 
@@ -24,29 +24,29 @@ _SHA_BYTES = 40
 """The length of a SHA1 in hex. Redis checks this length before it validates the keys."""
 
 
-def _evaluation(*, by_sha: bool = False, read_only: bool = False) -> Parse:
-    def parse(argv: list[bytes], db: int) -> ops.Evaluate:
+def _eval_parser(*, by_sha: bool = False, read_only: bool = False) -> Parse:
+    def parse(argv: list[bytes], db: int) -> ops.Eval:
         try:
-            names, arguments = _keys_and_arguments(argv, db)
+            names, arguments = _parse_keys_and_arguments(argv, db)
         except CommandError:
             if by_sha and len(argv[1]) != _SHA_BYTES:
                 raise CommandError("No matching script. Please use EVAL.", "NOSCRIPT") from None
             raise
         if not names:
-            return ops.Evaluate(argv[1], names, arguments, by_sha, read_only, db=db)
-        return ops.Evaluate(argv[1], names, arguments, by_sha, read_only)
+            return ops.Eval(argv[1], names, arguments, by_sha, read_only, db=db)
+        return ops.Eval(argv[1], names, arguments, by_sha, read_only)
 
     return parse
 
 
-def _keys_and_arguments(
+def _parse_keys_and_arguments(
     argv: list[bytes], db: int
 ) -> tuple[tuple[LockName, ...], tuple[bytes, ...]]:
     if (
         argv[2] == b"1" and len(argv) > 3 and 0 < len(argv[3]) <= limits.KEY_BYTES_MAX
     ):  # fast path: one key
         return (lock_name(db, argv[3]),), tuple(argv[4:])
-    count = integer(argv[2])
+    count = parse_int64(argv[2])
     if count > len(argv) - 3:
         raise CommandError("Number of keys can't be greater than number of args")
     if count < 0:
@@ -58,54 +58,54 @@ def _keys_and_arguments(
     return tuple([lock_name(db, key) for key in keys]), tuple(argv[3 + count :])
 
 
-def _flush(argv: list[bytes], db: int) -> ops.FlushScripts:
-    if not _is_flush(argv):
+def _parse_script_flush(argv: list[bytes], db: int) -> ops.ScriptFlush:
+    if not _has_valid_flush_mode(argv):
         raise CommandError("SCRIPT FLUSH only support SYNC|ASYNC option")
-    return ops.FlushScripts()
+    return ops.ScriptFlush()
 
 
-def _is_flush(argv: list[bytes]) -> bool:
+def _has_valid_flush_mode(argv: list[bytes]) -> bool:
     return len(argv) < 3 or (len(argv) == 3 and argv[2].upper() in (b"ASYNC", b"SYNC"))
 
 
-def _call(*, read_only: bool) -> Parse:
-    def parse(argv: list[bytes], db: int) -> ops.CallFunction:
+def _fcall_parser(*, read_only: bool) -> Parse:
+    def parse(argv: list[bytes], db: int) -> ops.FCall:
         try:
-            integer(argv[2])
+            parse_int64(argv[2])
         except CommandError:
             raise CommandError("Bad number of keys provided") from None
-        names, arguments = _keys_and_arguments(argv, db)
-        return ops.CallFunction(argv[1], names, arguments, read_only, db=0 if names else db)
+        names, arguments = _parse_keys_and_arguments(argv, db)
+        return ops.FCall(argv[1], names, arguments, read_only, db=0 if names else db)
 
     return parse
 
 
-def _load_library(argv: list[bytes], db: int) -> ops.LoadLibrary:
+def _parse_function_load(argv: list[bytes], db: int) -> ops.FunctionLoad:
     for word in argv[2:-1]:
         if word.upper() != b"REPLACE":
             raise CommandError(f"Unknown option given: {verbatim(word)}")
-    return ops.LoadLibrary(argv[-1], replaces=len(argv) > 3)
+    return ops.FunctionLoad(argv[-1], replaces=len(argv) > 3)
 
 
-def _flush_libraries(argv: list[bytes], db: int) -> ops.FlushLibraries:
-    if not _is_flush(argv):
+def _parse_function_flush(argv: list[bytes], db: int) -> ops.FunctionFlush:
+    if not _has_valid_flush_mode(argv):
         raise CommandError("FUNCTION FLUSH only supports SYNC|ASYNC option")
-    return ops.FlushLibraries()
+    return ops.FunctionFlush()
 
 
-def _restore_libraries(argv: list[bytes], db: int) -> ops.RestoreLibraries:
+def _parse_function_restore(argv: list[bytes], db: int) -> ops.FunctionRestore:
     policy = argv[3].upper() if len(argv) == 4 else b"APPEND"
     if len(argv) > 4 or policy not in (b"APPEND", b"REPLACE", b"FLUSH"):
         raise CommandError(
             "Wrong restore policy given, value should be either FLUSH, APPEND or REPLACE."
         )
-    sources = tuple(unseal(FUNCTIONS, argv[2]))
+    sources = tuple(decode_payload(FUNCTIONS, argv[2]))
     if sum(map(len, sources)) > limits.ARGUMENT_BYTES_MAX:
         raise CommandError(f"the libraries have more than {limits.ARGUMENT_BYTES_MAX} bytes")
-    return ops.RestoreLibraries(sources, policy == b"REPLACE", policy == b"FLUSH")
+    return ops.FunctionRestore(sources, policy == b"REPLACE", policy == b"FLUSH")
 
 
-def _list_libraries(argv: list[bytes], db: int) -> ops.ListLibraries:
+def _parse_function_list(argv: list[bytes], db: int) -> ops.FunctionList:
     pattern, with_code = b"*", False
     words = iter(argv[2:])
     for word in words:
@@ -119,16 +119,16 @@ def _list_libraries(argv: list[bytes], db: int) -> ops.ListLibraries:
                 pattern = given[: limits.PATTERN_BYTES_MAX]
             case _:
                 raise CommandError(f"Unknown argument {verbatim(word)}")
-    return ops.ListLibraries(pattern, with_code)
+    return ops.FunctionList(pattern, with_code)
 
 
 # --- declarations --------------------------------------------------------------------------------
 
-_NOT_CACHED = ("NOSCRIPT", "WRONGTYPE")
-_RUN = (Flag.NOSCRIPT, Flag.SKIP_MONITOR, Flag.NO_MANDATORY_KEYS)
-_RUN_READ_ONLY = (*_RUN, Flag.READONLY)
+_EVALSHA_ERRORS = ("NOSCRIPT", "WRONGTYPE")
+_EVAL_FLAGS = (Flag.NOSCRIPT, Flag.SKIP_MONITOR, Flag.NO_MANDATORY_KEYS)
+_EVAL_RO_FLAGS = (*_EVAL_FLAGS, Flag.READONLY)
 _WRITE = (Flag.WRITE, Flag.NOSCRIPT)
-_GROW = (*_WRITE, Flag.DENYOOM)
+_WRITE_DENYOOM = (*_WRITE, Flag.DENYOOM)
 _GLOSSARY = Glossary(
     f"""
     * key ...: The keys that the script can access, as KEYS.
@@ -136,19 +136,19 @@ _GLOSSARY = Glossary(
     * script: The source of the script.
     * sha1: The SHA1 digest of the script, in hex.
     * function: The name of the function.
-    {FLUSHING}
+    {FLUSH_MODE_DOCS}
     """,
-    {"numkeys": Count(0, limits.ARGUMENTS_MAX), "key ...": Key(), "LIBRARYNAME": Pattern()},
+    {"numkeys": ListLength(0, limits.ARGUMENTS_MAX), "key ...": Key(), "LIBRARYNAME": Pattern()},
 )
-_LIMITED = (
+_BUDGET_NOTE = (
     "Every node runs the script, so it has a budget of steps and bytes. A script that exceeds the budget "
     "fails, and its writes are rolled back. After any other error, earlier writes remain, as in Redis."
 )
-_LUA = (
+_LUA_SUBSET_NOTE = (
     "Scripts are written in the subset of Lua 5.1 that lock libraries use. A script that uses any other "
     "feature is rejected before it runs, with an error that names the feature."
 )
-_FRESH = (
+_LIBRARY_STATE_NOTE = (
     "Each call runs the library's top-level code and then the function, so changes to the library's "
     "variables do not persist between calls."
 )
@@ -156,48 +156,48 @@ _FRESH = (
 _command = partial(command, group=Group.SCRIPTING, flags=(Flag.NOSCRIPT,), glossary=_GLOSSARY)
 _script = partial(
     command,
-    ops.Evaluate,
+    ops.Eval,
     group=Group.SCRIPTING,
-    flags=_RUN,
+    flags=_EVAL_FLAGS,
     errors=("WRONGTYPE",),
     batchable=True,
     glossary=_GLOSSARY,
-    notes=(_LIMITED, _LUA),
+    notes=(_BUDGET_NOTE, _LUA_SUBSET_NOTE),
 )
 _function = partial(
     command,
-    ops.CallFunction,
+    ops.FCall,
     group=Group.SCRIPTING,
-    flags=_RUN,
+    flags=_EVAL_FLAGS,
     errors=("WRONGTYPE",),
     batchable=True,
     glossary=_GLOSSARY,
-    notes=(_FRESH,),
+    notes=(_LIBRARY_STATE_NOTE,),
 )
 
 COMMANDS = (
-    _script(grammar=Grammar("EVAL", -3, _evaluation()))("""
+    _script(grammar=Grammar("EVAL", -3, _eval_parser()))("""
         EVAL script numkeys key [key ...] [arg [arg ...]]
         Runs a Lua script atomically.
         -> bulk string: The value that the script returns, of any type.
         O(N) where N is the number of steps executed
     """),
-    _script(errors=_NOT_CACHED, grammar=Grammar("EVALSHA", -3, _evaluation(by_sha=True)))("""
+    _script(errors=_EVALSHA_ERRORS, grammar=Grammar("EVALSHA", -3, _eval_parser(by_sha=True)))("""
         EVALSHA sha1 numkeys key [key ...] [arg [arg ...]]
         Runs a cached Lua script, identified by its SHA1 digest.
         -> bulk string: The value that the script returns, of any type.
         O(N) where N is the number of steps executed
     """),
-    _script(flags=_RUN_READ_ONLY, grammar=Grammar("EVAL_RO", -3, _evaluation(read_only=True)))("""
+    _script(flags=_EVAL_RO_FLAGS, grammar=Grammar("EVAL_RO", -3, _eval_parser(read_only=True)))("""
         EVAL_RO script numkeys key [key ...] [arg [arg ...]]
         Runs a Lua script that is not allowed to write.
         -> bulk string: The value that the script returns, of any type.
         O(N) where N is the number of steps executed
     """),
     _script(
-        flags=_RUN_READ_ONLY,
-        errors=_NOT_CACHED,
-        grammar=Grammar("EVALSHA_RO", -3, _evaluation(by_sha=True, read_only=True)),
+        flags=_EVAL_RO_FLAGS,
+        errors=_EVALSHA_ERRORS,
+        grammar=Grammar("EVALSHA_RO", -3, _eval_parser(by_sha=True, read_only=True)),
     )("""
         EVALSHA_RO sha1 numkeys key [key ...] [arg [arg ...]]
         Runs a cached Lua script that is not allowed to write, identified by its SHA1 digest.
@@ -209,7 +209,7 @@ COMMANDS = (
         Manages the script cache.
     """),
     _command(
-        ops.LoadScript, grammar=Grammar("script|load", 3, lambda argv, db: ops.LoadScript(argv[2]))
+        ops.ScriptLoad, grammar=Grammar("script|load", 3, lambda argv, db: ops.ScriptLoad(argv[2]))
     )("""
         SCRIPT LOAD script
         Loads a script into the script cache of all nodes, without running it.
@@ -218,8 +218,8 @@ COMMANDS = (
         Tips: request_policy:all_nodes response_policy:all_succeeded
     """),
     _command(
-        ops.ScriptsExist,
-        grammar=Grammar("script|exists", -3, lambda argv, db: ops.ScriptsExist(tuple(argv[2:]))),
+        ops.ScriptExists,
+        grammar=Grammar("script|exists", -3, lambda argv, db: ops.ScriptExists(tuple(argv[2:]))),
     )("""
         SCRIPT EXISTS sha1 [sha1 ...]
         Checks whether scripts are in the script cache.
@@ -228,21 +228,23 @@ COMMANDS = (
         O(N) where N is the number of digests
         Tips: request_policy:all_shards response_policy:agg_logical_and
     """),
-    _command(ops.FlushScripts, grammar=Grammar("script|flush", -2, _flush))("""
+    _command(ops.ScriptFlush, grammar=Grammar("script|flush", -2, _parse_script_flush))("""
         SCRIPT FLUSH [ASYNC | SYNC]
         Empties the script cache.
         -> simple string: OK.
         O(N) where N is the number of cached scripts
         Tips: request_policy:all_nodes response_policy:all_succeeded
     """),
-    help_of("SCRIPT", Group.SCRIPTING),
-    _function(grammar=Grammar("FCALL", -3, _call(read_only=False)))("""
+    help_subcommand("SCRIPT", Group.SCRIPTING),
+    _function(grammar=Grammar("FCALL", -3, _fcall_parser(read_only=False)))("""
         FCALL function numkeys key [key ...] [arg [arg ...]]
         Runs a function from a loaded library.
         -> bulk string: The value that the script returns, of any type.
         O(N) where N is the number of steps executed
     """),
-    _function(flags=_RUN_READ_ONLY, grammar=Grammar("FCALL_RO", -3, _call(read_only=True)))("""
+    _function(
+        flags=_EVAL_RO_FLAGS, grammar=Grammar("FCALL_RO", -3, _fcall_parser(read_only=True))
+    )("""
         FCALL_RO function numkeys key [key ...] [arg [arg ...]]
         Runs a read-only function from a loaded library.
         -> bulk string: The value that the script returns, of any type.
@@ -252,11 +254,15 @@ COMMANDS = (
         FUNCTION
         Manages function libraries.
     """),
-    _command(ops.LoadLibrary, flags=_GROW, grammar=Grammar("function|load", -3, _load_library))(f"""
+    _command(
+        ops.FunctionLoad,
+        flags=_WRITE_DENYOOM,
+        grammar=Grammar("function|load", -3, _parse_function_load),
+    )(f"""
         FUNCTION LOAD [REPLACE] function-code
         Loads a function library on all nodes.
 
-        {_LUA}
+        {_LUA_SUBSET_NOTE}
 
         There can be at most {limits.LIBRARIES_MAX} libraries.
         * REPLACE: Replace an existing library of the same name.
@@ -266,9 +272,9 @@ COMMANDS = (
         Tips: request_policy:all_shards response_policy:all_succeeded
     """),
     _command(
-        ops.DeleteLibrary,
+        ops.FunctionDelete,
         flags=_WRITE,
-        grammar=Grammar("function|delete", 3, lambda argv, db: ops.DeleteLibrary(argv[2])),
+        grammar=Grammar("function|delete", 3, lambda argv, db: ops.FunctionDelete(argv[2])),
     )("""
         FUNCTION DELETE library-name
         Removes a library, including its functions.
@@ -278,7 +284,9 @@ COMMANDS = (
         Tips: request_policy:all_shards response_policy:all_succeeded
     """),
     _command(
-        ops.FlushLibraries, flags=_WRITE, grammar=Grammar("function|flush", -2, _flush_libraries)
+        ops.FunctionFlush,
+        flags=_WRITE,
+        grammar=Grammar("function|flush", -2, _parse_function_flush),
     )("""
         FUNCTION FLUSH [ASYNC | SYNC]
         Removes every library.
@@ -286,7 +294,7 @@ COMMANDS = (
         O(N) where N is the number of functions
         Tips: request_policy:all_shards response_policy:all_succeeded
     """),
-    _command(ops.ListLibraries, grammar=Grammar("function|list", -2, _list_libraries))("""
+    _command(ops.FunctionList, grammar=Grammar("function|list", -2, _parse_function_list))("""
         FUNCTION LIST [LIBRARYNAME library-name-pattern] [WITHCODE]
         Lists the libraries and their functions.
         * LIBRARYNAME (default any): Only libraries whose name matches this glob pattern.
@@ -296,9 +304,9 @@ COMMANDS = (
         Tips: nondeterministic_output_order
     """),
     _command(
-        ops.CountLibraries,
+        ops.FunctionStats,
         flags=(Flag.NOSCRIPT, Flag.ALLOW_BUSY),
-        grammar=Grammar("function|stats", 2, lambda argv, db: ops.CountLibraries()),
+        grammar=Grammar("function|stats", 2, lambda argv, db: ops.FunctionStats()),
     )("""
         FUNCTION STATS
         Returns the number of libraries and functions.
@@ -306,7 +314,7 @@ COMMANDS = (
         Tips: nondeterministic_output request_policy:all_shards response_policy:special
     """),
     _command(
-        ops.DumpLibraries, grammar=Grammar("function|dump", 2, lambda argv, db: ops.DumpLibraries())
+        ops.FunctionDump, grammar=Grammar("function|dump", 2, lambda argv, db: ops.FunctionDump())
     )("""
         FUNCTION DUMP
         Serializes all libraries, for FUNCTION RESTORE.
@@ -314,9 +322,9 @@ COMMANDS = (
         O(N) where N is the length of the payload
     """),
     _command(
-        ops.RestoreLibraries,
-        flags=_GROW,
-        grammar=Grammar("function|restore", -3, _restore_libraries),
+        ops.FunctionRestore,
+        flags=_WRITE_DENYOOM,
+        grammar=Grammar("function|restore", -3, _parse_function_restore),
     )("""
         FUNCTION RESTORE serialized-value [FLUSH | APPEND | REPLACE]
         Loads the libraries that FUNCTION DUMP serialized.
@@ -331,5 +339,5 @@ COMMANDS = (
         O(N) where N is the length of the payload
         Tips: request_policy:all_shards response_policy:all_succeeded
     """),
-    help_of("FUNCTION", Group.SCRIPTING),
+    help_subcommand("FUNCTION", Group.SCRIPTING),
 )

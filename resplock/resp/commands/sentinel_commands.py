@@ -5,13 +5,13 @@ Pure data. Every node acts as a Sentinel that monitors one master: the leader.
 
 from functools import partial
 
-from resplock.resp.command import Group, command, help_of
-from resplock.resp.flags import ANYTIME, Flag
-from resplock.resp.notation import Glossary
+from resplock.resp.command import Group, command, help_subcommand
+from resplock.resp.flags import LOADING_STALE, Flag
+from resplock.resp.page_parser import Glossary
 
 MASTER_NAME = b"resplock"
 
-_FLAGS = (Flag.SENTINEL, *ANYTIME)
+_FLAGS = (Flag.SENTINEL, *LOADING_STALE)
 """Unlike in Redis, these flags omit ADMIN, so that users with -@dangerous can still find the leader."""
 _GLOSSARY = Glossary(
     f"* master-name: The name of the master, which is always `{MASTER_NAME.decode()}`."
@@ -39,7 +39,7 @@ COMMANDS = (
         -> array: Two bulk strings: the host and the port.
         -> nil: The name is not known, or there has been no leader yet.
     """),
-    help_of("SENTINEL", Group.SENTINEL, flags=_FLAGS),
+    help_subcommand("SENTINEL", Group.SENTINEL, flags=_FLAGS),
     _command()("""
         SENTINEL MASTER master-name
         Returns the state of the leader, as known to this node.

@@ -5,13 +5,13 @@ from functools import partial
 from resplock import limits
 from resplock import operations as ops
 from resplock.resp.arguments import Block, OneOf, Pattern, Text
-from resplock.resp.command import Group, command, help_of
-from resplock.resp.flags import ADMIN_ANYTIME, ANYTIME, READ, Flag
-from resplock.resp.notation import Glossary
+from resplock.resp.command import Group, command, help_subcommand
+from resplock.resp.flags import ADMIN_LOADING_STALE, LOADING_STALE, READ_FAST, Flag
+from resplock.resp.page_parser import Glossary
 
-_FAST_ANYTIME = (*ANYTIME, Flag.FAST)
-_SAVE = (Flag.ADMIN, Flag.NOSCRIPT, Flag.NO_ASYNC_LOADING)
-SETTABLE = (
+_FAST_LOADING_STALE = (*LOADING_STALE, Flag.FAST)
+_SAVE_FLAGS = (Flag.ADMIN, Flag.NOSCRIPT, Flag.NO_ASYNC_LOADING)
+MUTABLE_PARAMETERS = (
     "acllog-max-len",
     "latency-monitor-threshold",
     "loglevel",
@@ -28,7 +28,7 @@ _GLOSSARY = Glossary(
         "command-name ...": Text(field="names"),
         "arg ...": Text(field="arguments"),
         "PATTERN": Pattern(),
-        "parameter ...": Pattern(field="parameters", least=0),
+        "parameter ...": Pattern(field="parameters", minimum=0),
         "parameter value ...": Block(field="settings"),
         "section ...": Text(field="sections"),
         "NOSAVE | SAVE": OneOf(field="save"),
@@ -36,13 +36,13 @@ _GLOSSARY = Glossary(
 )
 
 _command = partial(command, group=Group.SERVER, glossary=_GLOSSARY)
-_about_commands = partial(
-    command, group=Group.SERVER, flags=ANYTIME, categories=("connection",), glossary=_GLOSSARY
+_introspection = partial(
+    command, group=Group.SERVER, flags=LOADING_STALE, categories=("connection",), glossary=_GLOSSARY
 )
-_config = partial(command, group=Group.SERVER, flags=ADMIN_ANYTIME, glossary=_GLOSSARY)
+_config = partial(command, group=Group.SERVER, flags=ADMIN_LOADING_STALE, glossary=_GLOSSARY)
 
 COMMANDS = (
-    _about_commands(bare=True)("""
+    _introspection(bare=True)("""
         COMMAND
         Returns the arity, flags, key positions and other metadata of every command.
         -> array: One array per command, with its name, arity, flags, first key, last key, step, ACL
@@ -50,32 +50,32 @@ COMMANDS = (
         O(N) where N is the number of commands
         Tips: nondeterministic_output_order
     """),
-    _about_commands()("""
+    _introspection()("""
         COMMAND COUNT
         Returns the number of commands that the server supports.
         -> integer: The number of commands, without subcommands.
     """),
-    _about_commands()("""
+    _introspection()("""
         COMMAND DOCS [command-name [command-name ...]]
         Returns the documentation of the given commands.
         -> map: A map for each known command, by name, as in Redis 7.
         O(N) where N is the number of commands to look up
         Tips: nondeterministic_output_order
     """),
-    _about_commands()("""
+    _introspection()("""
         COMMAND GETKEYS command [arg [arg ...]]
         Returns the keys in a command invocation, without running it.
         -> array: The keys.
         O(N) where N is the number of arguments of the command
     """),
-    _about_commands()("""
+    _introspection()("""
         COMMAND GETKEYSANDFLAGS command [arg [arg ...]]
         Returns the keys in a command invocation and how each is accessed, without running it.
         -> array: One array per key, with the key and its access flags.
         O(N) where N is the number of arguments of the command
     """),
-    help_of("COMMAND", Group.SERVER, categories=("connection",)),
-    _about_commands()("""
+    help_subcommand("COMMAND", Group.SERVER, categories=("connection",)),
+    _introspection()("""
         COMMAND INFO [command-name [command-name ...]]
         Returns the arity, flags, key positions and other metadata of the given commands.
         -> array: One array per command, with its name, arity, flags, first key, last key, step, ACL
@@ -83,7 +83,7 @@ COMMANDS = (
         O(N) where N is the number of commands to look up
         Tips: nondeterministic_output_order
     """),
-    _about_commands()("""
+    _introspection()("""
         COMMAND LIST [FILTERBY <MODULE module-name | ACLCAT category | PATTERN pattern>]
         Lists the names of the supported commands.
         * FILTERBY (default all)
@@ -104,7 +104,7 @@ COMMANDS = (
         -> map: The matching parameters and their values.
         O(N) where N is the number of configuration parameters
     """),
-    help_of("CONFIG", Group.SERVER),
+    help_subcommand("CONFIG", Group.SERVER),
     _config()("""
         CONFIG RESETSTAT
         Resets this node's statistics in INFO.
@@ -122,13 +122,13 @@ COMMANDS = (
         CONFIG SET parameter value [parameter value ...]
         Atomically changes configuration parameters on this node. The changes last until the node restarts.
 
-        These parameters can be changed: {", ".join(f"`{name}`" for name in SETTABLE)}. Any other parameter
-        can be set only to its current value, as some tools do as a precaution.
+        These parameters can be changed: {", ".join(f"`{name}`" for name in MUTABLE_PARAMETERS)}.
+        Any other parameter can be set only to its current value, as some tools do as a precaution.
         -> simple string: OK.
         O(N) where N is the number of configuration parameters
         Tips: request_policy:all_nodes response_policy:all_succeeded
     """),
-    _command(flags=ANYTIME, categories=("dangerous",))("""
+    _command(flags=LOADING_STALE, categories=("dangerous",))("""
         INFO [section [section ...]]
         Returns this node's status and statistics, in the same sections as Redis.
 
@@ -144,51 +144,51 @@ COMMANDS = (
         Inspects modules. Loading modules is not supported.
         Depends on subcommand.
     """),
-    help_of("MODULE", Group.SERVER),
+    help_subcommand("MODULE", Group.SERVER),
     _command(flags=(Flag.ADMIN, Flag.NOSCRIPT))("""
         MODULE LIST
         Accepted for compatibility with Redis. No modules are ever loaded.
         -> array: Always empty.
         Tips: nondeterministic_output_order
     """),
-    _command(flags=(*_SAVE, Flag.NO_MULTI))("""
+    _command(flags=(*_SAVE_FLAGS, Flag.NO_MULTI))("""
         SAVE
         Saves a snapshot on this node, as RAFT.SNAPSHOT does. Grants are durable without it.
         -> simple string: OK, once the snapshot is on disk.
         O(N) where N is the number of locks
     """),
-    _command(flags=_SAVE)("""
+    _command(flags=_SAVE_FLAGS)("""
         BGSAVE [SCHEDULE]
         Saves a snapshot on this node in the background.
         * SCHEDULE: Accepted for compatibility with Redis, but has no effect.
         -> simple string: The same text as in Redis.
         O(N) where N is the number of locks
     """),
-    _command(flags=_SAVE)("""
+    _command(flags=_SAVE_FLAGS)("""
         BGREWRITEAOF
         Saves a snapshot on this node in the background, which compacts the Raft log.
         -> simple string: The same text as in Redis.
         O(N) where N is the number of locks
     """),
-    _command(flags=_FAST_ANYTIME, categories=("admin", "dangerous"))("""
+    _command(flags=_FAST_LOADING_STALE, categories=("admin", "dangerous"))("""
         LASTSAVE
         Returns the time of this node's last snapshot, or its start time if it has no snapshot.
         -> integer: A Unix timestamp in seconds.
         Tips: nondeterministic_output
     """),
-    _command(ops.CountLocks, READ, categories=("keyspace",))("""
+    _command(ops.DbSize, READ_FAST, categories=("keyspace",))("""
         DBSIZE
         Counts the keys (the held locks) in the selected database.
         -> integer: The number of locks that are held in the selected database.
         Tips: request_policy:all_shards response_policy:agg_sum
     """),
-    _command(flags=_FAST_ANYTIME)("""
+    _command(flags=_FAST_LOADING_STALE)("""
         TIME
         Returns the node's time.
         -> array: Two bulk strings: the Unix timestamp in seconds, and the microseconds of the current second.
         Tips: nondeterministic_output
     """),
-    _command(flags=(Flag.NOSCRIPT, *_FAST_ANYTIME), categories=("admin", "dangerous"))("""
+    _command(flags=(Flag.NOSCRIPT, *_FAST_LOADING_STALE), categories=("admin", "dangerous"))("""
         ROLE
         Returns the replication role of the node, in Redis's terms.
         -> array master: On the leader, `master`, the replication offset, and for each other voter its host,
@@ -196,7 +196,7 @@ COMMANDS = (
         -> array slave: On other nodes, `slave`, the leader's host and port, the state of the connection, and
            the replication offset.
     """),
-    _command(flags=(*ADMIN_ANYTIME, Flag.NO_MULTI, Flag.ALLOW_BUSY))("""
+    _command(flags=(*ADMIN_LOADING_STALE, Flag.NO_MULTI, Flag.ALLOW_BUSY))("""
         SHUTDOWN [NOSAVE | SAVE] [NOW] [FORCE] [ABORT]
         Stops the node. All acknowledged writes are already on disk.
         * NOSAVE | SAVE as save-selector: Accepted for compatibility with Redis, but has no effect, because

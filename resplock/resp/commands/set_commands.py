@@ -12,16 +12,24 @@ from resplock import operations as ops
 from resplock.limits import COMBINED_ELEMENTS_MAX, SCAN_COUNT_DEFAULT, SCAN_COUNT_MAX
 from resplock.resp.arguments import Block, Integer, Key
 from resplock.resp.command import Group, command
-from resplock.resp.commands.elements import BOUNDS, DRAWN, GLOSSARY
-from resplock.resp.flags import ADD, ADD_SLOWLY, READ, READ_SLOWLY, WRITE
+from resplock.resp.commands.collection_arguments import GLOSSARY, RANDOM_COUNT, SIZE_LIMIT_NOTE
+from resplock.resp.flags import (
+    READ_FAST,
+    READ_SLOW,
+    WRITE_DENYOOM_FAST,
+    WRITE_DENYOOM_SLOW,
+    WRITE_FAST,
+)
 
-TOGETHER = (f"The input keys can have at most {COMBINED_ELEMENTS_MAX:,} members in total.",)
+COMBINED_SIZE_NOTE = (
+    f"The input keys can have at most {COMBINED_ELEMENTS_MAX:,} members in total.",
+)
 """The size limit note in the documentation of each command that combines several keys."""
 
-_DRAWN = Block(
+_RANDOM_COUNT = Block(
     name="options",
     absent="one",
-    arguments=(msgspec.structs.replace(DRAWN, name="count"),),
+    arguments=(msgspec.structs.replace(RANDOM_COUNT, name="count"),),
 )
 """The count of SRANDMEMBER. It is a block so that COMMAND DOCS matches HRANDFIELD and ZRANDMEMBER, whose
 count is followed by an option.
@@ -32,35 +40,35 @@ _command = partial(
 )
 
 COMMANDS = (
-    _command(ops.AddMembers, ADD, "RW insert", notes=BOUNDS)("""
+    _command(ops.SAdd, WRITE_DENYOOM_FAST, "RW insert", notes=SIZE_LIMIT_NOTE)("""
         SADD key member [member ...]
         Adds members to a set, creating the set if necessary.
         -> integer: The number of members that were added.
         O(N) where N is the number of members
     """),
-    _command(ops.RemoveElements, WRITE, "RW delete")("""
+    _command(ops.RemoveElements, WRITE_FAST, "RW delete")("""
         SREM key member [member ...]
         Removes members from a set. A set that becomes empty is deleted.
         -> integer: The number of members that were removed.
         O(N) where N is the number of members
     """),
-    _command(ops.CountElements, READ, "RO")("""
+    _command(ops.CountElements, READ_FAST, "RO")("""
         SCARD key
         Counts the members of a set.
         -> integer: The number of members, or 0 if the key doesn't exist.
     """),
-    _command(ops.HasElements, READ, "RO")("""
+    _command(ops.HasElements, READ_FAST, "RO")("""
         SISMEMBER key member
         Checks whether a set contains a member.
         -> integer: 1 if it exists, or 0 if it doesn't or the key doesn't exist.
     """),
-    _command(ops.HasElements, READ)("""
+    _command(ops.HasElements, READ_FAST)("""
         SMISMEMBER key member [member ...]
         Checks which of the given members a set contains.
         -> array: For each member, 1 if the set contains it, otherwise 0.
         O(N) where N is the number of members
     """),
-    _command(ops.GetElements, READ_SLOWLY)("""
+    _command(ops.GetElements, READ_SLOW)("""
         SMEMBERS key
         Lists the members of a set.
         -> set: The members; empty if the key doesn't exist.
@@ -68,9 +76,12 @@ COMMANDS = (
         Tips: nondeterministic_output_order
     """),
     _command(
-        ops.MoveMember,
-        WRITE,
-        where={"source": Key(does="RW access delete"), "destination": Key(does="RW insert")},
+        ops.SMove,
+        WRITE_FAST,
+        where={
+            "source": Key(key_flags="RW access delete"),
+            "destination": Key(key_flags="RW insert"),
+        },
     )("""
         SMOVE source destination member
         Removes a member from one set and adds it to another, atomically.
@@ -79,7 +90,7 @@ COMMANDS = (
         * member: The member.
         -> integer: 1 if the member was moved, or 0 if the source set doesn't contain it.
     """),
-    _command(ops.PopMembers, WRITE, "RW access delete")("""
+    _command(ops.SPop, WRITE_FAST, "RW access delete")("""
         SPOP key [count]
         Pops random members from a set. A set that becomes empty is deleted.
         * count (default one): The number of members.
@@ -89,7 +100,7 @@ COMMANDS = (
         O(N) where N is the number of elements returned
         Tips: nondeterministic_output
     """),
-    _command(ops.DrawElements, READ_SLOWLY, where={"count": _DRAWN})("""
+    _command(ops.RandomElements, READ_SLOW, where={"count": _RANDOM_COUNT})("""
         SRANDMEMBER key [count]
         Picks random members from a set, without removing them.
         -> bulk string: Without a count, one random element.
@@ -98,7 +109,7 @@ COMMANDS = (
         O(N) where N is the number of elements returned
         Tips: nondeterministic_output
     """),
-    _command(ops.ScanElements, READ_SLOWLY)(f"""
+    _command(ops.ScanElements, READ_SLOW)(f"""
         SSCAN key cursor [MATCH pattern] [COUNT count]
         Scans the members of a set, one page at a time.
         * COUNT (default {SCAN_COUNT_DEFAULT}): The approximate number of elements per page, capped at
@@ -108,38 +119,38 @@ COMMANDS = (
         O(log(N)+M) for every call, where N is the number of elements and M is COUNT
         Tips: nondeterministic_output
     """),
-    _command(ops.CombineMembers, READ_SLOWLY, notes=TOGETHER)("""
+    _command(ops.SCombine, READ_SLOW, notes=COMBINED_SIZE_NOTE)("""
         SUNION key [key ...]
         Computes the union of sets.
         -> set: The members.
         O(N) where N is the total number of members in all keys
         Tips: nondeterministic_output_order
     """),
-    _command(ops.CombineMembers, READ_SLOWLY, notes=TOGETHER)("""
+    _command(ops.SCombine, READ_SLOW, notes=COMBINED_SIZE_NOTE)("""
         SINTER key [key ...]
         Computes the intersection of sets.
         -> set: The members.
         O(N) where N is the total number of members in all keys
         Tips: nondeterministic_output_order
     """),
-    _command(ops.CombineMembers, READ_SLOWLY, notes=TOGETHER)("""
+    _command(ops.SCombine, READ_SLOW, notes=COMBINED_SIZE_NOTE)("""
         SDIFF key [key ...]
         Computes the difference of sets: the members of the first set that are in none of the others.
         -> set: The members.
         O(N) where N is the total number of members in all keys
         Tips: nondeterministic_output_order
     """),
-    _command(ops.StoreMembers, ADD_SLOWLY, notes=TOGETHER + BOUNDS)("""
+    _command(ops.SCombineStore, WRITE_DENYOOM_SLOW, notes=COMBINED_SIZE_NOTE + SIZE_LIMIT_NOTE)("""
         SUNIONSTORE destination key [key ...]
         Computes the union of sets, and stores it in `destination`.
         -> integer: The number of members in the result. An empty result deletes `destination`.
         O(N) where N is the total number of members in all keys
     """),
     _command(
-        ops.StoreMembers,
-        ADD_SLOWLY,
-        notes=TOGETHER + BOUNDS,
-        where={"destination": Key(does="RW update")},
+        ops.SCombineStore,
+        WRITE_DENYOOM_SLOW,
+        notes=COMBINED_SIZE_NOTE + SIZE_LIMIT_NOTE,
+        where={"destination": Key(key_flags="RW update")},
     )("""
         SINTERSTORE destination key [key ...]
         Computes the intersection of sets, and stores it in `destination`.
@@ -147,13 +158,13 @@ COMMANDS = (
         -> integer: The number of members in the result. An empty result deletes `destination`.
         O(N) where N is the total number of members in all keys
     """),
-    _command(ops.StoreMembers, ADD_SLOWLY, notes=TOGETHER + BOUNDS)("""
+    _command(ops.SCombineStore, WRITE_DENYOOM_SLOW, notes=COMBINED_SIZE_NOTE + SIZE_LIMIT_NOTE)("""
         SDIFFSTORE destination key [key ...]
         Computes the difference between the first set and the others, and stores it in `destination`.
         -> integer: The number of members in the result. An empty result deletes `destination`.
         O(N) where N is the total number of members in all keys
     """),
-    _command(ops.CountCommon, READ_SLOWLY, notes=TOGETHER, where={"LIMIT": Integer()})("""
+    _command(ops.InterCard, READ_SLOW, notes=COMBINED_SIZE_NOTE, where={"LIMIT": Integer()})("""
         SINTERCARD numkeys key [key ...] [LIMIT limit]
         Counts the members in the intersection of sets.
         * LIMIT (default no limit): Stop counting at this number.

@@ -6,12 +6,12 @@ Pure data. `resplock.redis.sorting` parses the arguments, for both clients and s
 from functools import partial
 
 from resplock import operations as ops
-from resplock.limits import PATTERN_BYTES_MAX, SORT_LOOKED_AT_MAX
+from resplock.limits import PATTERN_BYTES_MAX, SORT_LOOKUPS_MAX
 from resplock.resp.arguments import Integer, Key, Text
 from resplock.resp.command import Group, command
-from resplock.resp.commands.elements import BOUNDS
-from resplock.resp.flags import ADD_SLOWLY, READ_SLOWLY, Flag
-from resplock.resp.notation import Glossary
+from resplock.resp.commands.collection_arguments import SIZE_LIMIT_NOTE
+from resplock.resp.flags import READ_SLOW, WRITE_DENYOOM_SLOW, Flag
+from resplock.resp.page_parser import Glossary
 
 _GLOSSARY = Glossary(
     """
@@ -27,16 +27,16 @@ _GLOSSARY = Glossary(
     * ALPHA as sorting: Sort lexicographically instead of numerically.
     """,
     {
-        "key": Key(does="RO access"),
-        "BY": Text(most=PATTERN_BYTES_MAX),
+        "key": Key(key_flags="RO access"),
+        "BY": Text(maximum=PATTERN_BYTES_MAX),
         "offset": Integer(),
-        "count": Integer(least=-1),
-        "GET": Text(most=PATTERN_BYTES_MAX),
-        "STORE": Key(does="OW update"),
+        "count": Integer(minimum=-1),
+        "GET": Text(maximum=PATTERN_BYTES_MAX),
+        "STORE": Key(key_flags="OW update"),
     },
 )
-_LOOKED_AT = (
-    f"BY and GET can look up at most {SORT_LOOKED_AT_MAX:,} keys. A hash field counts as two lookups.",
+_LOOKUP_NOTES = (
+    f"BY and GET can look up at most {SORT_LOOKUPS_MAX:,} keys. A hash field counts as two lookups.",
     "Both options require read permission on all keys.",
 )
 
@@ -50,7 +50,7 @@ _command = partial(
 )
 
 COMMANDS = (
-    _command(ops.SortElements, ADD_SLOWLY, notes=_LOOKED_AT + BOUNDS)("""
+    _command(ops.Sort, WRITE_DENYOOM_SLOW, notes=_LOOKUP_NOTES + SIZE_LIMIT_NOTE)("""
         SORT key [BY by-pattern] [LIMIT offset count] [GET get-pattern [GET get-pattern ...]] [ASC | DESC]
             [ALPHA] [STORE destination]
         Sorts a list, set or sorted set, and returns or stores the result.
@@ -59,7 +59,7 @@ COMMANDS = (
         -> integer: With STORE, the number of items in the new list.
         O(N*log(N)) where N is the number of elements
     """),
-    _command(ops.GetSorted, (*READ_SLOWLY, Flag.MOVABLEKEYS), notes=_LOOKED_AT)("""
+    _command(ops.SortRo, (*READ_SLOW, Flag.MOVABLEKEYS), notes=_LOOKUP_NOTES)("""
         SORT_RO key [BY by-pattern] [LIMIT offset count] [GET get-pattern [GET get-pattern ...]]
             [ASC | DESC] [ALPHA]
         Sorts a list, set or sorted set, and returns the result. This is the read-only variant of SORT.

@@ -6,9 +6,9 @@ from resplock import limits
 from resplock import operations as ops
 from resplock.resp.arguments import Key
 from resplock.resp.command import Group, command
-from resplock.resp.flags import ANYTIME, Flag
+from resplock.resp.flags import LOADING_STALE, Flag
 
-_FLAGS = (Flag.NOSCRIPT, *ANYTIME)
+_FLAGS = (Flag.NOSCRIPT, *LOADING_STALE)
 
 _command = partial(command, group=Group.TRANSACTIONS, flags=(*_FLAGS, Flag.FAST, Flag.ALLOW_BUSY))
 
@@ -32,7 +32,7 @@ COMMANDS = (
         be slow commands that normally need their own log entry, such as LOCK.KEEPALIVE and LOCK.LIST.
         -> simple string: OK.
     """),
-    _command(ops.Execute, flags=(*_FLAGS, Flag.SKIP_SLOWLOG), errors=("EXECABORT",))(f"""
+    _command(ops.Exec, flags=(*_FLAGS, Flag.SKIP_SLOWLOG), errors=("EXECABORT",))(f"""
         EXEC
         Executes all commands queued since MULTI, unless a watched key has changed.
 

@@ -20,37 +20,37 @@ from resplock.acl.rules import FULL_ACCESS, password_hash
 from resplock.errors import CommandError
 from resplock.node import Node
 from resplock.operations import (
-    CallFunction,
-    Evaluate,
-    Execute,
+    Eval,
+    Exec,
+    FCall,
     GetLock,
-    GetSorted,
     KeepAlive,
-    ListKeys,
+    Keys,
     ListLocks,
     Operation,
     Query,
-    ScanKeys,
-    SortElements,
+    Scan,
+    Sort,
+    SortRo,
     User,
 )
 from resplock.redis import sorting
-from resplock.resp.access import CATALOGUE, channels_of, keys_of
-from resplock.resp.commands import COMMANDS, Bound, Call, Command, Group, Route
+from resplock.resp.access import COMMAND_CATALOG, accessed_channels, accessed_keys
+from resplock.resp.commands import COMMANDS, BoundCommand, Command, Group, LocalCall, Route
 from resplock.resp.flags import Flag
 from resplock.resp.keys import KeySpec
-from resplock.server.clients.binders import PROPOSALS, QUERIES, Binders
-from resplock.server.clients.claims import Claims
+from resplock.server.clients.binders import QUERY_BINDERS, WRITE_BINDERS, Binders
 from resplock.server.clients.rate_limit import RateLimit
+from resplock.server.clients.user_quotas import UserQuotas
 from resplock.state.table import LockTable
 from resplock.types import LockName, key_of, lock_name
 
-DEFAULT: Final = b"default"
+DEFAULT_USER: Final = b"default"
 """The user of clients that have not authenticated as another user."""
 
-_CHECKED_IN_LOG: Final = (Evaluate, CallFunction, KeepAlive)
+_CHECKED_AT_APPLY: Final = (Eval, FCall, KeepAlive)
 """Operations whose keys are not known in advance, so permissions are checked when they are applied."""
-_NAMING_THEIR_USER: Final = (*_CHECKED_IN_LOG, ListLocks, ListKeys, ScanKeys)
+_CARRY_USER_NAME: Final = (*_CHECKED_AT_APPLY, ListLocks, Keys, Scan)
 _ONE_KEY: Final = (KeySpec(1),)
 
 
@@ -58,65 +58,67 @@ class Access:
     """One user's permissions and limits, shared by all of the user's connections."""
 
     __slots__ = (
-        "_claims",
-        "_commands",
+        "_quotas",
+        "_rate_limit",
+        "acl_index",
         "has_full_access",
-        "is_free",
+        "is_unrestricted",
         "level",
         "may_use_key",
         "permissions",
-        "proposals",
-        "queries",
-        "rules_at",
+        "query_binders",
         "user",
+        "write_binders",
     )
 
-    def __init__(self, user: User, former: Access | None = None, level: int = levels.FIRST) -> None:
+    def __init__(
+        self, user: User, previous: Access | None = None, level: int = levels.FIRST
+    ) -> None:
         """former: the user's previous `Access`, if this node has one.
         level: the cluster's feature level.
         """
         self.user = user
         self.level = level
-        self.rules_at = user.changed_at
+        self.acl_index = user.changed_at
         """The log index of the last change to the user's permissions or limits. Passwords do not count."""
-        if former is not None and _has_same_permissions(user, former.user):
-            self.rules_at = former.rules_at
+        if previous is not None and _has_same_permissions(user, previous.user):
+            self.acl_index = previous.acl_index
         self.permissions = Permissions(user)
         self.has_full_access = self.permissions.has_full_access
         """Whether the user may call every command on every key and channel."""
-        bounds = user.bounds
-        has_bounds = bool(bounds.commands or bounds.locks or bounds.waiters)
-        self.is_free = self.has_full_access and not has_bounds
+        bounds = user.quotas
+        has_limits = bool(bounds.commands or bounds.locks or bounds.waiters)
+        self.is_unrestricted = self.has_full_access and not has_limits
         """Whether all checks can be skipped: the user has full access and no command, lock or waiter
         limit."""
-        self.proposals: Binders = PROPOSALS[level]
+        self.write_binders: Binders = WRITE_BINDERS[level]
         """The write commands that may take the fast path, if `may_use_key` allows their first argument."""
-        self.queries: Binders = QUERIES[level]
+        self.query_binders: Binders = QUERY_BINDERS[level]
         self.may_use_key: Callable[[bytes], bool] | None = None
         """Tests whether the fast path may use a key; None if all keys are allowed."""
-        self._commands = RateLimit(bounds.commands)
-        self._claims = (
-            Claims(bounds.locks, bounds.waiters) if bounds.locks or bounds.waiters else None
+        self._rate_limit = RateLimit(bounds.commands)
+        self._quotas = (
+            UserQuotas(bounds.locks, bounds.waiters) if bounds.locks or bounds.waiters else None
         )
-        if has_bounds:
-            self.queries, self.proposals = {}, {}
+        if has_limits:
+            self.query_binders, self.write_binders = {}, {}
         elif not self.has_full_access:
-            self.queries = {}
-            self.may_use_key = self.permissions.simple_keys or _never
-            self.proposals = self._allowed_proposals()
+            self.query_binders = {}
+            self.may_use_key = self.permissions.key_predicate or _deny_all
+            self.write_binders = self._allowed_write_binders()
 
-    def _allowed_proposals(self) -> Binders:
+    def _allowed_write_binders(self) -> Binders:
         return {
             name: bind
-            for name, bind in PROPOSALS[self.level].items()
+            for name, bind in WRITE_BINDERS[self.level].items()
             if (command := COMMANDS[name.upper()]).key_specs == _ONE_KEY
             if command.group is not Group.SCRIPTING
-            if not self.permissions.denial(CATALOGUE[command.full_name], [name], (), ())
+            if not self.permissions.denial(COMMAND_CATALOG[command.full_name], [name], (), ())
         }
 
     def count_command(
         self,
-        stamp_ms: int,
+        timestamp_ms: int,
         connection_id: int,
         command: Command,
         argv: list[bytes],
@@ -128,46 +130,48 @@ class Access:
         Writes to existing locks, and the commands that clients send to prepare for them, have an extra
         allowance. Otherwise a flood of other commands could keep the user from renewing or releasing locks.
         """
-        most = self.user.bounds.commands
-        if not most or self._commands.take(stamp_ms):
+        limit = self.user.quotas.commands
+        if not limit or self._rate_limit.try_acquire(timestamp_ms):
             return
-        if _prepares(command) and self._commands.spare_preparation(connection_id):
+        if _is_preparatory(command) and self._rate_limit.use_connection_allowance(connection_id):
             return
         if command.route is Route.LOG:
-            names = [lock_name(db, use.key) for use in keys_of(command, argv)]
-            if command.name == "LOCK.KEEPALIVE" and command.has_arity(argv):
+            names = [lock_name(db, use.key) for use in accessed_keys(command, argv)]
+            if command.name == "LOCK.KEEPALIVE" and command.matches_arity(argv):
                 # Charge one of the owner's locks on behalf of all of them.
-                names = list(islice(table.owners.any_of(argv[1]), 1))
+                names = list(islice(table.owners.unordered_members(argv[1]), 1))
             elif command.group is Group.SCRIPTING:
                 names = _in_any_database(table, names)
-            if None not in map(table.locks.get, names) and self._commands.spare(names):
+            if None not in map(table.locks.get, names) and self._rate_limit.use_lock_allowance(
+                names
+            ):
                 return
-        raise _exceeds(self.user, f"{most} commands per second per node")
+        raise _limit_error(self.user, f"{limit} commands per second per node")
 
     def denial(self, command: Command, argv: list[bytes]) -> Denial | None:
         """Return the reason why the user may not run a command, or None if the command is allowed."""
         if self.has_full_access:
             return None
-        subject = CATALOGUE[command.full_name]
+        subject = COMMAND_CATALOG[command.full_name]
         return self.permissions.denial(
             subject,
             argv[len(command.words) - 1 :],
-            keys_of(command, argv),
-            channels_of(command, argv),
+            accessed_keys(command, argv),
+            accessed_channels(command, argv),
         )
 
-    def admit(self, bound: Bound, node: Node) -> Bound:
+    def admit(self, bound: BoundCommand, node: Node) -> BoundCommand:
         """Enforce the user's lock and waiter quotas, and return the command adapted to the user's
         permissions.
 
-        Raises BUSY if a quota would be exceeded, or CommandError as `_in_the_name_of` does.
+        Raises BUSY if a quota would be exceeded, or CommandError as `_apply_permissions` does.
         """
-        if self._claims is not None and not isinstance(bound, Call | Query):
-            if exceeded := self._claims.add(node, bound):
-                raise _exceeds(self.user, exceeded)
-        return self._in_the_name_of(bound)
+        if self._quotas is not None and not isinstance(bound, LocalCall | Query):
+            if exceeded := self._quotas.reserve(node, bound):
+                raise _limit_error(self.user, exceeded)
+        return self._apply_permissions(bound)
 
-    def _in_the_name_of(self, bound: Bound) -> Bound:
+    def _apply_permissions(self, bound: BoundCommand) -> BoundCommand:
         """Return the command with the user's name if its keys are not known in advance.
 
         Also hides client addresses from users who may not see them. Raises CommandError for a SORT that
@@ -175,18 +179,18 @@ class Access:
         """
         if self.has_full_access:
             return bound
-        if isinstance(bound, SortElements | GetSorted) and (denied := sorting.denial(bound)):
-            command = CATALOGUE["sort" if isinstance(bound, SortElements) else "sort_ro"]
+        if isinstance(bound, Sort | SortRo) and (denied := sorting.acl_error(bound)):
+            command = COMMAND_CATALOG["sort" if isinstance(bound, Sort) else "sort_ro"]
             if not self.permissions.may_read_all(command):
                 raise CommandError(denied)
         if isinstance(bound, GetLock | ListLocks) and self._hides_addresses:
             bound = replace(bound, hides_addresses=True)
-        return (
-            replace(bound, user=self.user.name) if isinstance(bound, _NAMING_THEIR_USER) else bound
-        )
+        return replace(bound, user=self.user.name) if isinstance(bound, _CARRY_USER_NAME) else bound
 
-    def allows_still(self, former: Access, command: Command, argv: list[bytes]) -> bool:
-        """Return whether a command that was admitted under the `former` permissions is still valid as is."""
+    def still_allows(self, previous: Access, command: Command, argv: list[bytes]) -> bool:
+        """Return whether a command that was admitted under the `previous` permissions is still
+        valid as is.
+        """
         if self.denial(command, argv) is not None:
             return False
         try:
@@ -194,37 +198,39 @@ class Access:
         except CommandError:
             return True  # already rejected by the binder
         try:
-            made, now = former._in_the_name_of(bound), self._in_the_name_of(bound)
+            before, after = previous._apply_permissions(bound), self._apply_permissions(bound)
         except CommandError:
             return False
-        # These operations are checked against the permissions at their own log index; see `name_user`.
-        if isinstance(made, _CHECKED_IN_LOG) and isinstance(now, _CHECKED_IN_LOG):
-            now = replace(now, user=made.user)
-        return made == now
+        # These operations are checked against the permissions at their own log index; see `with_user`.
+        if isinstance(before, _CHECKED_AT_APPLY) and isinstance(after, _CHECKED_AT_APPLY):
+            after = replace(after, user=before.user)
+        return before == after
 
-    def name_user(self, operation: Operation) -> Operation:
+    def with_user(self, operation: Operation) -> Operation:
         """Add the user's name to an operation that was bound under earlier permissions, if it now needs an
         apply-time check. Operations that were bound with full access carry no user name.
         """
         if self.has_full_access:
             return operation
-        if isinstance(operation, Execute):
-            return replace(operation, steps=tuple(map(self.name_user, operation.steps)))
-        if isinstance(operation, _CHECKED_IN_LOG) and not operation.user:
+        if isinstance(operation, Exec):
+            return replace(operation, steps=tuple(map(self.with_user, operation.steps)))
+        if isinstance(operation, _CHECKED_AT_APPLY) and not operation.user:
             return replace(operation, user=self.user.name)
         return operation
 
     @property
     def _hides_addresses(self) -> bool:
         """Whether client addresses must be hidden from the user, who may not call CLIENT LIST."""
-        return self.permissions.denial(CATALOGUE["client|list"], [b"LIST"], (), ()) is not None
+        return (
+            self.permissions.denial(COMMAND_CATALOG["client|list"], [b"LIST"], (), ()) is not None
+        )
 
     def may_see(self, key: bytes) -> bool:
         """Return whether the user may see a key and its events."""
         return self.has_full_access or self.permissions.may_read(key)
 
 
-def _prepares(command: Command) -> bool:
+def _is_preparatory(command: Command) -> bool:
     """Return whether lock libraries may need a command before they can renew or release a lock."""
     if command.group is Group.CONNECTION:
         return Flag.ADMIN not in command.flags
@@ -242,35 +248,35 @@ def _in_any_database(table: LockTable, names: list[LockName]) -> list[LockName]:
 
 
 def _has_same_permissions(user: User, other: User) -> bool:
-    return (user.selectors, user.bounds) == (other.selectors, other.bounds)
+    return (user.selectors, user.quotas) == (other.selectors, other.quotas)
 
 
-def check_connections(user: User, count: int) -> None:
+def check_connection_limit(user: User, count: int) -> None:
     """Raise BUSY if `count` existing connections to this node already reach the user's limit."""
-    most = user.bounds.connections
-    if most and count >= most:
-        raise _exceeds(user, f"{most} connections per node")
+    limit = user.quotas.connections
+    if limit and count >= limit:
+        raise _limit_error(user, f"{limit} connections per node")
 
 
-def _exceeds(user: User, bound: str) -> CommandError:
+def _limit_error(user: User, limit: str) -> CommandError:
     name = user.name.decode(errors="surrogateescape")
     return CommandError(
-        f"user '{name}' is limited to {bound}; the command was not executed", "BUSY"
+        f"user '{name}' is limited to {limit}; the command was not executed", "BUSY"
     )
 
 
-def _never(_: bytes) -> bool:
+def _deny_all(_: bytes) -> bool:
     return False
 
 
 def default_user(password: str) -> User:
     """Return the `default` user as defined by the `requirepass` setting."""
     hashes = (password_hash(password.encode(errors="surrogateescape")),) if password else ()
-    return User(DEFAULT, True, not password, hashes, (FULL_ACCESS,))
+    return User(DEFAULT_USER, True, not password, hashes, (FULL_ACCESS,))
 
 
 def has_password(user: User, password: bytes) -> bool:
     """Return whether the user is enabled and accepts this password."""
     hashed = password_hash(password)
     matches = [compare_digest(hashed, each) for each in user.passwords]
-    return user.is_on and (user.needs_no_password or any(matches))
+    return user.is_enabled and (user.is_nopass or any(matches))

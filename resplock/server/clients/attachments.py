@@ -14,13 +14,13 @@ from resplock.limits import DISCONNECTS_QUEUED_MAX
 from resplock.operations import (
     Acquire,
     AcquireAll,
+    AcquireOptions,
+    BlockingPop,
+    BlockingPopResult,
     ClientId,
     Granted,
     Operation,
-    Options,
     Result,
-    TakeItem,
-    Taken,
 )
 from resplock.server.engine import Engine
 from resplock.types import LockName
@@ -37,22 +37,26 @@ class Attachment:
         self.holds_on_close = False
         """Whether the connection has ever requested an ONCLOSE hold."""
         self._engine = engine
-        self._wanted: Acquire | AcquireAll | TakeItem | None = None  # last blocking operation
+        self._blocking_operation: Acquire | AcquireAll | BlockingPop | None = (
+            None  # last blocking operation
+        )
 
-    def attach(self, operation: Acquire | AcquireAll, options: Options) -> Acquire | AcquireAll:
+    def attach(
+        self, operation: Acquire | AcquireAll, options: AcquireOptions
+    ) -> Acquire | AcquireAll:
         """Return the operation with this connection's client ID in its options. Raises BUSY."""
-        client = self._client()
+        client = self._ensure_client_id()
         self.holds_on_close = self.holds_on_close or options.on_close
         return replace(operation, options=replace(options, client=client))
 
-    def attach_wait(self, operation: TakeItem) -> TakeItem:
+    def attach_blocking_pop(self, operation: BlockingPop) -> BlockingPop:
         """Return the blocking pop with this connection's client ID. Raises BUSY."""
-        return replace(operation, client=self._client())
+        return replace(operation, client=self._ensure_client_id())
 
-    def _client(self) -> ClientId:
+    def _ensure_client_id(self) -> ClientId:
         """Return the connection's ID in the log. Raises BUSY if too many disconnects are not yet logged."""
         node = self._engine.node
-        if node.departing >= DISCONNECTS_QUEUED_MAX:
+        if node.pending_disconnects >= DISCONNECTS_QUEUED_MAX:
             raise CommandError(
                 "too many client disconnects are pending while there is no leader; the command was not "
                 "executed",
@@ -71,34 +75,39 @@ class Attachment:
     @property
     def waits_for_item(self) -> bool:
         """Whether the last blocking operation is a pop, such as BLPOP, instead of a lock acquisition."""
-        return isinstance(self._wanted, TakeItem)
+        return isinstance(self._blocking_operation, BlockingPop)
 
     @property
-    def waits_for_ever(self) -> bool:
+    def waits_forever(self) -> bool:
         """Whether the last blocking operation has no timeout."""
-        return isinstance(self._wanted, TakeItem) and not self._wanted.wait_ms
+        return (
+            isinstance(self._blocking_operation, BlockingPop)
+            and not self._blocking_operation.wait_ms
+        )
 
     @property
-    def waits_for(self) -> tuple[LockName, ...]:
+    def blocked_keys(self) -> tuple[LockName, ...]:
         """The keys of the last blocking operation."""
-        wanted = self._wanted
-        if wanted is None:
+        operation = self._blocking_operation
+        if operation is None:
             return ()
-        return (wanted.name,) if isinstance(wanted, Acquire) else wanted.names
+        return (operation.name,) if isinstance(operation, Acquire) else operation.names
 
-    def wait_for(self, wanted: Acquire | AcquireAll | TakeItem) -> None:
+    def set_blocking_operation(self, operation: Acquire | AcquireAll | BlockingPop) -> None:
         """Record the attached operation that this connection may block on."""
-        self._wanted = wanted
+        self._blocking_operation = operation
 
-    def give_back(self, result: Result) -> None:
+    def return_undelivered(self, result: Result) -> None:
         """Release the lock, or put back the element, in a result that arrived after the client
         disconnected."""
-        if isinstance(result, Taken):
+        if isinstance(result, BlockingPopResult):
             self._engine.return_item(result.ticket)
-        elif isinstance(result, Granted) and isinstance(self._wanted, Acquire | AcquireAll):
-            self._engine.give_back(self._wanted, result)
+        elif isinstance(result, Granted) and isinstance(
+            self._blocking_operation, Acquire | AcquireAll
+        ):
+            self._engine.release_undelivered(self._blocking_operation, result)
 
-    def end(self) -> None:
+    def detach(self) -> None:
         """End the attached holds and queue entries."""
         if self.client_id is not None:
             self._engine.disconnect(self.client_id)
@@ -106,6 +115,6 @@ class Attachment:
 
     def reset(self, serial: int) -> None:
         """End the attached holds and queue entries, and switch to a new client ID."""
-        self.end()
+        self.detach()
         self.serial = serial
         self.holds_on_close = False

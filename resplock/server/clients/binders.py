@@ -9,14 +9,14 @@ from collections.abc import Callable
 from typing import Any, Final, TypeAlias
 
 from resplock import levels
-from resplock.operations import TakeItem
+from resplock.operations import BlockingPop
 from resplock.resp.commands import COMMANDS, Command, Group, Route
 from resplock.server.reporting.audit import AUDITED
 
 Binders: TypeAlias = dict[bytes, Callable[[list[bytes], int], Any]]
 
 
-def _is_hot(command: Command) -> bool:
+def _is_fast_path_eligible(command: Command) -> bool:
     """Return whether a command can be bound and submitted without help from the dispatcher.
 
     Publishing needs the dispatcher to count the receivers, and blocking pops need to block the connection.
@@ -24,7 +24,7 @@ def _is_hot(command: Command) -> bool:
     return (
         command.is_batchable
         and command.group not in (Group.TRANSACTIONS, Group.PUBSUB)
-        and command.builds is not TakeItem
+        and command.binds_to is not BlockingPop
         and command.name not in AUDITED
     )
 
@@ -34,17 +34,19 @@ def _binders(route: Route, level: int) -> Binders:
     return {
         spelling: command.bind
         for name, command in COMMANDS.items()
-        if command.route is route and command.level <= level and _is_hot(command)
+        if command.route is route and command.level <= level and _is_fast_path_eligible(command)
         for spelling in (name, name.lower())
     }
 
 
-PROPOSALS: Final = {level: _binders(Route.LOG, level) for level in levels.KNOWN}
+WRITE_BINDERS: Final = {level: _binders(Route.LOG, level) for level in levels.KNOWN}
 """The binders of pipelined writes that can be proposed together, by feature level.
 
 Commands that are not batchable are excluded. For example, the cost of LOCK.KEEPALIVE grows with the owner's
 holds, so a pipeline of them must not become one log entry.
 """
 
-QUERIES: Final = {level: _binders(Route.READ, level) for level in levels.KNOWN}
-"""The binders of queries that may follow pipelined writes into the log as a `Look`, by feature level."""
+QUERY_BINDERS: Final = {level: _binders(Route.READ, level) for level in levels.KNOWN}
+"""The binders of queries that may follow pipelined writes into the log as a `LoggedQuery`, by
+feature level.
+"""

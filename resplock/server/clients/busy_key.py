@@ -9,23 +9,23 @@ from collections.abc import Sequence
 from typing import Final
 
 from resplock.errors import CommandError
-from resplock.operations import CountKeys, Number, Restore, Result
-from resplock.redis.payloads import STRING, seal
+from resplock.operations import Exists, Number, Restore, Result
+from resplock.redis.payloads import STRING, encode_payload
 from resplock.resp.commands import Command, Route
 from resplock.server.clients.connection import Connection
 from resplock.server.engine import Engine
 
-_EMPTY_PAYLOAD: Final = seal(STRING, [b""])
+_EMPTY_PAYLOAD: Final = encode_payload(STRING, [b""])
 
 
-def look_for_key(
+def check_busy_key(
     connection: Connection, engine: Engine, command: Command, argv: list[bytes], error: CommandError
 ) -> bool:
     """Reply BUSYKEY if the key exists, otherwise `error`, which RESTORE's binder raised.
 
     Return False without replying if Redis would not check the key either.
     """
-    if not command.has_arity(argv):
+    if not command.matches_arity(argv):
         return False
     try:
         restore = command.bind([*argv[:2], b"0", _EMPTY_PAYLOAD, *argv[4:]], connection.db)
@@ -33,8 +33,8 @@ def look_for_key(
         return False  # invalid option
     if not isinstance(restore, Restore) or restore.replaces:
         return False
-    connection.await_delivery(Route.LOCAL)
-    engine.ask(_KeyCheck(connection, error), CountKeys((restore.name,)))
+    connection.mark_outstanding(Route.LOCAL)
+    engine.submit_query(_KeyCheck(connection, error), Exists((restore.name,)))
     return True
 
 

@@ -40,37 +40,37 @@ from resplock.limits import (
     LINGER_MS_MAX,
     OUTPUT_PAUSE_BYTES,
     PIPELINE_DEPTH_MAX,
-    PUSHED_BYTES_MAX,
+    PUBSUB_BUFFER_BYTES_MAX,
     QUERY_BUFFER_BYTES_MAX,
 )
 from resplock.node import Client
 from resplock.operations import (
     Acquire,
     AcquireAll,
-    Look,
+    BlockingPop,
+    LoggedQuery,
     Operation,
     Result,
-    TakeItem,
     pack_sender,
 )
 from resplock.resp.commands import Command, Flag, Group, Route, find
 from resplock.resp.oversized import Oversized
 from resplock.resp.parser import Parser
-from resplock.resp.repeated_command import RepeatedCommand, attaches
+from resplock.resp.repeated_command import RepeatedCommand, is_connection_bound
 from resplock.resp.values import ErrorValue, Push
 from resplock.server.clients.access import Access
 from resplock.server.clients.attachments import Attachment
-from resplock.server.clients.lifecycle import State
-from resplock.server.clients.output import READS_TOGETHER_MAX, Output
+from resplock.server.clients.fast_path import FastPath
+from resplock.server.clients.lifecycle import ConnectionState
+from resplock.server.clients.output import READ_BATCH_MAX, Output
 from resplock.server.clients.registry_interface import Registry
-from resplock.server.clients.shortcuts import Shortcuts
-from resplock.server.clients.transaction import Transaction, bytes_for_exec
+from resplock.server.clients.transaction import Transaction, transaction_bytes
 from resplock.server.engine import Engine
 from resplock.types import LockName
 
 logger = structlog.get_logger()
 
-LEARN_EVERY = 17
+CACHE_INTERVAL = 17
 """Every 17th unpipelined operation is cached as a `RepeatedCommand`. Caching every one would be too expensive
 for clients that never repeat a command. The interval is odd so that two alternating commands, such as
 LOCK.ACQUIRE and LOCK.RELEASE, are both cached.
@@ -86,14 +86,14 @@ _TURN_BYTES_PER_COMMAND = 256
 """In a large read, this many bytes count as one command of the turn: a command may have 1,000 arguments."""
 
 _PROPOSE: Final = Route.LOG
-_OPEN: Final = State.OPEN
+_OPEN: Final = ConnectionState.OPEN
 """Module-level `Final` aliases, which the compiled build loads faster than enum attributes."""
 
 _SHUTTING_DOWN = ErrorValue(
     "INDOUBT",
     "this node is shutting down: retry on another node with the same REQUEST to keep your queue position",
 )
-_NO_ITEM_HERE = ErrorValue("UNBLOCKED", "this node is shutting down: retry on another node")
+_SHUTTING_DOWN_POP = ErrorValue("UNBLOCKED", "this node is shutting down: retry on another node")
 
 
 Dispatch: TypeAlias = "Callable[[Connection, Command, list[bytes]], None]"
@@ -130,11 +130,16 @@ class Connection(asyncio.Protocol):
         self.output = Output(registry.errors)
         self.attachment = Attachment(engine)
         self._transport: asyncio.Transport | None = None
-        self._single: tuple[Client | None, int] = (self, 1)  # `Engine.submit_one` takes this pair
-        self._plain = True  # no MULTI, REPLY SKIP, RESP2 subscription, pause or startup wait
+        self._single_entry: tuple[Client | None, int] = (
+            self,
+            1,
+        )  # `Engine.submit_one` takes this pair
+        self._is_normal_mode = (
+            True  # no MULTI, REPLY SKIP, RESP2 subscription, pause or startup wait
+        )
         self._monitored = False  # this node has a MONITOR client
-        self.fast_path = True
-        """Whether `data_received` may take the fast path: `_plain` and not `_monitored`."""
+        self.is_fast_path_enabled = True
+        """Whether `data_received` may take the fast path: `_is_normal_mode` and not `_monitored`."""
         self._backlog: deque[list[bytes]] = deque()
         self._outstanding = 0
         self._outstanding_route: Route | None = _PROPOSE  # None: the last command may block
@@ -147,22 +152,22 @@ class Connection(asyncio.Protocol):
         self._reading = True
         self._writable = True
         self._has_more = False  # some received input has not run yet
-        self._state = State.OPEN
-        self._failure: ProtocolError | None = None  # sent after all earlier replies
+        self._state = ConnectionState.OPEN
+        self._protocol_error: ProtocolError | None = None  # sent after all earlier replies
         self._linger_timer: asyncio.TimerHandle | None = None
         self._yielding = False  # waiting for the next turn
         self._yield_at = PIPELINE_DEPTH_MAX  # yield when `commands_run` reaches this
         self.was_authenticated = False
-        self.access = registry.logins.default
+        self.access = registry.auth.default
         """The permissions of the client's user, which is `default` before AUTH."""
-        self.rules_at = self.access.rules_at
+        self.acl_index = self.access.acl_index
         """The log index of the latest permission change that invalidates this client's in-flight commands."""
-        self.asked: bytes | Sequence[list[bytes]] | None = None
+        self.outstanding_commands: bytes | Sequence[list[bytes]] | None = None
         """All outstanding commands, raw or parsed, if they arrived in one read; otherwise None.
 
         They are checked again when the user's permissions change.
         """
-        self._shortcuts = Shortcuts(self.access)
+        self._fast_path = FastPath(self.access)
 
     # --- asyncio.Protocol ------------------------------------------------------------------------
 
@@ -171,12 +176,12 @@ class Connection(asyncio.Protocol):
         self.output.open(self._transport.write)
         if transport.get_extra_info("ssl_object") is not None:
             self.is_tls = True
-            self.output.use(self._registry.tls_encoders)
+            self.output.set_encoders(self._registry.tls_encoders)
         self._transport.set_write_buffer_limits(OUTPUT_PAUSE_BYTES)
-        refusal = self._registry.admit(self, self._transport)
-        self._sign()
-        if refusal is not None:
-            self.output.reply_unmuted(refusal)  # not counted as a command error
+        rejection = self._registry.admit(self, self._transport)
+        self._update_sender()
+        if rejection is not None:
+            self.output.reply_unmuted(rejection)  # not counted as a command error
             self.close()
 
     def data_received(self, data: bytes) -> None:
@@ -185,12 +190,16 @@ class Connection(asyncio.Protocol):
         # single operation.
         if len(data) > _SHORT_READ_BYTES and self._registry.turn_budget.is_spent():
             self.end_turn()
-        elif not (self._outstanding or self._has_more) and self.fast_path and self._writable:
-            repeated = self._shortcuts.find(data)
+        elif (
+            not (self._outstanding or self._has_more)
+            and self.is_fast_path_enabled
+            and self._writable
+        ):
+            repeated = self._fast_path.find(data)
             if repeated is not None and self._propose_repeated(repeated, data):
                 return
-            argv = self.parser.lone(data)
-            if argv is not None and (bind := self._shortcuts.binder(argv)) is not None:
+            argv = self.parser.parse_single(data)
+            if argv is not None and (bind := self._fast_path.binder(argv)) is not None:
                 self._propose_one(bind, argv)
                 return
         is_large = len(data) > _LARGE_READ_BYTES
@@ -199,7 +208,7 @@ class Connection(asyncio.Protocol):
         self.parser.feed(data)
         self._run_parsed()
         if self._has_more:
-            self._regulate_reading()
+            self._update_read_pause()
         if is_large:
             self._registry.charge_memory(len(data))
 
@@ -207,28 +216,28 @@ class Connection(asyncio.Protocol):
         """Reply to the received commands, then close. Return whether the socket must stay open until then."""
         if self.is_closed:
             return False
-        self._state = State.DRAINING
+        self._state = ConnectionState.DRAINING
         if self._is_only_blocked:
             self.close()
             return False
         return self._has_more or self._outstanding > 0
 
     def connection_lost(self, error: Exception | None) -> None:
-        self._registry.note_loss(self, error)
+        self._registry.log_connection_loss(self, error)
         self._registry.traffic.remove(self)
         self._transport = None
         self.output.close()
-        self._single = (None, 1)  # breaks a reference cycle
+        self._single_entry = (None, 1)  # breaks a reference cycle
         if self._linger_timer is not None:
             self._linger_timer.cancel()
-        self._stop(State.CLOSED)  # drops commands that have not started
+        self._stop(ConnectionState.CLOSED)  # drops commands that have not started
         self._backlog.clear()
         self._registry.remove(self)
 
     def pause_writing(self) -> None:
         self._writable = False
-        self._registry.charge_memory(self.unsent)
-        self._regulate_reading()
+        self._registry.charge_memory(self.unsent_bytes)
+        self._update_read_pause()
 
     def resume_writing(self) -> None:
         self._writable = True
@@ -241,19 +250,19 @@ class Connection(asyncio.Protocol):
         if (
             self._yielding
             or not self.parser.idle
-            or (taken := self._shortcuts.take(repeated, data, self.db)) is None
+            or (decoded := self._fast_path.decode(repeated, data, self.db)) is None
         ):
             return False
         self.last = repeated.name
-        self.asked = data
-        if isinstance(taken, list):
-            self._submit(taken)
-            self._count(len(taken))
+        self.outstanding_commands = data
+        if isinstance(decoded, list):
+            self._submit(decoded)
+            self._count(len(decoded))
         else:
             self.commands_run += 1
             self._outstanding = 1
             self._outstanding_route = _PROPOSE
-            self._engine.submit_one(self._single, taken)
+            self._engine.submit_one(self._single_entry, decoded)
         return True
 
     def _propose_one(
@@ -262,30 +271,30 @@ class Connection(asyncio.Protocol):
         """Propose an unpipelined command. No other command may be outstanding."""
         self.commands_run += 1
         self.last = argv[0]
-        self.asked = (argv,)
+        self.outstanding_commands = (argv,)
         try:
             operation = bind(argv, self.db)
-            if attaches(operation):
+            if is_connection_bound(operation):
                 self._propose_attached(operation)
                 return
         except CommandError as error:
             self.output.reply(ErrorValue(error.code, error.text))
-            self.output.send()
+            self.output.flush()
             return
-        if self.commands_run % LEARN_EVERY == 0:
-            self._shortcuts.learn(argv, operation)
+        if self.commands_run % CACHE_INTERVAL == 0:
+            self._fast_path.cache_command(argv, operation)
         self._outstanding = 1
         self._outstanding_route = _PROPOSE
-        self._engine.submit_one(self._single, operation)
+        self._engine.submit_one(self._single_entry, operation)
 
     def _run_parsed(self) -> None:
         """Parse and run commands until none is left or the client has to wait."""
         parser = self.parser
         try:
             while True:
-                room = PIPELINE_DEPTH_MAX - self._outstanding
+                capacity = PIPELINE_DEPTH_MAX - self._outstanding
                 if (
-                    room <= 0
+                    capacity <= 0
                     or self._backlog
                     or self._yielding
                     or (self._state is not _OPEN and self.is_closed)
@@ -293,20 +302,20 @@ class Connection(asyncio.Protocol):
                 ):
                     self._has_more = True
                     break
-                commands = parser.commands(room if self.authenticated else 1)
+                commands = parser.commands(capacity if self.authenticated else 1)
                 if commands:
                     self._run(commands)
-                if not parser.again:
+                if not parser.has_more:
                     self._has_more = bool(self._backlog)
                     break
         except ProtocolError as error:
-            self._failure = error
+            self._protocol_error = error
             if self._state is _OPEN:
-                self._state = State.REJECTING
+                self._state = ConnectionState.REJECTING
             self._has_more = False
-        self.output.send()
+        self.output.flush()
         if self._state is not _OPEN:
-            self._close_if_answered()
+            self._close_if_drained()
 
     def _run(self, commands: Sequence[list[bytes]]) -> None:
         """Run commands until one has to wait, and move the remaining commands to the backlog."""
@@ -319,40 +328,40 @@ class Connection(asyncio.Protocol):
             if self._backlog:
                 self._backlog.extend(commands[number:])
                 return
-            self._registry.monitors.show(argv, db, self.address, authenticated=authenticated)
+            self._registry.monitors.feed(argv, db, self.address, authenticated=authenticated)
             if self.is_closed:
                 return
 
     def _run_unmonitored(self, commands: Sequence[list[bytes]]) -> None:
         """Implement `_run`, without feeding the commands to MONITOR clients."""
-        self.asked = None if self._outstanding else commands
-        flows = self._may_propose()
-        if flows and self._propose_all(commands):
+        self.outstanding_commands = None if self._outstanding else commands
+        can_propose = self._may_propose()
+        if can_propose and self._propose_all(commands):
             return
         operations: list[Operation] = []
         done = 0
         for argv in commands:
             try:
-                if flows and (bind := self._shortcuts.binder(argv)) is not None:
+                if can_propose and (bind := self._fast_path.binder(argv)) is not None:
                     operation = bind(argv, self.db)
-                    if attaches(operation):
+                    if is_connection_bound(operation):
                         operations = self._submit(operations)
                         self.last = argv[0]
                         self._propose_attached(operation)
-                        flows = self._may_propose()
+                        can_propose = self._may_propose()
                     else:
                         operations.append(operation)
                 elif (
                     operations
                     and not self.read_only
-                    and (ask := self._shortcuts.query_binder(argv))
+                    and (bind_query := self._fast_path.query_binder(argv))
                 ):
-                    operations.append(Look(ask(argv, self.db)))
+                    operations.append(LoggedQuery(bind_query(argv, self.db)))
                 else:
                     operations = self._submit(operations)
-                    if not self._run_alone(self._find(argv), argv):
+                    if not self._run_in_order(self._find(argv), argv):
                         break
-                    flows = self._may_propose()
+                    can_propose = self._may_propose()
             except CommandError as error:
                 operations = self._submit(operations)
                 if self._outstanding:
@@ -370,7 +379,7 @@ class Connection(asyncio.Protocol):
 
     def _propose_all(self, commands: Sequence[list[bytes]]) -> bool:
         """Propose a whole pipeline if it consists only of valid fast path writes. Return whether it did."""
-        operations = self._shortcuts.bind_all(commands, self.db)
+        operations = self._fast_path.bind_all(commands, self.db)
         if operations is None:
             return False
         self.last = commands[-1][0]
@@ -397,15 +406,15 @@ class Connection(asyncio.Protocol):
         options = operation.options
         attached = self.attachment.attach(operation, options)
         if options.wait_ms > 0 and options.blocking:
-            self._submit_waiting(attached)
+            self._submit_blocking(attached)
         else:
             self._submit([attached])
 
-    def _submit_waiting(self, operation: Acquire | AcquireAll | TakeItem) -> None:
+    def _submit_blocking(self, operation: Acquire | AcquireAll | BlockingPop) -> None:
         """Propose an attached operation that may block."""
         self._outstanding += 1
         self._outstanding_route = None
-        self.attachment.wait_for(operation)
+        self.attachment.set_blocking_operation(operation)
         self._engine.submit_waiting(self, operation)
 
     def reads_locally(self, command: Command) -> bool:
@@ -414,9 +423,9 @@ class Connection(asyncio.Protocol):
 
     def propose(self, operation: Operation) -> None:
         """Propose a single operation. Raises BUSY."""
-        if isinstance(operation, TakeItem):
-            self._submit_waiting(self.attachment.attach_wait(operation))
-        elif attaches(operation):
+        if isinstance(operation, BlockingPop):
+            self._submit_blocking(self.attachment.attach_blocking_pop(operation))
+        elif is_connection_bound(operation):
             self._propose_attached(operation)
         else:
             self._submit([operation])
@@ -441,13 +450,13 @@ class Connection(asyncio.Protocol):
         """Return whether an operation may be proposed now, behind the outstanding commands."""
         if self._outstanding and self._outstanding_route is not Route.LOG:
             return False
-        return self.authenticated and self._plain
+        return self.authenticated and self._is_normal_mode
 
-    def _run_alone(self, command: Command, argv: list[bytes]) -> bool:
+    def _run_in_order(self, command: Command, argv: list[bytes]) -> bool:
         """Run a command that must not overtake outstanding ones. Return False if it has to wait."""
         if self._outstanding and not (
             command.route is Route.READ is self._outstanding_route
-            and self._outstanding < READS_TOGETHER_MAX
+            and self._outstanding < READ_BATCH_MAX
             and command.is_batchable
             and not self.output.is_skipping
             and not self.reads_locally(command)
@@ -465,10 +474,10 @@ class Connection(asyncio.Protocol):
 
     def _is_delayed(self, command: Command, argv: list[bytes]) -> bool:
         """Return whether a command must wait for CLIENT PAUSE to end or for this node to finish starting."""
-        if self._plain or not command.has_arity(argv):
+        if self._is_normal_mode or not command.matches_arity(argv):
             return False
         registry = self._registry
-        if registry.starting and registry.starting.delays(command, argv):
+        if registry.startup_gate and registry.startup_gate.delays(command, argv):
             return True
         may_run = self.authenticated or Flag.NO_AUTH in command.flags
         return may_run and registry.pause.delays(command)
@@ -499,21 +508,21 @@ class Connection(asyncio.Protocol):
     def reply_later(self) -> Callable[[Any], None]:
         """Return a callback that sends a local command's deferred reply. Later commands wait for that
         reply."""
-        self.await_delivery()
+        self.mark_outstanding()
 
-        def answer(value: Any) -> None:
+        def send_reply(value: Any) -> None:
             self.finish(lambda: self.output.reply(value))
 
-        return answer
+        return send_reply
 
     def finish(self, reply: Callable[[], None]) -> None:
-        """Complete a command after `await_delivery`: call `reply` to write its output, then resume."""
+        """Complete a command after `mark_outstanding`: call `reply` to write its output, then resume."""
         self._outstanding -= 1
         reply()
-        self.output.send()
+        self.output.flush()
         self._resume()
 
-    def await_delivery(self, route: Route = Route.LOCAL) -> None:
+    def mark_outstanding(self, route: Route = Route.LOCAL) -> None:
         """Mark a command as outstanding until `deliver`. Later commands wait, unless both are queries."""
         self._outstanding_route = route
         self._outstanding += 1
@@ -526,13 +535,13 @@ class Connection(asyncio.Protocol):
         if self._transport is None or self.is_closed:
             return
         try:
-            self.output.send()
+            self.output.flush()
             self._transport.write(data)
         except Exception:
-            logger.exception("failed to deliver a push message", **self.describe())
+            logger.exception("failed to deliver a push message", **self.log_fields())
             self.abort()
             return
-        if self.unsent > PUSHED_BYTES_MAX:
+        if self.unsent_bytes > PUBSUB_BUFFER_BYTES_MAX:
             self._registry.close(self, "too many unread push messages")
 
     @property
@@ -554,58 +563,58 @@ class Connection(asyncio.Protocol):
         """Yield to other clients, deferring this client's remaining commands to the next turn."""
         if not self._yielding:
             self._yielding = True
-            self._registry.turn_budget.defer(self._begin_turn)
+            self._registry.turn_budget.defer(self._start_turn)
 
-    def _begin_turn(self) -> None:
+    def _start_turn(self) -> None:
         self._yielding = False
         self._yield_at = self.commands_run + PIPELINE_DEPTH_MAX
         if self._has_more:
             self._resume()
 
-    def _regulate_reading(self) -> None:
+    def _update_read_pause(self) -> None:
         """Pause or resume reading from the socket, depending on whether more commands can run."""
         transport = self._transport
         if transport is None or transport.is_closing() or self.is_closed:
             return
-        wanted = (
+        should_read = (
             (not self._backlog or self.blocked)
             and self._writable
             and (not self._has_more or self.parser.buffered <= QUERY_BUFFER_BYTES_MAX)
         )
-        if wanted != self._reading:
-            self._reading = wanted
-            if wanted:
+        if should_read != self._reading:
+            self._reading = should_read
+            if should_read:
                 transport.resume_reading()
             else:
                 transport.pause_reading()
 
     def _resume(self) -> None:
         """Run the backlog and then the unparsed input, after the reason for waiting has cleared."""
-        if self._state is State.LEAVING:
-            self._close_if_answered()
+        if self._state is ConnectionState.SHUTTING_DOWN:
+            self._close_if_drained()
             return
         if self._backlog and self._writable:
             backlog, self._backlog = self._backlog, deque()
             self._run(list(backlog))
         self._run_parsed()
-        self._regulate_reading()
+        self._update_read_pause()
 
     # --- closing ---------------------------------------------------------------------------------
 
-    def _close_if_answered(self) -> None:
+    def _close_if_drained(self) -> None:
         """Close the connection if no command is outstanding, or only a blocked one."""
         if self.is_closed:
             return
         if self._is_only_blocked:
-            if self._state is State.LEAVING:
-                is_for_item = self.attachment.waits_for_item
-                self.output.reply(_NO_ITEM_HERE if is_for_item else _SHUTTING_DOWN)
+            if self._state is ConnectionState.SHUTTING_DOWN:
+                is_pop = self.attachment.waits_for_item
+                self.output.reply(_SHUTTING_DOWN_POP if is_pop else _SHUTTING_DOWN)
             self.close()
             return
         if self._outstanding or self._has_more:
             return
-        if self._failure is not None:
-            self.output.reply(ErrorValue("ERR", str(self._failure)))
+        if self._protocol_error is not None:
+            self.output.reply(ErrorValue("ERR", str(self._protocol_error)))
             self._registry.warn("client closed: RESP protocol error", self)
             self._linger()
         else:
@@ -618,11 +627,11 @@ class Connection(asyncio.Protocol):
         the client's kernel might then discard replies that it has already received.
         """
         transport = self._transport
-        if transport is None or transport.is_closing() or self._state is State.DRAINING:
+        if transport is None or transport.is_closing() or self._state is ConnectionState.DRAINING:
             self.close()
             return
-        self._stop(State.LINGERING)
-        self.output.send()
+        self._stop(ConnectionState.LINGERING)
+        self.output.flush()
         self.output.close()
         transport.write_eof()
         if not self._reading:
@@ -632,47 +641,47 @@ class Connection(asyncio.Protocol):
 
     def close(self) -> None:
         """Flush buffered replies and close. Outstanding commands get no reply."""
-        self._stop(State.CLOSED)
+        self._stop(ConnectionState.CLOSED)
         if self._transport is not None:
-            self.output.send()
+            self.output.flush()
             self._transport.close()
 
-    def close_when_answered(self) -> None:
+    def close_when_drained(self) -> None:
         """Close the connection once all received commands have replies."""
         if self._state is _OPEN:
-            self._state = State.DRAINING
-            self._close_if_answered()
+            self._state = ConnectionState.DRAINING
+            self._close_if_drained()
 
     def abort(self) -> None:
         """Close immediately, discarding buffered replies."""
-        self._stop(State.CLOSED)
+        self._stop(ConnectionState.CLOSED)
         if self._transport is not None:
             self._transport.abort()
 
-    def leave(self) -> None:
+    def shut_down(self) -> None:
         """Stop running commands for a node shutdown, and close once the outstanding commands have replies.
 
         A blocked command is not awaited: it gets an error, and its queue entry ends.
         """
         if self.is_closed:
             return
-        self._state = State.LEAVING
+        self._state = ConnectionState.SHUTTING_DOWN
         self._backlog.clear()
         self._has_more = False
         if self._transport is not None and self._reading:
             self._reading = False
             self._transport.pause_reading()
-        self._close_if_answered()
+        self._close_if_drained()
 
-    def _stop(self, state: State) -> None:
+    def _stop(self, state: ConnectionState) -> None:
         """Enter a closed state, and end the attached holds and queue entries."""
         self._state = state
-        self.attachment.end()
+        self.attachment.detach()
 
     def _drop(self, results: Sequence[Result]) -> None:
         """Discard results for a closed connection, giving back any lock or element that it was blocked on."""
         if self.blocked:
-            self.attachment.give_back(results[-1])
+            self.attachment.return_undelivered(results[-1])
         self._outstanding -= len(results)
 
     # --- connection state ------------------------------------------------------------------------
@@ -708,21 +717,21 @@ class Connection(asyncio.Protocol):
     def _update_mode(self) -> None:
         """Recompute the fast path flags after a change to any mode that they depend on."""
         registry = self._registry
-        self._plain = (
+        self._is_normal_mode = (
             not self.output.is_skipping
             and not self.in_subscriber_mode
             and self.transaction is None
             and not registry.pause
-            and not registry.starting
+            and not registry.startup_gate
         )
         self._monitored = len(registry.monitors) > 0
-        self.fast_path = self._plain and not self._monitored
+        self.is_fast_path_enabled = self._is_normal_mode and not self._monitored
 
     @property
     def is_closed(self) -> bool:
         """Whether the connection has stopped running commands and delivering results."""
         state = self._state
-        return state is State.CLOSED or state is State.LINGERING
+        return state is ConnectionState.CLOSED or state is ConnectionState.LINGERING
 
     @property
     def protocol_version(self) -> int:
@@ -734,12 +743,12 @@ class Connection(asyncio.Protocol):
         """Whether the client is restricted to subscriber commands, because it has subscriptions in RESP2."""
         return self.subscriptions > 0 and self.output.protocol == 2
 
-    def introduce(self, name: bytes) -> None:
+    def set_name(self, name: bytes) -> None:
         """Set the client's name, for CLIENT SETNAME and HELLO."""
         self.name = name
-        self._sign()
+        self._update_sender()
 
-    def _sign(self) -> None:
+    def _update_sender(self) -> None:
         """Rebuild `sender` from the current user and client name."""
         self.sender = pack_sender(self.access.user.name, self.name, self.address)
 
@@ -753,25 +762,25 @@ class Connection(asyncio.Protocol):
         self._registry.pubsub.remove(self)
         self._registry.lock_events.remove(self)
         self._registry.monitors.remove(self)
-        self._registry.promises.end(self)
+        self._registry.liveness.unregister(self)
         self.subscriptions = 0
         self.transaction, self.watched_keys, self.watch_failed = None, {}, False
         self._update_mode()
-        self.use(self._registry.logins.default)
-        self.authenticated = self.parser.authenticated = self._registry.logins.is_open
+        self.set_access(self._registry.auth.default)
+        self.authenticated = self.parser.authenticated = self._registry.auth.allows_anonymous
 
     def authenticate(self, access: Access) -> None:
         """Mark the client as authenticated with the given permissions."""
         self.authenticated = self.parser.authenticated = self.was_authenticated = True
-        self.use(access)
+        self.set_access(access)
 
-    def use(self, access: Access) -> None:
+    def set_access(self, access: Access) -> None:
         """Switch to a user's permissions."""
-        former = self.user_name
-        self.access, self.rules_at = access, access.rules_at
-        self._registry.user_changed(self, former)
-        self._sign()
-        self._shortcuts.use(access)
+        previous_user = self.user_name
+        self.access, self.acl_index = access, access.acl_index
+        self._registry.user_changed(self, previous_user)
+        self._update_sender()
+        self._fast_path.set_access(access)
 
     @property
     def last_command(self) -> str:
@@ -792,18 +801,18 @@ class Connection(asyncio.Protocol):
         return socket.fileno() if socket is not None else -1
 
     @property
-    def memory(self) -> int:
+    def memory_bytes(self) -> int:
         """The approximate memory used for this client, in bytes."""
-        held = self.parser.buffered + self.unsent
-        held += bytes_for_exec(self.transaction, self.watched_keys)
-        held += self._registry.pubsub.of(self).bytes
-        held += self._registry.lock_events.followed_bytes(self)
+        total = self.parser.buffered + self.unsent_bytes
+        total += transaction_bytes(self.transaction, self.watched_keys)
+        total += self._registry.pubsub.of(self).bytes
+        total += self._registry.lock_events.watched_bytes(self)
         if self._backlog:
-            held += QUERY_BUFFER_BYTES_MAX + 64 * sum(map(len, self._backlog))
-        return held
+            total += QUERY_BUFFER_BYTES_MAX + 64 * sum(map(len, self._backlog))
+        return total
 
     @property
-    def unsent(self) -> int:
+    def unsent_bytes(self) -> int:
         """The number of bytes in the transport's write buffer."""
         return self._transport.get_write_buffer_size() if self._transport else 0
 
@@ -823,10 +832,10 @@ class Connection(asyncio.Protocol):
         return not self._outstanding and not self._backlog
 
     @property
-    def is_ending(self) -> bool:
+    def is_closing(self) -> bool:
         """Whether the connection closes once the client has its replies."""
         return self._state is not _OPEN
 
-    def describe(self) -> dict[str, Any]:
+    def log_fields(self) -> dict[str, Any]:
         """Return the fields that identify the client in log lines."""
         return {"client": self.id, "address": self.address}

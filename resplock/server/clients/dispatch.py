@@ -12,27 +12,27 @@ from functools import partial
 from typing import Any, Final, TypeAlias, cast
 
 from resplock.errors import CommandError
-from resplock.operations import Execute, Flush, KeepAlive, Operation, Publish, Query, Watch
-from resplock.resp.commands import Bound, Call, Command, Flag, Route
-from resplock.resp.redaction import redacted
+from resplock.operations import Exec, FlushDb, KeepAlive, Operation, Publish, Query, Watch
+from resplock.resp.commands import BoundCommand, Command, Flag, LocalCall, Route
+from resplock.resp.redaction import redact
 from resplock.server.clients import transaction_commands
-from resplock.server.clients.busy_key import look_for_key
+from resplock.server.clients.busy_key import check_busy_key
 from resplock.server.clients.connection import Connection
+from resplock.server.clients.feature_gate import check_command, check_query
 from resplock.server.clients.flush import FlushJob
-from resplock.server.clients.known_commands import check_command, check_query
-from resplock.server.clients.publish import Publication
+from resplock.server.clients.publish import PublishRequest
 from resplock.server.clients.pubsub import PubSub
 from resplock.server.clients.slow_queue import SlowQueue
-from resplock.server.clients.starting import Starting
+from resplock.server.clients.startup_gate import StartupGate
 from resplock.server.clocks import now_ms
 from resplock.server.engine import Engine
 from resplock.server.reporting import audit
 from resplock.server.reporting.audit import AUDITED
 
-AnswerLocally: TypeAlias = Callable[[Connection, Call], Any]
+LocalHandler: TypeAlias = Callable[[Connection, LocalCall], Any]
 """Runs a node-local command. Returns the reply value, NO_REPLY or REPLIES_LATER; raises CommandError."""
 
-NoteDenial: TypeAlias = Callable[[Connection, str, bytes, bytes], None]
+RecordDenial: TypeAlias = Callable[[Connection, str, bytes, bytes], None]
 """Records an ACL denial: (connection, reason, subject, user)."""
 
 NO_REPLY: Final = object()
@@ -40,7 +40,7 @@ NO_REPLY: Final = object()
 REPLIES_LATER: Final = object()
 """Returned by a handler that will reply through `Connection.reply_later` or `Connection.deliver`."""
 
-_FOR_SUBSCRIBERS = frozenset(
+_SUBSCRIBER_COMMANDS = frozenset(
     {
         *("SUBSCRIBE", "UNSUBSCRIBE", "PSUBSCRIBE", "PUNSUBSCRIBE", "SSUBSCRIBE", "SUNSUBSCRIBE"),
         *("PING", "QUIT", "RESET"),
@@ -49,7 +49,7 @@ _FOR_SUBSCRIBERS = frozenset(
 """The only commands allowed for a RESP2 subscriber, which cannot distinguish messages from replies."""
 
 
-def _not_started(_: Connection, __: Call) -> Any:
+def _not_started(_: Connection, __: LocalCall) -> Any:
     raise AssertionError("the handler for local commands is not set yet")
 
 
@@ -57,15 +57,15 @@ class Dispatcher:
     """Dispatches the commands of all connections of one server."""
 
     def __init__(
-        self, engine: Engine, pubsub: PubSub, starting: Starting, note_denial: NoteDenial
+        self, engine: Engine, pubsub: PubSub, startup_gate: StartupGate, record_denial: RecordDenial
     ) -> None:
-        self.answer_locally: AnswerLocally = _not_started
-        self.answer_in_transaction: AnswerLocally = _not_started
+        self.handle_local: LocalHandler = _not_started
+        self.handle_in_transaction: LocalHandler = _not_started
         """The server sets both callbacks once it is constructed, before the first client connects."""
         self._engine = engine
         self._pubsub = pubsub
-        self._starting = starting
-        self._note_denial = note_denial
+        self._startup_gate = startup_gate
+        self._record_denial = record_denial
         self._slow_queue = SlowQueue(engine)
 
     def dispatch(self, connection: Connection, command: Command, argv: list[bytes]) -> None:
@@ -77,47 +77,51 @@ class Dispatcher:
                 self._engine.observer.rejections[command.name] += 1
             raise
         if bound is not None:
-            self._pass_on(connection, command, argv, bound)
+            self._route(connection, command, argv, bound)
 
-    def _admit(self, connection: Connection, command: Command, argv: list[bytes]) -> Bound | None:
+    def _admit(
+        self, connection: Connection, command: Command, argv: list[bytes]
+    ) -> BoundCommand | None:
         """Check and bind a command. Return None if it was queued or handled here. Raises CommandError."""
         try:
             self._check(connection, command, argv)
         except CommandError as error:
             if connection.transaction is not None:
-                transaction_commands.refuse(connection, command, error)
+                transaction_commands.reject(connection, command, error)
             raise
         if connection.transaction is not None and transaction_commands.queue(
             connection, command, argv
         ):
             return None
-        if connection.in_subscriber_mode and command.name not in _FOR_SUBSCRIBERS:
-            raise _not_for_subscribers(command, argv)
+        if connection.in_subscriber_mode and command.name not in _SUBSCRIBER_COMMANDS:
+            raise _subscriber_mode_error(command, argv)
         return self._bind(connection, command, argv)
 
     def _check(self, connection: Connection, command: Command, argv: list[bytes]) -> None:
         """Raise CommandError if the client may not run or queue a command now."""
-        if self._starting:
-            self._starting.check(command)
+        if self._startup_gate:
+            self._startup_gate.check(command)
         if not connection.authenticated and Flag.NO_AUTH not in command.flags:
             raise CommandError("Authentication required.", "NOAUTH")
         if not command.is_batchable:
             connection.end_turn()  # binding can be slow, even for a queued or rejected command
         check_command(self._engine, command)
-        if not connection.access.is_free:
+        if not connection.access.is_unrestricted:
             self._check_access(connection, command, argv)
-        if command.name in AUDITED and command.has_arity(argv):
+        if command.name in AUDITED and command.matches_arity(argv):
             audit.record(connection, command, argv)
 
-    def _bind(self, connection: Connection, command: Command, argv: list[bytes]) -> Bound | None:
-        """Bind a command's arguments. Return None if `look_for_key` will reply. Raises CommandError."""
+    def _bind(
+        self, connection: Connection, command: Command, argv: list[bytes]
+    ) -> BoundCommand | None:
+        """Bind a command's arguments. Return None if `check_busy_key` will reply. Raises CommandError."""
         try:
             bound = command.bind(argv, connection.db)
         except CommandError as error:
             if command.name == "RESTORE":
-                if look_for_key(connection, self._engine, command, argv, error):
+                if check_busy_key(connection, self._engine, command, argv, error):
                     return None
-            if command.name == "WATCH" and command.has_arity(argv):
+            if command.name == "WATCH" and command.matches_arity(argv):
                 connection.watch_failed = (
                     True  # Redis would accept this key, but it is invalid here
                 )
@@ -132,49 +136,49 @@ class Dispatcher:
         access = connection.access
         table = self._engine.node.table
         access.count_command(now_ms(), connection.id, command, argv, connection.db, table)
-        if not command.has_arity(argv) or (denial := access.denial(command, argv)) is None:
+        if not command.matches_arity(argv) or (denial := access.denial(command, argv)) is None:
             return
         connection.last = command
-        self._note_denial(connection, denial.reason.value, denial.subject, access.user.name)
+        self._record_denial(connection, denial.reason.value, denial.subject, access.user.name)
         raise denial.error(access.user)
 
-    def _pass_on(
-        self, connection: Connection, command: Command, argv: list[bytes], bound: Bound
+    def _route(
+        self, connection: Connection, command: Command, argv: list[bytes], bound: BoundCommand
     ) -> None:
         """Route a bound command to the component that executes it."""
-        if isinstance(bound, Call):
+        if isinstance(bound, LocalCall):
             self._run_locally(connection, bound)
         elif connection.reads_locally(command):
-            connection.output.reply_result(self._engine.node.peek(cast(Query, bound)))
+            connection.output.reply_result(self._engine.node.query_stale(cast(Query, bound)))
         elif command.route is Route.READ:
             if command.is_batchable:
-                connection.await_delivery(Route.READ)
-                self._engine.ask(connection, cast(Query, bound))
+                connection.mark_outstanding(Route.READ)
+                self._engine.submit_query(connection, cast(Query, bound))
             else:
                 # The reply may be a 1 MB page, so no other query of this client runs concurrently.
-                connection.await_delivery()
+                connection.mark_outstanding()
                 is_allowed = partial(_is_allowed, connection, command, argv)
                 self._slow_queue.add(connection, cast(Query, bound), is_allowed)
         elif isinstance(bound, KeepAlive):
-            connection.await_delivery()
+            connection.mark_outstanding()
             is_allowed = partial(_is_allowed, connection, command, argv)
             self._slow_queue.add(connection, bound, is_allowed)
-        elif isinstance(bound, Flush):
-            connection.await_delivery()
+        elif isinstance(bound, FlushDb):
+            connection.mark_outstanding()
             is_allowed = partial(_is_allowed, connection, command, argv)
-            FlushJob(self._engine, connection, bound, is_allowed).begin()
+            FlushJob(self._engine, connection, bound, is_allowed).start()
         elif isinstance(bound, Publish):
-            connection.await_delivery()
-            self._engine.submit(Publication(connection, bound, self._pubsub), [bound])
+            connection.mark_outstanding()
+            self._engine.submit(PublishRequest(connection, bound, self._pubsub), [bound])
         elif isinstance(bound, Watch):
             transaction_commands.watch(connection, self._engine, bound)
-        elif isinstance(bound, Execute):
-            answer_locally = partial(self.answer_in_transaction, connection)
-            transaction_commands.execute(connection, self._engine, answer_locally)
+        elif isinstance(bound, Exec):
+            handle_local = partial(self.handle_in_transaction, connection)
+            transaction_commands.execute(connection, self._engine, handle_local)
         else:
             connection.propose(cast(Operation, bound))
 
-    def _run_locally(self, connection: Connection, call: Call) -> None:
+    def _run_locally(self, connection: Connection, call: LocalCall) -> None:
         """Run a local command, and record its duration unless it is flagged FAST."""
         if not _is_timed(call.command):
             self._reply(connection, call)
@@ -186,12 +190,12 @@ class Dispatcher:
             self._engine.observer.failures[call.command.name] += 1
             raise
         finally:
-            taken_ns = time.monotonic_ns() - start_ns
-            words = redacted(call.command, call.argv)
-            self._engine.observer.ran(call.command.name, words, connection, taken_ns)
+            duration_ns = time.monotonic_ns() - start_ns
+            words = redact(call.command, call.argv)
+            self._engine.observer.record_command(call.command.name, words, connection, duration_ns)
 
-    def _reply(self, connection: Connection, call: Call) -> None:
-        value = self.answer_locally(connection, call)
+    def _reply(self, connection: Connection, call: LocalCall) -> None:
+        value = self.handle_local(connection, call)
         if value is not NO_REPLY and value is not REPLIES_LATER:
             connection.output.reply(value)
 
@@ -206,10 +210,10 @@ def _is_allowed(connection: Connection, command: Command, argv: list[bytes]) -> 
     return connection.access.denial(command, argv) is None
 
 
-def _not_for_subscribers(command: Command, argv: list[bytes]) -> CommandError:
-    if not command.has_arity(argv):
+def _subscriber_mode_error(command: Command, argv: list[bytes]) -> CommandError:
+    if not command.matches_arity(argv):
         return command.wrong_arity()
-    return command.rejected(
+    return command.rejection(
         f"Can't execute '{command.full_name}': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / "
         "RESET are allowed in this context"
     )

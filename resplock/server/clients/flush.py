@@ -28,7 +28,7 @@ class FlushJob:
         self,
         engine: Engine,
         connection: Client,
-        operation: ops.Flush,
+        operation: ops.FlushDb,
         is_allowed: Callable[[], bool],
     ) -> None:
         """is_allowed: returns whether the client still has permission to flush; checked before each step."""
@@ -36,12 +36,12 @@ class FlushJob:
         self.connection = connection
         self._is_allowed = is_allowed
         self._db = operation.db
-        self._piece: ops.Operation = operation
+        self._step: ops.Operation = operation
         self._cursor = 0
-        self._is_in_pieces = False
+        self._is_incremental = False
         self._has_deleted = False
 
-    def begin(self) -> None:
+    def start(self) -> None:
         """Try to delete everything with one entry."""
         self._submit()
 
@@ -49,10 +49,10 @@ class FlushJob:
         """Continue with the next step, or reply to the client with success or the error."""
         (result,) = results
         match result:
-            case ops.Busy() if self._is_in_pieces:
+            case ops.Busy() if self._is_incremental:
                 self._submit()  # the entry's work limit was reached: retry
             case ops.Busy():
-                self._is_in_pieces = True
+                self._is_incremental = True
                 self._scan()
             case ops.KeyPage(cursor, names):
                 self._cursor = cursor
@@ -70,10 +70,10 @@ class FlushJob:
         self.connection.abort()
 
     def _submit(self) -> None:
-        if self._goes_on():
-            self._engine.submit(self, [self._piece])
+        if self._check_permission():
+            self._engine.submit(self, [self._step])
 
-    def _goes_on(self) -> bool:
+    def _check_permission(self) -> bool:
         """Return whether the client still has permission to flush. If not, reply with an error."""
         if self._is_allowed():
             return True
@@ -81,7 +81,7 @@ class FlushJob:
         return False
 
     def _delete(self, names: tuple[LockName, ...]) -> None:
-        self._piece = ops.DeleteAll(names)
+        self._step = ops.DelMany(names)
         self._submit()
 
     def _next(self) -> None:
@@ -91,5 +91,5 @@ class FlushJob:
             self.connection.deliver([_DONE])
 
     def _scan(self) -> None:
-        if self._goes_on():
-            self._engine.ask(self, ops.ScanKeys(self._db, self._cursor, count=SCAN_COUNT_MAX))
+        if self._check_permission():
+            self._engine.submit_query(self, ops.Scan(self._db, self._cursor, count=SCAN_COUNT_MAX))

@@ -14,14 +14,14 @@ from collections.abc import Callable
 
 from resplock.resp.commands.sentinel_commands import MASTER_NAME
 from resplock.server.clients.pubsub import PubSub
-from resplock.server.topology import NodeView, View
+from resplock.server.topology import ClusterView, NodeView
 
 
 class LeaderEvents:
     """Polls the cluster view, and publishes the leader changes since the previous poll."""
 
     def __init__(
-        self, view: Callable[[], View], pubsub: PubSub, is_tls: bool | None = None
+        self, view: Callable[[], ClusterView], pubsub: PubSub, is_tls: bool | None = None
     ) -> None:
         """view: returns this node's current view of the cluster.
         is_tls: see `PubSub.publish`.
@@ -29,16 +29,16 @@ class LeaderEvents:
         self._is_tls = is_tls
         self._view = view
         self._pubsub = pubsub
-        self._seen: View | None = None
+        self._last_view: ClusterView | None = None
         self._leader: NodeView | None = None  # the last known leader
         self._is_down = False
 
     def publish_changes(self) -> None:
         """Publish the changes since the last call. Nearly free if the view is unchanged."""
         view = self._view()
-        if view is self._seen:
+        if view is self._last_view:
             return
-        self._seen = view
+        self._last_view = view
         if view.leader is None:
             self._leader_lost()
         else:

@@ -20,7 +20,7 @@ from __future__ import annotations
 import enum
 
 
-class State(enum.Enum):
+class ConnectionState(enum.Enum):
     """A connection's state. LINGERING and CLOSED count as closed: no commands run and no results are sent."""
 
     OPEN = "open"
@@ -28,7 +28,7 @@ class State(enum.Enum):
     """No more input is expected. Commands that were already received still run and get replies."""
     REJECTING = "rejecting"
     """The client violated the protocol. Earlier commands still run and get replies, followed by the error."""
-    LEAVING = "leaving"
+    SHUTTING_DOWN = "leaving"
     """The node is shutting down. Outstanding commands get replies, so that the client learns their outcome,
     but no new commands start.
     """

@@ -42,7 +42,7 @@ class Listener:
             try:
                 bound.listen(limits.LISTEN_BACKLOG)
             except OSError as error:  # another process also bound the port, and listened first
-                raise _cannot_listen(self._host, self.port, error, self._flag) from error
+                raise _listen_error(self._host, self.port, error, self._flag) from error
             for _ in range(limits.ACCEPTED_PER_TURN):
                 self._servers.append(
                     await loop.create_server(
@@ -58,11 +58,11 @@ class Listener:
             bound.close()
 
 
-NewSocket: TypeAlias = "Callable[[int, int], socket.socket]"
+SocketFactory: TypeAlias = "Callable[[int, int], socket.socket]"
 
 
 async def bind(
-    host: str, port: int, new_socket: NewSocket = socket.socket, flag: str = "--port"
+    host: str, port: int, new_socket: SocketFactory = socket.socket, flag: str = "--port"
 ) -> Listener:
     """Bind a port. Clients can connect after `Listener.open`. Raises ConfigError.
 
@@ -73,8 +73,8 @@ async def bind(
     flag: the command-line option that set the port, for error messages.
     """
     try:
-        addresses = await _find_addresses(host, port)
-        for _ in range(_FREE_PORT_TRIES):
+        addresses = await _resolve(host, port)
+        for _ in range(_EPHEMERAL_PORT_ATTEMPTS):
             try:
                 return Listener(host, _bind_all(addresses, port, new_socket), flag)
             except OSError as error:
@@ -82,22 +82,22 @@ async def bind(
                     raise
         raise OSError(errno.EADDRINUSE, "no port is available on all of the host's addresses")
     except OSError as error:
-        raise _cannot_listen(host, port, error, flag) from error
+        raise _listen_error(host, port, error, flag) from error
 
 
-_BOTH = {"localhost": ("127.0.0.1", "::1"), "*": ("0.0.0.0", "::")}
+_DUAL_STACK_HOSTS = {"localhost": ("127.0.0.1", "::1"), "*": ("0.0.0.0", "::")}
 """Host names that expand to one IPv4 and one IPv6 address."""
-_FREE_PORT_TRIES = 16
+_EPHEMERAL_PORT_ATTEMPTS = 16
 """The maximum number of ephemeral ports to try, to find one that is free on all addresses."""
 
 _Address: TypeAlias = "tuple[socket.AddressFamily, Any, bool]"
 """An address family, a socket address, and whether to skip the address if the system does not support it."""
 
 
-async def _find_addresses(host: str, port: int) -> list[_Address]:
+async def _resolve(host: str, port: int) -> list[_Address]:
     """Resolve a host to the addresses to listen on. Raises OSError."""
     loop = asyncio.get_running_loop()
-    names = _BOTH.get(host, (host,))
+    names = _DUAL_STACK_HOSTS.get(host, (host,))
     found: dict[_Address, None] = {}
     for name in names:
         for family, _, _, _, address in await loop.getaddrinfo(
@@ -107,7 +107,9 @@ async def _find_addresses(host: str, port: int) -> list[_Address]:
     return list(found)
 
 
-def _bind_all(addresses: list[_Address], port: int, new_socket: NewSocket) -> list[socket.socket]:
+def _bind_all(
+    addresses: list[_Address], port: int, new_socket: SocketFactory
+) -> list[socket.socket]:
     """Bind one socket per address, all to the same port; 0 picks a free port. Raises OSError."""
     bound: list[socket.socket] = []
     try:
@@ -119,7 +121,7 @@ def _bind_all(addresses: list[_Address], port: int, new_socket: NewSocket) -> li
                     )
                 )
             except OSError as error:
-                if not is_optional or error.errno not in _NO_SUCH_FAMILY:
+                if not is_optional or error.errno not in _UNSUPPORTED_FAMILY_ERRNOS:
                     raise
             port = port or bound[0].getsockname()[1]
     except OSError:
@@ -129,7 +131,7 @@ def _bind_all(addresses: list[_Address], port: int, new_socket: NewSocket) -> li
     return bound
 
 
-_NO_SUCH_FAMILY = (errno.EADDRNOTAVAIL, errno.EAFNOSUPPORT)
+_UNSUPPORTED_FAMILY_ERRNOS = (errno.EADDRNOTAVAIL, errno.EAFNOSUPPORT)
 
 
 def _bind_one(bound: socket.socket, address: Any) -> socket.socket:
@@ -146,13 +148,13 @@ def _bind_one(bound: socket.socket, address: Any) -> socket.socket:
     return bound
 
 
-def keep_alive(connected: Any, interval_s: int) -> None:
+def enable_keepalive(sock: Any, interval_s: int) -> None:
     """Enable TCP keepalive, so that the kernel detects a dead peer.
 
     As in Redis (anetKeepAlive), the first probe is sent after `interval_s` of silence. The connection is
     dropped after three unanswered probes, or twice the interval in total. An interval of 0 does nothing.
     """
-    if not interval_s or connected.family not in (socket.AF_INET, socket.AF_INET6):
+    if not interval_s or sock.family not in (socket.AF_INET, socket.AF_INET6):
         return
     options = {
         "TCP_KEEPIDLE": interval_s,
@@ -161,13 +163,13 @@ def keep_alive(connected: Any, interval_s: int) -> None:
     }
     # The client may already have disconnected, or the kernel may reject the interval as too long.
     with contextlib.suppress(OSError):
-        connected.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
+        sock.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
         for option, value in options.items():
             if hasattr(socket, option):
-                connected.setsockopt(socket.IPPROTO_TCP, getattr(socket, option), value)
+                sock.setsockopt(socket.IPPROTO_TCP, getattr(socket, option), value)
 
 
-def _cannot_listen(host: str, port: int, error: OSError, flag: str) -> ConfigError:
+def _listen_error(host: str, port: int, error: OSError, flag: str) -> ConfigError:
     reason = error.strerror or str(error)
     host_flag = "--metrics-host" if flag == "--metrics-port" else "--host"
     advice = (

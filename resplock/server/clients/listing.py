@@ -7,8 +7,8 @@ from __future__ import annotations
 
 from resplock.server.clients.connection import Connection
 from resplock.server.clients.registry_interface import Registry
-from resplock.server.clients.traffic import transferred
-from resplock.server.clients.transaction import bytes_for_exec
+from resplock.server.clients.traffic import socket_byte_counts
+from resplock.server.clients.transaction import transaction_bytes
 from resplock.server.clocks import now_ms
 
 
@@ -18,7 +18,7 @@ def client_line(clients: Registry[Connection], connection: Connection) -> str:
     The line has the fields of Redis 7.2, plus the totals that Redis 8 added.
     """
     subscriptions = clients.pubsub.of(connection)
-    sent, received = transferred(connection.socket)
+    sent, received = socket_byte_counts(connection.socket)
     fields = {
         "id": connection.id,
         "addr": connection.address,
@@ -36,13 +36,13 @@ def client_line(clients: Registry[Connection], connection: Connection) -> str:
         "qbuf": connection.parser.buffered,
         "qbuf-free": 0,
         "argv-mem": 0,
-        "multi-mem": bytes_for_exec(connection.transaction, connection.watched_keys),
+        "multi-mem": transaction_bytes(connection.transaction, connection.watched_keys),
         "rbs": 0,
         "rbp": 0,
         "obl": 0,
         "oll": 0,
-        "omem": connection.unsent,
-        "tot-mem": connection.parser.buffered + connection.unsent,
+        "omem": connection.unsent_bytes,
+        "tot-mem": connection.parser.buffered + connection.unsent_bytes,
         "events": "r",
         "cmd": connection.last_command,
         "user": connection.access.user.name.decode(errors="replace"),

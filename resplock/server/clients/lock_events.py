@@ -29,13 +29,13 @@ import structlog
 
 from resplock import glob, limits
 from resplock.errors import CommandError
-from resplock.operations import Event, Published
+from resplock.operations import LockEvent, PublishedMessage
 from resplock.resp.events import (
-    EVENT_KINDS,
+    EVENT_TYPES,
     KEYEVENT_PREFIXES,
     KEYSPACE_PREFIXES,
     LOCK_PREFIX,
-    event_line,
+    format_event,
     is_loss,
     loss_push,
 )
@@ -48,12 +48,12 @@ T = TypeVar("T")
 _KEYSPACES = {head.removesuffix(b":"): db for db, head in enumerate(KEYSPACE_PREFIXES)}
 _KEYEVENTS = {head.removesuffix(b":"): db for db, head in enumerate(KEYEVENT_PREFIXES)}
 _LOCKS = LOCK_PREFIX.removesuffix(b":")
-_OF_LEADERS = b"+"
+_SENTINEL_PREFIX = b"+"
 """The prefix of Sentinel's leader change channels."""
-_SPECIAL = b"*?[\\"
-_CHANNELS = 3
-_HEAD_BYTES = len(KEYSPACE_PREFIXES[-1])
-_EVERY_KIND = [(kind, db) for kind in EVENT_KINDS for db in range(limits.DATABASES)]
+_GLOB_SPECIAL = b"*?[\\"
+_CHANNELS_PER_EVENT = 3
+_PREFIX_BYTES = len(KEYSPACE_PREFIXES[-1])
+_ALL_KINDS = [(kind, db) for kind in EVENT_TYPES for db in range(limits.DATABASES)]
 
 
 class LockEvents:
@@ -62,12 +62,12 @@ class LockEvents:
     def __init__(
         self,
         pubsub: PubSub,
-        keep_events: Callable[[bool], None],
+        set_event_collection: Callable[[bool], None],
         call_soon: Callable[[Callable[[], None]], object],
     ) -> None:
         """keep_events: turns the node's collection of events on or off."""
         self._pubsub = pubsub
-        self._keep_events = keep_events
+        self._set_event_collection = set_event_collection
         self._call_soon = call_soon
         self._names: set[LockName] = set()
         self._keys: set[bytes] = set()
@@ -76,12 +76,12 @@ class LockEvents:
         self._keyspace_prefixes = _Prefixes(0)
         self._lock_prefixes = _Prefixes(1)
         self._coverage: dict[bytes, _Coverage] = {}  # by pattern
-        self._others = 0
+        self._other_subscriptions = 0
         """The number of other subscribed channels and patterns, which may receive messages from PUBLISH."""
-        self._followers = SubscribersByName()  # by owner
-        self._followed: dict[Subscriber, dict[bytes, None]] = {}
-        self._waiting: deque[Event | Published] = deque()
-        self.hides_keys = False
+        self._watchers = SubscribersByName()  # by owner
+        self._watched_owners: dict[Subscriber, dict[bytes, None]] = {}
+        self._pending: deque[LockEvent | PublishedMessage] = deque()
+        self.filters_by_key = False
         """Whether any user lacks full access, so that events must be filtered by key permissions."""
         pubsub.set_observer(self)
 
@@ -90,16 +90,16 @@ class LockEvents:
     def channel_changed(self, channel: bytes, has_subscribers: bool) -> None:
         head, _, rest = channel.partition(b":")
         if (db := _KEYSPACES.get(head)) is not None:
-            _put(self._names, LockName(DB_PREFIXES[db] + rest), has_subscribers)
+            _set_membership(self._names, LockName(DB_PREFIXES[db] + rest), has_subscribers)
         elif (db := _KEYEVENTS.get(head)) is not None:
             kind = rest.decode("latin-1")
-            if kind in EVENT_KINDS:
+            if kind in EVENT_TYPES:
                 self._count_kinds([(kind, db)], has_subscribers)
         elif head == _LOCKS:
-            _put(self._keys, rest, has_subscribers)
-        elif not channel.startswith(_OF_LEADERS):
-            self._others += 1 if has_subscribers else -1
-        self._keep_events(self.has_subscribers)
+            _set_membership(self._keys, rest, has_subscribers)
+        elif not channel.startswith(_SENTINEL_PREFIX):
+            self._other_subscriptions += 1 if has_subscribers else -1
+        self._set_event_collection(self.has_subscribers)
 
     def pattern_changed(self, pattern: bytes, has_subscribers: bool) -> None:
         if has_subscribers:
@@ -109,12 +109,12 @@ class LockEvents:
         self._keyspace_prefixes.count(coverage.keyspaces, has_subscribers)
         self._lock_prefixes.count(coverage.locks, has_subscribers)
         self._count_kinds(coverage.kinds, has_subscribers)
-        if not pattern.startswith(_OF_LEADERS):
-            self._others += 1 if has_subscribers else -1
-        self._keep_events(self.has_subscribers)
+        if not pattern.startswith(_SENTINEL_PREFIX):
+            self._other_subscriptions += 1 if has_subscribers else -1
+        self._set_event_collection(self.has_subscribers)
 
     def _count_kinds(self, kinds: Iterable[tuple[str, int]], add: bool) -> None:
-        _count(self._kinds, kinds, add)
+        _update_counts(self._kinds, kinds, add)
         self._kinds_in_any_db = frozenset(kind for kind, _ in self._kinds)
 
     @property
@@ -126,86 +126,86 @@ class LockEvents:
             or self._kinds
             or self._keyspace_prefixes.by_end
             or self._lock_prefixes.by_end
-            or len(self._followers)
-            or self._others
+            or len(self._watchers)
+            or self._other_subscriptions
         )
 
     # --- owners: LOCK.WATCH and LOCK.UNWATCH -----------------------------------------------------
 
-    def followed_owners(self, subscriber: Subscriber) -> tuple[bytes, ...]:
+    def watched_owners(self, subscriber: Subscriber) -> tuple[bytes, ...]:
         """Return the owners that a client watches, in subscription order."""
-        return tuple(self._followed.get(subscriber, ()))
+        return tuple(self._watched_owners.get(subscriber, ()))
 
-    def follow_owners(self, subscriber: Subscriber, owners: Sequence[bytes]) -> int:
+    def watch_owners(self, subscriber: Subscriber, owners: Sequence[bytes]) -> int:
         """Subscribe a client to the lost holds of these owners, for LOCK.WATCH. Return its watch count.
 
         A hold is lost if it ends without a release by its owner. Raises BUSY, and changes nothing, if a limit
         would be exceeded.
         """
-        own = self._followed.get(subscriber, {})
+        own = self._watched_owners.get(subscriber, {})
         if len(own) + len(set(owners).difference(own)) > limits.OWNERS_WATCHED_MAX:
-            raise _too_many(f"{limits.OWNERS_WATCHED_MAX} watched owners per connection")
-        if len(self._followers) + self._followers.count_new(owners) > (
+            raise _limit_error(f"{limits.OWNERS_WATCHED_MAX} watched owners per connection")
+        if len(self._watchers) + self._watchers.count_new(owners) > (
             limits.OWNERS_WATCHED_ON_NODE_MAX
         ):
-            raise _too_many(f"{limits.OWNERS_WATCHED_ON_NODE_MAX} watched owners per node")
+            raise _limit_error(f"{limits.OWNERS_WATCHED_ON_NODE_MAX} watched owners per node")
         for owner in owners:
             if owner not in own:
                 own[owner] = None
-                self._followers.add(owner, subscriber)
+                self._watchers.add(owner, subscriber)
         if own:
-            self._followed[subscriber] = own
-        self._keep_events(self.has_subscribers)
+            self._watched_owners[subscriber] = own
+        self._set_event_collection(self.has_subscribers)
         return len(own)
 
-    def unfollow_owners(self, subscriber: Subscriber, owners: Iterable[bytes]) -> int:
+    def unwatch_owners(self, subscriber: Subscriber, owners: Iterable[bytes]) -> int:
         """Stop watching these owners, for LOCK.UNWATCH. Return the client's remaining watch count."""
-        own = self._followed.get(subscriber, {})
+        own = self._watched_owners.get(subscriber, {})
         for owner in owners:
             if owner in own:
                 del own[owner]
-                self._followers.remove(owner, subscriber)
+                self._watchers.remove(owner, subscriber)
         if not own:
-            self._followed.pop(subscriber, None)
-        self._keep_events(self.has_subscribers)
+            self._watched_owners.pop(subscriber, None)
+        self._set_event_collection(self.has_subscribers)
         return len(own)
 
-    def followed_bytes(self, subscriber: Subscriber) -> int:
+    def watched_bytes(self, subscriber: Subscriber) -> int:
         """Return the total length of the owner names that a client watches."""
-        own = self._followed.get(subscriber)
+        own = self._watched_owners.get(subscriber)
         return sum(map(len, own)) if own else 0
 
     def remove(self, subscriber: Subscriber) -> None:
         """Cancel all of a client's owner watches."""
-        if subscriber in self._followed:
-            self.unfollow_owners(subscriber, self.followed_owners(subscriber))
+        if subscriber in self._watched_owners:
+            self.unwatch_owners(subscriber, self.watched_owners(subscriber))
 
     # --- publishing ------------------------------------------------------------------------------
 
-    def publish(self, events: Sequence[Event | Published]) -> None:
+    def publish(self, events: Sequence[LockEvent | PublishedMessage]) -> None:
         """Publish events, deferring those over the per-turn limit to later turns."""
-        idle = not self._waiting
+        idle = not self._pending
         names, kinds = self._names, self._kinds_in_any_db
-        has_rarer_subscribers = bool(
+        has_other_subscribers = bool(
             self._keys
             or self._keyspace_prefixes.by_end
             or self._lock_prefixes.by_end
-            or len(self._followers)
+            or len(self._watchers)
         )
-        self._waiting += [
+        self._pending += [
             event
             for event in events
-            if isinstance(event, Published)
+            if isinstance(event, PublishedMessage)
             or event.name in names
             or event.kind in kinds
-            or (has_rarer_subscribers and self._may_interest(event))
+            or (has_other_subscribers and self._may_match(event))
         ]
-        if len(self._waiting) > limits.EVENTS_QUEUED_MAX:
+        if len(self._pending) > limits.EVENTS_QUEUED_MAX:
             self.disconnect_subscribers("the event queue overflowed")
-        elif idle and self._waiting:
-            self._publish_some()
+        elif idle and self._pending:
+            self._publish_pending()
 
-    def _may_interest(self, event: Event) -> bool:
+    def _may_match(self, event: LockEvent) -> bool:
         """Return whether the event may match a key, pattern or owner subscription."""
         name = event.name
         if self._keys and name[1:] in self._keys:
@@ -215,63 +215,67 @@ class LockEvents:
             return True
         if self._lock_prefixes.by_end and name in self._lock_prefixes:
             return True
-        return event.owner in self._followers
+        return event.owner in self._watchers
 
     def disconnect_subscribers(self, reason: str = "this node installed a snapshot") -> None:
         """Disconnect all event subscribers, so that they know that they have missed events."""
-        self._waiting.clear()
+        self._pending.clear()
         for subscriber in self._subscribers():
             subscriber.disconnect(f"missed lock events: {reason}")
 
-    def _publish_some(self) -> None:
+    def _publish_pending(self) -> None:
         try:
-            self._publish_next()
+            self._publish_batch()
         except Exception:
             logger.exception("failed to publish lock events")
             self.disconnect_subscribers("an event could not be published")
 
-    def _publish_next(self) -> None:
-        waiting, outbox, steps = self._waiting, Outbox(), 0
-        for _ in range(min(len(waiting), limits.EVENTS_TOLD_MAX)):
-            event = waiting.popleft()
-            if isinstance(event, Published):
-                outbox.secret = None
-                self._pubsub.put_message(outbox, event)
-                steps += self._pubsub.steps(len(event.channel))
+    def _publish_batch(self) -> None:
+        pending, outbox, steps = self._pending, Outbox(), 0
+        for _ in range(min(len(pending), limits.EVENTS_PER_TURN)):
+            event = pending.popleft()
+            if isinstance(event, PublishedMessage):
+                outbox.required_key = None
+                self._pubsub.add_client_message(outbox, event)
+                steps += self._pubsub.match_cost(len(event.channel))
             else:
-                self._put(outbox, event)
-                steps += _CHANNELS * self._pubsub.steps(len(event.name) + _HEAD_BYTES)
-            if outbox.bytes > limits.EVENTS_TOLD_BYTES_MAX or steps > limits.EVENTS_TOLD_STEPS_MAX:
+                self._add_event(outbox, event)
+                steps += _CHANNELS_PER_EVENT * self._pubsub.match_cost(
+                    len(event.name) + _PREFIX_BYTES
+                )
+            if outbox.bytes > limits.EVENT_BYTES_PER_TURN or steps > limits.EVENT_STEPS_PER_TURN:
                 break
         outbox.send()
-        if waiting:
-            self._call_soon(self._publish_some)
+        if pending:
+            self._call_soon(self._publish_pending)
 
-    def _put(self, outbox: Outbox, event: Event) -> None:
+    def _add_event(self, outbox: Outbox, event: LockEvent) -> None:
         """Add an event to the outbox: keyspace and then keyevent, as in Redis, then resplock's messages."""
         name, kind, pubsub = event.name, event.kind, self._pubsub
         db, key = name[0], key_of(name)
-        outbox.secret = key if self.hides_keys else None
+        outbox.required_key = key if self.filters_by_key else None
         if kind == "del":
             # Only explicit subscribers get `del`; wildcard subscribers expect only events about holds.
             if (kind, db) in self._kinds:
-                pubsub.put(outbox, KEYEVENT_PREFIXES[db] + b"del", key, ending=b":del")
+                pubsub.add_server_message(
+                    outbox, KEYEVENT_PREFIXES[db] + b"del", key, suffix=b":del"
+                )
             return
         if name in self._names or name in self._keyspace_prefixes:
-            pubsub.put(outbox, KEYSPACE_PREFIXES[db] + key, kind.encode())
+            pubsub.add_server_message(outbox, KEYSPACE_PREFIXES[db] + key, kind.encode())
         if (kind, db) in self._kinds:
-            pubsub.put(outbox, KEYEVENT_PREFIXES[db] + kind.encode(), key)
+            pubsub.add_server_message(outbox, KEYEVENT_PREFIXES[db] + kind.encode(), key)
         if key in self._keys or name in self._lock_prefixes:
-            pubsub.put(outbox, LOCK_PREFIX + key, event_line(event))
-        if event.owner in self._followers and is_loss(event):
-            outbox.add(self._followers.of(event.owner), loss_push(event))
+            pubsub.add_server_message(outbox, LOCK_PREFIX + key, format_event(event))
+        if event.owner in self._watchers and is_loss(event):
+            outbox.add(self._watchers.of(event.owner), loss_push(event))
 
     def _subscribers(self) -> list[Subscriber]:
         """Return all clients that may get any event."""
-        found = dict.fromkeys(self._followed)
+        found = dict.fromkeys(self._watched_owners)
         for subscriber, own in self._pubsub.all_subscribers():
             names = (*own.channels, *own.shard_channels)
-            if any(not name.startswith(_OF_LEADERS) for name in (*names, *own.patterns)):
+            if any(not name.startswith(_SENTINEL_PREFIX) for name in (*names, *own.patterns)):
                 found[subscriber] = None
         return list(found)
 
@@ -294,7 +298,7 @@ def _coverage_of(pattern: bytes) -> _Coverage:
     """Return a superset of the events that a pattern matches."""
     if not pattern:
         return _Coverage((), (), ())
-    specials = [at for at, byte in enumerate(pattern) if byte in _SPECIAL]
+    specials = [offset for offset, byte in enumerate(pattern) if byte in _GLOB_SPECIAL]
     literal = pattern[: specials[0]] if specials else pattern
     keyspaces = [
         DB_PREFIXES[db] + prefix
@@ -304,7 +308,7 @@ def _coverage_of(pattern: bytes) -> _Coverage:
     in_locks = _rest_after(LOCK_PREFIX, literal)
     matches = glob.compile(pattern)
     kinds = [
-        (kind, db) for kind, db in _EVERY_KIND if matches(KEYEVENT_PREFIXES[db] + kind.encode())
+        (kind, db) for kind, db in _ALL_KINDS if matches(KEYEVENT_PREFIXES[db] + kind.encode())
     ]
     return _Coverage(tuple(keyspaces), () if in_locks is None else (in_locks,), tuple(kinds))
 
@@ -322,41 +326,41 @@ def _rest_after(head: bytes, literal: bytes) -> bytes | None:
 class _Prefixes:
     """A multiset of prefixes. `name in prefixes` tests whether `name[at:]` starts with any of them."""
 
-    __slots__ = ("_at", "_counts", "by_end")
+    __slots__ = ("_counts", "_offset", "by_end")
 
-    def __init__(self, at: int) -> None:
-        self._at = at
+    def __init__(self, offset: int) -> None:
+        self._offset = offset
         self._counts: Counter[bytes] = Counter()
         self.by_end: dict[int, frozenset[bytes]] = {}
         """The prefixes, grouped by the offset in a name at which they end."""
 
     def __contains__(self, name: bytes) -> bool:
-        at = self._at
+        offset = self._offset
         for end, prefixes in self.by_end.items():  # noqa: SIM110  a loop is much faster
-            if name[at:end] in prefixes:
+            if name[offset:end] in prefixes:
                 return True
         return False
 
     def count(self, prefixes: Iterable[bytes], add: bool) -> None:
         """Add or remove prefixes."""
         prefixes = list(prefixes)
-        _count(self._counts, prefixes, add)
+        _update_counts(self._counts, prefixes, add)
         for length in {len(prefix) for prefix in prefixes}:
             left = frozenset(prefix for prefix in self._counts if len(prefix) == length)
             if left:
-                self.by_end[self._at + length] = left
+                self.by_end[self._offset + length] = left
             else:
-                self.by_end.pop(self._at + length, None)
+                self.by_end.pop(self._offset + length, None)
 
 
-def _put(names: set[T], name: T, add: bool) -> None:
+def _set_membership(names: set[T], name: T, add: bool) -> None:
     if add:
         names.add(name)
     else:
         names.discard(name)
 
 
-def _count(counts: Counter[T], items: Iterable[T], add: bool) -> None:
+def _update_counts(counts: Counter[T], items: Iterable[T], add: bool) -> None:
     """Increment or decrement the count of each item, removing items that reach 0."""
     for item in items:
         counts[item] += 1 if add else -1
@@ -364,5 +368,5 @@ def _count(counts: Counter[T], items: Iterable[T], add: bool) -> None:
             del counts[item]
 
 
-def _too_many(bound: str) -> CommandError:
-    return CommandError(f"exceeded the limit of {bound}; the command was not executed", "BUSY")
+def _limit_error(limit: str) -> CommandError:
+    return CommandError(f"exceeded the limit of {limit}; the command was not executed", "BUSY")

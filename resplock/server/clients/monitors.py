@@ -13,7 +13,7 @@ from typing import Protocol
 from resplock.errors import CommandError
 from resplock.resp.commands import Command, Flag, Group, find
 from resplock.resp.quoting import escape
-from resplock.resp.redaction import redacted
+from resplock.resp.redaction import redact
 
 
 class Monitor(Protocol):
@@ -27,12 +27,12 @@ class Monitors:
     """This node's MONITOR clients, and the lines buffered for them in the current event loop iteration."""
 
     def __init__(
-        self, changed: Callable[[], None], call_soon: Callable[[Callable[[], None]], object]
+        self, on_change: Callable[[], None], call_soon: Callable[[Callable[[], None]], object]
     ) -> None:
         """changed: called when the first monitor is added and when the last one is removed."""
         self._monitors: dict[Monitor, None] = {}
         self._lines: list[bytes] = []
-        self._changed = changed
+        self._on_change = on_change
         self._call_soon = call_soon
 
     def __len__(self) -> int:
@@ -47,18 +47,18 @@ class Monitors:
     def add(self, monitor: Monitor) -> None:
         self._monitors[monitor] = None
         if len(self._monitors) == 1:
-            self._changed()
+            self._on_change()
 
     def remove(self, monitor: Monitor) -> None:
         if self._monitors.pop(monitor, self) is None and not self._monitors:
-            self._changed()
+            self._on_change()
 
-    def show(self, argv: list[bytes], db: int, address: str, *, authenticated: bool) -> None:
+    def feed(self, argv: list[bytes], db: int, address: str, *, authenticated: bool) -> None:
         """Queue a command for all monitors. `db` and `authenticated` are the client's state before it ran."""
-        command = _shown(argv, authenticated=authenticated)
+        command = _visible_command(argv, authenticated=authenticated)
         if command is None:
             return
-        words = " ".join(f'"{escape(word)}"' for word in redacted(command, argv))
+        words = " ".join(f'"{escape(word)}"' for word in redact(command, argv))
         seconds, nanoseconds = divmod(time.time_ns(), 1_000_000_000)
         line = f"+{seconds}.{nanoseconds // 1000:06} [{db} {address}] {words}\r\n"
         if not self._lines:
@@ -72,7 +72,7 @@ class Monitors:
             monitor.push(data)
 
 
-def _shown(argv: list[bytes], *, authenticated: bool) -> Command | None:
+def _visible_command(argv: list[bytes], *, authenticated: bool) -> Command | None:
     """Return the command if monitors may see it, otherwise None."""
     try:
         command = find(argv)
@@ -83,6 +83,6 @@ def _shown(argv: list[bytes], *, authenticated: bool) -> Command | None:
         return None
     if Flag.SKIP_MONITOR in flags and command.group is not Group.SCRIPTING:
         return None
-    if len(argv) < command.least_words or (command.arity > 0 and len(argv) != command.arity):
+    if len(argv) < command.min_argc or (command.arity > 0 and len(argv) != command.arity):
         return None
     return command

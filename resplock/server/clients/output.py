@@ -19,7 +19,7 @@ from resplock.resp.replies import PIPELINE_ENCODERS, Encoders, encode, encode_re
 from resplock.resp.values import ErrorValue
 from resplock.server.reporting.error_counts import ErrorCounts
 
-READS_TOGETHER_MAX = 16
+READ_BATCH_MAX = 16
 """The maximum number of query replies per write. Each can be about 15 KB."""
 
 
@@ -35,10 +35,10 @@ class _Muted(dict[type, Callable[[Any], bytes]]):
     """The encoders of CLIENT REPLY OFF: every reply is empty."""
 
     def __missing__(self, _: type) -> Callable[[Any], bytes]:
-        return _nothing
+        return _discard
 
 
-def _nothing(_: Any) -> bytes:
+def _discard(_: Any) -> bytes:
     return b""
 
 
@@ -53,8 +53,8 @@ class Output:
         self.protocol = 2
         """The version of RESP that the client speaks."""
         self.errors = errors
-        self._write: Callable[[bytes], object] = _nothing
-        self._collected: list[bytes] = []
+        self._write: Callable[[bytes], object] = _discard
+        self._buffered: list[bytes] = []
         self._encoders_by_protocol = errors.encoders
         self._encoders = errors.encoders[2]
         self._pipeline_encoders = PIPELINE_ENCODERS[2]
@@ -65,15 +65,15 @@ class Output:
         """Set the write callback."""
         self._write = write
 
-    def use(self, encoders: dict[int, Encoders]) -> None:
+    def set_encoders(self, encoders: dict[int, Encoders]) -> None:
         """Set the result encoders, given by RESP version."""
         self._encoders_by_protocol = encoders
-        self._choose_encoders()
+        self._select_encoders()
 
     def close(self) -> None:
         """Discard buffered and future replies."""
-        self._write = _nothing
-        self._collected.clear()
+        self._write = _discard
+        self._buffered.clear()
 
     # --- replies ---------------------------------------------------------------------------------
 
@@ -92,38 +92,38 @@ class Output:
             return
         self.reply_unmuted(value)
         if type(value) is ErrorValue:
-            self.errors.note(self._collected[-1])
-        if len(self._collected[-1]) > OUTPUT_PAUSE_BYTES:
-            self.send()
+            self.errors.record(self._buffered[-1])
+        if len(self._buffered[-1]) > OUTPUT_PAUSE_BYTES:
+            self.flush()
 
     def reply_result(self, result: Result) -> None:
         """Buffer the result of a query that was served from local state."""
-        self._collected.append(self._encoders[type(result)](result))
-        if len(self._collected) >= READS_TOGETHER_MAX:
-            self.send()
+        self._buffered.append(self._encoders[type(result)](result))
+        if len(self._buffered) >= READ_BATCH_MAX:
+            self.flush()
 
     def reply_unmuted(self, value: Any) -> None:
         """Buffer a reply that CLIENT REPLY does not mute."""
-        self._collected.append(encode(value, self.protocol))
+        self._buffered.append(encode(value, self.protocol))
 
-    def send(self) -> None:
+    def flush(self) -> None:
         """Flush the buffered replies."""
-        if self._collected:
-            self._write(b"".join(self._collected))
-            self._collected.clear()
+        if self._buffered:
+            self._write(b"".join(self._buffered))
+            self._buffered.clear()
 
     # --- HELLO, CLIENT REPLY and RESET -----------------------------------------------------------
 
     def set_protocol(self, protocol: int) -> None:
         """Switch to RESP2 or RESP3."""
         self.protocol = protocol
-        self._choose_encoders()
+        self._select_encoders()
 
     def set_replies(self, mode: str) -> None:
         """Apply CLIENT REPLY ON, OFF or SKIP."""
         self._muted = mode == "OFF" or (mode == "SKIP" and self._muted)
         self._skip = Skip.NEXT if mode == "SKIP" and not self._muted else Skip.NO
-        self._choose_encoders()
+        self._select_encoders()
 
     @property
     def is_skipping(self) -> bool:
@@ -133,14 +133,14 @@ class Output:
     def apply_skip(self) -> None:
         """Advance CLIENT REPLY SKIP: mute the command that starts now, or unmute after the skipped one."""
         self._skip = Skip.THIS if self._skip is Skip.NEXT else Skip.NO
-        self._choose_encoders()
+        self._select_encoders()
 
     def reset(self) -> None:
         """Reset to RESP2 and CLIENT REPLY ON. A SKIP that applies to the RESET itself still mutes it."""
         self._muted = False
         self.set_protocol(2)
 
-    def _choose_encoders(self) -> None:
+    def _select_encoders(self) -> None:
         muted = self._muted or self._skip is Skip.THIS
         self._encoders = _MUTED if muted else self._encoders_by_protocol[self.protocol]
         self._pipeline_encoders = {} if muted else PIPELINE_ENCODERS[self.protocol]

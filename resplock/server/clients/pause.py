@@ -21,10 +21,10 @@ class PauseMode(enum.Enum):
 class Pause:
     """This node's CLIENT PAUSE state. Truthy while a pause is active."""
 
-    def __init__(self, loop: asyncio.AbstractEventLoop, changed: Callable[[], None]) -> None:
+    def __init__(self, loop: asyncio.AbstractEventLoop, on_change: Callable[[], None]) -> None:
         """changed: called when a pause starts, changes or ends."""
         self._loop = loop
-        self._changed = changed
+        self._on_change = on_change
         self._mode = PauseMode.NONE
         self._until_ms = 0
         self._timer: asyncio.TimerHandle | None = None
@@ -32,22 +32,22 @@ class Pause:
     def __bool__(self) -> bool:
         return self._mode is not PauseMode.NONE
 
-    def begin(self, mode: PauseMode, for_ms: int) -> None:
+    def start(self, mode: PauseMode, duration_ms: int) -> None:
         """Start or extend a pause. As in Redis, the later deadline and the stricter mode win."""
-        until_ms = max(self._until_ms, now_ms() + for_ms)
+        until_ms = max(self._until_ms, now_ms() + duration_ms)
         if self._mode is not PauseMode.ALL:
             self._mode = mode
         self._until_ms = until_ms
         self.cancel_timer()
         self._timer = self._loop.call_later((until_ms - now_ms()) / 1000, self.end)
-        self._changed()
+        self._on_change()
 
     def end(self) -> None:
         """End the pause, so that delayed commands run."""
         self.cancel_timer()
         self._mode = PauseMode.NONE
         self._until_ms = 0
-        self._changed()
+        self._on_change()
 
     def cancel_timer(self) -> None:
         """Cancel the timer that ends the pause."""

@@ -13,7 +13,7 @@ from resplock.operations import Number, Publish, Result
 from resplock.server.clients.pubsub import PubSub
 
 
-class Publication:
+class PublishRequest:
     """The engine client for an in-flight PUBLISH or SPUBLISH. Converts the result to the reply."""
 
     sender: Final = b""
@@ -28,7 +28,7 @@ class Publication:
         result = results[0]
         if isinstance(result, Number):
             operation = self._operation
-            result = Number(self._pubsub.receivers(operation.channel, operation.is_sharded))
+            result = Number(self._pubsub.count_receivers(operation.channel, operation.is_sharded))
         self.connection.deliver([result])
 
     def abort(self) -> None:

@@ -18,7 +18,7 @@ from typing import Protocol
 
 from resplock import glob, limits
 from resplock.errors import CommandError
-from resplock.operations import Published
+from resplock.operations import PublishedMessage
 from resplock.resp.replies import encode
 from resplock.resp.values import Push
 
@@ -70,7 +70,7 @@ class Subscriptions:
         return len(self.channels) + len(self.patterns) + len(self.shard_channels)
 
     @property
-    def plain(self) -> int:
+    def non_shard_count(self) -> int:
         """The number of SUBSCRIBE and PSUBSCRIBE subscriptions, which Redis counts together."""
         return len(self.channels) + len(self.patterns)
 
@@ -134,7 +134,7 @@ class PubSub:
         """Return a client's subscriptions, which the caller must not change."""
         return self._subscriptions.get(subscriber, NO_SUBSCRIPTIONS)
 
-    def check_bounds(
+    def check_limits(
         self,
         subscriber: Subscriber,
         *,
@@ -144,29 +144,29 @@ class PubSub:
     ) -> None:
         """Raise BUSY if adding these subscriptions would exceed a per-connection or per-node limit."""
         own = self.of(subscriber)
-        wanted_patterns = len(own.patterns) + len(set(patterns).difference(own.patterns))
-        total = len(own.channels) + len(set(channels).difference(own.channels)) + wanted_patterns
+        pattern_total = len(own.patterns) + len(set(patterns).difference(own.patterns))
+        total = len(own.channels) + len(set(channels).difference(own.channels)) + pattern_total
         total += len(own.shard_channels) + len(set(shard_channels).difference(own.shard_channels))
         if total > limits.SUBSCRIPTIONS_MAX:
-            raise _too_many(f"{limits.SUBSCRIPTIONS_MAX} subscriptions per connection")
-        if wanted_patterns > limits.PATTERN_SUBSCRIPTIONS_MAX:
-            raise _too_many(f"{limits.PATTERN_SUBSCRIPTIONS_MAX} patterns per connection")
+            raise _limit_error(f"{limits.SUBSCRIPTIONS_MAX} subscriptions per connection")
+        if pattern_total > limits.PATTERN_SUBSCRIPTIONS_MAX:
+            raise _limit_error(f"{limits.PATTERN_SUBSCRIPTIONS_MAX} patterns per connection")
         new = self._channels.count_new(channels) + self._shard_channels.count_new(shard_channels)
         if len(self._channels) + len(self._shard_channels) + new > limits.CHANNELS_MAX:
-            raise _too_many(f"{limits.CHANNELS_MAX} channels per node")
+            raise _limit_error(f"{limits.CHANNELS_MAX} channels per node")
         if len(self._patterns) + self._patterns.count_new(patterns) > limits.PATTERNS_MAX:
-            raise _too_many(f"{limits.PATTERNS_MAX} patterns per node")
+            raise _limit_error(f"{limits.PATTERNS_MAX} patterns per node")
 
     def subscribe(self, subscriber: Subscriber, channel: bytes) -> int:
         """Subscribe to a channel (SUBSCRIBE), and return the client's number of non-shard subscriptions.
 
-        Call `check_bounds` first.
+        Call `check_limits` first.
         """
         own = self._subscriptions.setdefault(subscriber, Subscriptions())
         if channel not in own.channels:
             own.channels[channel] = None
             self._add(self._channels, subscriber, own, channel)
-        return own.plain
+        return own.non_shard_count
 
     def unsubscribe(self, subscriber: Subscriber, channel: bytes) -> int:
         """Unsubscribe from a channel (UNSUBSCRIBE), and return the number of non-shard subscriptions."""
@@ -174,7 +174,7 @@ class PubSub:
         if channel in own.channels:
             del own.channels[channel]
             self._remove(self._channels, subscriber, own, channel)
-        return own.plain
+        return own.non_shard_count
 
     def subscribe_shard(self, subscriber: Subscriber, channel: bytes) -> int:
         """Subscribe to a shard channel (SSUBSCRIBE), and return the number of shard subscriptions."""
@@ -201,7 +201,7 @@ class PubSub:
                 self._matchers[pattern] = glob.compile(pattern) if pattern else b"".__eq__
                 self._steps_per_byte += glob.steps_per_byte(pattern)
             self._add(self._patterns, subscriber, own, pattern)
-        return own.plain
+        return own.non_shard_count
 
     def unsubscribe_pattern(self, subscriber: Subscriber, pattern: bytes) -> int:
         """Unsubscribe from a pattern (PUNSUBSCRIBE), and return the number of non-shard subscriptions."""
@@ -212,7 +212,7 @@ class PubSub:
             if not self._patterns.of(pattern):
                 del self._matchers[pattern]
                 self._steps_per_byte -= glob.steps_per_byte(pattern)
-        return own.plain
+        return own.non_shard_count
 
     def remove(self, subscriber: Subscriber) -> None:
         """End all subscriptions of a client."""
@@ -265,42 +265,44 @@ class PubSub:
         is_tls: if True, send only to TLS clients; if False, only to plaintext clients.
         """
         outbox = Outbox()
-        self.put(outbox, channel, message)
+        self.add_server_message(outbox, channel, message)
         return outbox.send(is_tls)
 
-    def put(self, outbox: Outbox, channel: bytes, message: bytes, ending: bytes = b"") -> None:
+    def add_server_message(
+        self, outbox: Outbox, channel: bytes, message: bytes, suffix: bytes = b""
+    ) -> None:
         """Add a server-generated message to an outbox, for a channel's subscribers.
 
         ending: only patterns with this suffix can match.
         """
-        self._put_on(self._channels, b"message", outbox, channel, message)
-        self._put_on(self._shard_channels, b"smessage", outbox, channel, message)
-        self._put_on_patterns(outbox, channel, message, ending)
+        self._add_for_channel(self._channels, b"message", outbox, channel, message)
+        self._add_for_channel(self._shard_channels, b"smessage", outbox, channel, message)
+        self._add_for_patterns(outbox, channel, message, suffix)
 
-    def _put_on(
+    def _add_for_channel(
         self, table: SubscribersByName, kind: bytes, outbox: Outbox, channel: bytes, message: bytes
     ) -> None:
         if subscribers := table.of(channel):
             outbox.add(subscribers, Push((kind, channel, message)))
 
-    def _put_on_patterns(
-        self, outbox: Outbox, channel: bytes, message: bytes, ending: bytes = b""
+    def _add_for_patterns(
+        self, outbox: Outbox, channel: bytes, message: bytes, suffix: bytes = b""
     ) -> None:
         for pattern, matches in self._matchers.items():
-            if pattern.endswith(ending) and matches(channel):
+            if pattern.endswith(suffix) and matches(channel):
                 push = Push((b"pmessage", pattern, channel, message))
                 outbox.add(self._patterns.of(pattern), push)
 
-    def put_message(self, outbox: Outbox, message: Published) -> None:
+    def add_client_message(self, outbox: Outbox, message: PublishedMessage) -> None:
         """Add a client's message to an outbox. SPUBLISH reaches only SSUBSCRIBE subscribers."""
         channel, text = message.channel, message.message
         if message.is_sharded:
-            self._put_on(self._shard_channels, b"smessage", outbox, channel, text)
+            self._add_for_channel(self._shard_channels, b"smessage", outbox, channel, text)
         else:
-            self._put_on(self._channels, b"message", outbox, channel, text)
-            self._put_on_patterns(outbox, channel, text)
+            self._add_for_channel(self._channels, b"message", outbox, channel, text)
+            self._add_for_patterns(outbox, channel, text)
 
-    def receivers(self, channel: bytes, is_sharded: bool) -> int:
+    def count_receivers(self, channel: bytes, is_sharded: bool) -> int:
         """Return the number of subscriptions that receive a client's message on this channel."""
         if is_sharded:
             return len(self._shard_channels.of(channel))
@@ -309,7 +311,7 @@ class PubSub:
             [len(self._patterns.of(pattern)) for pattern in matching]
         )
 
-    def steps(self, size: int) -> int:
+    def match_cost(self, size: int) -> int:
         """Return the cost of matching a `size`-byte channel against all patterns, in `resplock.glob`
         steps."""
         return _STEPS_PER_PATTERN * len(self._matchers) + size * self._steps_per_byte
@@ -368,10 +370,10 @@ class Outbox:
     everything, this cuts the cost by 90%.
     """
 
-    __slots__ = ("_parts", "_receivers", "_run", "bytes", "count", "secret")
+    __slots__ = ("_parts", "_receivers", "_run", "bytes", "count", "required_key")
 
     def __init__(self) -> None:
-        self.secret: bytes | None = None
+        self.required_key: bytes | None = None
         """The key that receivers need permission to see for the next messages; None for no filtering."""
         self._parts: dict[Subscriber, list[bytes]] = {}
         self._receivers: Collection[Subscriber] = ()
@@ -384,8 +386,8 @@ class Outbox:
 
     def add(self, receivers: Collection[Subscriber], push: Push) -> None:
         """Add a message for `receivers`. That collection must not change until `send` is called."""
-        if self.secret is not None:
-            receivers = [each for each in receivers if each.may_see(self.secret)]
+        if self.required_key is not None:
+            receivers = [each for each in receivers if each.may_see(self.required_key)]
         if receivers is not self._receivers:
             self._encode_run()
             self._receivers = receivers
@@ -401,10 +403,10 @@ class Outbox:
         """
         self._encode_run()
         parts, self._parts, self._receivers = self._parts, {}, ()
-        for subscriber, waiting in parts.items():
+        for subscriber, chunks in parts.items():
             if is_tls is not None and subscriber.is_tls is not is_tls:
                 continue
-            subscriber.push(waiting[0] if len(waiting) == 1 else b"".join(waiting))
+            subscriber.push(chunks[0] if len(chunks) == 1 else b"".join(chunks))
         count, self.count, self.bytes = self.count, 0, 0
         return count
 
@@ -434,5 +436,5 @@ def _matching(table: SubscribersByName, pattern: bytes) -> list[bytes]:
     return found
 
 
-def _too_many(bound: str) -> CommandError:
-    return CommandError(f"exceeded the limit of {bound}; the command was not executed", "BUSY")
+def _limit_error(limit: str) -> CommandError:
+    return CommandError(f"exceeded the limit of {limit}; the command was not executed", "BUSY")

@@ -27,43 +27,43 @@ from resplock.node import Node
 from resplock.operations import Moved
 from resplock.resp.replies import Encoder
 from resplock.resp.values import ErrorValue
-from resplock.server.clients.access import check_connections
+from resplock.server.clients.access import check_connection_limit
+from resplock.server.clients.auth import Authenticator
 from resplock.server.clients.connection import Connection
 from resplock.server.clients.dispatch import Dispatcher
-from resplock.server.clients.known_commands import explain
-from resplock.server.clients.listener import keep_alive
+from resplock.server.clients.feature_gate import explain_script_error
+from resplock.server.clients.listener import enable_keepalive
 from resplock.server.clients.listing import client_line
+from resplock.server.clients.liveness import LivenessWatches
 from resplock.server.clients.lock_events import LockEvents
-from resplock.server.clients.logins import Logins
 from resplock.server.clients.monitors import Monitors
 from resplock.server.clients.pause import Pause
-from resplock.server.clients.promises import Promises
 from resplock.server.clients.pubsub import PubSub
 from resplock.server.clients.rate_limit import RateLimit
-from resplock.server.clients.starting import Starting
+from resplock.server.clients.startup_gate import StartupGate
 from resplock.server.clients.traffic import Traffic
-from resplock.server.clients.transaction import bytes_for_exec
+from resplock.server.clients.transaction import transaction_bytes
 from resplock.server.clients.turn_budget import TurnBudget
 from resplock.server.clocks import now_ms, unix_ms
 from resplock.server.engine import Engine
 from resplock.server.reporting.audit import record_failed_login
 from resplock.server.reporting.error_counts import ErrorCounts
-from resplock.server.reporting.repeated_warnings import RepeatedWarnings
+from resplock.server.reporting.throttled_warnings import ThrottledWarnings
 from resplock.server.tls import TlsLayer
 from resplock.server.tls import explain as explain_tls
 from resplock.server.tls.certificates import common_name
 
 logger = structlog.get_logger()
 
-_SWEEP_EVERY_S = 1.0
-_SWEEP_PARTS = 10
-_PART_MIN = 100
+_SWEEP_INTERVAL_S = 1.0
+_SWEEP_SLICES = 10
+_SLICE_SIZE_MIN = 100
 """The minimum number of connections per sweep slice. With this many or fewer, a sweep is a single slice."""
 _CHARGED_BYTES_MAX = 32 << 20
 KEEPALIVE_S = 300
 """The default of `tcp-keepalive` in Redis."""
-_CLOSED_ALREADY = ErrorValue("ERR", "the connection is closed")
-_DENIED = (
+_ALREADY_CLOSED = ErrorValue("ERR", "the connection is closed")
+_PROTECTED_MODE_ERROR = (
     "resplock is running in protected mode: no password is set, so only local connections are accepted. "
     "Set a password with --requirepass or, if every host that can reach this port is trusted, start the "
     "server with --no-protected-mode."
@@ -79,16 +79,16 @@ class _Activity:
         "partial_since_ms",
         "unauthenticated_since_ms",
         "unread_since_ms",
-        "unsent",
+        "unsent_bytes",
     )
 
-    def __init__(self, stamp_ms: int) -> None:
+    def __init__(self, timestamp_ms: int) -> None:
         self.commands_run = 0
-        self.idle_since_ms = stamp_ms
+        self.idle_since_ms = timestamp_ms
         self.partial_since_ms = 0
         self.unauthenticated_since_ms = 0
         self.unread_since_ms = 0
-        self.unsent = 0
+        self.unsent_bytes = 0
 
 
 class Clients:
@@ -98,21 +98,21 @@ class Clients:
         self.settings = settings
         self.pubsub = PubSub()
         self.traffic = Traffic()
-        self.errors = ErrorCounts(partial(explain, engine))
+        self.errors = ErrorCounts(partial(explain_script_error, engine))
         self.tls_address: Callable[[str], str] = str
         """Maps a node's client address to its TLS address. Set by the server."""
         self.tls_encoders = {
             protocol: {**encoders, Moved: self._moved_for_tls(encoders[Moved])}
             for protocol, encoders in self.errors.encoders.items()
         }
-        self.received = 0
-        self.refused = 0
-        self._commands_of_closed = 0
+        self.connections_received = 0
+        self.connections_rejected = 0
+        self._closed_command_count = 0
         """The number of commands run by closed connections, minus the total at the last CONFIG RESETSTAT."""
         self._engine = engine
-        self.logins = Logins(lambda: engine.node.table.users, settings.requirepass)
-        self.starting = Starting(engine.node, self.logins, self._users_became_known)
-        self.dispatcher = Dispatcher(engine, self.pubsub, self.starting, self.note_denial)
+        self.auth = Authenticator(lambda: engine.node.table.users, settings.requirepass)
+        self.startup_gate = StartupGate(engine.node, self.auth, self._on_users_known)
+        self.dispatcher = Dispatcher(engine, self.pubsub, self.startup_gate, self.record_denial)
         self.maxclients = settings.maxclients
         """The effective limit: the setting, capped by the file descriptor limit. See `start`."""
         self.timeout_s = settings.timeout
@@ -124,25 +124,25 @@ class Clients:
         self._count_by_user: Counter[bytes] = Counter()
         """The number of connections per user name. Has no zero entries."""
         self._loop = asyncio.get_running_loop()
-        self._sweeping: asyncio.TimerHandle | None = None
+        self._sweep_timer: asyncio.TimerHandle | None = None
         self._to_sweep: list[Connection] = []
-        self._swept_ms = 0
-        self._part = 1
-        self._held = 0
+        self._last_sweep_ms = 0
+        self._slice_size = 1
+        self._swept_bytes = 0
         self._serial = 0
         self._first_id = _first_id(engine.node)
         self._failed_logins = RateLimit(limits.FAILED_LOGINS_LOGGED_PER_S)
-        self._charged = 0
-        self._warnings = RepeatedWarnings()
-        self._all_left: asyncio.Future[None] | None = None
+        self._charged_bytes = 0
+        self._warnings = ThrottledWarnings()
+        self._drained: asyncio.Future[None] | None = None
         self.call_soon: Callable[[Callable[[], None]], object] = self._loop.call_soon
         self.call_later: Callable[[float, Callable[[], None]], asyncio.TimerHandle]
         self.call_later = self._loop.call_later
         self.turn_budget = TurnBudget(self.call_soon)
         self.monitors = Monitors(self._node_mode_changed, self._loop.call_soon)
         self.pause = Pause(self._loop, self._node_mode_changed)
-        self.lock_events = LockEvents(self.pubsub, self._keep_events, self.call_soon)
-        self.promises = Promises(self.lock_events)
+        self.lock_events = LockEvents(self.pubsub, self._set_event_collection, self.call_soon)
+        self.liveness = LivenessWatches(self.lock_events)
 
     def __len__(self) -> int:
         return len(self._connections)
@@ -150,19 +150,19 @@ class Clients:
     def __iter__(self) -> Iterator[Connection]:
         return iter(list(self._connections.values()))
 
-    def _users_became_known(self) -> None:
+    def _on_users_known(self) -> None:
         """Resume delayed commands. Clients that have not authenticated may now need a password."""
         for connection in self:
             if not connection.was_authenticated:
-                connection.authenticated = self.logins.is_open
-                connection.parser.authenticated = self.logins.is_open
+                connection.authenticated = self.auth.allows_anonymous
+                connection.parser.authenticated = self.auth.allows_anonymous
         self._node_mode_changed()
 
-    def _keep_events(self, keep: bool) -> None:
+    def _set_event_collection(self, enabled: bool) -> None:
         """Turn the node's collection of applied events on or off."""
         node = self._engine.node
-        node.keeps_events = keep
-        if not keep:
+        node.keeps_events = enabled
+        if not enabled:
             node.take_events()  # later subscribers must not get old events
 
     @property
@@ -173,12 +173,12 @@ class Clients:
     @property
     def commands_run(self) -> int:
         """The number of commands run by all connections since startup or CONFIG RESETSTAT."""
-        return self._commands_of_closed + sum(
+        return self._closed_command_count + sum(
             connection.commands_run for connection in self._connections.values()
         )
 
     @property
-    def room(self) -> int:
+    def free_capacity(self) -> int:
         """The number of clients that may still connect."""
         return max(self.maxclients - len(self._connections), 0)
 
@@ -196,41 +196,41 @@ class Clients:
         A client that has already disconnected, such as a health check that ends with a TCP reset, has no peer
         address. Protected mode rejects it because it may be remote, but logs no warning.
         """
-        self.received += 1
+        self.connections_received += 1
         found = transport.get_extra_info("peername")
         peer = found or ("", 0)
         local = transport.get_extra_info("sockname") or ("", 0)
         connection.address = join_host(*peer[:2])
         connection.local_address = join_host(*local[:2])
         if len(self._connections) >= self.maxclients:
-            self.refused += 1
+            self.connections_rejected += 1
             self.warn("client rejected: maxclients reached", connection)
             return ErrorValue("ERR", "max number of clients reached")
         if (
             self.settings.protected_mode
-            and self.logins.is_open
-            and not _is_on_this_machine(peer[0], local[0])
+            and self.auth.allows_anonymous
+            and not _is_local_client(peer[0], local[0])
         ):
             if found is None:
-                return _CLOSED_ALREADY
-            self.refused += 1
+                return _ALREADY_CLOSED
+            self.connections_rejected += 1
             self.warn("client rejected: protected mode allows only local connections", connection)
-            return ErrorValue("DENIED", _DENIED)
+            return ErrorValue("DENIED", _PROTECTED_MODE_ERROR)
         if (connected := transport.get_extra_info("socket")) is not None:
-            keep_alive(connected, self.keepalive_s)
+            enable_keepalive(connected, self.keepalive_s)
         connection.attachment.serial = self.new_serial()
         connection.id = self._first_id + connection.attachment.serial
         connection.created_ms = now_ms()
-        connection.authenticated = connection.parser.authenticated = self.logins.is_open
+        connection.authenticated = connection.parser.authenticated = self.auth.allows_anonymous
         if self.settings.tls_auth_clients_user == "cn":
-            self._log_in_by_certificate(connection, transport)
+            self._authenticate_by_certificate(connection, transport)
         self._connections[connection.id] = connection
         self._activity[connection.id] = _Activity(connection.created_ms)
         self._count(connection.user_name, 1)
         self.traffic.add(connection)
         connection.node_mode_changed()
-        if self._all_left is not None:  # accepted just as shutdown started
-            connection.leave()
+        if self._drained is not None:  # accepted just as shutdown started
+            connection.shut_down()
         return None
 
     def new_serial(self) -> int:
@@ -238,34 +238,34 @@ class Clients:
         self._serial += 1
         return self._serial
 
-    async def leave(self, patience_s: float) -> None:
+    async def drain(self, timeout_s: float) -> None:
         """Drain all connections for a shutdown: close each one once its outstanding commands have replies.
 
-        Call this while the node can still reach the leader. Waits at most `patience_s` seconds.
+        Call this while the node can still reach the leader. Waits at most `timeout_s` seconds.
         """
-        self._all_left = self._loop.create_future()
+        self._drained = self._loop.create_future()
         for connection in self:
-            connection.leave()
+            connection.shut_down()
         if self._connections:
-            await asyncio.wait([self._all_left], timeout=patience_s)
+            await asyncio.wait([self._drained], timeout=timeout_s)
 
     def remove(self, connection: Connection) -> None:
         """Remove a closed connection."""
         if self._connections.pop(connection.id, None) is not None:
             del self._activity[connection.id]
             self._count(connection.user_name, -1)
-            self._commands_of_closed += connection.commands_run
+            self._closed_command_count += connection.commands_run
             self.pubsub.remove(connection)
             self.lock_events.remove(connection)
             self.monitors.remove(connection)
-            self.promises.end(connection)
-            if not self._connections and self._all_left is not None and not self._all_left.done():
-                self._all_left.set_result(None)
+            self.liveness.unregister(connection)
+            if not self._connections and self._drained is not None and not self._drained.done():
+                self._drained.set_result(None)
 
-    def user_changed(self, connection: Connection, former: bytes) -> None:
-        """Move a connection from the count of the user named `former` to the count of its current user."""
+    def user_changed(self, connection: Connection, previous: bytes) -> None:
+        """Move a connection from the count of the user named `previous` to the count of its current user."""
         if connection.id in self._connections:
-            self._count(former, -1)
+            self._count(previous, -1)
             self._count(connection.user_name, 1)
 
     def _count(self, user: bytes, change: int) -> None:
@@ -284,33 +284,37 @@ class Clients:
 
     # --- commands --------------------------------------------------------------------------------
 
-    def log_in(self, connection: Connection, user: bytes, password: bytes) -> None:
+    def authenticate(self, connection: Connection, user: bytes, password: bytes) -> None:
         """Authenticate a client. Raises WRONGPASS, and BUSY if the user has too many connections."""
         try:
-            access = self.logins.log_in(user, password)
+            access = self.auth.authenticate(user, password)
         except CommandError:
             self.warn("authentication failed: invalid username or password", connection)
-            self.note_denial(connection, "auth", b"AUTH", user)
-            if self._failed_logins.take(now_ms()):
+            self.record_denial(connection, "auth", b"AUTH", user)
+            if self._failed_logins.try_acquire(now_ms()):
                 record_failed_login(connection, user)
             raise
-        if access.user.bounds.connections:
+        if access.user.quotas.connections:
             others = self._count_by_user[user] - (connection.user_name == user)
-            check_connections(access.user, others)
+            check_connection_limit(access.user, others)
         connection.authenticate(access)
 
-    def _log_in_by_certificate(self, connection: Connection, transport: asyncio.Transport) -> None:
+    def _authenticate_by_certificate(
+        self, connection: Connection, transport: asyncio.Transport
+    ) -> None:
         """Authenticate a client as the user in its certificate's CN, if that user exists and is enabled."""
         name = common_name(transport.get_extra_info("peercert") or {})
-        user = self.logins.get(name.encode())
-        if user is not None and user.is_on:
-            connection.authenticate(self.logins.access(user))
+        user = self.auth.get(name.encode())
+        if user is not None and user.is_enabled:
+            connection.authenticate(self.auth.access(user))
 
-    def note_denial(self, connection: Connection, reason: str, subject: bytes, user: bytes) -> None:
+    def record_denial(
+        self, connection: Connection, reason: str, subject: bytes, user: bytes
+    ) -> None:
         """Record a denial in ACL LOG."""
         context = "toplevel" if connection.transaction is None else "multi"
         line = client_line(self, connection).rstrip()
-        self.logins.denials.add(reason, context, subject, user, line, unix_ms())
+        self.auth.acl_log.add(reason, context, subject, user, line, unix_ms())
 
     # --- the sweep -------------------------------------------------------------------------------
 
@@ -319,31 +323,31 @@ class Clients:
 
         `maxclients` is lowered if the system allows fewer file descriptors than the setting needs.
         """
-        self.maxclients = self.possible(self.settings.maxclients)
+        self.maxclients = self.cap_maxclients(self.settings.maxclients)
         if self.maxclients < self.settings.maxclients:
             logger.warning(
                 "maxclients was reduced because the open file limit (ulimit -n) is too low",
                 wanted=self.settings.maxclients,
                 maxclients=self.maxclients,
             )
-        self._swept_ms = now_ms()
-        self._sweeping = self._loop.call_later(_SWEEP_EVERY_S / _SWEEP_PARTS, self._sweep)
+        self._last_sweep_ms = now_ms()
+        self._sweep_timer = self._loop.call_later(_SWEEP_INTERVAL_S / _SWEEP_SLICES, self._sweep)
 
-    def possible(self, wanted: int) -> int:
+    def cap_maxclients(self, requested: int) -> int:
         """Return `wanted`, capped at the number of clients that the file descriptor limit allows."""
-        return min(wanted, _descriptors(wanted))
+        return min(requested, _connection_capacity(requested))
 
     def reset_statistics(self) -> None:
         """Set the counters to 0, for CONFIG RESETSTAT."""
-        self.received = self.refused = 0
+        self.connections_received = self.connections_rejected = 0
         self.errors.reset()
         self.traffic.reset()
-        self._commands_of_closed -= self.commands_run
+        self._closed_command_count -= self.commands_run
 
     def stop(self) -> None:
         """Close every connection once its remaining replies are sent."""
-        if self._sweeping is not None:
-            self._sweeping.cancel()
+        if self._sweep_timer is not None:
+            self._sweep_timer.cancel()
         self.pause.cancel_timer()
         for connection in self:
             connection.close()
@@ -357,29 +361,31 @@ class Clients:
 
     def _sweep(self) -> None:
         """Check the next slice of connections, starting a new sweep if the last one is complete."""
-        stamp_ms = now_ms()
-        if stamp_ms - self._swept_ms >= limits.NODE_GONE_MS:
+        timestamp_ms = now_ms()
+        if timestamp_ms - self._last_sweep_ms >= limits.NODE_GONE_MS:
             self._close_after_stall()
-        self._swept_ms = stamp_ms
+        self._last_sweep_ms = timestamp_ms
         if not self._to_sweep:
-            self._begin_sweep(stamp_ms)
-        part = self._to_sweep[-self._part :]
-        del self._to_sweep[-self._part :]
-        for connection in part:
+            self._start_sweep(timestamp_ms)
+        batch = self._to_sweep[-self._slice_size :]
+        del self._to_sweep[-self._slice_size :]
+        for connection in batch:
             activity = self._activity.get(connection.id)
             if activity is None:
                 continue  # closed since the sweep began
-            overdue = self._overdue(connection, activity, stamp_ms)
-            if overdue:
-                self.close(connection, overdue)
+            reason = self._close_reason(connection, activity, timestamp_ms)
+            if reason:
+                self.close(connection, reason)
             else:
-                self._held += connection.parser.buffered + activity.unsent
-                self._held += bytes_for_exec(connection.transaction, connection.watched_keys)
-                self._held += self.pubsub.of(connection).bytes + self.lock_events.followed_bytes(
-                    connection
+                self._swept_bytes += connection.parser.buffered + activity.unsent_bytes
+                self._swept_bytes += transaction_bytes(
+                    connection.transaction, connection.watched_keys
                 )
-        parts = _SWEEP_PARTS if len(self._connections) > _PART_MIN else 1
-        self._sweeping = self._loop.call_later(_SWEEP_EVERY_S / parts, self._sweep)
+                self._swept_bytes += self.pubsub.of(
+                    connection
+                ).bytes + self.lock_events.watched_bytes(connection)
+        slices = _SWEEP_SLICES if len(self._connections) > _SLICE_SIZE_MIN else 1
+        self._sweep_timer = self._loop.call_later(_SWEEP_INTERVAL_S / slices, self._sweep)
 
     def _close_after_stall(self) -> None:
         """Close clients with ONCLOSE holds, which the leader may have ended while this process was
@@ -392,73 +398,75 @@ class Clients:
                     connection, "this node was stalled, so ONCLOSE locks may have been released"
                 )
 
-    def _begin_sweep(self, stamp_ms: int) -> None:
+    def _start_sweep(self, timestamp_ms: int) -> None:
         """Enforce the memory limit with the last sweep's total, and list the connections to sweep next."""
-        if self._held > limits.CLIENTS_BYTES_MAX:
-            self._free_memory()
-        self._held = 0
+        if self._swept_bytes > limits.CLIENTS_BYTES_MAX:
+            self._evict_clients()
+        self._swept_bytes = 0
         self._warnings.sweep()
         self._to_sweep = list(self._connections.values())
-        self._part = max(len(self._to_sweep) // _SWEEP_PARTS + 1, _PART_MIN)
+        self._slice_size = max(len(self._to_sweep) // _SWEEP_SLICES + 1, _SLICE_SIZE_MIN)
 
-    def _overdue(self, connection: Connection, activity: _Activity, stamp_ms: int) -> str:
+    def _close_reason(self, connection: Connection, activity: _Activity, timestamp_ms: int) -> str:
         """Return the reason to close a connection, for the log, or an empty string if there is none."""
-        if self._authenticates_too_late(connection, activity, stamp_ms):
+        if self._auth_timed_out(connection, activity, timestamp_ms):
             return "authentication timeout"
-        if self._reads_too_slowly(connection, activity, stamp_ms):
+        if self._reads_too_slowly(connection, activity, timestamp_ms):
             return "too many unread replies"
-        if self._engine.node.is_cut_off:
+        if self._engine.node.is_partitioned:
             if connection.attachment.holds_on_close:
                 return "no leader, so ONCLOSE locks may have been released"
-            if connection.blocked and connection.attachment.waits_for_ever:
+            if connection.blocked and connection.attachment.waits_forever:
                 return "no leader, so a blocking command without a timeout may never complete"
         if connection.commands_run != activity.commands_run or not connection.idle:
             activity.commands_run = connection.commands_run
-            activity.idle_since_ms = stamp_ms
+            activity.idle_since_ms = timestamp_ms
             activity.partial_since_ms = 0
             return ""
         if not connection.parser.partial:
             activity.partial_since_ms = 0
         elif not activity.partial_since_ms:
-            activity.partial_since_ms = stamp_ms
-        elif stamp_ms - activity.partial_since_ms > limits.PARTIAL_COMMAND_MS_MAX:
+            activity.partial_since_ms = timestamp_ms
+        elif timestamp_ms - activity.partial_since_ms > limits.PARTIAL_COMMAND_MS_MAX:
             return "timed out waiting for the rest of a command"
-        if self.promises.is_broken(connection, stamp_ms - activity.idle_since_ms):
+        if self.liveness.has_timed_out(connection, timestamp_ms - activity.idle_since_ms):
             return "CLIENT ALIVE timeout"
         timeout_ms = self.timeout_s * 1000
         if (
             timeout_ms
             and not connection.subscriptions
             and connection not in self.monitors
-            and not self.lock_events.followed_owners(connection)
-            and stamp_ms - activity.idle_since_ms > timeout_ms
+            and not self.lock_events.watched_owners(connection)
+            and timestamp_ms - activity.idle_since_ms > timeout_ms
         ):
             return "idle timeout"
         return ""
 
-    def _authenticates_too_late(
-        self, connection: Connection, activity: _Activity, stamp_ms: int
+    def _auth_timed_out(
+        self, connection: Connection, activity: _Activity, timestamp_ms: int
     ) -> bool:
         """Return whether a client failed to authenticate in time. The timer starts with its first input."""
         if connection.authenticated or connection.was_authenticated:
             return False
         if not activity.unauthenticated_since_ms:
             if connection.commands_run or connection.parser.partial:
-                activity.unauthenticated_since_ms = stamp_ms
+                activity.unauthenticated_since_ms = timestamp_ms
             return False
-        return stamp_ms - activity.unauthenticated_since_ms > limits.UNAUTHENTICATED_MS_MAX
+        return timestamp_ms - activity.unauthenticated_since_ms > limits.UNAUTHENTICATED_MS_MAX
 
-    def _reads_too_slowly(self, connection: Connection, activity: _Activity, stamp_ms: int) -> bool:
+    def _reads_too_slowly(
+        self, connection: Connection, activity: _Activity, timestamp_ms: int
+    ) -> bool:
         """Return whether a client's unsent replies have been over the limit, without shrinking, for too
         long."""
-        unsent, before = connection.unsent, activity.unsent
-        activity.unsent = unsent
-        if unsent <= (0 if connection.is_ending else limits.OUTPUT_BUFFER_BYTES_MAX):
+        unsent, before = connection.unsent_bytes, activity.unsent_bytes
+        activity.unsent_bytes = unsent
+        if unsent <= (0 if connection.is_closing else limits.OUTPUT_BUFFER_BYTES_MAX):
             activity.unread_since_ms = 0
         elif not activity.unread_since_ms or unsent < before:
-            activity.unread_since_ms = stamp_ms
+            activity.unread_since_ms = timestamp_ms
         else:
-            return stamp_ms - activity.unread_since_ms > limits.UNREAD_MS_MAX
+            return timestamp_ms - activity.unread_since_ms > limits.UNREAD_MS_MAX
         return False
 
     # --- memory ----------------------------------------------------------------------------------
@@ -466,18 +474,20 @@ class Clients:
     def charge_memory(self, size: int) -> None:
         """Account for `size` newly buffered bytes, and check the memory limit once enough have
         accumulated."""
-        self._charged += size
-        if self._charged >= _CHARGED_BYTES_MAX:
-            self._free_memory()
+        self._charged_bytes += size
+        if self._charged_bytes >= _CHARGED_BYTES_MAX:
+            self._evict_clients()
 
-    def _free_memory(self) -> None:
+    def _evict_clients(self) -> None:
         """If client memory exceeds CLIENTS_BYTES_MAX, disconnect the largest consumers down to half of it."""
-        self._charged = 0
-        held = [(connection.memory, connection.id) for connection in self._connections.values()]
-        total = sum(size for size, _ in held)
+        self._charged_bytes = 0
+        sizes = [
+            (connection.memory_bytes, connection.id) for connection in self._connections.values()
+        ]
+        total = sum(size for size, _ in sizes)
         if total <= limits.CLIENTS_BYTES_MAX:
             return
-        for size, client_id in sorted(held, reverse=True):
+        for size, client_id in sorted(sizes, reverse=True):
             self.close(
                 self._connections[client_id],
                 "client memory limit exceeded, evicting the largest consumer",
@@ -498,12 +508,12 @@ class Clients:
 
         `kind` must come from a small fixed set of messages, and must not contain client input.
         """
-        self._warnings.warn(kind, **connection.describe())
+        self._warnings.warn(kind, **connection.log_fields())
 
-    def note_loss(self, connection: Connection, error: Exception | None) -> None:
+    def log_connection_loss(self, connection: Connection, error: Exception | None) -> None:
         """Log a connection loss that was caused by a TLS error. Ordinary socket errors are not logged."""
         if isinstance(error, ssl.SSLError):
-            client = connection.describe() | {"error": explain_tls(error)}
+            client = connection.log_fields() | {"error": explain_tls(error)}
             self._warnings.warn("client closed: TLS error", **client)
 
     def handshake_failed(self, layer: TlsLayer, reason: str) -> None:
@@ -521,10 +531,10 @@ def _first_id(node: Node) -> int:
     return 0 if node.core.is_sole_voter else node.incarnation % (1 << 20) << 32
 
 
-def _descriptors(wanted: int) -> int:
+def _connection_capacity(requested: int) -> int:
     """Return how many connections this process can open, after trying to raise RLIMIT_NOFILE for `wanted`."""
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
-    needed = wanted + limits.DESCRIPTORS_RESERVED
+    needed = requested + limits.DESCRIPTORS_RESERVED
     if soft != resource.RLIM_INFINITY and soft < needed:
         raised = needed if hard == resource.RLIM_INFINITY else min(needed, hard)
         try:
@@ -533,11 +543,11 @@ def _descriptors(wanted: int) -> int:
         except (OSError, ValueError):
             pass  # some systems enforce a lower maximum
     if soft == resource.RLIM_INFINITY:
-        return wanted
+        return requested
     return max(soft - limits.DESCRIPTORS_RESERVED, 1)
 
 
-def _is_on_this_machine(host: str, local: str) -> bool:
+def _is_local_client(host: str, local: str) -> bool:
     """Return whether a client is on this machine: it connects from a loopback address, or from the same
     address as it connects to."""
     return bool(host and host == local) or is_loopback(host)

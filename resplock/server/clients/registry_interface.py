@@ -12,13 +12,13 @@ from typing import Protocol, TypeVar
 
 from resplock.resp.replies import Encoders
 from resplock.resp.values import ErrorValue
+from resplock.server.clients.auth import Authenticator
+from resplock.server.clients.liveness import LivenessWatches
 from resplock.server.clients.lock_events import LockEvents
-from resplock.server.clients.logins import Logins
 from resplock.server.clients.monitors import Monitors
 from resplock.server.clients.pause import Pause
-from resplock.server.clients.promises import Promises
 from resplock.server.clients.pubsub import PubSub
-from resplock.server.clients.starting import Starting
+from resplock.server.clients.startup_gate import StartupGate
 from resplock.server.clients.traffic import Traffic
 from resplock.server.clients.turn_budget import TurnBudget
 from resplock.server.reporting.error_counts import ErrorCounts
@@ -31,12 +31,12 @@ class Registry(Protocol[C]):
 
     errors: ErrorCounts
     tls_encoders: dict[int, Encoders]
-    logins: Logins
+    auth: Authenticator
     lock_events: LockEvents
     monitors: Monitors
     pause: Pause
-    promises: Promises
-    starting: Starting
+    liveness: LivenessWatches
+    startup_gate: StartupGate
     pubsub: PubSub
     traffic: Traffic
     turn_budget: TurnBudget
@@ -47,8 +47,8 @@ class Registry(Protocol[C]):
     def new_serial(self) -> int: ...
     def admit(self, connection: C, transport: asyncio.Transport) -> ErrorValue | None: ...
     def remove(self, connection: C) -> None: ...
-    def user_changed(self, connection: C, former: bytes) -> None: ...
-    def note_loss(self, connection: C, error: Exception | None) -> None: ...
+    def user_changed(self, connection: C, previous: bytes) -> None: ...
+    def log_connection_loss(self, connection: C, error: Exception | None) -> None: ...
     def charge_memory(self, size: int) -> None: ...
     def warn(self, kind: str, connection: C) -> None: ...
     def close(self, connection: C, reason: str) -> None: ...

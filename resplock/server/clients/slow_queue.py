@@ -16,7 +16,7 @@ from resplock.node.backlog import RULES_CHANGED
 from resplock.operations import KeepAlive, Query, Result
 from resplock.server.clients.connection import Connection
 from resplock.server.engine import Engine
-from resplock.state.redis.transactions import steps_of
+from resplock.state.redis.transactions import step_cost
 
 
 class SlowQueue:
@@ -28,7 +28,7 @@ class SlowQueue:
     def __init__(self, engine: Engine) -> None:
         self._engine = engine
         self._waiting: deque[_SlowCommand] = deque()
-        self._steps = 0
+        self._inflight_steps = 0
 
     def add(
         self,
@@ -38,30 +38,30 @@ class SlowQueue:
     ) -> None:
         """Queue a command. It runs only if `is_allowed` still returns True when it is dequeued.
 
-        The caller must already have called `Connection.await_delivery`.
+        The caller must already have called `Connection.mark_outstanding`.
         """
         self._waiting.append(_SlowCommand(self, connection, command, is_allowed))
         self.run_next()
 
     def run_next(self) -> None:
         """Start queued commands until the step limit is reached, dropping those of closed connections."""
-        while self._waiting and self._steps < limits.SLOW_STEPS_TOGETHER:
+        while self._waiting and self._inflight_steps < limits.SLOW_STEPS_INFLIGHT_MAX:
             slow = self._waiting.popleft()
             if slow.connection.is_closed:
                 continue
             if not slow.is_allowed():
                 slow.connection.deliver([RULES_CHANGED])
                 continue
-            slow.steps = steps_of(self._engine.node.table, slow.command)
-            self._steps += slow.steps
+            slow.steps = step_cost(self._engine.node.table, slow.command)
+            self._inflight_steps += slow.steps
             if isinstance(slow.command, KeepAlive):
                 self._engine.submit(slow, [slow.command])
             else:
-                self._engine.ask(slow, slow.command)
+                self._engine.submit_query(slow, slow.command)
 
     def finish(self, slow: _SlowCommand) -> None:
         """Subtract a completed command's steps from the in-flight total."""
-        self._steps -= slow.steps
+        self._inflight_steps -= slow.steps
         slow.steps = 0
 
 

@@ -14,7 +14,7 @@ from typing import Any, Protocol
 _TCP_INFO: int | None = getattr(socket, "TCP_INFO", None)
 """The socket option that reports the byte counters. Linux only."""
 _TOTALS = struct.Struct("QQ")
-_TOTALS_AT = 120
+_TOTALS_OFFSET = 120
 """The offset of tcpi_bytes_acked and tcpi_bytes_received in `struct tcp_info` (linux/tcp.h)."""
 SOCKETS_MAX = 1_000
 """The maximum number of sockets per poll, which takes a few milliseconds. Later polls cover the rest."""
@@ -27,50 +27,50 @@ class HasSocket(Hashable, Protocol):
     def socket(self) -> Any: ...
 
 
-def transferred(client: Any) -> tuple[int, int]:
+def socket_byte_counts(client: Any) -> tuple[int, int]:
     """Return how many bytes a socket has sent and received; zeros if unknown."""
     if client is None or _TCP_INFO is None:
         return 0, 0
-    info = client.getsockopt(socket.IPPROTO_TCP, _TCP_INFO, _TOTALS_AT + _TOTALS.size)
-    sent, received = _TOTALS.unpack_from(info, _TOTALS_AT)
+    info = client.getsockopt(socket.IPPROTO_TCP, _TCP_INFO, _TOTALS_OFFSET + _TOTALS.size)
+    sent, received = _TOTALS.unpack_from(info, _TOTALS_OFFSET)
     return sent, received
 
 
 class Traffic:
     """The byte totals of all clients since startup or `reset`."""
 
-    is_counted = _TCP_INFO is not None
+    is_supported = _TCP_INFO is not None
     """Whether this platform provides the counters."""
 
     def __init__(self) -> None:
         self.sent = 0
         self.received = 0
-        self._seen: dict[HasSocket, tuple[int, int]] = {}
+        self._last_counts: dict[HasSocket, tuple[int, int]] = {}
         """The last known totals of each open connection, least recently polled first."""
 
     def add(self, connection: HasSocket) -> None:
         """Start tracking a new connection."""
-        self._seen[connection] = (0, 0)
+        self._last_counts[connection] = (0, 0)
 
     def remove(self, connection: HasSocket) -> None:
         """Add the final byte counts of a connection whose socket is about to close, and stop tracking it."""
-        if connection in self._seen:
-            self._look_at(connection)
-            del self._seen[connection]
+        if connection in self._last_counts:
+            self._poll_connection(connection)
+            del self._last_counts[connection]
 
-    def look(self) -> None:
+    def poll(self) -> None:
         """Poll up to SOCKETS_MAX sockets, and update the totals."""
-        for connection in list(islice(self._seen, SOCKETS_MAX)):
-            self._look_at(connection)
+        for connection in list(islice(self._last_counts, SOCKETS_MAX)):
+            self._poll_connection(connection)
 
     def reset(self) -> None:
         """Reset the totals to 0."""
-        self.look()
+        self.poll()
         self.sent = self.received = 0
 
-    def _look_at(self, connection: HasSocket) -> None:
-        before = self._seen.pop(connection)
-        now = transferred(connection.socket)
-        self._seen[connection] = now = (max(now[0], before[0]), max(now[1], before[1]))
+    def _poll_connection(self, connection: HasSocket) -> None:
+        before = self._last_counts.pop(connection)
+        now = socket_byte_counts(connection.socket)
+        self._last_counts[connection] = now = (max(now[0], before[0]), max(now[1], before[1]))
         self.sent += now[0] - before[0]
         self.received += now[1] - before[1]

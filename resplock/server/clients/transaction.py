@@ -21,18 +21,18 @@ from resplock.operations import (
     Acquire,
     AcquireAll,
     Answer,
-    Look,
+    LoggedQuery,
     Operation,
     Query,
-    Scripted,
+    ScriptReply,
 )
-from resplock.resp.commands import Bound, Call, Command, Route
+from resplock.resp.commands import BoundCommand, Command, LocalCall, Route
 from resplock.resp.replies import ENCODERS, encode, encode_error
 from resplock.server.clients.access import Access
 from resplock.server.clients.output import Output
 from resplock.types import LockName
 
-_QUEUED_CALLS = frozenset(
+_QUEUEABLE_LOCAL_COMMANDS = frozenset(
     {
         *("PING", "ECHO", "SELECT", "HELLO", "AUTH", "UNWATCH"),
         *("CLIENT GETNAME", "CLIENT ID", "CLIENT INFO", "CLIENT LIST", "CLIENT NO-EVICT"),
@@ -45,12 +45,12 @@ _QUEUED_CALLS = frozenset(
 """The local commands that may be queued, because each produces exactly one immediate reply."""
 
 _NOT_ALLOWED = "Command not allowed inside a transaction"
-_NO_WAITING = (
+_WAIT_NOT_ALLOWED = (
     "a transaction cannot wait: WAIT and LOCK.ENQUEUE are not allowed between MULTI and EXEC"
 )
 
 
-def bytes_for_exec(transaction: Transaction | None, watched: Iterable[LockName]) -> int:
+def transaction_bytes(transaction: Transaction | None, watched: Iterable[LockName]) -> int:
     """Return the approximate number of bytes kept for EXEC: queued commands and watched keys."""
     queued = 0 if transaction is None else transaction.bytes
     return queued + sum(map(len, watched))
@@ -59,7 +59,16 @@ def bytes_for_exec(transaction: Transaction | None, watched: Iterable[LockName])
 class Transaction:
     """The commands that a client has queued since MULTI, in order."""
 
-    __slots__ = ("_db", "_items", "_node", "_slow", "access", "asked", "bytes", "is_broken")
+    __slots__ = (
+        "_db",
+        "_items",
+        "_node",
+        "_slow_count",
+        "access",
+        "bytes",
+        "commands",
+        "has_failed",
+    )
 
     def __init__(self, db: int, access: Access, node: Node) -> None:
         """db: the database that is selected at MULTI."""
@@ -67,13 +76,13 @@ class Transaction:
         self.access = access
         """The permissions of the client's user."""
         self._node = node
-        self._items: list[Bound | CommandError] = []
-        self.asked: list[list[bytes]] = []
+        self._items: list[BoundCommand | CommandError] = []
+        self.commands: list[list[bytes]] = []
         """The arguments of the queued commands, for checking them again when permissions change."""
-        self._slow = 0
+        self._slow_count = 0
         self.bytes = 0
         """The approximate memory used by the queued commands."""
-        self.is_broken = False
+        self.has_failed = False
         """Whether a command was rejected, in which case EXEC aborts."""
 
     def __len__(self) -> int:
@@ -86,31 +95,31 @@ class Transaction:
         except CommandError:
             self.fail()
             raise
-        if not self.is_broken:
+        if not self.has_failed:
             self._items.append(bound)
-            self.asked.append(argv)
+            self.commands.append(argv)
 
     def fail(self) -> None:
         """Mark the transaction as failed, and drop its queued commands."""
-        self.is_broken = True
+        self.has_failed = True
         self._items.clear()
-        self.asked.clear()
+        self.commands.clear()
         self.bytes = 0
 
-    def _admit(self, command: Command, argv: list[bytes]) -> Bound | CommandError:
-        if not command.has_arity(argv):
+    def _admit(self, command: Command, argv: list[bytes]) -> BoundCommand | CommandError:
+        if not command.matches_arity(argv):
             raise command.wrong_arity()
-        if command.route is Route.LOCAL and command.name not in _QUEUED_CALLS:
+        if command.route is Route.LOCAL and command.name not in _QUEUEABLE_LOCAL_COMMANDS:
             raise CommandError(_NOT_ALLOWED)
         bound = self._bind(command, argv)
-        if _may_queue(bound):
-            raise CommandError(_NO_WAITING)
+        if _may_enqueue(bound):
+            raise CommandError(_WAIT_NOT_ALLOWED)
         self._charge(command, argv)
-        if isinstance(bound, Call) and command.name == "SELECT":
+        if isinstance(bound, LocalCall) and command.name == "SELECT":
             self._db = bound.values["index"]
         return bound
 
-    def _bind(self, command: Command, argv: list[bytes]) -> Bound | CommandError:
+    def _bind(self, command: Command, argv: list[bytes]) -> BoundCommand | CommandError:
         try:
             return self.access.admit(command.bind(argv, self._db), self._node)
         except CommandError as error:
@@ -122,8 +131,8 @@ class Transaction:
             raise CommandError(
                 f"a transaction is limited to {limits.TRANSACTION_COMMANDS_MAX} commands"
             )
-        self._slow += not command.is_batchable
-        if self._slow > limits.TRANSACTION_SLOW_MAX:
+        self._slow_count += not command.is_batchable
+        if self._slow_count > limits.TRANSACTION_SLOW_MAX:
             raise CommandError(
                 f"a transaction is limited to {limits.TRANSACTION_SLOW_MAX} expensive commands such as "
                 f"{command.name}"
@@ -136,15 +145,15 @@ class Transaction:
             )
 
     def steps(self) -> Iterator[Operation]:
-        """Yield the operations for the log, including each query wrapped in a `Look`."""
+        """Yield the operations for the log, including each query wrapped in a `LoggedQuery`."""
         for item in self._items:
             if isinstance(item, Query):
-                yield Look(item)
-            elif not isinstance(item, Call | CommandError):
-                yield self.access.name_user(item)
+                yield LoggedQuery(item)
+            elif not isinstance(item, LocalCall | CommandError):
+                yield self.access.with_user(item)
 
     def replies(
-        self, results: Sequence[Answer], output: Output, answer_locally: Callable[[Call], Any]
+        self, results: Sequence[Answer], output: Output, handle_local: Callable[[LocalCall], Any]
     ) -> bytes:
         """Return EXEC's reply, running each local command at its position in the transaction.
 
@@ -152,32 +161,32 @@ class Transaction:
         answer_locally: runs a local command and returns its reply value.
         """
         parts = [b"*%d\r\n" % len(self._items)]
-        left = iter(results)
+        remaining = iter(results)
         for item in self._items:
             if isinstance(item, CommandError):
                 parts.append(encode_error(item))
-            elif isinstance(item, Call):
-                parts.append(_reply_to(item, output, answer_locally))
+            elif isinstance(item, LocalCall):
+                parts.append(_reply_to(item, output, handle_local))
             else:
-                result = next(left)
+                result = next(remaining)
                 reply = ENCODERS[output.protocol][type(result)](result)
-                if type(result) is Scripted and reply.startswith(b"-"):
+                if type(result) is ScriptReply and reply.startswith(b"-"):
                     reply = output.errors.explain(reply)
                 parts.append(reply)
-            output.errors.note(parts[-1])
+            output.errors.record(parts[-1])
         return b"".join(parts)
 
 
-def _may_queue(bound: Bound | CommandError) -> bool:
+def _may_enqueue(bound: BoundCommand | CommandError) -> bool:
     """Return whether a command may join a lock's queue."""
     if not isinstance(bound, Acquire | AcquireAll) or bound.options is None:
         return False
     return bound.options.wait_ms > 0 or not bound.options.blocking
 
 
-def _reply_to(call: Call, output: Output, answer_locally: Callable[[Call], Any]) -> bytes:
+def _reply_to(call: LocalCall, output: Output, handle_local: Callable[[LocalCall], Any]) -> bytes:
     try:
-        value = answer_locally(call)
+        value = handle_local(call)
     except CommandError as error:
         return encode_error(error)
     return encode(value, output.protocol)

@@ -25,16 +25,16 @@ class TurnBudget:
     def __init__(self, call_soon: Callable[[Callable[[], None]], object]) -> None:
         self._call_soon = call_soon
         self._is_scheduled = False
-        self._ends_s = 0.0  # 0: not checked yet in this turn
+        self._deadline_s = 0.0  # 0: not checked yet in this turn
         self._waiting: deque[Callable[[], None]] = deque()
 
     def is_spent(self) -> bool:
         """Return whether expensive work must wait for a later turn. A turn's first call starts the timer."""
         now_s = monotonic()
-        if not self._ends_s:
-            self._ends_s = now_s + limits.CLIENTS_MS_PER_TURN / 1000
+        if not self._deadline_s:
+            self._deadline_s = now_s + limits.CLIENTS_MS_PER_TURN / 1000
             self._schedule()
-        return now_s >= self._ends_s
+        return now_s >= self._deadline_s
 
     def defer(self, resume: Callable[[], None]) -> None:
         """Call `resume` in the next turn that has budget left for it."""
@@ -44,21 +44,21 @@ class TurnBudget:
     def _schedule(self) -> None:
         if not self._is_scheduled:
             self._is_scheduled = True
-            self._call_soon(self._begin_turn)
+            self._call_soon(self._start_turn)
 
-    def _begin_turn(self) -> None:
+    def _start_turn(self) -> None:
         """Resume deferred clients, at least one, before the sockets are read again."""
         self._is_scheduled = False
-        self._ends_s = inf  # resumed clients must not see a spent budget
-        ends_s = monotonic() + limits.CLIENTS_MS_PER_TURN / 1000
+        self._deadline_s = inf  # resumed clients must not see a spent budget
+        deadline_s = monotonic() + limits.CLIENTS_MS_PER_TURN / 1000
         waiting, self._waiting = self._waiting, deque()
         try:
             while waiting:
                 waiting.popleft()()
-                if monotonic() >= ends_s:
+                if monotonic() >= deadline_s:
                     break
         finally:
-            self._ends_s = 0.0
+            self._deadline_s = 0.0
             if waiting:
                 waiting.extend(self._waiting)
                 self._waiting = waiting

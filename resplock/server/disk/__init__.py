@@ -2,15 +2,14 @@
 
 I/O layer.
 
-    log             a node's durable Raft log
-    records         the format of the log's keys and values in RocksDB
-    rocks           the RocksDB wrapper, with the options and operations that the log needs
-    wal             reads RocksDB's write-ahead log to detect corruption
-    marks           the vote and mark files, which reveal a truncated log
-    recovery        reads and verifies the log at startup
-    snapshot_files  writes and reads snapshot files
-    snapshot_job    takes a snapshot in the background
-    differences     saves the keys that differed when a diverged node was resynced
-    datadir         the data directory: its lock, identity and format
-    files           crash-safe file operations
+    log               a node's durable Raft log
+    records           the format of the log's keys and values in RocksDB
+    rocks             the RocksDB wrapper, with the options and operations that the log needs
+    wal               reads RocksDB's write-ahead log to detect corruption
+    vote_and_mark     the vote and mark files, which reveal a truncated log
+    log_verification  reads and verifies the log at startup
+    snapshot_files    writes and reads snapshot files
+    snapshot_job      takes a snapshot in the background
+    datadir           the data directory: its lock, identity and format
+    files             crash-safe file operations
 """

@@ -7,12 +7,12 @@ I/O layer.
       identity             format, node ID, UUID and (since format 2) feature level; written last, so the
                            directory is complete if this file exists
       cluster  users       (resplock.server.bootstrap)
-      marks  stale         (resplock.server.recollection)
+      marks  stale         (resplock.server.ack_watermarks)
       log/  snapshots/     (resplock.server.disk.log)
-      differences/         (resplock.server.disk.differences)
-      unapplied            (resplock.server.rebuilding)
+      differences/         (resplock.server.recovery.differences)
+      unapplied            (resplock.server.recovery.rebuild)
       promise              (resplock.server.lease_promise)
-      claimed              (resplock.server.claims)
+      claimed              (resplock.server.membership_conflict)
 
 The UUID distinguishes a server from one that was started under the same ID after its data was deleted. A
 directory without an identity is initialized only if nothing in it could be another node's data.
@@ -32,7 +32,7 @@ from pathlib import Path
 import msgspec
 
 from resplock import levels
-from resplock.errors import DirectoryInUse, NewerFormat, StorageError
+from resplock.errors import DirectoryInUse, StorageError, UnsupportedFormat
 from resplock.raft.entries import HardState
 from resplock.server.disk import records, snapshot_files
 from resplock.server.disk.files import (
@@ -42,9 +42,9 @@ from resplock.server.disk.files import (
     sync_directory,
 )
 from resplock.server.disk.log import snapshots_directory
-from resplock.server.disk.marks import DamagedCell, Mark, MarkFile, VoteFile
-from resplock.server.disk.recovery import REJOIN
+from resplock.server.disk.log_verification import REJOIN_ADVICE
 from resplock.server.disk.rocks import Rocks, log_options, new_batch
+from resplock.server.disk.vote_and_mark import CorruptCell, LogEndMark, MarkFile, VoteFile
 from resplock.types import NodeId
 
 FORMAT = 2
@@ -52,7 +52,7 @@ FORMAT = 2
 that a release must support to open the directory. A directory at the first level stays in format 1.
 """
 
-_OURS = frozenset(
+_KNOWN_NAMES = frozenset(
     [
         "lock",
         "identity",
@@ -73,7 +73,7 @@ _OURS = frozenset(
         "unapplied.new",
     ]
 )
-NOT_DATA = frozenset({"lost+found"})
+IGNORED_NAMES = frozenset({"lost+found"})
 """Names that a newly created file system can contain."""
 
 
@@ -127,16 +127,16 @@ class DataDirectory:
         with storage_errors(path, "use it as the data directory"):
             make_directory(path)
             names = set(os.listdir(path))
-        if "identity" not in names and names - _OURS - NOT_DATA:
+        if "identity" not in names and names - _KNOWN_NAMES - IGNORED_NAMES:
             raise StorageError(
-                f"{path}: contains {_some(names - _OURS - NOT_DATA)}, which resplock did not create. "
-                "Give resplock a directory of its own."
+                f"{path}: contains {_format_names(names - _KNOWN_NAMES - IGNORED_NAMES)}, which "
+                "resplock did not create. Give resplock a directory of its own."
             )
-        lock_fd = _take_lock(path)
+        lock_fd = _acquire_lock(path)
         try:
             created = not (path / "identity").exists()
             if created:
-                _make(path, node_id)
+                _initialize(path, node_id)
             identity = _read_identity(path / "identity")
             if identity.node != node_id:
                 raise StorageError(
@@ -158,8 +158,8 @@ class DataDirectory:
         Releases that do not support the level then refuse to open the directory. Raises NewerFormat if this
         release does not support it, or StorageError.
         """
-        if why := levels.why_unknown(level):
-            raise NewerFormat(f"{self.path}: the cluster has {why}.")
+        if reason := levels.unsupported_reason(level):
+            raise UnsupportedFormat(f"{self.path}: the cluster has {reason}.")
         if level > self.level:
             self._write_identity(self.uuid, level)
 
@@ -188,7 +188,7 @@ def locked(path: Path) -> Iterator[None]:
         raise StorageError(
             f"{path}: is not a data directory, because it has no log. Check the path."
         )
-    lock_fd = _take_lock(path)
+    lock_fd = _acquire_lock(path)
     try:
         if (path / "identity").exists():
             _read_identity(path / "identity")  # raises NewerFormat for a later release's file
@@ -210,22 +210,22 @@ def _crc(identity: Identity) -> int:
     return zlib.crc32(msgspec.json.encode(msgspec.structs.replace(identity, crc32=0)))
 
 
-def _make(path: Path, node_id: NodeId) -> None:
+def _initialize(path: Path, node_id: NodeId) -> None:
     """Create a new node's files, with the identity file last. Safe to repeat after a crash."""
     if (path / "cluster").exists():
         raise StorageError(
             f"{path}: belongs to a cluster but has no identity file. Restore the file `identity` from a "
-            f"backup. {REJOIN}"
+            f"backup. {REJOIN_ADVICE}"
         )
     if (path / "log").exists():
-        if not _is_untouched(path):
+        if not _is_pristine(path):
             raise StorageError(
                 f"{path}: has a log but no identity file, so it could belong to any node. Restore the "
-                f"file `identity` from a backup. {REJOIN}"
+                f"file `identity` from a backup. {REJOIN_ADVICE}"
             )
     elif (path / "snapshots").exists() and os.listdir(path / "snapshots"):
         raise StorageError(
-            f"{path}: has snapshots but neither a log nor an identity file. {REJOIN}"
+            f"{path}: has snapshots but neither a log nor an identity file. {REJOIN_ADVICE}"
         )
     else:
         create_log(path)
@@ -255,18 +255,18 @@ def create_log(directory: Path) -> None:
         sync_directory(directory)
 
 
-def _is_untouched(directory: Path) -> bool:
+def _is_pristine(directory: Path) -> bool:
     """Return whether the log in a data directory has never had an entry, a term or a snapshot."""
     log = directory / "log"
     mark, vote = MarkFile(log / "mark"), VoteFile(log / "vote")
     try:
-        untouched = mark.read() == Mark() and vote.read() == HardState()
-    except DamagedCell:
+        untouched = mark.read() == LogEndMark() and vote.read() == HardState()
+    except CorruptCell:
         return False
     finally:
         mark.close()
         vote.close()
-    return untouched and not snapshot_files.listing(snapshots_directory(directory))
+    return untouched and not snapshot_files.list_snapshots(snapshots_directory(directory))
 
 
 def _read_identity(path: Path) -> Identity:
@@ -277,27 +277,27 @@ def _read_identity(path: Path) -> Identity:
         if version <= FORMAT:
             identity = msgspec.json.decode(data, type=Identity)
             if identity.crc32 == _crc(identity):
-                return _known(identity, path)
+                return _check_level(identity, path)
     except msgspec.MsgspecError:
         version = 0
     if version > FORMAT:
-        raise NewerFormat(
+        raise UnsupportedFormat(
             f"{path}: the data directory has format {version}, but this release supports only formats up "
             f"to {FORMAT}. Start the release that wrote it, or a later one."
         )
     raise StorageError(
-        f"{path}: is corrupt: it does not match its checksum. Restore it from a backup. {REJOIN}"
+        f"{path}: is corrupt: it does not match its checksum. Restore it from a backup. {REJOIN_ADVICE}"
     )
 
 
-def _known(identity: Identity, path: Path) -> Identity:
+def _check_level(identity: Identity, path: Path) -> Identity:
     """Return the identity. Raises NewerFormat if this release does not support its feature level."""
-    if why := levels.why_unknown(identity.newest_level):
-        raise NewerFormat(f"{path}: the data directory has {why}.")
+    if reason := levels.unsupported_reason(identity.newest_level):
+        raise UnsupportedFormat(f"{path}: the data directory has {reason}.")
     return identity
 
 
-def _take_lock(path: Path) -> int:
+def _acquire_lock(path: Path) -> int:
     lock = path / "lock"
     with storage_errors(lock, "lock the data directory"):
         fd = os.open(lock, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
@@ -318,7 +318,7 @@ def _take_lock(path: Path) -> int:
     return fd
 
 
-def _some(names: set[str]) -> str:
+def _format_names(names: set[str]) -> str:
     """Format up to three of the names for an error message."""
     few = sorted(names)[:3]
     rest = len(names) - len(few)

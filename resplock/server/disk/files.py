@@ -15,7 +15,7 @@ import os
 from collections.abc import Iterator
 from pathlib import Path
 
-from resplock.errors import DamagedLog, StorageError
+from resplock.errors import CorruptLog, StorageError
 
 DISK_FULL = "The disk is full: free some space and start again. No acknowledged data is lost."
 NOT_PERMITTED = (
@@ -32,15 +32,15 @@ DISK_FAILED = (
 )
 
 
-FULL = (errno.ENOSPC, errno.EDQUOT, errno.EFBIG)
+DISK_FULL_ERRNOS = (errno.ENOSPC, errno.EDQUOT, errno.EFBIG)
 """The errno values for a full disk, an exceeded quota, and a file that is too large."""
-UNREADABLE = (errno.EIO, errno.EBADMSG, errno.EUCLEAN)
+UNREADABLE_ERRNOS = (errno.EIO, errno.EBADMSG, errno.EUCLEAN)
 """The errno values for an unreadable part of the disk. Its data is lost, so this counts as corruption."""
 
 
 def advice(code: int | None) -> str:
     """Return what an operator can do about an OSError with this errno."""
-    if code in FULL:
+    if code in DISK_FULL_ERRNOS:
         return DISK_FULL
     if code == errno.EROFS:
         return READ_ONLY
@@ -52,29 +52,29 @@ def advice(code: int | None) -> str:
 
 
 @contextlib.contextmanager
-def storage_errors(path: Path, doing: str) -> Iterator[None]:
+def storage_errors(path: Path, action: str) -> Iterator[None]:
     """Convert an OSError to a StorageError that names the path, the failed operation and a remedy."""
     try:
         yield
     except OSError as error:
         reason = error.strerror or str(error)
-        text = f"{path}: cannot {doing}: {reason}. {advice(error.errno)}"
+        text = f"{path}: cannot {action}: {reason}. {advice(error.errno)}"
         raise StorageError(text) from error
 
 
 @contextlib.contextmanager
-def reading_errors(path: Path, doing: str) -> Iterator[None]:
+def reading_errors(path: Path, action: str) -> Iterator[None]:
     """Convert errors like `storage_errors`, but raise DamagedLog if the disk is unreadable."""
     try:
         yield
     except OSError as error:
-        if error.errno in UNREADABLE:
-            raise DamagedLog(f"cannot {doing} {path}: {error.strerror}") from error
-        with storage_errors(path, doing):
+        if error.errno in UNREADABLE_ERRNOS:
+            raise CorruptLog(f"cannot {action} {path}: {error.strerror}") from error
+        with storage_errors(path, action):
             raise
 
 
-def is_gone(path: Path) -> bool:
+def is_missing(path: Path) -> bool:
     """Return whether `path` definitely does not exist. Other errors, such as EIO, return False."""
     try:
         os.stat(path)

@@ -3,7 +3,7 @@
 I/O layer, blocking and single-threaded: the event loop calls `save` directly. A background thread only syncs
 the mark (a separate record of the last entry's position) and checks that the files still exist.
 
-Invariants, verified when the log is opened (`resplock.server.disk.recovery`):
+Invariants, verified when the log is opened (`resplock.server.disk.log_verification`):
 
 - A synced `save` returns only after its batch and all earlier batches are on disk. The term and vote reach
   the vote file first.
@@ -24,8 +24,8 @@ If the directory is deleted or moved, the log continues in memory only; see `mis
 
     <data directory>/
       log/rocksdb/   entries and hard state (resplock.server.disk.records)
-      log/vote       a second copy of the term and vote (resplock.server.disk.marks)
-      log/mark       the position of the last entry (resplock.server.disk.marks)
+      log/vote       a second copy of the term and vote (resplock.server.disk.vote_and_mark)
+      log/mark       the position of the last entry (resplock.server.disk.vote_and_mark)
       log/damage     the corruption error that made the log unwritable, if any
       snapshots/     (resplock.server.disk.snapshot_files)
 """
@@ -44,23 +44,29 @@ from typing import NoReturn, final
 
 import structlog
 
-from resplock.errors import DamagedLog, StorageError
-from resplock.limits import MARK_SYNC_EVERY_MS
+from resplock.errors import CorruptLog, StorageError
+from resplock.limits import WATERMARK_SYNC_INTERVAL_MS
 from resplock.raft.entries import Entry, HardState, SnapshotMeta
 from resplock.raft.log import entry_bytes
 from resplock.server.disk import records, snapshot_files
-from resplock.server.disk.files import create_file, is_gone, storage_errors
-from resplock.server.disk.marks import MarkFile, VoteFile
+from resplock.server.disk.files import create_file, is_missing, storage_errors
+from resplock.server.disk.log_verification import (
+    CORRUPTION_ADVICE,
+    VerifiedLog,
+    log_error_context,
+    read_records,
+    verify_log,
+)
 from resplock.server.disk.records import (
-    ENTRIES_BEGIN,
     ENTRIES_END,
+    ENTRIES_START,
     HARD_STATE_KEY,
     SALT_BYTES,
-    Veil,
+    Scrambler,
     entry_key,
 )
-from resplock.server.disk.recovery import DAMAGED, Recovered, located, read_records, recover
 from resplock.server.disk.rocks import AbandonedRocks, Rocks, log_options, new_batch
+from resplock.server.disk.vote_and_mark import MarkFile, VoteFile
 from resplock.server.reporting import logs
 from resplock.types import Index, Term
 
@@ -69,14 +75,14 @@ TAIL_BYTES_MAX = 8 << 20
 _UNWRITTEN_BYTES_MAX = TAIL_BYTES_MAX // 4
 """The limit on bytes waiting for a sync. Unwritten entries are read from the tail, so they must fit."""
 
-_DAMAGE = "damage"
+_CORRUPTION_FILE = "damage"
 
 _log = structlog.get_logger(__name__)
 
 
-def end_process(error: StorageError) -> None:
+def exit_process(error: StorageError) -> None:
     """Exit the process after a failed background sync. This is the default `fatal` of `Log.open`."""
-    logs.end_process(error)
+    logs.exit_with_error(error)
 
 
 def snapshots_directory(directory: Path) -> Path:
@@ -84,16 +90,16 @@ def snapshots_directory(directory: Path) -> Path:
     return directory / "snapshots"
 
 
-def read_damage(directory: Path) -> str:
+def read_corruption(directory: Path) -> str:
     """Return the corruption error that made the log unwritable in an earlier run, or an empty string."""
-    path = directory / "log" / _DAMAGE
+    path = directory / "log" / _CORRUPTION_FILE
     with storage_errors(path, "read it"):
         return path.read_text("utf-8", "replace") if path.exists() else ""
 
 
-def forget_damage(directory: Path) -> None:
-    """Delete the error that `read_damage` returns, because the log is writable again."""
-    path = directory / "log" / _DAMAGE
+def clear_corruption(directory: Path) -> None:
+    """Delete the error that `read_corruption` returns, because the log is writable again."""
+    path = directory / "log" / _CORRUPTION_FILE
     with storage_errors(path, "remove it"):
         path.unlink(missing_ok=True)
 
@@ -103,10 +109,10 @@ class Log:
     """The durable log. Implements `resplock.raft.storage.LogReader`. Create it with `Log.open`."""
 
     def __init__(
-        self, directory: Path, rocks: Rocks, mark: MarkFile, vote: VoteFile, found: Recovered
+        self, directory: Path, rocks: Rocks, mark: MarkFile, vote: VoteFile, found: VerifiedLog
     ) -> None:
         self._directory = directory
-        self._elsewhere: Path | None = None
+        self._fallback_directory: Path | None = None
         """The temporary directory for snapshots that are taken after the data directory was deleted."""
         self.rocks = rocks
         self.mark = mark
@@ -117,7 +123,7 @@ class Log:
         self._last_index = found.last_index
         self._last_term = found.last_term
         self._tail = _Tail()
-        self._veil = Veil(secrets.token_bytes(SALT_BYTES))
+        self._scrambler = Scrambler(secrets.token_bytes(SALT_BYTES))
         self._unwritten = new_batch()
         self.is_synced = True
         """Whether all saved data is written and synced."""
@@ -128,7 +134,7 @@ class Log:
         self._failure: StorageError | None = None
         self._closed = False
         self._stop = threading.Event()
-        self._syncing: threading.Thread | None = None
+        self._mark_thread: threading.Thread | None = None
 
     @classmethod
     def open(
@@ -136,7 +142,7 @@ class Log:
         directory: Path,
         *,
         accept_loss: bool = False,
-        fatal: Callable[[StorageError], None] = end_process,
+        fatal: Callable[[StorageError], None] = exit_process,
     ) -> Log:
         """Open and fully verify the log in a data directory that `DataDirectory.open` has created.
 
@@ -151,9 +157,9 @@ class Log:
         missing = [str(part) for part in parts if not part.exists()]
         if missing:
             text = f"{path}: the log is corrupt: missing: {', '.join(missing)}."
-            raise DamagedLog(f"{text} {DAMAGED}")
+            raise CorruptLog(f"{text} {CORRUPTION_ADVICE}")
         with contextlib.ExitStack() as stack:
-            stack.enter_context(located(path))
+            stack.enter_context(log_error_context(path))
             mark = MarkFile(path / "mark")
             stack.callback(mark.close)
             vote = VoteFile(path / "vote")
@@ -162,9 +168,9 @@ class Log:
                 path / "rocksdb", options=log_options(create=False), accept_loss=accept_loss
             )
             stack.callback(rocks.close)
-            found = recover(rocks, mark, vote, snapshots_directory(directory), accept_loss)
+            found = verify_log(rocks, mark, vote, snapshots_directory(directory), accept_loss)
             log = cls(directory, rocks, mark, vote, found)
-            log._settle(found)
+            log._repair(found)
             log._start_mark_thread(fatal)
             stack.pop_all()
         return log
@@ -172,7 +178,7 @@ class Log:
     @property
     def snapshot_directory(self) -> Path:
         """The directory to pass to `resplock.server.disk.snapshot_files`."""
-        return self._elsewhere or snapshots_directory(self._directory)
+        return self._fallback_directory or snapshots_directory(self._directory)
 
     # --- reading, for the Raft core --------------------------------------------------------------
 
@@ -206,7 +212,9 @@ class Log:
         record = next(read_records(self.rocks, index), None)
         if record is None or not record.entry.first <= index <= record.entry.last:
             path = self.rocks.path.parent
-            raise DamagedLog(f"{path}: the entry that covers index {index} is missing. {DAMAGED}")
+            raise CorruptLog(
+                f"{path}: the entry that covers index {index} is missing. {CORRUPTION_ADVICE}"
+            )
         return record.entry
 
     def term_at(self, index: Index) -> Term | None:
@@ -227,10 +235,10 @@ class Log:
             return []
         assert first >= self._first_index, "the entry was compacted away"
         found: list[Entry] = []
-        room = limit_bytes
+        bytes_left = limit_bytes
         for entry in self._entries_from(first):
-            room -= entry_bytes(entry)
-            if found and room < 0:
+            bytes_left -= entry_bytes(entry)
+            if found and bytes_left < 0:
                 break
             found.append(entry)
         assert found, "the log has entries up to last_index"
@@ -325,17 +333,17 @@ class Log:
         if through < self._first_index:
             return
         kept = self.entry_at(Index(through + 1))
-        self._unwritten.delete_range(ENTRIES_BEGIN, entry_key(through + 1))
+        self._unwritten.delete_range(ENTRIES_START, entry_key(through + 1))
         self.is_synced = False
         self._first_index = self._last_index + 1 if kept is None else kept.first
-        self._tail.forget_through(through)
+        self._tail.drop_through(through)
 
     def install(self, meta: SnapshotMeta) -> None:
         """Replace the whole log with `meta`, a durable snapshot received from the leader."""
         self._assert_usable()
         assert meta.index >= self._snapshot.index, "the snapshot is older than the current one"
         try:
-            self._replace_by(meta)
+            self._reset_to_snapshot(meta)
         except StorageError as error:
             self._fail(error)
 
@@ -343,7 +351,7 @@ class Log:
         """Preallocate RocksDB's WAL files, so that the first writes are as fast as later ones (~50 ms)."""
         self._assert_usable()
         try:
-            self.rocks.make_files_to_overwrite()
+            self.rocks.preallocate_wal()
         except StorageError as error:
             self._fail(error)
 
@@ -354,7 +362,7 @@ class Log:
             return False
         if not isinstance(self.rocks, AbandonedRocks):
             self.rocks = AbandonedRocks(self.rocks)
-            self._elsewhere = _make_place_elsewhere()
+            self._fallback_directory = _make_fallback_directory()
         return True
 
     def sync_mark(self) -> None:
@@ -367,10 +375,10 @@ class Log:
             return
         self._closed = True
         self._stop.set()
-        if self._syncing is not None:
-            self._syncing.join()
-        if self._elsewhere is not None:
-            shutil.rmtree(self._elsewhere, ignore_errors=True)
+        if self._mark_thread is not None:
+            self._mark_thread.join()
+        if self._fallback_directory is not None:
+            shutil.rmtree(self._fallback_directory, ignore_errors=True)
         with contextlib.ExitStack() as stack:
             stack.callback(self.mark.close)
             stack.callback(self._vote.close)
@@ -391,21 +399,21 @@ class Log:
         """
         path = self.rocks.path.parent
         try:
-            with located(path):
+            with log_error_context(path):
                 raise error
         except StorageError as complete:
             self._failure = complete
-            if isinstance(complete, DamagedLog):
+            if isinstance(complete, CorruptLog):
                 with contextlib.suppress(OSError):
-                    create_file(path / _DAMAGE, str(complete).encode())
+                    create_file(path / _CORRUPTION_FILE, str(complete).encode())
             raise
 
     def _find_missing(self) -> Path | None:
         """Return a log file that was deleted or moved, and so would be missing at the next start, or None."""
-        if self.mark.is_gone():
+        if self.mark.is_missing():
             return self.mark.path
         others = (self._vote.path, self.rocks.path / "CURRENT")
-        return next((path for path in others if is_gone(path)), None)
+        return next((path for path in others if is_missing(path)), None)
 
     def _close_rocks(self) -> None:
         try:
@@ -423,7 +431,7 @@ class Log:
             for record in read_records(self.rocks, first):
                 yield record.entry
                 first = record.entry.last + 1
-        yield from self._tail.beginning_at(first)  # includes entries that are not written yet
+        yield from self._tail.entries_from(first)  # includes entries that are not written yet
 
     def _put_hard_state(self, hard_state: HardState) -> None:
         """Make the hard state durable in the vote file, and add it to the batch."""
@@ -436,7 +444,7 @@ class Log:
         first = entries[0].first
         if first <= self._last_index:
             self.sync()  # the mark must not point to an unsynced entry
-            self._cut(Index(first - 1))
+            self._truncate_after(Index(first - 1))
             self._unwritten.delete_range(entry_key(first), ENTRIES_END)
         previous_index, previous_term = self._last_index, self._last_term
         for entry in entries:
@@ -448,9 +456,9 @@ class Log:
         assert entry.first == previous_index + 1, "entries are not contiguous"
         assert entry.first <= entry.last
         assert entry.term >= previous_term, "terms must not decrease"
-        return records.encode_entry(entry, previous_term, self._veil)
+        return records.encode_entry(entry, previous_term, self._scrambler)
 
-    def _cut(self, index: Index) -> None:
+    def _truncate_after(self, index: Index) -> None:
         """Truncate the log after `index`, in memory and durably in the mark.
 
         The next batch replaces the truncated entries in RocksDB.
@@ -461,31 +469,31 @@ class Log:
         term = self._snapshot.term if kept is None else kept.term
         assert kept is not None or index == self._snapshot.index, "the preceding entry is missing"
         self.mark.write_durably(term, index)
-        self._tail.cut(index)
+        self._tail.truncate_after(index)
         self._last_index, self._last_term = index, term
 
-    def _replace_by(self, meta: SnapshotMeta) -> None:
+    def _reset_to_snapshot(self, meta: SnapshotMeta) -> None:
         self.mark.write_durably(meta.term, meta.index)
         self._unwritten = new_batch()
-        self._unwritten.delete_range(ENTRIES_BEGIN, ENTRIES_END)
+        self._unwritten.delete_range(ENTRIES_START, ENTRIES_END)
         self._write()
         self._snapshot = meta
         self._first_index = meta.index + 1
         self._last_index, self._last_term = meta.index, meta.term
         self._tail = _Tail()
 
-    def _settle(self, found: Recovered) -> None:
+    def _repair(self, found: VerifiedLog) -> None:
         """Complete any operation that a crash interrupted, and repair the two copies of the hard state."""
-        if not found.hard_state_everywhere:
+        if not found.hard_state_copies_match:
             _log.warning("term and vote repaired", path=str(self._vote.path))
             self._put_hard_state(found.hard_state)
             self._write()
         if found.superseded:
-            self._replace_by(found.snapshot)
+            self._reset_to_snapshot(found.snapshot)
         else:
             self.mark.write_durably(self._last_term, self._last_index)
-        for path in found.damaged_snapshots:
-            snapshot_files.set_aside(path)
+        for path in found.corrupt_snapshots:
+            snapshot_files.quarantine(path)
         snapshot_files.remove_unfinished(self.snapshot_directory)
         snapshot_files.remove_old(self.snapshot_directory)
         _log.info(
@@ -499,7 +507,7 @@ class Log:
 
     def _start_mark_thread(self, fatal: Callable[[StorageError], None]) -> None:
         def run() -> None:
-            while not self._stop.wait(MARK_SYNC_EVERY_MS / 1000):
+            while not self._stop.wait(WATERMARK_SYNC_INTERVAL_MS / 1000):
                 try:
                     self.sync_mark()
                 except StorageError as error:
@@ -508,11 +516,11 @@ class Log:
                     return
                 self.missing = self.missing or self._find_missing()
 
-        self._syncing = threading.Thread(target=run, name="resplock-mark", daemon=True)
-        self._syncing.start()
+        self._mark_thread = threading.Thread(target=run, name="resplock-mark", daemon=True)
+        self._mark_thread.start()
 
 
-def _make_place_elsewhere() -> Path | None:
+def _make_fallback_directory() -> Path | None:
     """Create a temporary snapshot directory outside the data directory. Return None if that fails."""
     for parent in (None, "/dev/shm"):
         with contextlib.suppress(OSError):
@@ -540,7 +548,7 @@ class _Tail:
         position = bisect.bisect_left(self._lasts, index)
         return self._entries[position] if position < len(self._entries) else None
 
-    def beginning_at(self, first: int) -> Iterator[Entry]:
+    def entries_from(self, first: int) -> Iterator[Entry]:
         """Yield the entry that covers `first` and all later entries."""
         for position in range(bisect.bisect_left(self._lasts, first), len(self._entries)):
             yield self._entries[position]
@@ -552,21 +560,21 @@ class _Tail:
             self._lasts.append(entry.last)
             self._bytes += entry_bytes(entry)
         if self._bytes > TAIL_BYTES_MAX:
-            gone, left = 0, self._bytes
-            while left > TAIL_BYTES_MAX // 2 and gone < len(self._entries) - 1:
-                left -= entry_bytes(self._entries[gone])
-                gone += 1
-            self._remove(0, gone)
+            evicted, left = 0, self._bytes
+            while left > TAIL_BYTES_MAX // 2 and evicted < len(self._entries) - 1:
+                left -= entry_bytes(self._entries[evicted])
+                evicted += 1
+            self._remove(0, evicted)
 
-    def cut(self, index: int) -> None:
+    def truncate_after(self, index: int) -> None:
         """Remove the entries that end after `index`."""
         self._remove(bisect.bisect_right(self._lasts, index), len(self._entries))
 
-    def forget_through(self, index: int) -> None:
+    def drop_through(self, index: int) -> None:
         """Remove the entries that end at or before `index`."""
         self._remove(0, bisect.bisect_right(self._lasts, index))
 
-    def _remove(self, begin: int, end: int) -> None:
-        self._bytes -= sum(map(entry_bytes, self._entries[begin:end]))
-        del self._entries[begin:end]
-        del self._lasts[begin:end]
+    def _remove(self, start: int, end: int) -> None:
+        self._bytes -= sum(map(entry_bytes, self._entries[start:end]))
+        del self._entries[start:end]
+        del self._lasts[start:end]

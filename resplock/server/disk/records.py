@@ -19,7 +19,7 @@ batch missing from the middle is always detected.
 Clients control most of an entry's bytes, which must never appear verbatim in RocksDB's write-ahead log (WAL).
 WAL files are recycled (see `rocks`), so old bytes can follow the end of the WAL, and after a crash a value
 that looks like a WAL record would be replayed as one. Entries are therefore scrambled with a byte
-substitution that is derived from a secret random salt (`Veil`).
+substitution that is derived from a secret random salt (`Scrambler`).
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ from zlib import crc32
 
 import msgspec
 
-from resplock.errors import DamagedLog, NewerFormat
+from resplock.errors import CorruptLog, UnsupportedFormat
 from resplock.raft.entries import Entry, HardState
 from resplock.types import Natural
 
@@ -39,7 +39,7 @@ FORMAT = 2
 """The newest format."""
 SALT_BYTES = 8
 HARD_STATE_KEY = b"h"
-ENTRIES_BEGIN = b"e"
+ENTRIES_START = b"e"
 ENTRIES_END = b"f"
 """The exclusive upper bound of entry keys: ENTRIES_BEGIN <= key < ENTRIES_END."""
 
@@ -47,8 +47,8 @@ _HEADER_BYTES = 5
 _CRC_BYTES: Final = 4
 _FORMAT_1: Final = b"\1"
 _FORMAT_2: Final = b"\2"
-_EVERY_BYTE = bytes(range(256))
-_SALTS_KNOWN_MAX = 64
+_ALL_BYTES = bytes(range(256))
+_SALT_CACHE_SIZE = 64
 """The number of cached salts. A log has one salt per process that has written to it."""
 
 
@@ -69,7 +69,7 @@ def entry_key(last: int) -> bytes:
     return b"e" + last.to_bytes(8, "big")
 
 
-class Veil:
+class Scrambler:
     """The byte substitution that scrambles the entries written by one process."""
 
     __slots__ = ("head", "salt", "table")
@@ -80,73 +80,71 @@ class Veil:
         self.salt = salt
         self.head = _FORMAT_2 + salt
         """The format byte and salt, which the checksum covers along with the key and the scrambled body."""
-        self.table = _order(salt)
+        self.table = _permutation(salt)
 
 
-def _order(salt: bytes) -> bytes:
+def _permutation(salt: bytes) -> bytes:
     """Return all 256 byte values in an order derived from the salt."""
-    return bytes(
-        sorted(_EVERY_BYTE, key=lambda byte: hashlib.sha256(salt + bytes([byte])).digest())
-    )
+    return bytes(sorted(_ALL_BYTES, key=lambda byte: hashlib.sha256(salt + bytes([byte])).digest()))
 
 
-@lru_cache(maxsize=_SALTS_KNOWN_MAX)
-def _unveiling(salt: bytes) -> bytes:
-    return bytes.maketrans(_order(salt), _EVERY_BYTE)
+@lru_cache(maxsize=_SALT_CACHE_SIZE)
+def _inverse_permutation(salt: bytes) -> bytes:
+    return bytes.maketrans(_permutation(salt), _ALL_BYTES)
 
 
-def _seal(key: bytes, format_byte: bytes, body: bytes) -> bytes:
+def _add_checksum(key: bytes, format_byte: bytes, body: bytes) -> bytes:
     crc = crc32(body, crc32(key + format_byte))
     return b"".join((format_byte, crc.to_bytes(_CRC_BYTES, "big"), body))
 
 
-def _unseal(key: bytes, value: bytes, what: str) -> memoryview:
+def _verify_checksum(key: bytes, value: bytes, what: str) -> memoryview:
     view = memoryview(value)
     body = view[_HEADER_BYTES:]
     crc = crc32(body, crc32(key + value[:1]))
     if len(value) < _HEADER_BYTES or crc.to_bytes(_CRC_BYTES, "big") != view[1:5]:
-        raise DamagedLog(f"{what} does not match its checksum")
+        raise CorruptLog(f"{what} does not match its checksum")
     if value[0] > FORMAT:
-        raise NewerFormat(
+        raise UnsupportedFormat(
             f"{what} has format {value[0]}, but this release supports only formats up to {FORMAT}"
         )
     return body
 
 
-def encode_entry(entry: Entry, previous_term: int, veil: Veil) -> tuple[bytes, bytes]:
+def encode_entry(entry: Entry, previous_term: int, scrambler: Scrambler) -> tuple[bytes, bytes]:
     """Return the key and the value of an entry."""
     key = entry_key(entry.last)
-    body = _encoder.encode((previous_term, entry)).translate(veil.table)
-    crc = crc32(body, crc32(key + veil.head))
-    return key, b"".join((_FORMAT_2, crc.to_bytes(_CRC_BYTES, "big"), veil.salt, body))
+    body = _encoder.encode((previous_term, entry)).translate(scrambler.table)
+    crc = crc32(body, crc32(key + scrambler.head))
+    return key, b"".join((_FORMAT_2, crc.to_bytes(_CRC_BYTES, "big"), scrambler.salt, body))
 
 
 def decode_entry(key: bytes, value: bytes) -> Record:
     """Decode the record under `key`. Raises DamagedLog or NewerFormat, to which the caller adds the path."""
     what = f"the record of the entry that ends at index {int.from_bytes(key[1:], 'big')}"
-    body = _unseal(key, value, what)
+    body = _verify_checksum(key, value, what)
     if value[0] > 1:
         salt = bytes(body[:SALT_BYTES])
-        body = memoryview(bytes(body[SALT_BYTES:]).translate(_unveiling(salt)))
+        body = memoryview(bytes(body[SALT_BYTES:]).translate(_inverse_permutation(salt)))
     try:
         record = Record(*_record_decoder.decode(body))
     except msgspec.MsgspecError as error:
-        raise DamagedLog(f"{what} cannot be decoded: {error}") from error
+        raise CorruptLog(f"{what} cannot be decoded: {error}") from error
     entry = record.entry
     if key != entry_key(entry.last) or entry.first > entry.last:
-        raise DamagedLog(f"{what} has the wrong key, {key.hex()}")
+        raise CorruptLog(f"{what} has the wrong key, {key.hex()}")
     return record
 
 
 def encode_hard_state(hard_state: HardState) -> bytes:
     """Return the value under HARD_STATE_KEY."""
-    return _seal(HARD_STATE_KEY, _FORMAT_1, _encoder.encode(hard_state))
+    return _add_checksum(HARD_STATE_KEY, _FORMAT_1, _encoder.encode(hard_state))
 
 
 def decode_hard_state(value: bytes) -> HardState:
     """Decode the hard state. Raises DamagedLog or NewerFormat, to which the caller adds the path."""
     what = "the term and vote record"
     try:
-        return _hard_state_decoder.decode(_unseal(HARD_STATE_KEY, value, what))
+        return _hard_state_decoder.decode(_verify_checksum(HARD_STATE_KEY, value, what))
     except msgspec.MsgspecError as error:
-        raise DamagedLog(f"{what} cannot be decoded: {error}") from error
+        raise CorruptLog(f"{what} cannot be decoded: {error}") from error

@@ -38,9 +38,9 @@ from rocksdict import (
     WriteBatch,
 )
 
-from resplock.errors import DamagedLog, NewerFormat, StorageError
+from resplock.errors import CorruptLog, StorageError, UnsupportedFormat
 from resplock.server.disk import wal
-from resplock.server.disk.files import FULL, UNREADABLE, advice
+from resplock.server.disk.files import DISK_FULL_ERRNOS, UNREADABLE_ERRNOS, advice
 
 __all__ = ["AbandonedRocks", "Rocks", "WriteBatch", "log_options", "new_batch"]
 
@@ -58,7 +58,7 @@ TABLE_FORMAT = 6
 """The format_version of RocksDB's SST files. It is pinned because the default rises with RocksDB releases,
 and the previous resplock release could not read the newer files after a rollback.
 """
-_OF_A_NEWER_ROCKSDB = (
+_NEWER_FORMAT_ERRORS = (
     "unsupported format_version",
     "unsupported checksum type",
     "Unknown tag",
@@ -72,8 +72,8 @@ _READING = (_OPEN, _READ)
 """The operations in which a disk error means that data is unreadable. After a failed write or sync, the next
 start determines what is on disk.
 """
-_FILLING_KEY = b"~"
-_FILLING_BYTES = 1 << 20
+_FILLER_KEY = b"~"
+_FILLER_BYTES = 1 << 20
 
 
 def log_options(*, create: bool) -> Options:
@@ -102,33 +102,35 @@ def log_options(*, create: bool) -> Options:
 
 
 @contextlib.contextmanager
-def _rocks_errors(path: Path, doing: str) -> Iterator[None]:
+def _rocks_errors(path: Path, action: str) -> Iterator[None]:
     try:
         yield
     except (AssertionError, StorageError):
         raise
     except Exception as error:  # rocksdict raises nothing narrower
-        raise _translate(path, doing, str(error)) from error
+        raise _translate(path, action, str(error)) from error
 
 
-def _translate(path: Path, doing: str, text: str) -> StorageError:
+def _translate(path: Path, action: str, text: str) -> StorageError:
     """Convert a RocksDB error to a typed error. OS errors can be recognized only by their text."""
-    if any(words in text for words in _OF_A_NEWER_ROCKSDB):
+    if any(words in text for words in _NEWER_FORMAT_ERRORS):
         text = text.partition("  The file")[0]  # drop the "may be corrupted" sentence
-        return NewerFormat(
+        return UnsupportedFormat(
             f"it was written by a newer version with a different RocksDB version. The error is: {text}"
         )
-    known = (*FULL, errno.EACCES, errno.EPERM)
+    known = (*DISK_FULL_ERRNOS, errno.EACCES, errno.EPERM)
     code = next((code for code in known if os.strerror(code) in text), None)
-    is_unreadable = doing in _READING and any(os.strerror(code) in text for code in UNREADABLE)
+    is_unreadable = action in _READING and any(
+        os.strerror(code) in text for code in UNREADABLE_ERRNOS
+    )
     if code is None and (
         is_unreadable
         or text.startswith("Corruption")
         or "does not exist" in text
         or "No such file" in text
     ):
-        return DamagedLog(f"cannot {doing}: RocksDB reports: {text}")
-    return StorageError(f"{path}: cannot {doing}: {text}. {advice(code)}")
+        return CorruptLog(f"cannot {action}: RocksDB reports: {text}")
+    return StorageError(f"{path}: cannot {action}: {text}. {advice(code)}")
 
 
 class Rocks:
@@ -157,7 +159,7 @@ class Rocks:
         recovered = reader.latest_sequence_number()
         reader.close()
         if recovered < written:
-            raise DamagedLog(
+            raise CorruptLog(
                 f"its write-ahead log is corrupt in the middle: it ends at sequence number {written}, "
                 f"but can only be read up to {recovered}"
             )
@@ -170,7 +172,7 @@ class Rocks:
         for file in wal.files(self.path):
             file.unlink()
 
-    def make_files_to_overwrite(self) -> None:
+    def preallocate_wal(self) -> None:
         """Fill two WAL files, so that RocksDB can recycle them instead of growing new files.
 
         Otherwise, syncs are slower for about the first 16 MiB. This takes about 50 ms and leaves no data in
@@ -180,13 +182,13 @@ class Rocks:
         could keep only the second, which would look like corruption. `flush` makes the batch's effect
         durable.
         """
-        filling = bytes(_FILLING_BYTES)
+        filler = bytes(_FILLER_BYTES)
         with _rocks_errors(self.path, "write to the log"):
             for _ in range(2):
                 batch = new_batch()
-                for _ in range(WRITE_BUFFER_BYTES // _FILLING_BYTES - 1):
-                    batch.put(_FILLING_KEY, filling)
-                batch.delete(_FILLING_KEY)
+                for _ in range(WRITE_BUFFER_BYTES // _FILLER_BYTES - 1):
+                    batch.put(_FILLER_KEY, filler)
+                batch.delete(_FILLER_KEY)
                 self.database.write(batch)
                 self.database.flush(True)
 
@@ -213,13 +215,13 @@ class Rocks:
         assert value is None or isinstance(value, bytes)
         return value
 
-    def items(self, begin: bytes, end: bytes) -> Iterator[tuple[bytes, bytes]]:
+    def items(self, start: bytes, end: bytes) -> Iterator[tuple[bytes, bytes]]:
         """Yield the pairs with begin <= key < end, in order. Raises DamagedLog at a corrupt block."""
         cursor: RdictIter
         with _rocks_errors(self.path, _READ):
             cursor = self.database.iter()
             try:
-                cursor.seek(begin)
+                cursor.seek(start)
                 while cursor.valid():
                     key, value = cursor.key(), cursor.value()
                     assert isinstance(key, bytes)
@@ -245,7 +247,7 @@ class AbandonedRocks(Rocks):
         self.path = rocks.path
         self.database = rocks.database
 
-    def make_files_to_overwrite(self) -> None:
+    def preallocate_wal(self) -> None:
         pass
 
     def put(self, key: bytes, value: bytes) -> None:

@@ -28,7 +28,7 @@ from typing import BinaryIO
 import msgspec
 import structlog
 
-from resplock.errors import DamagedSnapshot, NewerFormat, StorageError
+from resplock.errors import CorruptSnapshot, StorageError, UnsupportedFormat
 from resplock.limits import SNAPSHOT_PART_BYTES
 from resplock.raft.entries import SnapshotMeta
 from resplock.server.disk.files import (
@@ -40,7 +40,7 @@ from resplock.server.disk.files import (
 )
 
 FORMAT = 1
-KEPT = 2
+SNAPSHOTS_KEPT = 2
 """The number of snapshots to keep: the newest, and one fallback."""
 CHUNK_BYTES_MAX = 64 << 20
 """The maximum chunk size. It fits the largest record (a lock with `limits.HOLDERS_PER_LOCK` holders with
@@ -50,9 +50,9 @@ SYNC_EVERY_BYTES = 4 << 20
 """The writer syncs after this many bytes, so that a large final sync does not stall the log's syncs."""
 
 _SUFFIX = ".snapshot"
-_DAMAGED_SUFFIX = ".damaged"
+_CORRUPT_SUFFIX = ".damaged"
 _UNFINISHED_SUFFIX = ".tmp"
-_COPIED = "copied"
+_COPY_MARKER = "copied"
 _MAGIC = b"RLSN"
 _META_BYTES_MAX = 1 << 20
 _HEADER = struct.Struct(">4sBI")
@@ -77,7 +77,7 @@ def snapshot_path(directory: Path, meta: SnapshotMeta) -> Path:
     return directory / f"{meta.index:020d}-{meta.term:020d}{_SUFFIX}"
 
 
-def listing(directory: Path) -> list[SnapshotFile]:
+def list_snapshots(directory: Path) -> list[SnapshotFile]:
     """Return the complete snapshots, oldest first. Only the file names are read."""
     found = []
     with storage_errors(directory, "list the snapshots"):
@@ -144,7 +144,7 @@ class SnapshotWriter:
             os.rename(self._unfinished, self.path)
             sync_directory(self.path.parent)
         remove_old(self._directory)
-        _remove(sorted(self.path.parent.glob(f"*{_DAMAGED_SUFFIX}")))
+        _remove(sorted(self.path.parent.glob(f"*{_CORRUPT_SUFFIX}")))
         return self._bytes
 
     def abort(self) -> None:
@@ -175,25 +175,25 @@ def read(directory: Path, meta: SnapshotMeta) -> Iterator[bytes]:
 
 
 def read_file(
-    path: Path, wanted: SnapshotMeta | None = None
+    path: Path, expected: SnapshotMeta | None = None
 ) -> tuple[SnapshotMeta, Iterator[bytes]]:
     """Return the metadata of a snapshot file with any name, and an iterator that verifies each chunk.
 
     The file is opened immediately, so it can be replaced or deleted while it is read. Raises DamagedSnapshot
-    if the file is corrupt or its metadata differs from `wanted`. The iterator can raise it too, so do not
+    if the file is corrupt or its metadata differs from `expected`. The iterator can raise it too, so do not
     rely on the chunks until the iterator is exhausted.
     """
-    return read_stream(_open(path), path, wanted)
+    return read_stream(_open(path), path, expected)
 
 
 def read_stream(
-    file: BinaryIO, path: Path, wanted: SnapshotMeta | None = None
+    file: BinaryIO, path: Path, expected: SnapshotMeta | None = None
 ) -> tuple[SnapshotMeta, Iterator[bytes]]:
     """Read an open file like `read_file`, and close it at the end. `path` is used only in errors."""
     try:
         found = _read_header(file, path)
-        if wanted not in (None, found):
-            raise _damaged(path, f"its header says {found}, not {wanted}")
+        if expected not in (None, found):
+            raise _corrupt(path, f"its header says {found}, not {expected}")
     except BaseException:
         file.close()
         raise
@@ -213,7 +213,7 @@ def verify(path: Path) -> SnapshotMeta:
     with _open(path) as file:
         meta = _read_header(file, path)
         if path.name != snapshot_path(path.parent, meta).name:
-            raise _damaged(path, f"its header says index {meta.index}, term {meta.term}")
+            raise _corrupt(path, f"its header says index {meta.index}, term {meta.term}")
         for _ in _chunks(file, path):
             pass
     return meta
@@ -225,26 +225,26 @@ def latest(directory: Path) -> SnapshotMeta | None:
     Raises DamagedSnapshot if all files are corrupt. The snapshot that a node can start from also depends on
     its log; see `Log.snapshot`.
     """
-    damage: DamagedSnapshot | None = None
-    for file in reversed(listing(directory)):
+    first_error: CorruptSnapshot | None = None
+    for file in reversed(list_snapshots(directory)):
         try:
             return verify(file.path)
-        except DamagedSnapshot as error:
+        except CorruptSnapshot as error:
             _log.warning("corrupt snapshot", path=str(file.path), reason=str(error))
-            damage = damage or error
-    if damage is not None:
-        raise damage
+            first_error = first_error or error
+    if first_error is not None:
+        raise first_error
     return None
 
 
 def remove_old(directory: Path) -> None:
-    """Delete all but the newest `KEPT` snapshots."""
-    _remove([file.path for file in listing(directory)[:-KEPT]])
+    """Delete all but the newest `SNAPSHOTS_KEPT` snapshots."""
+    _remove([file.path for file in list_snapshots(directory)[:-SNAPSHOTS_KEPT]])
 
 
 def remove_before(directory: Path, meta: SnapshotMeta) -> None:
     """Delete the snapshots that are older than `meta`."""
-    older = [file.path for file in listing(directory) if file.index < meta.index]
+    older = [file.path for file in list_snapshots(directory) if file.index < meta.index]
     _remove(older)
 
 
@@ -253,29 +253,29 @@ def remove_unfinished(directory: Path) -> None:
     _remove(sorted(directory.glob(f"*{_UNFINISHED_SUFFIX}")))
 
 
-def note_copy(directory: Path) -> None:
+def create_copy_marker(directory: Path) -> None:
     """Create the `copied` marker file durably, before a snapshot from another node is used."""
-    path = directory / _COPIED
+    path = directory / _COPY_MARKER
     with storage_errors(path, "write it"):
         make_directory(directory)
         create_file(path, b"")
         sync_directory(directory)
 
 
-def has_copy(directory: Path) -> bool:
+def has_copy_marker(directory: Path) -> bool:
     """Return whether the state was copied from another node, and has not passed a consistency check."""
-    return (directory / _COPIED).exists()
+    return (directory / _COPY_MARKER).exists()
 
 
-def forget_copy(directory: Path) -> None:
+def remove_copy_marker(directory: Path) -> None:
     """Delete the `copied` marker file, because the state has passed a consistency check."""
-    _remove([directory / _COPIED])
+    _remove([directory / _COPY_MARKER])
 
 
-def set_aside(path: Path) -> None:
+def quarantine(path: Path) -> None:
     """Rename a corrupt snapshot so that it is not used. The next completed snapshot deletes it."""
     with storage_errors(path, "rename the corrupt snapshot"):
-        os.rename(path, path.with_name(path.name + _DAMAGED_SUFFIX))
+        os.rename(path, path.with_name(path.name + _CORRUPT_SUFFIX))
         sync_directory(path.parent)
 
 
@@ -289,66 +289,66 @@ def _open(path: Path) -> BinaryIO:
     try:
         return path.open("rb")
     except FileNotFoundError as error:
-        raise _damaged(path, "the file does not exist") from error
+        raise _corrupt(path, "the file does not exist") from error
     except OSError as error:
         raise StorageError(f"{path}: cannot open the snapshot: {error.strerror}.") from error
 
 
-def _damaged(path: Path, what: str) -> DamagedSnapshot:
-    return DamagedSnapshot(f"{path}: the snapshot is corrupt: {what}.")
+def _corrupt(path: Path, what: str) -> CorruptSnapshot:
+    return CorruptSnapshot(f"{path}: the snapshot is corrupt: {what}.")
 
 
-def _exactly(file: BinaryIO, count: int, path: Path) -> bytes:
+def _read_exactly(file: BinaryIO, count: int, path: Path) -> bytes:
     try:
         data = file.read(count)
     except OSError as error:
-        raise _damaged(path, f"the disk reports: {error.strerror}") from error
+        raise _corrupt(path, f"the disk reports: {error.strerror}") from error
     if len(data) != count:
-        raise _damaged(path, "it is truncated")
+        raise _corrupt(path, "it is truncated")
     return data
 
 
 def _read_header(file: BinaryIO, path: Path) -> SnapshotMeta:
-    fixed = _exactly(file, _HEADER.size, path)
+    fixed = _read_exactly(file, _HEADER.size, path)
     magic, version, length = _HEADER.unpack(fixed)
     if magic != _MAGIC or length > _META_BYTES_MAX:
-        raise _damaged(path, "it has no valid snapshot header")
-    body = _exactly(file, length, path)
-    if _exactly(file, _U32.size, path) != _U32.pack(zlib.crc32(fixed + body)):
-        raise _damaged(path, "its header does not match its checksum")
+        raise _corrupt(path, "it has no valid snapshot header")
+    body = _read_exactly(file, length, path)
+    if _read_exactly(file, _U32.size, path) != _U32.pack(zlib.crc32(fixed + body)):
+        raise _corrupt(path, "its header does not match its checksum")
     if version > FORMAT:
-        raise NewerFormat(
+        raise UnsupportedFormat(
             f"{path}: the snapshot has format {version}, but this release supports only formats up to "
             f"{FORMAT}. Start the release that wrote it, or a later one."
         )
     try:
         return msgspec.msgpack.decode(body, type=SnapshotMeta)
     except msgspec.MsgspecError as error:
-        raise _damaged(path, f"its header cannot be decoded: {error}") from error
+        raise _corrupt(path, f"its header cannot be decoded: {error}") from error
 
 
 def _chunks(file: BinaryIO, path: Path) -> Iterator[bytes]:
     chunks = chunk_bytes = crc_of_crcs = 0
     with file:
         while True:
-            prefix = _exactly(file, _U32.size, path)
+            prefix = _read_exactly(file, _U32.size, path)
             (length,) = _U32.unpack(prefix)
             if length == 0:
                 break
             if length > CHUNK_BYTES_MAX:
-                raise _damaged(path, f"chunk {chunks} claims {length} bytes")
-            crc = _exactly(file, _U32.size, path)
-            chunk = _exactly(file, length, path)
+                raise _corrupt(path, f"chunk {chunks} claims {length} bytes")
+            crc = _read_exactly(file, _U32.size, path)
+            chunk = _read_exactly(file, length, path)
             if _U32.pack(zlib.crc32(chunk, zlib.crc32(prefix))) != crc:
-                raise _damaged(path, f"chunk {chunks} does not match its checksum")
+                raise _corrupt(path, f"chunk {chunks} does not match its checksum")
             chunks += 1
             chunk_bytes += length
             crc_of_crcs = zlib.crc32(crc, crc_of_crcs)
             yield chunk
-        trailer = prefix + _exactly(file, _TRAILER.size - _U32.size, path)
-        if _exactly(file, _U32.size, path) != _U32.pack(zlib.crc32(trailer)):
-            raise _damaged(path, "its trailer does not match its checksum")
+        trailer = prefix + _read_exactly(file, _TRAILER.size - _U32.size, path)
+        if _read_exactly(file, _U32.size, path) != _U32.pack(zlib.crc32(trailer)):
+            raise _corrupt(path, "its trailer does not match its checksum")
         if _TRAILER.unpack(trailer) != (0, chunks, chunk_bytes, crc_of_crcs):
-            raise _damaged(path, "its chunks do not match its trailer")
+            raise _corrupt(path, "its chunks do not match its trailer")
         if file.read(1):
-            raise _damaged(path, "there is data after its trailer")
+            raise _corrupt(path, "there is data after its trailer")

@@ -31,12 +31,12 @@ from resplock.state.snapshots import TableSnapshot
 logger = structlog.get_logger()
 
 _QUEUED_CHUNKS = 64
-_REPLAY_TO_SNAPSHOT = 5
+_REPLAY_TO_SNAPSHOT_RATIO = 5
 """The minimum ratio of apply time to the last snapshot's duration before `is_due` triggers another snapshot.
 Such snapshots then take at most a sixth of the total time.
 """
-_WRITER_BEHIND_S = 0.002
-_ENTRY_ENDS_S = 0.01
+_WRITER_BACKOFF_S = 0.002
+_ENTRY_POLL_S = 0.01
 """How often to check whether an entry that is applied over several turns has finished."""
 
 
@@ -73,29 +73,29 @@ class SnapshotJob:
     def is_due(self) -> bool:
         """Whether replaying the log since the last snapshot would make a restart too slow."""
         last_ms = self.last.duration_ms if self.last is not None else 0
-        long_ms = max(limits.REPLAY_MS_MAX, _REPLAY_TO_SNAPSHOT * last_ms)
+        long_ms = max(limits.REPLAY_MS_MAX, _REPLAY_TO_SNAPSHOT_RATIO * last_ms)
         return self.applied_ns > long_ms * 1_000_000 and not self._node.is_loading
 
-    def start(self, then: Callable[[SnapshotTaken | StorageError], None] | None = None) -> None:
+    def start(self, on_done: Callable[[SnapshotTaken | StorageError], None] | None = None) -> None:
         """Take a snapshot of the current state, or join the running snapshot.
 
-        `then` is called once the snapshot is durable. A failure exits the process, unless the data directory
-        was deleted, in which case `then` is called with the error.
+        `on_done` is called once the snapshot is durable. A failure exits the process, unless the data
+        directory was deleted, in which case `on_done` is called with the error.
         """
-        if then is not None:
-            self._waiting.append(then)
+        if on_done is not None:
+            self._waiting.append(on_done)
         if self.running:
             return
         self.running = True
         self._started = time.monotonic()
-        self._begin()
+        self._start_writing()
 
-    def _begin(self) -> None:
+    def _start_writing(self) -> None:
         if not self._node.is_between_entries:
-            self._loop.call_later(_ENTRY_ENDS_S, self._begin)
+            self._loop.call_later(_ENTRY_POLL_S, self._start_writing)
             return
         self.is_writing = True
-        self._meta, self._snapshot = self._node.begin_snapshot()
+        self._meta, self._snapshot = self._node.start_snapshot()
         self.applied_ns = 0
         self._chunks: queue.Queue[bytes | None] = queue.Queue(_QUEUED_CHUNKS)
         threading.Thread(
@@ -108,9 +108,9 @@ class SnapshotJob:
         until = time.monotonic() + limits.SNAPSHOT_SLICE_MS / 1000
         while time.monotonic() < until:
             if self._chunks.full():
-                self._loop.call_later(_WRITER_BEHIND_S, self._slice, snapshot)
+                self._loop.call_later(_WRITER_BACKOFF_S, self._slice, snapshot)
                 return
-            with self._ends_process():
+            with self._fatal_errors():
                 chunk = snapshot.next_chunk()
             self._chunks.put_nowait(chunk)
             if chunk is None:
@@ -125,12 +125,12 @@ class SnapshotJob:
                 writer.write(chunk)
             written = writer.commit()
         except Exception as error:  # noqa: BLE001 - the event loop handles it
-            self._tell(self._fail, error)
+            self._call_on_loop(self._fail, error)
         else:
-            self._tell(self._finish, meta, written)
+            self._call_on_loop(self._finish, meta, written)
 
     @contextlib.contextmanager
-    def _ends_process(self) -> Iterator[None]:
+    def _fatal_errors(self) -> Iterator[None]:
         """Treat any exception in the block as fatal."""
         try:
             yield
@@ -138,7 +138,7 @@ class SnapshotJob:
             self._fatal(error)
             raise
 
-    def _tell(self, callback: Callable[..., None], *arguments: object) -> None:
+    def _call_on_loop(self, callback: Callable[..., None], *arguments: object) -> None:
         """Schedule a callback on the event loop, unless the loop has been closed."""
         try:
             self._loop.call_soon_threadsafe(callback, *arguments)
@@ -148,27 +148,27 @@ class SnapshotJob:
     def _fail(self, error: Exception) -> None:
         if isinstance(error, StorageError) and self._log.abandon_lost_files():
             logger.error("failed to take a snapshot", reason=str(error))
-            self._end(error)
+            self._complete(error)
         else:
             self._fatal(error)
 
     def _finish(self, meta: SnapshotMeta, written: int) -> None:
         if meta.index > self._node.snapshot.index:  # otherwise the leader has sent a newer one
-            with self._ends_process():
-                self._adopt(meta, written)
+            with self._fatal_errors():
+                self._compact_log(meta, written)
         duration_ms = round((time.monotonic() - self._started) * 1000)
         taken = SnapshotTaken(meta.index, meta.term, written, duration_ms)
         self.last = taken
         self.last_unix_ms = unix_ms()
         logger.info("snapshot taken", **msgspec.structs.asdict(taken))
-        self._end(taken)
+        self._complete(taken)
 
-    def _end(self, outcome: SnapshotTaken | StorageError) -> None:
+    def _complete(self, outcome: SnapshotTaken | StorageError) -> None:
         self.running = self.is_writing = False
         waiting, self._waiting = self._waiting, []
-        for then in waiting:
-            then(outcome)
+        for on_done in waiting:
+            on_done(outcome)
 
-    def _adopt(self, meta: SnapshotMeta, written: int) -> None:
-        self._log.compact(meta, through=self._node.dispensable)
+    def _compact_log(self, meta: SnapshotMeta, written: int) -> None:
+        self._log.compact(meta, through=self._node.compactable_index)
         self._node.snapshot_taken(meta, written)

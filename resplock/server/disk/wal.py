@@ -48,25 +48,25 @@ def newest_sequence(directory: Path) -> int:
 
 def newest_sequence_in(data: bytes, number: int) -> int:
     """Return the last sequence number of the last complete batch in WAL file `number`, or 0."""
-    of_this_file = re.escape(struct.pack("<I", number & 0xFFFFFFFF))
-    begins = [
+    number_pattern = re.escape(struct.pack("<I", number & 0xFFFFFFFF))
+    starts = [
         match.start() - _TYPE_OFFSET
-        for match in re.finditer(rb"[\x05\x06]" + of_this_file, data, re.DOTALL)
+        for match in re.finditer(rb"[\x05\x06]" + number_pattern, data, re.DOTALL)
     ]
-    for begin in reversed(begins):
-        batch = _batch_at(data, begin, number)
+    for start in reversed(starts):
+        batch = _batch_at(data, start, number)
         if batch is not None and len(batch) >= _BATCH_HEADER.size:
             sequence, count = _BATCH_HEADER.unpack_from(batch)
             return int(sequence) + int(count) - 1
     return 0
 
 
-def _batch_at(data: bytes, begin: int, number: int) -> bytes | None:
-    """Return the batch whose first record begins at `begin`, or None if any part of it is invalid."""
+def _batch_at(data: bytes, start: int, number: int) -> bytes | None:
+    """Return the batch whose first record begins at `start`, or None if any part of it is invalid."""
     parts = []
     kinds = (WHOLE, FIRST)
     while True:
-        record = _record_at(data, begin, number)
+        record = _record_at(data, start, number)
         if record is None or record[0] not in kinds:
             return None
         kind, part = record
@@ -74,22 +74,22 @@ def _batch_at(data: bytes, begin: int, number: int) -> bytes | None:
         if kind in (WHOLE, LAST):
             return b"".join(parts)
         kinds = (MIDDLE, LAST)
-        begin += _HEADER.size + len(part)
-        if BLOCK_BYTES - begin % BLOCK_BYTES < _HEADER.size:
-            begin += BLOCK_BYTES - begin % BLOCK_BYTES  # skip the block's zero padding
+        start += _HEADER.size + len(part)
+        if BLOCK_BYTES - start % BLOCK_BYTES < _HEADER.size:
+            start += BLOCK_BYTES - start % BLOCK_BYTES  # skip the block's zero padding
 
 
-def _record_at(data: bytes, begin: int, number: int) -> tuple[int, bytes] | None:
-    """Return the type and the data of the record that begins at `begin`, or None if it is invalid."""
-    if begin < 0 or begin + _HEADER.size > len(data):
+def _record_at(data: bytes, start: int, number: int) -> tuple[int, bytes] | None:
+    """Return the type and the data of the record that begins at `start`, or None if it is invalid."""
+    if start < 0 or start + _HEADER.size > len(data):
         return None
-    masked, length, kind, of_file = _HEADER.unpack_from(data, begin)
-    end = begin + _HEADER.size + length
-    room = BLOCK_BYTES - begin % BLOCK_BYTES
-    if of_file != number & 0xFFFFFFFF or _HEADER.size + length > room or end > len(data):
+    masked, length, kind, file_number = _HEADER.unpack_from(data, start)
+    end = start + _HEADER.size + length
+    bytes_left = BLOCK_BYTES - start % BLOCK_BYTES
+    if file_number != number & 0xFFFFFFFF or _HEADER.size + length > bytes_left or end > len(data):
         return None
     rotated = (masked - _MASK_DELTA) & 0xFFFFFFFF
     crc = (rotated >> 17 | rotated << 15) & 0xFFFFFFFF
-    if google_crc32c.value(data[begin + _TYPE_OFFSET : end]) != crc:
+    if google_crc32c.value(data[start + _TYPE_OFFSET : end]) != crc:
         return None
-    return kind, data[begin + _HEADER.size : end]
+    return kind, data[start + _HEADER.size : end]

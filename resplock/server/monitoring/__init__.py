@@ -7,6 +7,6 @@ I/O layer. This package is imported only if that option is set.
     metrics  the node's Prometheus metrics
 """
 
-from resplock.server.monitoring.monitor import Monitor
+from resplock.server.monitoring.monitor import MonitoringServer
 
-__all__ = ["Monitor"]
+__all__ = ["MonitoringServer"]

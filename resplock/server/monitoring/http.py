@@ -19,7 +19,7 @@ from resplock import limits
 PLAIN_TEXT = "text/plain; charset=utf-8"
 
 
-class Page(msgspec.Struct, frozen=True):
+class Response(msgspec.Struct, frozen=True):
     """An HTTP response."""
 
     body: bytes
@@ -27,15 +27,15 @@ class Page(msgspec.Struct, frozen=True):
     content_type: str = PLAIN_TEXT
 
 
-Answer: TypeAlias = Callable[[str], Page]
+RequestHandler: TypeAlias = Callable[[str], Response]
 """Returns the response for a URL path."""
 
 
 class HttpConnections:
     """The open HTTP connections."""
 
-    def __init__(self, answer: Answer) -> None:
-        self.answer = answer
+    def __init__(self, handler: RequestHandler) -> None:
+        self.handler = handler
         self.open: set[HttpConnection] = set()
 
     def connect(self) -> HttpConnection:
@@ -56,7 +56,7 @@ class HttpConnection(asyncio.Protocol):
         self._http = h11.Connection(h11.SERVER, limits.HTTP_REQUEST_BYTES_MAX)
         self._transport: asyncio.Transport | None = None
         self._timer: asyncio.TimerHandle | None = None
-        self._wants_no_body = False
+        self._is_head = False
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         self._transport = cast(asyncio.Transport, transport)
@@ -82,20 +82,20 @@ class HttpConnection(asyncio.Protocol):
             self._send(_error(HTTPStatus(error.error_status_hint), str(error)))
             return
         if isinstance(request, h11.Request):
-            self._send(self._page(request))
+            self._send(self._handle(request))
 
     def close(self) -> None:
         """Close the connection once its response is sent."""
         if self._transport is not None:
             self._transport.close()
 
-    def _page(self, request: h11.Request) -> Page:
-        self._wants_no_body = request.method == b"HEAD"
+    def _handle(self, request: h11.Request) -> Response:
+        self._is_head = request.method == b"HEAD"
         if request.method not in (b"GET", b"HEAD"):
             return _error(HTTPStatus.METHOD_NOT_ALLOWED, "only GET and HEAD are allowed")
-        return self._connections.answer(request.target.decode("ascii").partition("?")[0])
+        return self._connections.handler(request.target.decode("ascii").partition("?")[0])
 
-    def _send(self, page: Page) -> None:
+    def _send(self, page: Response) -> None:
         assert self._transport is not None
         headers = [
             ("Content-Type", page.content_type),
@@ -109,9 +109,9 @@ class HttpConnection(asyncio.Protocol):
         )
         head = self._http.send(response)
         assert head is not None
-        self._transport.write(head + (b"" if self._wants_no_body else page.body))
+        self._transport.write(head + (b"" if self._is_head else page.body))
         self.close()
 
 
-def _error(status: HTTPStatus, text: str) -> Page:
-    return Page(f"{text}\n".encode(), status)
+def _error(status: HTTPStatus, text: str) -> Response:
+    return Response(f"{text}\n".encode(), status)

@@ -24,14 +24,14 @@ from prometheus_client.metrics_core import (
 )
 
 from resplock import __version__, build, compiled, levels
-from resplock.server.answers import ServerContext
-from resplock.server.answers.memory import clients_bytes, resident_bytes
+from resplock.server.handlers import ServerContext
+from resplock.server.handlers.memory import clients_bytes, resident_bytes
 from resplock.server.reporting import logs
-from resplock.server.reporting.durations import Durations
+from resplock.server.reporting.histogram import DurationHistogram
 
-_BOUNDS_US = [1 << power for power in range(6, 25)]
+_BUCKET_BOUNDS_US = [1 << power for power in range(6, 25)]
 """The histogram bucket boundaries, from 64 microseconds to 17 seconds."""
-_COUNTED = {
+_LOCK_COUNTER_HELP = {
     "acquisitions": "Total number of lock acquisitions.",
     "refusals": "Total number of lock requests denied because another owner held the lock.",
     "releases": "Total number of locks released by their owners.",
@@ -40,11 +40,11 @@ _COUNTED = {
     "broken": "Total number of locks forcibly released with LOCK.BREAK.",
 }
 """The help texts of the replicated lock counters."""
-_SERVING = "Whether the node is ready to serve clients, as reported by /readyz."
-_HAS_LEADER = "Whether the node has a known leader."
+_SERVING_HELP = "Whether the node is ready to serve clients, as reported by /readyz."
+_HAS_LEADER_HELP = "Whether the node has a known leader."
 
 
-class StartMetrics:
+class StartupMetrics:
     """The metrics of a server that is still starting and cannot serve clients yet."""
 
     def __init__(self, started_unix_ms: int) -> None:
@@ -52,8 +52,8 @@ class StartMetrics:
 
     def collect(self) -> Iterator[Metric]:
         """Yield the metrics that are available during startup."""
-        yield _gauge("serving", _SERVING, 0)
-        yield _gauge("has_leader", _HAS_LEADER, 0)
+        yield _gauge("serving", _SERVING_HELP, 0)
+        yield _gauge("has_leader", _HAS_LEADER_HELP, 0)
         yield from _process(self._started_unix_ms)
 
 
@@ -70,39 +70,39 @@ class NodeMetrics:
         yield from _server(context)
         yield from _raft(context)
         yield from _peers(context)
-        yield from _tables(context)
+        yield from _consistency(context)
         yield from _locks(context)
         yield from _clients(context)
         yield from _process(self._started_unix_ms)
 
 
-def _gauge(name: str, meaning: str, value: float) -> Metric:
-    return GaugeMetricFamily(f"resplock_{name}", meaning, value)
+def _gauge(name: str, help_text: str, value: float) -> Metric:
+    return GaugeMetricFamily(f"resplock_{name}", help_text, value)
 
 
-def _counter(name: str, meaning: str, value: float) -> Metric:
-    return CounterMetricFamily(f"resplock_{name}", meaning, value)
+def _counter(name: str, help_text: str, value: float) -> Metric:
+    return CounterMetricFamily(f"resplock_{name}", help_text, value)
 
 
-def _histogram(name: str, meaning: str, times: Durations) -> Metric:
-    buckets = [(str(bound / 1e6), times.under(bound)) for bound in _BOUNDS_US]
+def _histogram(name: str, help_text: str, times: DurationHistogram) -> Metric:
+    buckets = [(str(bound / 1e6), times.count_below(bound)) for bound in _BUCKET_BOUNDS_US]
     buckets.append(("+Inf", times.calls))
-    return HistogramMetricFamily(f"resplock_{name}", meaning, buckets, times.total_ns / 1e9)
+    return HistogramMetricFamily(f"resplock_{name}", help_text, buckets, times.total_ns / 1e9)
 
 
-def _by(
+def _labeled(
     label: str,
     name: str,
-    meaning: str,
+    help_text: str,
     values: Iterable[tuple[str, float]],
     *,
-    counts: bool = False,
+    is_counter: bool = False,
 ) -> Metric:
     """Return a metric with one sample per label value: a counter if `counts` is set, otherwise a gauge."""
-    kind = CounterMetricFamily if counts else GaugeMetricFamily
-    metric = kind(f"resplock_{name}", meaning, labels=[label])
-    for labelled, value in values:
-        metric.add_metric([labelled], value)
+    kind = CounterMetricFamily if is_counter else GaugeMetricFamily
+    metric = kind(f"resplock_{name}", help_text, labels=[label])
+    for label_value, value in values:
+        metric.add_metric([label_value], value)
     return metric
 
 
@@ -113,17 +113,17 @@ def _server(context: ServerContext) -> Iterator[Metric]:
         "python": platform.python_version(),
         "node": context.settings.node_id,
     }
-    condition, for_ms = context.condition.look()
+    condition, duration_ms = context.condition.poll()
     yield InfoMetricFamily("resplock_build", "Build information and the node ID.", labels)
     yield _gauge(
         "compiled", "Whether the server is running the compiled build.", compiled.is_in_use()
     )
-    yield _gauge("serving", _SERVING, condition.is_serving)
-    yield _by(
+    yield _gauge("serving", _SERVING_HELP, condition.is_serving)
+    yield _labeled(
         "state",
         "state_seconds",
         "Time that the node has spent in its current state, in seconds.",
-        [(condition.state, for_ms / 1000)],
+        [(condition.state, duration_ms / 1000)],
     )
     yield _gauge(
         "directory_deleted",
@@ -150,7 +150,7 @@ def _raft(context: ServerContext) -> Iterator[Metric]:
     core = engine.node.core
     last, commit, applied = core.last_index, core.commit_index, core.applied_index
     yield _gauge("is_leader", "Whether the node is the leader.", core.is_leader)
-    yield _gauge("has_leader", _HAS_LEADER, core.leader_id is not None)
+    yield _gauge("has_leader", _HAS_LEADER_HELP, core.leader_id is not None)
     yield _counter(
         "leader_changes",
         "Total number of leader elections seen by this node.",
@@ -159,7 +159,7 @@ def _raft(context: ServerContext) -> Iterator[Metric]:
     yield _gauge("term", "The current Raft term.", core.term)
     yield _gauge("commit_index", "The log index of the last committed command.", commit)
     yield _gauge("applied_index", "The log index of the last applied command.", applied)
-    failure = engine.node.fitness.failure
+    failure = engine.node.state_health.failure
     yield _gauge(
         "stuck_at",
         "The log index of the command that this node failed to apply due to an internal error, or 0.",
@@ -177,7 +177,7 @@ def _raft(context: ServerContext) -> Iterator[Metric]:
     yield _histogram(
         "commit_seconds",
         "Latency from arrival to reply of the slowest command in each event loop iteration, in seconds.",
-        engine.latencies.longest,
+        engine.latencies.slowest_per_turn,
     )
 
 
@@ -185,13 +185,13 @@ def _peers(context: ServerContext) -> Iterator[Metric]:
     """Yield the leader's metrics about its peers."""
     peers = context.engine.node.core.status().peers
     links = ((peer.id, context.link(peer.id)) for peer in peers)
-    yield _by(
+    yield _labeled(
         "peer",
         "peer_up",
         "Whether the leader is connected to the peer.",
         [(id, link is None or link.connected) for id, link in links],
     )
-    yield _by(
+    yield _labeled(
         "peer",
         "peer_lag",
         "Number of commands by which the peer lags behind the leader.",
@@ -199,15 +199,15 @@ def _peers(context: ServerContext) -> Iterator[Metric]:
     )
 
 
-def _tables(context: ServerContext) -> Iterator[Metric]:
+def _consistency(context: ServerContext) -> Iterator[Metric]:
     """Yield the result of the last replica consistency check."""
-    found = context.engine.node.comparison.last
-    nodes = sorted([id for group in found.groups for id in group]) if found else []
-    yield _by(
+    result = context.engine.node.consistency_checker.last
+    nodes = sorted([id for group in result.groups for id in group]) if result else []
+    yield _labeled(
         "node",
         "table_differs",
         "Whether the node's state has diverged from the majority, or no majority of nodes agrees.",
-        [(id, found is not None and id in found.differing) for id in nodes],
+        [(id, result is not None and id in result.diverged) for id in nodes],
     )
 
 
@@ -216,12 +216,14 @@ def _locks(context: ServerContext) -> Iterator[Metric]:
     yield _gauge("locks", "Number of held locks and other keys.", sum(table.locks_by_db))
     yield _gauge("holders", "Number of owners that hold at least one lock.", len(table.owners))
     yield _gauge("waiters", "Number of waiters in all lock queues.", len(table.queues))
-    yield _gauge("contested_locks", "Number of locks with at least one waiter.", table.queues.locks)
-    if not context.engine.node.is_abreast:
+    yield _gauge(
+        "contested_locks", "Number of locks with at least one waiter.", table.queues.lock_count
+    )
+    if not context.engine.node.is_caught_up:
         return
     counters = table.totals.counters()
-    for name, meaning in _COUNTED.items():
-        yield _counter(name, meaning, counters[name])
+    for name, help_text in _LOCK_COUNTER_HELP.items():
+        yield _counter(name, help_text, counters[name])
 
 
 def _clients(context: ServerContext) -> Iterator[Metric]:
@@ -234,24 +236,28 @@ def _clients(context: ServerContext) -> Iterator[Metric]:
     yield _gauge(
         "clients_bytes", "Memory used by client connections, in bytes.", clients_bytes(context)
     )
-    yield _counter("connections", "Total number of client connections received.", clients.received)
     yield _counter(
-        "rejected_connections", "Total number of client connections rejected.", clients.refused
+        "connections", "Total number of client connections received.", clients.connections_received
+    )
+    yield _counter(
+        "rejected_connections",
+        "Total number of client connections rejected.",
+        clients.connections_rejected,
     )
     yield _counter("commands", "Total number of client commands processed.", clients.commands_run)
-    yield _by(
+    yield _labeled(
         "reason",
         "denials",
         "Total number of failed logins and commands denied by ACL rules.",
-        clients.logins.denials.totals.items(),
-        counts=True,
+        clients.auth.acl_log.totals.items(),
+        is_counter=True,
     )
-    yield _by(
+    yield _labeled(
         "code",
         "error_replies",
         "Total number of error replies, by error code.",
         sorted(clients.errors.by_code.items()),
-        counts=True,
+        is_counter=True,
     )
 
 
@@ -271,8 +277,8 @@ def _process(started_unix_ms: int) -> Iterator[Metric]:
         started_s,
     )
     for name, size in _transferred_bytes():
-        meaning = f"Total bytes {name}, including client, peer and file I/O."
-        yield _counter(f"{name}_bytes", meaning, size)
+        help_text = f"Total bytes {name}, including client, peer and file I/O."
+        yield _counter(f"{name}_bytes", help_text, size)
     yield _counter(
         "log_lines_lost",
         "Total number of log lines dropped because they could not be written.",

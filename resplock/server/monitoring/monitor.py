@@ -11,30 +11,30 @@ from http import HTTPStatus
 from prometheus_client.exposition import CONTENT_TYPE_PLAIN_0_0_4, generate_latest
 
 from resplock.config import Settings
-from resplock.server.answers import ServerContext
 from resplock.server.clients.listener import Listener, bind
 from resplock.server.clocks import unix_ms
-from resplock.server.health import Condition
-from resplock.server.monitoring.http import HttpConnections, Page
-from resplock.server.monitoring.metrics import NodeMetrics, StartMetrics
+from resplock.server.handlers import ServerContext
+from resplock.server.health import Health
+from resplock.server.monitoring.http import HttpConnections, Response
+from resplock.server.monitoring.metrics import NodeMetrics, StartupMetrics
 
-_STARTING = Condition("loading", "this node is starting")
-_STOPPING = Condition("stopping", "this node is stopping")
+_STARTING = Health("loading", "this node is starting")
+_STOPPING = Health("stopping", "this node is stopping")
 
 
-class Monitor:
+class MonitoringServer:
     """Serves the monitoring endpoints of one server."""
 
     def __init__(self, listener: Listener) -> None:
         self._listener = listener
-        self._connections = HttpConnections(self.page)
+        self._connections = HttpConnections(self.handle)
         self._started_unix_ms = unix_ms()
         self._context: ServerContext | None = None
-        self._condition: Condition | None = _STARTING
+        self._condition: Health | None = _STARTING
         """The fixed condition during startup and shutdown; None in between, when `_context` provides it."""
 
     @classmethod
-    async def listen(cls, settings: Settings) -> Monitor:
+    async def listen(cls, settings: Settings) -> MonitoringServer:
         """Open the port. Raises ConfigError."""
         host = settings.metrics_host or settings.host
         monitor = cls(await bind(host, settings.metrics_port, flag="--metrics-port"))
@@ -46,43 +46,43 @@ class Monitor:
         self._listener.close()
         self._connections.close()
 
-    def serving(self, context: ServerContext) -> None:
+    def mark_serving(self, context: ServerContext) -> None:
         """Start reporting the server's live state. Call this once clients can connect."""
         self._context, self._condition = context, None
 
-    def stopping(self) -> None:
+    def mark_stopping(self) -> None:
         """Make /readyz fail, so that load balancers stop sending clients."""
         self._condition = _STOPPING
 
-    def page(self, path: str) -> Page:
+    def handle(self, path: str) -> Response:
         """Return the response for a URL path."""
         match path:
             case "/metrics":
                 return self._metrics()
             case "/livez":
-                return Page(b"alive\n")
+                return Response(b"alive\n")
             case "/readyz":
-                return _readiness(self._find_condition())
-        return Page(
+                return _readiness(self._current_condition())
+        return Response(
             b"not found; the endpoints are /metrics, /livez and /readyz\n", HTTPStatus.NOT_FOUND
         )
 
-    def _metrics(self) -> Page:
+    def _metrics(self) -> Response:
         if self._context is None:
-            text = generate_latest(StartMetrics(self._started_unix_ms))
+            text = generate_latest(StartupMetrics(self._started_unix_ms))
         else:
             text = generate_latest(NodeMetrics(self._context, self._started_unix_ms))
-        return Page(text, content_type=CONTENT_TYPE_PLAIN_0_0_4)
+        return Response(text, content_type=CONTENT_TYPE_PLAIN_0_0_4)
 
-    def _find_condition(self) -> Condition:
+    def _current_condition(self) -> Health:
         if self._condition is not None:
             return self._condition
         assert self._context is not None
-        return self._context.condition.look()[0]
+        return self._context.condition.poll()[0]
 
 
-def _readiness(condition: Condition) -> Page:
+def _readiness(condition: Health) -> Response:
     lines = [f"{condition.state}: {condition.message}", condition.advice]
     body = "".join(f"{line}\n" for line in lines if line).encode()
     status = HTTPStatus.OK if condition.is_serving else HTTPStatus.SERVICE_UNAVAILABLE
-    return Page(body, status)
+    return Response(body, status)

@@ -20,7 +20,7 @@ reports which server has connected. Without TLS, any process that can reach the 
 node, so the port must be on a network that only the nodes can reach.
 """
 
-from resplock.server.peers.greeting import GreetingRefused, Hello, Identity, Unreachable
+from resplock.server.peers.handshake import HandshakeRejected, Hello, Identity, Unreachable
 from resplock.server.peers.peers import LinkStatus, PeerEvents, Peers
 
 __all__ = [
@@ -29,6 +29,6 @@ __all__ = [
     "LinkStatus",
     "PeerEvents",
     "Peers",
-    "GreetingRefused",
+    "HandshakeRejected",
     "Unreachable",
 ]

@@ -13,11 +13,11 @@ from resplock import limits
 from resplock.addresses import split_host
 from resplock.raft.entries import Member
 from resplock.server.clocks import now_ms
-from resplock.server.peers import greeting
-from resplock.server.peers.greeting import ConnectionKind, GreetingRefused, Hello, Unreachable
+from resplock.server.peers import handshake
+from resplock.server.peers.handshake import ConnectionKind, HandshakeRejected, Hello, Unreachable
 from resplock.server.peers.links import Link, Session
 from resplock.server.peers.stream import Stream
-from resplock.server.peers.tasks import report
+from resplock.server.peers.tasks import raise_task_error
 
 if TYPE_CHECKING:
     from resplock.server.peers.peers import Peers
@@ -30,9 +30,9 @@ class Dialer:
         self.member = member
         self._peers = peers
         self._wake = asyncio.Event()
-        self._unreached_since_ms = now_ms()
+        self._unreachable_since_ms = now_ms()
         self._task = asyncio.get_running_loop().create_task(self._run())
-        self._task.add_done_callback(report)
+        self._task.add_done_callback(raise_task_error)
 
     def stop(self) -> None:
         """Stop dialing. An existing session stays open."""
@@ -49,16 +49,16 @@ class Dialer:
             try:
                 session = await self._connect()
             except Unreachable as error:
-                self._note(error)
+                self._record_error(error)
             else:
-                begun_ms = now_ms()
+                started_ms = now_ms()
                 await session.ended.wait()
-                self._unreached_since_ms = now_ms()
-                if self._unreached_since_ms - begun_ms >= limits.PEER_SETTLED_MS:
+                self._unreachable_since_ms = now_ms()
+                if self._unreachable_since_ms - started_ms >= limits.PEER_STABLE_SESSION_MS:
                     failures = 0
-            await self._pause(backoff_ms(failures, self._peers.rng.uniform))
+            await self._back_off(backoff_ms(failures, self._peers.rng.uniform))
 
-    async def _pause(self, wait_ms: float) -> None:
+    async def _back_off(self, wait_ms: float) -> None:
         """Wait before the next attempt, unless `wake` is called or was called since the last pause."""
         try:
             async with asyncio.timeout(wait_ms / 1000):
@@ -75,8 +75,8 @@ class Dialer:
             for kind in (ConnectionKind.RAFT, ConnectionKind.COMMANDS)
         ]
         try:
-            found = await asyncio.gather(*dialing)
-            return self._attach(self._peers.link(self.member.id), number, found)
+            connections = await asyncio.gather(*dialing)
+            return self._attach(self._peers.link(self.member.id), number, connections)
         except BaseException:
             for attempt in dialing:
                 attempt.cancel()
@@ -85,33 +85,33 @@ class Dialer:
                     outcome[0].abort("the other connection failed")
             raise
 
-    def _attach(self, link: Link, number: int, found: list[tuple[Stream, Hello]]) -> Session:
-        (raft, theirs), (commands, also_theirs) = found
-        broken = raft.broken or commands.broken
-        if broken or also_theirs.incarnation != theirs.incarnation:
-            raise Unreachable(broken or "the peer restarted")
+    def _attach(self, link: Link, number: int, connections: list[tuple[Stream, Hello]]) -> Session:
+        (raft, peer_hello), (commands, second_hello) = connections
+        close_reason = raft.close_reason or commands.close_reason
+        if close_reason or second_hello.incarnation != peer_hello.incarnation:
+            raise Unreachable(close_reason or "the peer restarted")
         if link.dialed is not None:
             link.dialed.end("replaced by a new connection")
-        session = Session(link, theirs, number, dialed=True)
+        session = Session(link, peer_hello, number, dialed=True)
         link.dialed = session
         session.attach(ConnectionKind.RAFT, raft)
         session.attach(ConnectionKind.COMMANDS, commands)
         return session
 
-    def _note(self, error: Unreachable) -> None:
+    def _record_error(self, error: Unreachable) -> None:
         """Record the error. Log a rejection immediately, but a connection failure only if it persists."""
         self._peers.link(self.member.id).last_error = str(error)
-        lasted_ms = now_ms() - self._unreached_since_ms
-        if isinstance(error, GreetingRefused):
-            if error.refusal.is_removal:
-                self._peers.events.removed(error.refusal.text)
-            if error.refusal.code == greeting.RefusalCode.NOT_READY:
+        elapsed_ms = now_ms() - self._unreachable_since_ms
+        if isinstance(error, HandshakeRejected):
+            if error.rejection.is_removal:
+                self._peers.events.removed(error.rejection.text)
+            if error.rejection.code == handshake.RejectionCode.NOT_READY:
                 return  # the peer will be ready soon
-        elif lasted_ms < limits.PEER_SETTLED_MS:
+        elif elapsed_ms < limits.PEER_STABLE_SESSION_MS:
             return
-        self._peers.complaints.complain(
+        self._peers.warnings.warn_peer(
             "peer rejected this node"
-            if isinstance(error, GreetingRefused)
+            if isinstance(error, HandshakeRejected)
             else "peer cannot be reached",
             self.member.id,
             address=self.member.peer_address,
@@ -128,25 +128,25 @@ async def dial_member(
     except ValueError as error:
         raise Unreachable(f"{member.peer_address!r} is not a valid address") from error
     hello = peers.hello(kind, member.id, session)
-    stream, answer = await peers.dial(host, port, hello, member.id)
-    refusal = peers.judge(answer)
-    if refusal is not None:
-        stream.refuse(refusal)
-        raise Unreachable(refusal.text)
-    if answer.server.id != member.id:
+    stream, peer_hello = await peers.dial(host, port, hello, member.id)
+    rejection = peers.check_hello(peer_hello)
+    if rejection is not None:
+        stream.reject(rejection)
+        raise Unreachable(rejection.text)
+    if peer_hello.server.id != member.id:
         stream.abort("a different node replied")
-        raise Unreachable(f"{answer.server.id} replied instead of {member.id}")
-    ahead_ms = greeting.clock_difference_ms(hello, answer)
-    if abs(ahead_ms) >= limits.CLOCKS_APART_MS:
-        peers.complaints.complain(
+        raise Unreachable(f"{peer_hello.server.id} replied instead of {member.id}")
+    ahead_ms = handshake.clock_skew_ms(hello, peer_hello)
+    if abs(ahead_ms) >= limits.CLOCK_SKEW_WARNING_MS:
+        peers.warnings.warn_peer(
             "clock skew with a peer detected: synchronize the clocks, for example with chrony",
             member.id,
             ahead_s=ahead_ms / 1000,
         )
-    return stream, answer
+    return stream, peer_hello
 
 
 def backoff_ms(failures: int, uniform: Callable[[float, float], float]) -> float:
     """Return the delay before the next attempt: capped exponential backoff with jitter."""
-    whole = limits.PEER_BACKOFF_MS_MIN * 2.0 ** min(failures, 16)
-    return min(whole, limits.PEER_BACKOFF_MS_MAX) * uniform(0.5, 1.0)
+    uncapped_ms = limits.PEER_BACKOFF_MS_MIN * 2.0 ** min(failures, 16)
+    return min(uncapped_ms, limits.PEER_BACKOFF_MS_MAX) * uniform(0.5, 1.0)

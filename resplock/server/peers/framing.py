@@ -21,7 +21,7 @@ def frame(payload: bytes) -> bytes:
     return prefix(len(payload)) + payload
 
 
-class Frames:
+class FrameDecoder:
     """Extracts payloads from received bytes.
 
     A frame's length is checked as soon as it arrives, so the buffer never holds more than one frame of

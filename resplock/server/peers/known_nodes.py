@@ -27,21 +27,21 @@ from resplock.config import Settings
 from resplock.raft.configurations import tombstone
 from resplock.raft.entries import Member
 from resplock.server.clocks import now_ms
-from resplock.server.peers.greeting import (
+from resplock.server.peers.handshake import (
     Hello,
-    Refusal,
-    RefusalCode,
+    Rejection,
+    RejectionCode,
     Unreachable,
-    member_of,
+    from_wire_member,
 )
 from resplock.server.peers.stream import Stream
-from resplock.server.peers.tasks import report
-from resplock.server.tls import TlsKeeper
+from resplock.server.peers.tasks import raise_task_error
+from resplock.server.tls import TlsReloader
 from resplock.server.tls.certificates import (
     Certificate,
-    fits_one_of,
+    has_any_name,
+    matches_any_pattern,
     names_of,
-    names_one_of,
 )
 
 if TYPE_CHECKING:
@@ -53,60 +53,73 @@ _NAMES_SHOWN = 5
 class KnownNodes:
     """Tracks the names of known nodes, and checks peer certificates against them."""
 
-    def __init__(self, peers: Peers, keeper: TlsKeeper | None) -> None:
+    def __init__(self, peers: Peers, reloader: TlsReloader | None) -> None:
         """keeper: provides the settings; None only without TLS."""
         self._peers = peers
-        self._keeper = keeper
+        self._reloader = reloader
         self._members: tuple[Member, ...] = ()
         """The other members of the cluster."""
-        self._named: dict[str, tuple[Member, ...]] = {}
+        self._reported_members: dict[str, tuple[Member, ...]] = {}
         """The members that each known node has reported, by that node's address."""
-        self._awaited: set[str] = set()
+        self._pending_names: set[str] = set()
         """The names of the certificates that are being looked up on the known nodes."""
-        self._unknown: set[str] = set()
+        self._looked_up_names: set[str] = set()
         """The names of the certificates that have been looked up. Any that is still unknown is rejected."""
-        self._asking: asyncio.Task[None] | None = None
-        self._asked_ms = -limits.PEERS_ASKED_EVERY_MS
+        self._lookup_task: asyncio.Task[None] | None = None
+        self._last_lookup_ms = -limits.PEER_QUERY_INTERVAL_MS
 
     def close(self) -> None:
         """Cancel the running lookup, if any."""
-        if self._asking is not None:
-            self._asking.cancel()
+        if self._lookup_task is not None:
+            self._lookup_task.cancel()
 
-    def follow(self, members: tuple[Member, ...], removed: frozenset[str]) -> None:
+    def set_members(self, members: tuple[Member, ...], removed: frozenset[str]) -> None:
         """Update the cluster's members, and forget reported members that have been removed."""
         if not self._members:
-            self._named.clear()  # see `_ask_one`
+            self._reported_members.clear()  # see `_query_node`
         me = self._peers.identity.member.id
         self._members = tuple(member for member in members if member.id != me)
-        for address, named in self._named.items():
-            self._named[address] = tuple(each for each in named if tombstone(each) not in removed)
+        for address, reported in self._reported_members.items():
+            self._reported_members[address] = tuple(
+                each for each in reported if tombstone(each) not in removed
+            )
 
     # --- certificate checks ----------------------------------------------------------------------
 
-    def judge_caller(self, stream: Stream, theirs: Hello) -> Refusal | None:
+    def check_inbound(self, stream: Stream, peer_hello: Hello) -> Rejection | None:
         """Return the reason to reject an inbound peer, or None. Without TLS, every peer is accepted."""
         certificate = stream.certificate
         if certificate is None:
             return None
-        me, other, names = self._peers.identity.member.id, theirs.server.id, _text(certificate)
+        me, other, names = (
+            self._peers.identity.member.id,
+            peer_hello.server.id,
+            _format_names(certificate),
+        )
         is_node = self._decide_by_settings(certificate)
         if is_node is False:
-            return _refusal(
+            return _rejection(
                 other, names, f"but --tls-cluster-names on {me} allows none of these names"
             )
-        if is_node or names_one_of(certificate, self._names()):
+        if is_node or has_any_name(certificate, self._names()):
             return None
-        if self._ask_about(names):
-            return Refusal(
-                RefusalCode.NOT_READY,
+        if self._start_lookup(names):
+            return Rejection(
+                RejectionCode.NOT_READY,
                 f"{me} is verifying the identity of {other} with the other nodes",
             )
-        return _refusal(other, names, f"but {me} knows no node with any of these names. {_ADVICE}")
+        return _rejection(
+            other, names, f"but {me} knows no node with any of these names. {_ADVICE}"
+        )
 
-    def judge_called(
-        self, stream: Stream, answer: Hello, host: str, id: str | None, shown: Certificate | None
-    ) -> Refusal | None:
+    def check_outbound(
+        self,
+        stream: Stream,
+        peer_hello: Hello,
+        host: str,
+        id: str | None,
+        expected_certificate: Certificate | None,
+    ) -> Rejection | None:
         """Return the reason to reject a server that this node has dialed, or None. See `Peers.probe`.
 
         If only an operator-supplied address is known, the ID that the server reports is trusted. Otherwise,
@@ -115,85 +128,94 @@ class KnownNodes:
         certificate = stream.certificate
         if certificate is None:
             return None
-        other, names = answer.server.id, _text(certificate)
+        other, names = peer_hello.server.id, _format_names(certificate)
         is_node = self._decide_by_settings(certificate)
         if is_node is False:
-            return _refusal(other, names, "but --tls-cluster-names allows none of these names")
-        if shown is not None and certificate != shown:
-            return _refusal(
+            return _rejection(other, names, "but --tls-cluster-names allows none of these names")
+        if expected_certificate is not None and certificate != expected_certificate:
+            return _rejection(
                 other,
                 names,
                 "but the server that announced this address presented a different certificate",
             )
-        wanted = other if id is None else id
-        if is_node or shown is not None or names_one_of(certificate, (wanted, host)):
+        expected_id = other if id is None else id
+        if (
+            is_node
+            or expected_certificate is not None
+            or has_any_name(certificate, (expected_id, host))
+        ):
             return None
-        return _refusal(other, names, f"but neither {wanted} nor {host}. {_ADVICE}")
+        return _rejection(other, names, f"but neither {expected_id} nor {host}. {_ADVICE}")
 
     def _decide_by_settings(self, certificate: Certificate) -> bool | None:
         """Return whether the settings accept the certificate as a node's, or None if they do not decide."""
         settings = self._settings
         if patterns := settings.tls_cluster_patterns:
-            return fits_one_of(certificate, patterns)
+            return matches_any_pattern(certificate, patterns)
         return True if settings.tls_cluster_ca_cert_file else None
 
     @property
     def _settings(self) -> Settings:
-        assert self._keeper is not None, "there are no certificates without TLS"
-        return self._keeper.settings
+        assert self._reloader is not None, "there are no certificates without TLS"
+        return self._reloader.settings
 
     def _names(self) -> tuple[str, ...]:
         """Return the IDs and hosts of all known nodes, including this one."""
         me = self._peers.identity.member
         found = [me.id, split_host(me.peer_address)[0]]
-        for address, id in self._places():
+        for address, id in self._addresses():
             found += [id, split_host(address)[0]]
         return tuple(found)
 
-    def _places(self) -> Iterator[tuple[str, str]]:
+    def _addresses(self) -> Iterator[tuple[str, str]]:
         """Yield the peer address and ID of each known node. The ID is empty if it is unknown."""
         settings = self._settings
         for node in settings.cluster:
-            yield node.address.for_peers, node.id
+            yield node.address.peer_address, node.id
         if settings.join is not None:
-            yield settings.join.for_peers, ""
-        for members in (self._members, *self._named.values()):
+            yield settings.join.peer_address, ""
+        for members in (self._members, *self._reported_members.values()):
             for member in members:
                 yield member.peer_address, member.id
 
     # --- lookups on known nodes ------------------------------------------------------------------
 
-    def _ask_about(self, names: str) -> bool:
+    def _start_lookup(self, names: str) -> bool:
         """Look up a certificate's names on the known nodes. Return False if an earlier lookup failed.
 
         A failed lookup is repeated at a limited rate, because any certificate holder can trigger it.
         """
-        is_new = names not in self._unknown
+        is_new = names not in self._looked_up_names
         if is_new:
-            self._awaited.add(names)
-        is_due = is_new or now_ms() - self._asked_ms >= limits.PEERS_ASKED_EVERY_MS
-        if is_due and (self._asking is None or self._asking.done()):
-            self._asking = asyncio.get_running_loop().create_task(self._ask())
-            self._asking.add_done_callback(report)
+            self._pending_names.add(names)
+        is_due = is_new or now_ms() - self._last_lookup_ms >= limits.PEER_QUERY_INTERVAL_MS
+        if is_due and (self._lookup_task is None or self._lookup_task.done()):
+            self._lookup_task = asyncio.get_running_loop().create_task(self._query_all())
+            self._lookup_task.add_done_callback(raise_task_error)
         return is_new
 
-    async def _ask(self) -> None:
+    async def _query_all(self) -> None:
         """Query all known nodes for their members, and then query those members too."""
-        me, asked = self._peers.identity.member.id, set[str]()
-        while len(asked) < limits.PEERS_ASKED_MAX:
-            places = {address: id for address, id in self._places() if id != me}
-            if not (new := places.keys() - asked):
+        me, queried = self._peers.identity.member.id, set[str]()
+        while len(queried) < limits.PEERS_QUERIED_MAX:
+            addresses = {address: id for address, id in self._addresses() if id != me}
+            if not (new := addresses.keys() - queried):
                 break
-            asked |= new
-            await asyncio.gather(*(self._ask_one(address, places[address]) for address in new))
-        self._named = {address: self._named[address] for address in asked & self._named.keys()}
-        if len(self._unknown) > limits.PEERS_ASKED_MAX:
-            self._unknown.clear()
-        self._unknown |= self._awaited
-        self._awaited.clear()
-        self._asked_ms = now_ms()
+            queried |= new
+            await asyncio.gather(
+                *(self._query_node(address, addresses[address]) for address in new)
+            )
+        self._reported_members = {
+            address: self._reported_members[address]
+            for address in queried & self._reported_members.keys()
+        }
+        if len(self._looked_up_names) > limits.PEERS_QUERIED_MAX:
+            self._looked_up_names.clear()
+        self._looked_up_names |= self._pending_names
+        self._pending_names.clear()
+        self._last_lookup_ms = now_ms()
 
-    async def _ask_one(self, address: str, id: str) -> None:
+    async def _query_node(self, address: str, id: str) -> None:
         """Query one node for its members.
 
         A node that is waiting to be added knows only the --join address, so it trusts the ID that the server
@@ -202,12 +224,14 @@ class KnownNodes:
         host, port = split_host(address)
         is_joining = not (id or self._members)
         try:
-            answer = await self._peers.probe(host, port, None if is_joining else id)
+            peer_hello = await self._peers.probe(host, port, None if is_joining else id)
         except (Unreachable, ValueError):
             return
         if is_joining and self._members:
             return  # the log has provided the members in the meantime
-        self._named[address] = tuple(map(member_of, (answer.server, *answer.members)))
+        self._reported_members[address] = tuple(
+            map(from_wire_member, (peer_hello.server, *peer_hello.members))
+        )
 
 
 _ADVICE = (
@@ -216,12 +240,12 @@ _ADVICE = (
 )
 
 
-def _refusal(id: str, names: str, reason: str) -> Refusal:
-    return Refusal(RefusalCode.CERTIFICATE, f"the certificate of {id} names {names}, {reason}")
+def _rejection(id: str, names: str, reason: str) -> Rejection:
+    return Rejection(RejectionCode.CERTIFICATE, f"the certificate of {id} names {names}, {reason}")
 
 
-def _text(certificate: Certificate) -> str:
-    """Format a certificate's names for a log line or a `Refusal`, whose length is limited."""
+def _format_names(certificate: Certificate) -> str:
+    """Format a certificate's names for a log line or a `Rejection`, whose length is limited."""
     names = names_of(certificate)
     shown = [name.encode("ascii", "replace").decode()[:80] for name in names[:_NAMES_SHOWN]]
     more = len(names) - len(shown)

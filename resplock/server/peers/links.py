@@ -23,7 +23,7 @@ from resplock import limits
 from resplock.raft import messages
 from resplock.raft.messages import PeerError
 from resplock.server.clocks import now_ms
-from resplock.server.peers.greeting import ConnectionKind, Hello
+from resplock.server.peers.handshake import ConnectionKind, Hello
 from resplock.server.peers.stream import Payload, Stream
 from resplock.types import NodeId
 
@@ -32,45 +32,45 @@ if TYPE_CHECKING:
 
 logger = structlog.get_logger()
 
-_LOGGED_EVERY_MS = 1_000
+_LOG_INTERVAL_MS = 1_000
 
 
 class Session:
     """A session with a peer, which consists of two streams."""
 
-    def __init__(self, link: Link, theirs: Hello, number: int, dialed: bool) -> None:
+    def __init__(self, link: Link, peer_hello: Hello, number: int, dialed: bool) -> None:
         """number: the session number that the dialer assigned."""
         self.link = link
-        self.theirs = theirs
+        self.peer_hello = peer_hello
         self.number = number
         self.dialed = dialed
         self.up = False
-        self.looks = 0
+        self.sweeps = 0
         """The number of sweeps since the session began."""
         self.ended = asyncio.Event()
         self.streams: dict[ConnectionKind, Stream] = {}
 
     @property
     def incarnation(self) -> int:
-        return self.theirs.incarnation
+        return self.peer_hello.incarnation
 
     def attach(self, kind: ConnectionKind, stream: Stream) -> None:
         """Attach a stream. The session is up once both streams are attached."""
         assert kind not in self.streams
         self.streams[kind] = stream
-        stream.hold()
-        stream.on_lost = self._lost
+        stream.pause()
+        stream.on_lost = self._on_lost
         if kind is ConnectionKind.RAFT:
-            stream.allow(messages.MESSAGE_BYTES_MAX)
-            stream.on_frame = self._raft_frame
+            stream.set_frame_limit(messages.MESSAGE_BYTES_MAX)
+            stream.on_frame = self._on_raft_frame
         else:
-            stream.allow(limits.PEER_COMMANDS_BYTES_MAX)
-            stream.on_frame = self._commands_frame
+            stream.set_frame_limit(limits.PEER_COMMANDS_BYTES_MAX)
+            stream.on_frame = self._on_commands_frame
         if len(self.streams) == 2:
             self.up = True
             self.link.session_up(self)
             for attached in self.streams.values():
-                attached.release()
+                attached.resume()
 
     def end(self, reason: str) -> None:
         """Abort the session. This delivers events, so it must not run inside a call from the node."""
@@ -87,24 +87,24 @@ class Session:
         for stream in self.streams.values():
             stream.close(reason)
 
-    def _lost(self, stream: Stream, reason: str, strange: bool) -> None:
-        if strange:
-            self.link.complain("link closed: a peer violated the protocol", error=reason)
+    def _on_lost(self, stream: Stream, reason: str, is_violation: bool) -> None:
+        if is_violation:
+            self.link.warn("link closed: a peer violated the protocol", error=reason)
         self.end(reason)
 
-    def _raft_frame(self, payload: Payload) -> None:
+    def _on_raft_frame(self, payload: Payload) -> None:
         link = self.link
         if link.receiving is not self:
-            link.receives_on(self)
+            link.set_receiving(self)
         message = messages.decode(payload)
         if message.from_id != link.id:
             raise PeerError(f"{link.id} sent a message with the sender ID {message.from_id!r:.80}")
         link.peers.events.raft_message(message)
 
-    def _commands_frame(self, payload: Payload) -> None:
+    def _on_commands_frame(self, payload: Payload) -> None:
         link = self.link
         if link.receiving is not self:
-            link.receives_on(self)
+            link.set_receiving(self)
         link.peers.events.node_message(link.id, link.peers.decode(payload))
 
 
@@ -133,20 +133,20 @@ class Link:
         return self.dialed is None and self.accepted is None
 
     @property
-    def unsent(self) -> int:
+    def unsent_bytes(self) -> int:
         """The number of bytes that are waiting to be sent."""
         if self.sending is None:
             return 0
-        return sum(stream.unsent for stream in self.sending.streams.values())
+        return sum(stream.unsent_bytes for stream in self.sending.streams.values())
 
     def session_up(self, session: Session) -> None:
         """Handle a session whose two streams are both open."""
         self.last_error = ""
-        self.peers.tls_ports[self.id] = session.theirs.tls_port
-        theirs = session.theirs
-        self.peers.events.member_seen(theirs.member)
-        if theirs.log is not None:
-            self.peers.events.log_reported(theirs.server.uuid, theirs.log)
+        self.peers.tls_ports[self.id] = session.peer_hello.tls_port
+        peer_hello = session.peer_hello
+        self.peers.events.member_seen(peer_hello.member)
+        if peer_hello.log is not None:
+            self.peers.events.log_reported(peer_hello.server.uuid, peer_hello.log)
         for other in (self.dialed, self.accepted):
             if other is not None and other.incarnation != session.incarnation:
                 other.end("the peer restarted")
@@ -154,7 +154,7 @@ class Link:
             if not self._is_confirmed:
                 self._log_connected(session)
             if self.sending is None:
-                self._begin()
+                self._bring_up()
         if not session.dialed:
             self.peers.wake_dialer(self.id)
 
@@ -165,7 +165,7 @@ class Link:
         if self.accepted is session:
             self.accepted = None
         if self.sending is None or not session.up:
-            self.peers.tidy(self)
+            self.peers.discard_if_idle(self)
             return
         self.last_error = reason
         self._is_confirmed = False
@@ -174,12 +174,12 @@ class Link:
             self.sending = None
         self.since_ms = now_ms()
         self.peers.route(self)
-        self.complain("connection to peer lost", error=reason)
+        self.warn("connection to peer lost", error=reason)
         self.peers.events.link_down(self.id)
-        self._begin()
-        self.peers.tidy(self)
+        self._bring_up()
+        self.peers.discard_if_idle(self)
 
-    def receives_on(self, session: Session) -> None:
+    def set_receiving(self, session: Session) -> None:
         """Record that the peer sends through this session, and end the session that it used before."""
         before, self.receiving = self.receiving, session
         if before is not None and before is not session:
@@ -192,9 +192,9 @@ class Link:
             if session is not None:
                 session.end(reason)
 
-    def complain(self, kind: str, **fields: object) -> None:
+    def warn(self, kind: str, **fields: object) -> None:
         """Log a problem with this peer."""
-        self.peers.complaints.complain(kind, self.id, **fields)
+        self.peers.warnings.warn_peer(kind, self.id, **fields)
 
     def _log_connected(self, session: Session) -> None:
         """Log the connection after a handshake, which proves that the peer is alive.
@@ -202,9 +202,9 @@ class Link:
         Falling back to the remaining session proves nothing: the sessions of a dead peer end one by one.
         """
         self._is_confirmed = True
-        stamp_ms = now_ms()
-        if stamp_ms - self._logged_ms >= _LOGGED_EVERY_MS:
-            self._logged_ms = stamp_ms
+        timestamp_ms = now_ms()
+        if timestamp_ms - self._logged_ms >= _LOG_INTERVAL_MS:
+            self._logged_ms = timestamp_ms
             logger.info(
                 "connected to peer",
                 peer=self.id,
@@ -212,7 +212,7 @@ class Link:
                 incarnation=session.incarnation,
             )
 
-    def _begin(self) -> None:
+    def _bring_up(self) -> None:
         """Bring the link up if a session is up. Keep the current sending session, if there is one."""
         if self.sending is None:
             self.sending = next(
@@ -228,5 +228,7 @@ class Link:
             return
         self.since_ms = now_ms()
         self.peers.route(self)
-        theirs = session.theirs
-        self.peers.events.link_up(self.id, session.incarnation, theirs.level, theirs.release)
+        peer_hello = session.peer_hello
+        self.peers.events.link_up(
+            self.id, session.incarnation, peer_hello.level, peer_hello.release
+        )

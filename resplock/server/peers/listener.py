@@ -12,16 +12,16 @@ from collections.abc import Callable
 
 from resplock import limits
 from resplock.errors import ConfigError
-from resplock.server.peers import greeting
-from resplock.server.peers.complaints import Complaints
-from resplock.server.peers.greeting import (
-    PROTOCOL,
+from resplock.server.peers import handshake
+from resplock.server.peers.handshake import (
+    PROTOCOL_VERSION,
     Hello,
-    OtherVersion,
-    Refusal,
-    RefusalCode,
+    ProtocolVersionMismatch,
+    Rejection,
+    RejectionCode,
 )
-from resplock.server.peers.security import Security
+from resplock.server.peers.peer_warnings import PeerWarnings
+from resplock.server.peers.security import PeerTls
 from resplock.server.peers.stream import Payload, Stream
 
 
@@ -30,13 +30,13 @@ class PeerListener:
 
     def __init__(
         self,
-        greeted: Callable[[Stream, Hello], Refusal | None],
-        complaints: Complaints,
-        security: Security,
+        on_hello: Callable[[Stream, Hello], Rejection | None],
+        warnings: PeerWarnings,
+        security: PeerTls,
     ) -> None:
-        """greeted: replies to the handshake and takes over the stream, or returns a `Refusal`."""
-        self._greeted = greeted
-        self._complaints = complaints
+        """greeted: replies to the handshake and takes over the stream, or returns a `Rejection`."""
+        self._on_hello = on_hello
+        self._warnings = warnings
         self._security = security
         self.unidentified: dict[Stream, int] = {}  # sweep counts, oldest first
         self._server: asyncio.Server | None = None
@@ -49,7 +49,7 @@ class PeerListener:
         """Listen on a port and return it (useful if `port` is 0). Raises ConfigError."""
         try:
             self._server = await asyncio.get_running_loop().create_server(
-                lambda: self._security.accept(Stream(self._made, self._lost)),
+                lambda: self._security.accept(Stream(self._on_connected, self._on_lost)),
                 None if host == "*" else host,
                 port,
                 backlog=limits.LISTEN_BACKLOG,
@@ -76,56 +76,58 @@ class PeerListener:
             stream.abort("the server is shutting down")
         self.unidentified.clear()
 
-    def sweep(self, looks_max: int) -> None:
-        """Close connections whose handshake is overdue. `Stream.look` explains why sweeps are counted."""
-        for stream, looks in list(self.unidentified.items()):
-            self.unidentified[stream] = looks + 1
-            if looks >= looks_max:
-                self._dismiss(stream, "handshake timeout")
+    def sweep(self, sweeps_max: int) -> None:
+        """Close connections whose handshake is overdue. `Stream.check_partial_frame` explains why sweeps are
+        counted.
+        """
+        for stream, sweeps in list(self.unidentified.items()):
+            self.unidentified[stream] = sweeps + 1
+            if sweeps >= sweeps_max:
+                self._drop(stream, "handshake timeout")
 
-    def _made(self, stream: Stream) -> None:
-        if len(self.unidentified) >= limits.PEER_STRANGERS_MAX:
-            self._dismiss(next(iter(self.unidentified)), "too many connections without a handshake")
+    def _on_connected(self, stream: Stream) -> None:
+        if len(self.unidentified) >= limits.PEER_PENDING_HANDSHAKES_MAX:
+            self._drop(next(iter(self.unidentified)), "too many connections without a handshake")
         self.unidentified[stream] = 0
-        stream.on_frame = lambda payload: self._frame(stream, payload)
+        stream.on_frame = lambda payload: self._on_frame(stream, payload)
 
-    def _frame(self, stream: Stream, payload: Payload) -> None:
+    def _on_frame(self, stream: Stream, payload: Payload) -> None:
         try:
-            hello = greeting.decode(bytes(payload))
-        except OtherVersion as error:
-            stream.refuse(
-                Refusal(
-                    RefusalCode.VERSION,
-                    f"this node uses peer protocol version {PROTOCOL}",
+            hello = handshake.decode(bytes(payload))
+        except ProtocolVersionMismatch as error:
+            stream.reject(
+                Rejection(
+                    RejectionCode.VERSION,
+                    f"this node uses peer protocol version {PROTOCOL_VERSION}",
                 )
             )
-            self._forget(stream, str(error))
+            self._remove_and_warn(stream, str(error))
             return
-        if isinstance(hello, Refusal):
-            self._forget(stream, hello.text)
+        if isinstance(hello, Rejection):
+            self._remove_and_warn(stream, hello.text)
             stream.abort(hello.text)
             return
         self.unidentified.pop(stream, None)
-        refusal = self._greeted(stream, hello)
-        if refusal is not None:
-            stream.refuse(refusal)
-            self._complaints.complain(
-                "rejected a peer", hello.server.id, address=stream.address, error=refusal.text
+        rejection = self._on_hello(stream, hello)
+        if rejection is not None:
+            stream.reject(rejection)
+            self._warnings.warn_peer(
+                "rejected a peer", hello.server.id, address=stream.address, error=rejection.text
             )
 
-    def _lost(self, stream: Stream, reason: str, strange: bool) -> None:
+    def _on_lost(self, stream: Stream, reason: str, is_violation: bool) -> None:
         """Forget a connection that was closed or violated the protocol."""
-        if strange:
-            self._forget(stream, reason)
+        if is_violation:
+            self._remove_and_warn(stream, reason)
         else:
             self.unidentified.pop(stream, None)
 
-    def _dismiss(self, stream: Stream, reason: str) -> None:
+    def _drop(self, stream: Stream, reason: str) -> None:
         stream.abort(reason)
-        self._forget(stream, reason)
+        self._remove_and_warn(stream, reason)
 
-    def _forget(self, stream: Stream, reason: str) -> None:
+    def _remove_and_warn(self, stream: Stream, reason: str) -> None:
         self.unidentified.pop(stream, None)
-        self._complaints.complain(
+        self._warnings.warn_peer(
             "peer port: closed a connection that is not from a node", stream.host, error=reason
         )

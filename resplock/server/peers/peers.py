@@ -25,25 +25,31 @@ from resplock.raft import messages
 from resplock.raft.entries import Member
 from resplock.raft.log_reports import LogReport
 from resplock.raft.messages import Message
-from resplock.server.peers import greeting
-from resplock.server.peers.complaints import Complaints
+from resplock.server.peers import handshake
 from resplock.server.peers.dialer import Dialer
 from resplock.server.peers.framing import prefix
-from resplock.server.peers.greeting import ConnectionKind, Hello, Identity, Refusal, RefusalCode
+from resplock.server.peers.handshake import (
+    ConnectionKind,
+    Hello,
+    Identity,
+    Rejection,
+    RejectionCode,
+)
 from resplock.server.peers.known_nodes import KnownNodes
 from resplock.server.peers.links import Link, Session
 from resplock.server.peers.listener import PeerListener
-from resplock.server.peers.security import Security
+from resplock.server.peers.peer_warnings import PeerWarnings
+from resplock.server.peers.security import PeerTls
 from resplock.server.peers.stream import Payload, Stream
-from resplock.server.tls import TlsKeeper
+from resplock.server.tls import TlsReloader
 from resplock.server.tls.certificates import Certificate
 from resplock.types import NodeId
 
 logger = structlog.get_logger()
 
-_SWEEP_EVERY_S = 0.5
-_GREETING_LOOKS = round(limits.PEER_GREETING_MS_MAX / 1000 / _SWEEP_EVERY_S)
-_PARTIAL_LOOKS = round(limits.PEER_PARTIAL_MS_MAX / 1000 / _SWEEP_EVERY_S)
+_SWEEP_INTERVAL_S = 0.5
+_HANDSHAKE_SWEEPS = round(limits.PEER_HANDSHAKE_TIMEOUT_MS / 1000 / _SWEEP_INTERVAL_S)
+_PARTIAL_FRAME_SWEEPS = round(limits.PEER_PARTIAL_MS_MAX / 1000 / _SWEEP_INTERVAL_S)
 
 
 class PeerEvents(Protocol):
@@ -77,7 +83,7 @@ class PeerEvents(Protocol):
     def adopt_cluster(self, cluster_id: str) -> None:
         """Persist the cluster ID of a member that has connected while this node had no cluster."""
 
-    def report_log(self) -> LogReport:
+    def log_report(self) -> LogReport:
         """Return the `LogReport` to send in this node's handshakes, for stale-disk detection."""
 
     def log_reported(self, uuid: str, report: LogReport) -> None:
@@ -115,7 +121,7 @@ class Peers:
         encode: Callable[[Any], bytes],
         decode: Callable[[Payload], Any],
         rng: random.Random,
-        tls: tuple[TlsCluster, TlsKeeper | None] = ("no", None),
+        tls: tuple[TlsCluster, TlsReloader | None] = ("no", None),
     ) -> None:
         """Until `open` is called, only probes are answered.
 
@@ -125,37 +131,39 @@ class Peers:
         self.identity = identity
         self.decode = decode
         self.rng = rng
-        self.complaints = Complaints()
+        self.warnings = PeerWarnings()
         self.is_open = False
         self.is_local_only = False
         """Whether this node is standalone, and accepts links only from its own machine until it has members
         to dial. Other machines can probe it, but their links are rejected.
         """
-        self.on_claim: Callable[[Hello, Certificate | None], None] = _nobody_claims
+        self.on_foreign_cluster: Callable[[Hello, Certificate | None], None] = (
+            _ignore_foreign_cluster
+        )
         """Called with a handshake that is addressed to this node but comes from another cluster, and with the
         sender's certificate.
         """
         self._retired = ""
         """The reason passed to `retire`, or an empty string if the node still accepts peers."""
-        self.on_snapshot_stream: Callable[[Stream, Hello], Refusal | None] = _no_snapshots
+        self.on_snapshot_stream: Callable[[Stream, Hello], Rejection | None] = _reject_snapshots
         self._encode = encode
-        self.security = Security(*tls, self.complaints)
+        self.security = PeerTls(*tls, self.warnings)
         self.known_nodes = KnownNodes(self, tls[1])
-        self.listener = PeerListener(self._greeted, self.complaints, self.security)
+        self.listener = PeerListener(self._on_hello, self.warnings, self.security)
         self._loop = asyncio.get_running_loop()
         self.links: dict[NodeId, Link] = {}
         self.tls_ports: dict[NodeId, int] = {}
         """The TLS client port of each peer that has connected."""
         self._members: dict[NodeId, Member] = {}
         self._dialers: dict[NodeId, Dialer] = {}
-        self._farewells: dict[NodeId, asyncio.TimerHandle] = {}
+        self._removal_timers: dict[NodeId, asyncio.TimerHandle] = {}
         self._removed: frozenset[str] = frozenset()
         self._level = levels.FIRST
         self._sessions = 0
         self._raft: dict[NodeId, Stream] = {}
         self._commands: dict[NodeId, Stream] = {}
         self._queued: list[Stream] = []
-        self._sweeping = self._loop.call_later(_SWEEP_EVERY_S, self._sweep)
+        self._sweep_timer = self._loop.call_later(_SWEEP_INTERVAL_S, self._sweep)
 
     # --- for the node ----------------------------------------------------------------------------
 
@@ -181,18 +189,18 @@ class Peers:
         removed, level: the tombstones and level from the committed configuration. A server must not be
         rejected because of a removal or a level that could still be rolled back.
 
-        Links to former members are closed after `PEER_FAREWELL_MS`.
+        Links to former members are closed after `PEER_REMOVAL_GRACE_MS`.
         """
         self._removed, self._level = frozenset(removed), level
         members = tuple(members)
         self.identity = msgspec.structs.replace(self.identity, members=members)
-        self.known_nodes.follow(members, self._removed)
+        self.known_nodes.set_members(members, self._removed)
         me = self.identity.member.id
         found = {member.id: member for member in members if member.id != me}
         for id in sorted(self._members.keys() - found.keys()):
-            self._part(id)
+            self._remove_member(id)
         for id, member in sorted(found.items()):
-            self._keep(id, member)
+            self._ensure_dialer(id, member)
         self._members = found
 
     def retire(self, reason: str) -> None:
@@ -228,7 +236,7 @@ class Peers:
             self._loop.call_soon(self.link(peer_id).end, "a message could not be encoded")
             return False
         if len(payload) > limits.PEER_COMMANDS_BYTES_MAX:
-            self.complaints.complain(
+            self.warnings.warn_peer(
                 "link closed: a message exceeds the size limit", peer_id, bytes=len(payload)
             )
             self._loop.call_soon(self.link(peer_id).end, "a message exceeded the size limit")
@@ -250,13 +258,13 @@ class Peers:
     def close(self) -> None:
         """Send all queued messages and close all connections. No further events are delivered."""
         self.flush()
-        self._sweeping.cancel()
+        self._sweep_timer.cancel()
         self.listener.close()
         self.security.close()
         self.known_nodes.close()
         for dialer in self._dialers.values():
             dialer.stop()
-        for timer in self._farewells.values():
+        for timer in self._removal_timers.values():
             timer.cancel()
         for link in self.links.values():
             for session in (link.dialed, link.accepted):
@@ -275,12 +283,12 @@ class Peers:
         return LinkStatus(
             connected=session is not None,
             incarnation=session.incarnation if session else 0,
-            uuid=session.theirs.server.uuid if session else "",
+            uuid=session.peer_hello.server.uuid if session else "",
             since_ms=link.since_ms,
             last_error=link.last_error,
-            unsent_bytes=link.unsent,
+            unsent_bytes=link.unsent_bytes,
             is_tls=session is not None and session.streams[ConnectionKind.RAFT].is_tls,
-            level=session.theirs.level if session else 0,
+            level=session.peer_hello.level if session else 0,
         )
 
     async def probe(
@@ -292,9 +300,9 @@ class Peers:
         certificate: the certificate that the node must present, if it has connected to this node before.
         """
         hello = self.hello(ConnectionKind.PROBE)
-        stream, answer = await self.dial(host, port, hello, id, certificate)
+        stream, peer_hello = await self.dial(host, port, hello, id, certificate)
         stream.close("probed")
-        return answer
+        return peer_hello
 
     # --- for links and dialers -------------------------------------------------------------------
 
@@ -302,21 +310,21 @@ class Peers:
         self,
         host: str,
         port: int,
-        mine: Hello,
+        own_hello: Hello,
         id: str | None,
         certificate: Certificate | None = None,
     ) -> tuple[Stream, Hello]:
         """Connect to a node and perform the handshake; see `probe` and `stream.dial`. Raises Unreachable."""
 
-        def judge(stream: Stream, answer: Hello) -> Refusal | None:
-            return self.known_nodes.judge_called(stream, answer, host, id, certificate)
+        def check_certificate(stream: Stream, peer_hello: Hello) -> Rejection | None:
+            return self.known_nodes.check_outbound(stream, peer_hello, host, id, certificate)
 
-        return await self.security.dial(host, port, mine, judge)
+        return await self.security.dial(host, port, own_hello, check_certificate)
 
     def hello(self, kind: ConnectionKind, meant_for: str = "", session: int = 0) -> Hello:
         """Return this node's current handshake message."""
-        log = self.events.report_log() if self.is_open else None
-        return greeting.hello(self.identity, kind, meant_for, session, log)
+        log = self.events.log_report() if self.is_open else None
+        return handshake.hello(self.identity, kind, meant_for, session, log)
 
     def link(self, id: NodeId) -> Link:
         """Return the link to a peer, creating it if necessary. The link may be down."""
@@ -324,7 +332,7 @@ class Peers:
             self.links[id] = Link(self, id)
         return self.links[id]
 
-    def tidy(self, link: Link) -> None:
+    def discard_if_idle(self, link: Link) -> None:
         """Discard a link that has no sessions, unless its peer is a member."""
         if link.is_idle and link.id not in self._members:
             self.links.pop(link.id, None)
@@ -350,92 +358,99 @@ class Peers:
         self._sessions += 1
         return self._sessions
 
-    def judge(self, theirs: Hello) -> Refusal | None:
+    def check_hello(self, peer_hello: Hello) -> Rejection | None:
         """Return the reason to reject a peer's handshake, or None to accept it."""
-        return greeting.judge(self.identity, theirs, self._removed, self._level)
+        return handshake.check_hello(self.identity, peer_hello, self._removed, self._level)
 
     # --- accepting -------------------------------------------------------------------------------
 
-    def _greeted(self, stream: Stream, theirs: Hello) -> Refusal | None:
+    def _on_hello(self, stream: Stream, peer_hello: Hello) -> Rejection | None:
         """Handle the handshake of an inbound connection. Return the reason to reject it, or None.
 
         A server that is not recognized as a node can still probe, and is told why it is rejected, for example
         because it was removed.
         """
-        if theirs.kind is ConnectionKind.PROBE:
-            stream.send(greeting.encode(self.hello(ConnectionKind.PROBE)))
+        if peer_hello.kind is ConnectionKind.PROBE:
+            stream.send(handshake.encode(self.hello(ConnectionKind.PROBE)))
             stream.close("probed")
             return None
         if self._retired:
-            return Refusal(RefusalCode.NOT_READY, self._retired)
+            return Rejection(RejectionCode.NOT_READY, self._retired)
         if not self.is_open:
-            return Refusal(RefusalCode.NOT_READY, f"{self.identity.member.id} is starting")
-        refusal = self.judge(theirs)
-        if refusal is not None:
-            if refusal.code == RefusalCode.CLUSTER and theirs.meant_for == self.identity.member.id:
-                self.on_claim(theirs, stream.certificate)
-            return refusal
+            return Rejection(RejectionCode.NOT_READY, f"{self.identity.member.id} is starting")
+        rejection = self.check_hello(peer_hello)
+        if rejection is not None:
+            if (
+                rejection.code == RejectionCode.CLUSTER
+                and peer_hello.meant_for == self.identity.member.id
+            ):
+                self.on_foreign_cluster(peer_hello, stream.certificate)
+            return rejection
         if self.is_local_only and not self._members and not is_loopback(stream.host):
-            return Refusal(
-                RefusalCode.NOT_READY,
+            return Rejection(
+                RejectionCode.NOT_READY,
                 f"{self.identity.member.id} is standalone and accepts remote peers only after RAFT.ADD",
             )
-        refusal = self.known_nodes.judge_caller(stream, theirs) or self._rival(theirs)
-        if refusal is not None and refusal.code == RefusalCode.NOT_READY:
-            stream.refuse(refusal)  # not logged: its certificate is still being looked up
+        rejection = self.known_nodes.check_inbound(stream, peer_hello) or self._check_admission(
+            peer_hello
+        )
+        if rejection is not None and rejection.code == RejectionCode.NOT_READY:
+            stream.reject(rejection)  # not logged: its certificate is still being looked up
             return None
-        if refusal is not None:
-            return refusal
+        if rejection is not None:
+            return rejection
         if not self.identity.cluster_id:
-            self._adopt(theirs.cluster_id)
-        if theirs.kind is ConnectionKind.SNAPSHOT:
-            return self.on_snapshot_stream(stream, theirs)
-        return self._accept(stream, theirs)
+            self._adopt_cluster(peer_hello.cluster_id)
+        if peer_hello.kind is ConnectionKind.SNAPSHOT:
+            return self.on_snapshot_stream(stream, peer_hello)
+        return self._accept(stream, peer_hello)
 
-    def _adopt(self, cluster_id: str) -> None:
+    def _adopt_cluster(self, cluster_id: str) -> None:
         logger.info("joined a cluster", cluster=cluster_id)
         self.events.adopt_cluster(cluster_id)
         self.identity = msgspec.structs.replace(self.identity, cluster_id=cluster_id)
 
-    def _rival(self, theirs: Hello) -> Refusal | None:
-        """Reject a second server with a connected member's ID, or a non-member over `PEER_GUESTS_MAX`."""
-        id = theirs.server.id
+    def _check_admission(self, peer_hello: Hello) -> Rejection | None:
+        """Reject a second server with a connected member's ID, or a non-member over
+        `PEER_NON_MEMBERS_MAX`.
+        """
+        id = peer_hello.server.id
         link, member = self.links.get(id), self._members.get(id)
         if member is None and link is None:
-            guests = sum(known not in self._members for known in self.links)
-            if guests >= limits.PEER_GUESTS_MAX:
-                return Refusal(RefusalCode.BUSY, "too many connections from non-members")
+            non_members = sum(known not in self._members for known in self.links)
+            if non_members >= limits.PEER_NON_MEMBERS_MAX:
+                return Rejection(RejectionCode.BUSY, "too many connections from non-members")
         if link is None or link.sending is None or member is None:
             return None
-        uuid = link.sending.theirs.server.uuid
-        if uuid == member.uuid != theirs.server.uuid:
-            return Refusal(
-                RefusalCode.SAME_ID,
+        uuid = link.sending.peer_hello.server.uuid
+        if uuid == member.uuid != peer_hello.server.uuid:
+            return Rejection(
+                RejectionCode.DUPLICATE_ID,
                 f"a member with the ID {id} (uuid {uuid}) is already connected, and this server has uuid "
-                f"{theirs.server.uuid}: node IDs must be unique",
+                f"{peer_hello.server.uuid}: node IDs must be unique",
             )
         return None
 
-    def _accept(self, stream: Stream, theirs: Hello) -> Refusal | None:
+    def _accept(self, stream: Stream, peer_hello: Hello) -> Rejection | None:
         """Add an inbound stream to its session, or start a new session with it."""
-        link = self.link(theirs.server.id)
+        link = self.link(peer_hello.server.id)
         session = link.accepted
-        if session is not None and session.incarnation == theirs.incarnation:
-            if theirs.session < session.number or (
-                theirs.session == session.number and theirs.kind in session.streams
+        if session is not None and session.incarnation == peer_hello.incarnation:
+            if peer_hello.session < session.number or (
+                peer_hello.session == session.number and peer_hello.kind in session.streams
             ):
-                return Refusal(RefusalCode.BUSY, "this session has been replaced")
+                return Rejection(RejectionCode.BUSY, "this session has been replaced")
         if session is None or (session.incarnation, session.number) != (
-            theirs.incarnation,
-            theirs.session,
+            peer_hello.incarnation,
+            peer_hello.session,
         ):
-            fresh = Session(link, theirs, theirs.session, dialed=False)
+            fresh = Session(link, peer_hello, peer_hello.session, dialed=False)
             link.accepted = fresh
             if session is not None:
                 session.end("the peer reconnected")
             session = fresh
-        stream.send(greeting.encode(self.hello(theirs.kind)))
-        session.attach(theirs.kind, stream)
+        stream.send(handshake.encode(self.hello(peer_hello.kind)))
+        session.attach(peer_hello.kind, stream)
         return None
 
     # --- internals -------------------------------------------------------------------------------
@@ -447,13 +462,13 @@ class Peers:
         queue.append(prefix(len(payload)))
         queue.append(payload)
 
-    def _keep(self, id: NodeId, member: Member) -> None:
+    def _ensure_dialer(self, id: NodeId, member: Member) -> None:
         """Start or keep dialing a member."""
         if self._retired:
             return
-        farewell = self._farewells.pop(id, None)
-        if farewell is not None:
-            farewell.cancel()
+        timer = self._removal_timers.pop(id, None)
+        if timer is not None:
+            timer.cancel()
         dialer = self._dialers.get(id)
         if dialer is not None and dialer.member.peer_address == member.peer_address:
             return
@@ -461,40 +476,40 @@ class Peers:
             dialer.stop()
         self._dialers[id] = Dialer(self, member)
 
-    def _part(self, id: NodeId) -> None:
+    def _remove_member(self, id: NodeId) -> None:
         """Stop dialing a former member, and close its link later."""
         if id in self._dialers:
             self._dialers.pop(id).stop()
-        self._farewells[id] = self._loop.call_later(
-            limits.PEER_FAREWELL_MS / 1000, self._farewell, id
+        self._removal_timers[id] = self._loop.call_later(
+            limits.PEER_REMOVAL_GRACE_MS / 1000, self._close_removed_link, id
         )
 
-    def _farewell(self, id: NodeId) -> None:
-        del self._farewells[id]
+    def _close_removed_link(self, id: NodeId) -> None:
+        del self._removal_timers[id]
         link = self.links.get(id)
         if link is not None:
             link.end("the peer is no longer a member")
-            self.tidy(link)
+            self.discard_if_idle(link)
 
     def _sweep(self) -> None:
         """Close connections that have timed out: no handshake, a partial frame, or a half-open session."""
-        self._sweeping = self._loop.call_later(_SWEEP_EVERY_S, self._sweep)
-        self.complaints.sweep()
-        self.listener.sweep(_GREETING_LOOKS)
+        self._sweep_timer = self._loop.call_later(_SWEEP_INTERVAL_S, self._sweep)
+        self.warnings.sweep()
+        self.listener.sweep(_HANDSHAKE_SWEEPS)
         for link in list(self.links.values()):
             for session in (link.dialed, link.accepted):
                 if session is None:
                     continue
                 for stream in list(session.streams.values()):
-                    stream.look(_PARTIAL_LOOKS)
-                session.looks += 1
-                if not session.up and session.looks > _GREETING_LOOKS:
+                    stream.check_partial_frame(_PARTIAL_FRAME_SWEEPS)
+                session.sweeps += 1
+                if not session.up and session.sweeps > _HANDSHAKE_SWEEPS:
                     session.end("timed out waiting for the session's second connection")
 
 
-def _nobody_claims(_: Hello, __: Certificate | None) -> None:
+def _ignore_foreign_cluster(_: Hello, __: Certificate | None) -> None:
     pass
 
 
-def _no_snapshots(_: Stream, __: Hello) -> Refusal | None:
-    return Refusal(RefusalCode.NOT_READY, "this node is not ready to receive snapshots")
+def _reject_snapshots(_: Stream, __: Hello) -> Rejection | None:
+    return Rejection(RejectionCode.NOT_READY, "this node is not ready to receive snapshots")

@@ -19,70 +19,71 @@ from typing import TypeAlias
 from resplock import limits
 from resplock.addresses import split_host
 from resplock.config import TlsCluster
-from resplock.server.peers.complaints import Complaints
-from resplock.server.peers.greeting import (
-    GreetingRefused,
-    Hello,
-    Refusal,
-    RefusalCode,
-)
-from resplock.server.peers.stream import NoGreeting, Stream, dial
-from resplock.server.tls import Handshakes, TlsKeeper, TlsLayer
+from resplock.server.peers.handshake import HandshakeRejected, Hello, Rejection, RejectionCode
+from resplock.server.peers.peer_warnings import PeerWarnings
+from resplock.server.peers.stream import NoHandshake, Stream, dial
+from resplock.server.tls import HandshakeThrottle, TlsLayer, TlsReloader
 
-Judge: TypeAlias = "Callable[[Stream, Hello], Refusal | None]"
+CertificateCheck: TypeAlias = "Callable[[Stream, Hello], Rejection | None]"
 
 
-class Security:
+class PeerTls:
     """Adds TLS to a node's peer connections, if it is enabled."""
 
-    def __init__(self, mode: TlsCluster, keeper: TlsKeeper | None, complaints: Complaints) -> None:
+    def __init__(
+        self, mode: TlsCluster, reloader: TlsReloader | None, warnings: PeerWarnings
+    ) -> None:
         """keeper: provides the certificates; None only without TLS."""
-        assert keeper is not None or mode == "no"
-        self._keeper = keeper
-        self._complaints = complaints
-        self.is_on = mode != "no"
+        assert reloader is not None or mode == "no"
+        self._reloader = reloader
+        self._warnings = warnings
+        self.is_enabled = mode != "no"
         self.is_required = mode == "yes"
-        self._handshakes = Handshakes(lambda: limits.PEER_STRANGERS_MAX, self._failed)
+        self._handshakes = HandshakeThrottle(
+            lambda: limits.PEER_PENDING_HANDSHAKES_MAX, self._failed
+        )
 
     def accept(self, stream: Stream) -> asyncio.Protocol:
         """Return the protocol for an inbound connection: the stream itself, or a TLS layer around it."""
-        if self._keeper is None or not self.is_on:
+        if self._reloader is None or not self.is_enabled:
             return stream
-        context = self._keeper.current.accepting
-        return TlsLayer(context, stream, self._handshakes, allows_plain=not self.is_required)
+        context = self._reloader.current.peer_server
+        return TlsLayer(context, stream, self._handshakes, allows_plaintext=not self.is_required)
 
-    async def dial(self, host: str, port: int, mine: Hello, judge: Judge) -> tuple[Stream, Hello]:
+    async def dial(
+        self, host: str, port: int, own_hello: Hello, check_certificate: CertificateCheck
+    ) -> tuple[Stream, Hello]:
         """Connect and perform the peer handshake; see `stream.dial`. Raises GreetingRefused or Unreachable.
 
         judge: checks the server's certificate, and returns the reason to reject the server, or None.
         """
-        if not self.is_on:
-            return await dial(host, port, mine)
+        if not self.is_enabled:
+            return await dial(host, port, own_hello)
         try:
-            stream, answer = await dial(host, port, mine, self._encrypt)
-            refusal = judge(stream, answer)
-            if refusal is None:
-                return stream, answer
-            stream.refuse(refusal)
-            raise NoGreeting(refusal.text)
-        except (NoGreeting, GreetingRefused) as error:
-            is_about_tls = (
-                isinstance(error, NoGreeting) or error.refusal.code == RefusalCode.CERTIFICATE
+            stream, peer_hello = await dial(host, port, own_hello, self._encrypt)
+            rejection = check_certificate(stream, peer_hello)
+            if rejection is None:
+                return stream, peer_hello
+            stream.reject(rejection)
+            raise NoHandshake(rejection.text)
+        except (NoHandshake, HandshakeRejected) as error:
+            is_tls_error = (
+                isinstance(error, NoHandshake) or error.rejection.code == RejectionCode.CERTIFICATE
             )
-            if self.is_required or not is_about_tls:
+            if self.is_required or not is_tls_error:
                 raise
-            self._complaints.complain(
+            self._warnings.warn_peer(
                 "TLS connection to a peer failed, falling back to plaintext",
                 host,
                 error=str(error),
             )
-        return await dial(host, port, mine)
+        return await dial(host, port, own_hello)
 
     def _encrypt(self, stream: Stream, failed: Callable[[str], None]) -> asyncio.Protocol:
         """Return a TLS layer for an outbound stream."""
-        assert self._keeper is not None
-        context = self._keeper.current.dialing
-        return TlsLayer(context, stream, _Dialing(failed), is_server=False)
+        assert self._reloader is not None
+        context = self._reloader.current.peer_client
+        return TlsLayer(context, stream, _OutboundScheduler(failed), is_server=False)
 
     def close(self) -> None:
         """Close the connections whose TLS handshake is incomplete."""
@@ -90,23 +91,23 @@ class Security:
 
     def _failed(self, layer: TlsLayer, reason: str) -> None:
         host = split_host(layer.address)[0]
-        self._complaints.complain("peer port: TLS handshake failed", host, error=reason)
+        self._warnings.warn_peer("peer port: TLS handshake failed", host, error=reason)
 
 
-class _Dialing:
-    """The `Handshaker` of one outbound connection. It runs the TLS handshake without throttling."""
+class _OutboundScheduler:
+    """The `HandshakeScheduler` of one outbound connection. It runs the TLS handshake without throttling."""
 
     def __init__(self, failed: Callable[[str], None]) -> None:
         self._failed = failed
 
-    def begun(self, layer: TlsLayer) -> None:
+    def register(self, layer: TlsLayer) -> None:
         """Do nothing: outbound connections need no limit."""
 
     def step(self, layer: TlsLayer, size: int) -> None:
         """Continue the handshake."""
-        layer.shake_hands()
+        layer.advance_handshake()
 
-    def ended(self, layer: TlsLayer, error: str) -> None:
+    def finished(self, layer: TlsLayer, error: str) -> None:
         """Report a failure."""
         if error:
             self._failed(error)

@@ -22,7 +22,7 @@ from typing import Protocol
 import structlog
 
 from resplock import limits
-from resplock.errors import DamagedSnapshot, NewerFormat, StorageError
+from resplock.errors import CorruptSnapshot, StorageError, UnsupportedFormat
 from resplock.raft import snapshot_transfer
 from resplock.raft.entries import Member, SnapshotMeta
 from resplock.raft.messages import PeerError
@@ -31,29 +31,35 @@ from resplock.raft.snapshot_transfer import (
     Decline,
     Done,
     Failed,
-    FromReceiver,
-    FromSender,
     Offer,
     Outcome,
-    Receiving,
-    Sending,
+    ReceiverMessage,
+    SenderMessage,
+    SnapshotReceiver,
+    SnapshotSender,
     TransferError,
 )
 from resplock.server.disk import snapshot_files
 from resplock.server.disk.files import make_directory, storage_errors, sync_directory, write_all
-from resplock.server.peers import greeting
+from resplock.server.peers import handshake
 from resplock.server.peers.dialer import backoff_ms, dial_member
-from resplock.server.peers.greeting import ConnectionKind, Hello, Refusal, RefusalCode, Unreachable
+from resplock.server.peers.handshake import (
+    ConnectionKind,
+    Hello,
+    Rejection,
+    RejectionCode,
+    Unreachable,
+)
 from resplock.server.peers.peers import Peers
 from resplock.server.peers.stream import Payload, Stream
-from resplock.server.peers.tasks import in_thread, report
+from resplock.server.peers.tasks import in_thread, raise_task_error
 from resplock.state.snapshots import restore
 from resplock.state.table import LockTable
 from resplock.types import NodeId
 
 logger = structlog.get_logger()
 
-_END_BYTES = 28
+_TRAILER_BYTES = 28
 """The size of a snapshot file's trailer, which contains a checksum over all chunk checksums."""
 _INBOX_MESSAGES_MAX = 2 * limits.SNAPSHOT_WINDOW_BYTES // limits.SNAPSHOT_CHUNK_BYTES_MAX + 4
 
@@ -73,26 +79,28 @@ class SnapshotEvents(Protocol):
     def snapshot_sent(self, peer_id: NodeId, index: int, ok: bool) -> None:
         """Handle the result of `SnapshotTransfers.send`."""
 
-    def snapshot_damaged(self, meta: SnapshotMeta) -> None:
+    def snapshot_corrupt(self, meta: SnapshotMeta) -> None:
         """Take a new snapshot, because this node's snapshot file is unreadable."""
 
 
 class _Inbox:
     """Queues a stream's messages for a task. A peer that respects the send window never fills it."""
 
-    def __init__(self, stream: Stream, decode: Callable[[Payload], FromSender | FromReceiver]):
-        self.queue: asyncio.Queue[FromSender | FromReceiver | None] = asyncio.Queue()
+    def __init__(
+        self, stream: Stream, decode: Callable[[Payload], SenderMessage | ReceiverMessage]
+    ):
+        self.queue: asyncio.Queue[SenderMessage | ReceiverMessage | None] = asyncio.Queue()
         self._decode = decode
-        stream.allow(snapshot_transfer.FRAME_BYTES_MAX)
-        stream.on_frame = self._frame
-        stream.on_lost = self._lost
+        stream.set_frame_limit(snapshot_transfer.FRAME_BYTES_MAX)
+        stream.on_frame = self._on_frame
+        stream.on_lost = self._on_lost
 
-    def _frame(self, payload: Payload) -> None:
+    def _on_frame(self, payload: Payload) -> None:
         if self.queue.qsize() >= _INBOX_MESSAGES_MAX:
             raise PeerError("the peer exceeded the snapshot send window")
         self.queue.put_nowait(self._decode(payload))
 
-    def _lost(self, _: Stream, __: str, ___: bool) -> None:
+    def _on_lost(self, _: Stream, __: str, ___: bool) -> None:
         self.queue.put_nowait(None)
 
 
@@ -114,9 +122,9 @@ class SnapshotTransfers:
         self._events = events
         self._fatal = fatal
         self._sending: dict[NodeId, asyncio.Task[None]] = {}
-        self.incoming = _Incoming(directory)
+        self.incoming = _IncomingSnapshot(directory)
         self._receiver: asyncio.Task[None] | None = None
-        self._adopting = False
+        self._is_installing = False
         peers.on_snapshot_stream = self._accept
         self.incoming.remove()
 
@@ -129,7 +137,7 @@ class SnapshotTransfers:
             return
         task = asyncio.get_running_loop().create_task(self._send(member, meta))
         self._sending[member.id] = task
-        task.add_done_callback(report)
+        task.add_done_callback(raise_task_error)
 
     async def close(self) -> None:
         """Cancel all transfers."""
@@ -144,11 +152,11 @@ class SnapshotTransfers:
         ok = False
         try:
             ok = await self._send_file(member, meta)
-        except (DamagedSnapshot, StorageError) as error:
+        except (CorruptSnapshot, StorageError) as error:
             logger.error(
                 "cannot send a corrupt or unreadable snapshot", peer=member.id, error=str(error)
             )
-            self._events.snapshot_damaged(meta)
+            self._events.snapshot_corrupt(meta)
         finally:
             del self._sending[member.id]
         self._events.snapshot_sent(member.id, meta.index, ok)
@@ -161,90 +169,90 @@ class SnapshotTransfers:
         """
         path = snapshot_files.snapshot_path(self._directory, meta)
         file, offer = await in_thread(_open_to_send, path, meta)
-        attempts, reached = 0, 0
+        attempts, progress = 0, 0
         try:
             while True:
-                sending = Sending(offer)
+                sending = SnapshotSender(offer)
                 try:
                     await self._attempt(member, sending, file)
                 except (Unreachable, TransferError, TimeoutError) as error:
-                    self._peers.complaints.complain(
+                    self._peers.warnings.warn_peer(
                         "failed to send a snapshot",
                         member.id,
                         error=str(error) or "timed out",
                     )
                 if sending.outcome is not None:
-                    return self._judge(member, sending)
-                attempts = attempts + 1 if sending.acknowledged <= reached else 1
-                reached = max(reached, sending.acknowledged)
+                    return self._report_outcome(member, sending)
+                attempts = attempts + 1 if sending.acknowledged <= progress else 1
+                progress = max(progress, sending.acknowledged)
                 if attempts >= limits.SNAPSHOT_ATTEMPTS_MAX:
                     return False
                 await asyncio.sleep(backoff_ms(attempts, self._peers.rng.uniform) / 1000)
         finally:
             os.close(file)
 
-    def _judge(self, member: Member, sending: Sending) -> bool:
+    def _report_outcome(self, member: Member, sending: SnapshotSender) -> bool:
         meta = sending.offer.meta
         if sending.outcome is Outcome.FAILED:
-            self._peers.complaints.complain(
+            self._peers.warnings.warn_peer(
                 "peer rejected a snapshot", member.id, error=sending.failure
             )
         elif sending.outcome is Outcome.DONE:
             logger.info("snapshot sent", peer=member.id, index=meta.index, bytes=sending.offer.size)
         return sending.outcome is Outcome.DONE
 
-    async def _attempt(self, member: Member, sending: Sending, file: int) -> None:
+    async def _attempt(self, member: Member, sending: SnapshotSender, file: int) -> None:
         """Connect and send until there is a result. Raises Unreachable, TransferError, TimeoutError."""
         stream, _ = await dial_member(self._peers, member, ConnectionKind.SNAPSHOT)
         try:
             inbox = _Inbox(stream, snapshot_transfer.decode_from_receiver)
-            stream.release()
+            stream.resume()
             stream.send(snapshot_transfer.encode(sending.offer))
             while sending.outcome is None:
-                while (wanted := sending.next_range()) is not None:
-                    chunk = await in_thread(_read_chunk, file, sending, *wanted)
+                while (byte_range := sending.next_range()) is not None:
+                    chunk = await in_thread(_read_chunk, file, sending, *byte_range)
                     stream.send(chunk)
                     while not inbox.queue.empty():
-                        _take(sending, inbox.queue.get_nowait())
-                patience_ms = (
+                        _handle_response(sending, inbox.queue.get_nowait())
+                timeout_ms = (
                     limits.SNAPSHOT_FINISH_MS_MAX
                     if sending.is_sent
-                    else limits.SNAPSHOT_SILENT_MS_MAX
+                    else limits.SNAPSHOT_ACK_TIMEOUT_MS
                 )
                 if sending.outcome is None:
-                    async with asyncio.timeout(patience_ms / 1000):
-                        _take(sending, await inbox.queue.get())
+                    async with asyncio.timeout(timeout_ms / 1000):
+                        _handle_response(sending, await inbox.queue.get())
         finally:
             stream.abort("the transfer has ended")
 
     # --- receiving -------------------------------------------------------------------------------
 
-    def _accept(self, stream: Stream, theirs: Hello) -> Refusal | None:
+    def _accept(self, stream: Stream, peer_hello: Hello) -> Rejection | None:
         """Accept a connection from a peer that wants to send a snapshot, replacing any earlier one."""
-        if self._adopting:
-            return Refusal(RefusalCode.BUSY, "a snapshot is being loaded")
-        stream.hold()
+        if self._is_installing:
+            return Rejection(RejectionCode.BUSY, "a snapshot is being loaded")
+        stream.pause()
         inbox = _Inbox(stream, snapshot_transfer.decode_from_sender)
-        before = self._receiver
-        if before is not None:
-            before.cancel()
-        stream.send(greeting.encode(self._peers.hello(ConnectionKind.SNAPSHOT)))
+        previous = self._receiver
+        if previous is not None:
+            previous.cancel()
+        stream.send(handshake.encode(self._peers.hello(ConnectionKind.SNAPSHOT)))
         self._receiver = asyncio.get_running_loop().create_task(
-            self._receive(stream, inbox, theirs.server.id, before)
+            self._receive(stream, inbox, peer_hello.server.id, previous)
         )
-        self._receiver.add_done_callback(report)
+        self._receiver.add_done_callback(raise_task_error)
         return None
 
     async def _receive(
-        self, stream: Stream, inbox: _Inbox, peer: NodeId, before: asyncio.Task[None] | None
+        self, stream: Stream, inbox: _Inbox, peer: NodeId, previous: asyncio.Task[None] | None
     ) -> None:
         try:
-            if before is not None:
-                await asyncio.gather(before, return_exceptions=True)
-            stream.release()
+            if previous is not None:
+                await asyncio.gather(previous, return_exceptions=True)
+            stream.resume()
             await self._receive_file(stream, inbox, peer)
-        except (TransferError, DamagedSnapshot, NewerFormat) as error:
-            self._peers.complaints.complain("received an unusable snapshot", peer, error=str(error))
+        except (TransferError, CorruptSnapshot, UnsupportedFormat) as error:
+            self._peers.warnings.warn_peer("received an unusable snapshot", peer, error=str(error))
             stream.send(snapshot_transfer.encode(Failed(str(error)[:1000])))
         except StorageError as error:
             self._fatal(error)
@@ -257,58 +265,58 @@ class SnapshotTransfers:
     async def _receive_file(self, stream: Stream, inbox: _Inbox, peer: NodeId) -> None:
         incoming = self.incoming
         while True:
-            async with asyncio.timeout(limits.SNAPSHOT_SILENT_MS_MAX / 1000):
+            async with asyncio.timeout(limits.SNAPSHOT_ACK_TIMEOUT_MS / 1000):
                 message = await inbox.queue.get()
             match message:
                 case None:
                     return
                 case Offer():
-                    answer = incoming.state.offered(
+                    response = incoming.state.on_offer(
                         message, self._events.snapshot_wanted(message.meta)
                     )
-                    if isinstance(answer, Decline):
-                        stream.send(snapshot_transfer.encode(answer))
+                    if isinstance(response, Decline):
+                        stream.send(snapshot_transfer.encode(response))
                         return
                     logger.info(
                         "receiving a snapshot",
                         peer=peer,
                         index=message.meta.index,
                         bytes=message.size,
-                        offset=answer.offset,
+                        offset=response.offset,
                     )
-                    await in_thread(incoming.open, message, answer.offset)
-                    stream.send(snapshot_transfer.encode(answer))
+                    await in_thread(incoming.open, message, response.offset)
+                    stream.send(snapshot_transfer.encode(response))
                 case Chunk():
-                    incoming.state.take(message)
+                    incoming.state.on_chunk(message)
                     await in_thread(incoming.write, message)
-                    stream.send(snapshot_transfer.encode(incoming.state.wrote(message)))
+                    stream.send(snapshot_transfer.encode(incoming.state.on_chunk_written(message)))
                 case _:
                     raise TransferError("unexpected message type from the snapshot sender")
             if incoming.state.is_complete:
-                await self._adopt(peer)
+                await self._install(peer)
                 stream.send(snapshot_transfer.encode(Done()))
                 return
 
-    async def _adopt(self, peer: NodeId) -> None:
+    async def _install(self, peer: NodeId) -> None:
         """Verify, load and rename a complete file, and pass the loaded state machine to the node."""
         offer = self.incoming.state.offer
         assert offer is not None
-        self._adopting = True
+        self._is_installing = True
         try:
             self._events.snapshot_complete(offer.meta)
             table = await in_thread(self.incoming.commit, offer.meta)
         finally:
-            self._adopting = False
+            self._is_installing = False
             self.incoming.state.reset()
         logger.info("snapshot received", peer=peer, index=offer.meta.index, bytes=offer.size)
         self._events.snapshot_arrived(offer.meta, table)
 
 
-class _Incoming:
+class _IncomingSnapshot:
     """The file that is being received. Its methods block, and run in worker threads, one at a time."""
 
     def __init__(self, directory: Path) -> None:
-        self.state = Receiving()
+        self.state = SnapshotReceiver()
         self._final = directory
         self._directory = directory / "incoming"
         self._path = self._directory
@@ -346,7 +354,7 @@ class _Incoming:
         """
         try:
             table = restore(snapshot_files.read(self._directory, meta))
-        except (DamagedSnapshot, NewerFormat):
+        except (CorruptSnapshot, UnsupportedFormat):
             self.remove()
             raise
         with storage_errors(self._path, "sync the received snapshot"):
@@ -371,19 +379,19 @@ def _open_to_send(path: Path, meta: SnapshotMeta) -> tuple[int, Offer]:
     """Verify and open the file. Return its descriptor and the `Offer` to send. Raises DamagedSnapshot."""
     found = snapshot_files.verify(path)
     if found != meta:
-        raise DamagedSnapshot(f"{path}: its header contains {found}, expected {meta}.")
+        raise CorruptSnapshot(f"{path}: its header contains {found}, expected {meta}.")
     with storage_errors(path, "open the snapshot"):
         file = os.open(path, os.O_RDONLY | os.O_CLOEXEC)
         try:
             size = os.fstat(file).st_size
-            end = os.pread(file, _END_BYTES, size - _END_BYTES)
+            trailer = os.pread(file, _TRAILER_BYTES, size - _TRAILER_BYTES)
         except BaseException:
             os.close(file)
             raise
-    return file, Offer(meta, size, zlib.crc32(end))
+    return file, Offer(meta, size, zlib.crc32(trailer))
 
 
-def _read_chunk(file: int, sending: Sending, offset: int, length: int) -> bytes:
+def _read_chunk(file: int, sending: SnapshotSender, offset: int, length: int) -> bytes:
     """Return the encoded `Chunk` message for a range of the file. Raises TransferError."""
     try:
         data = os.pread(file, length, offset)
@@ -394,7 +402,9 @@ def _read_chunk(file: int, sending: Sending, offset: int, length: int) -> bytes:
     return snapshot_transfer.encode(sending.chunk(offset, data))
 
 
-def _take(sending: Sending, message: FromSender | FromReceiver | None) -> None:
+def _handle_response(
+    sending: SnapshotSender, message: SenderMessage | ReceiverMessage | None
+) -> None:
     """Process a received message. None means that the connection has ended."""
     if message is None:
         raise Unreachable("connection lost")

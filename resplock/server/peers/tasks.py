@@ -11,7 +11,7 @@ _Arguments = ParamSpec("_Arguments")
 _Result = TypeVar("_Result")
 
 
-def report(task: asyncio.Task[None]) -> None:
+def raise_task_error(task: asyncio.Task[None]) -> None:
     """Re-raise a finished task's exception, so that the event loop logs it. Use as a done callback."""
     if not task.cancelled():
         task.result()
@@ -19,11 +19,11 @@ def report(task: asyncio.Task[None]) -> None:
 
 async def in_thread(
     function: Callable[_Arguments, _Result],
-    *arguments: _Arguments.args,
-    **named: _Arguments.kwargs,
+    *args: _Arguments.args,
+    **kwargs: _Arguments.kwargs,
 ) -> _Result:
     """Call a function in a worker thread. If this task is canceled, still wait for the call to finish."""
-    call = asyncio.ensure_future(asyncio.to_thread(function, *arguments, **named))
+    call = asyncio.ensure_future(asyncio.to_thread(function, *args, **kwargs))
     try:
         return await asyncio.shield(call)
     except asyncio.CancelledError:

@@ -12,9 +12,9 @@ import structlog
 
 from resplock.resp.command import Command
 from resplock.resp.quoting import escape
-from resplock.resp.redaction import redacted
+from resplock.resp.redaction import redact
 from resplock.server.reporting.logs import AUDIT
-from resplock.server.reporting.slowlog import shorten
+from resplock.server.reporting.slowlog import truncate_arguments
 
 logger = structlog.get_logger()
 
@@ -48,7 +48,7 @@ class Caller(Protocol):
 
 def record(caller: Caller, command: Command, argv: list[bytes]) -> None:
     """Log a command that is about to run."""
-    words = [escape(word) for word in shorten(redacted(command, argv))]
+    words = [escape(word) for word in truncate_arguments(redact(command, argv))]
     logger.info(
         AUDIT,
         command=" ".join(words),

@@ -28,12 +28,12 @@ class ClusterLog:
 
     def __init__(self, core: RaftCore) -> None:
         self._core = core
-        self._led: LeaderFound | None = None
+        self._last_leader: LeaderFound | None = None
         self._without_promise: list[NodeId] = []
         self.elections = 0
         """The number of leaders that this process has seen elected."""
 
-    def look(self) -> None:
+    def poll(self) -> None:
         """Log the events since the last call."""
         events = self._core.events
         while events:
@@ -67,8 +67,8 @@ class ClusterLog:
                 assert_never(event)
 
     def _log_leader(self, event: LeaderFound) -> None:
-        if event != self._led:
-            self._led = event
+        if event != self._last_leader:
+            self._last_leader = event
             self.elections += 1
             is_me = event.leader_id == self._core.id
             logger.info(

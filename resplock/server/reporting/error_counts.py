@@ -10,17 +10,17 @@ from collections.abc import Callable
 from typing import Any, Final
 
 from resplock.errors import CommandError
-from resplock.operations import Scripted
-from resplock.resp.failures import ERRORS
-from resplock.resp.replies import ENCODERS, MAY_BE_ERRORS, Encoder, Encoders, encode_error
+from resplock.operations import ScriptReply
+from resplock.resp.error_codes import ERROR_CODES
+from resplock.resp.replies import ENCODERS, ERROR_RESULT_TYPES, Encoder, Encoders, encode_error
 
 CODES_MAX: Final = 128
 """The maximum number of distinct codes, since scripts can invent codes. Built-in codes are always counted."""
 OTHERS: Final = "OTHERS"
 """The name under which codes beyond CODES_MAX are counted."""
-_CODE_WITHIN: Final = 33
+_CODE_PREFIX_BYTES: Final = 33
 """A code and the space after it must fit in this many leading bytes of the reply, as in Redis."""
-_SAFE: Final = bytes(
+_SANITIZE_TABLE: Final = bytes(
     [byte if 0x20 < byte < 0x7F and byte not in b"#:" else 0x5F for byte in range(256)]
 )
 """A translation table that sanitizes a code, which may come from a script, for use as an INFO field name."""
@@ -35,7 +35,7 @@ class ErrorCounts:
         self.by_code: dict[str, int] = {}
         self._explain = explain
         self.encoders: dict[int, Encoders] = {
-            protocol: self._counting(encoders) for protocol, encoders in ENCODERS.items()
+            protocol: self._wrap_encoders(encoders) for protocol, encoders in ENCODERS.items()
         }
         """The error-counting result encoders, by RESP version. They also encode `CommandError`."""
 
@@ -44,14 +44,14 @@ class ErrorCounts:
         self.total = 0
         self.by_code.clear()
 
-    def note(self, reply: bytes) -> None:
+    def record(self, reply: bytes) -> None:
         """Count a reply if it is an error."""
         if not reply.startswith(b"-"):
             return
         self.total += 1
-        code, space, _ = reply[1:_CODE_WITHIN].partition(b" ")
-        name = code.translate(_SAFE).decode("latin-1") if space else "ERR"
-        if name not in self.by_code and name not in ERRORS and len(self.by_code) >= CODES_MAX:
+        code, space, _ = reply[1:_CODE_PREFIX_BYTES].partition(b" ")
+        name = code.translate(_SANITIZE_TABLE).decode("latin-1") if space else "ERR"
+        if name not in self.by_code and name not in ERROR_CODES and len(self.by_code) >= CODES_MAX:
             name = OTHERS
         self.by_code[name] = self.by_code.get(name, 0) + 1
 
@@ -59,25 +59,25 @@ class ErrorCounts:
         """Return a script's error reply as the client should see it."""
         return self._explain(reply)
 
-    def _counting(self, encoders: Encoders) -> Encoders:
-        counting = {kind: self._noting(encoders[kind]) for kind in MAY_BE_ERRORS}
-        counting[Scripted] = self._explaining(encoders[Scripted])
-        return {**encoders, **counting, CommandError: self._noting(encode_error)}
+    def _wrap_encoders(self, encoders: Encoders) -> Encoders:
+        counting = {kind: self._with_counting(encoders[kind]) for kind in ERROR_RESULT_TYPES}
+        counting[ScriptReply] = self._with_explanation(encoders[ScriptReply])
+        return {**encoders, **counting, CommandError: self._with_counting(encode_error)}
 
-    def _explaining(self, encoder: Encoder) -> Encoder:
+    def _with_explanation(self, encoder: Encoder) -> Encoder:
         def encode_and_explain(result: Any) -> bytes:
             reply = encoder(result)
             if reply.startswith(b"-"):
                 reply = self._explain(reply)
-                self.note(reply)
+                self.record(reply)
             return reply
 
         return encode_and_explain
 
-    def _noting(self, encoder: Encoder) -> Callable[[Any], bytes]:
-        def encode_and_note(result: Any) -> bytes:
+    def _with_counting(self, encoder: Encoder) -> Callable[[Any], bytes]:
+        def encode_and_count(result: Any) -> bytes:
             reply = encoder(result)
-            self.note(reply)
+            self.record(reply)
             return reply
 
-        return encode_and_note
+        return encode_and_count

@@ -15,25 +15,25 @@ class Sample(NamedTuple):
     """The highest latency in one second."""
 
     unix_s: int
-    taken_ms: int
+    duration_ms: int
 
 
 class LatencyEvent:
     """The samples of one event."""
 
-    __slots__ = ("longest_ms", "samples")
+    __slots__ = ("max_ms", "samples")
 
     def __init__(self) -> None:
         self.samples: deque[Sample] = deque(maxlen=limits.LATENCY_SAMPLES_MAX)
-        """The samples, newest last. There is always at least one after the first call of `note`."""
-        self.longest_ms = 0
+        """The samples, newest last. There is always at least one after the first call of `record`."""
+        self.max_ms = 0
         """The highest latency ever, including samples that were dropped."""
 
-    def note(self, unix_s: int, taken_ms: int) -> None:
-        self.longest_ms = max(self.longest_ms, taken_ms)
+    def record(self, unix_s: int, duration_ms: int) -> None:
+        self.max_ms = max(self.max_ms, duration_ms)
         if self.samples and self.samples[-1].unix_s == unix_s:
-            taken_ms = max(taken_ms, self.samples.pop().taken_ms)
-        self.samples.append(Sample(unix_s, taken_ms))
+            duration_ms = max(duration_ms, self.samples.pop().duration_ms)
+        self.samples.append(Sample(unix_s, duration_ms))
 
 
 class LatencyEvents:
@@ -42,9 +42,9 @@ class LatencyEvents:
     def __init__(self) -> None:
         self._events: dict[str, LatencyEvent] = {}
 
-    def note(self, event: str, unix_s: int, taken_ms: int) -> None:
+    def record(self, event: str, unix_s: int, duration_ms: int) -> None:
         """Record a latency sample. `event` must come from a small fixed set of names."""
-        self._events.setdefault(event, LatencyEvent()).note(unix_s, taken_ms)
+        self._events.setdefault(event, LatencyEvent()).record(unix_s, duration_ms)
 
     def latest(self) -> list[tuple[str, LatencyEvent]]:
         """Return every recorded event."""

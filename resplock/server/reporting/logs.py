@@ -17,12 +17,12 @@ from typing import TextIO, cast
 import structlog
 
 from resplock.errors import StorageError
-from resplock.streams import StandardStream, occupy_closed_streams
+from resplock.streams import StandardStream, reserve_standard_fds
 
 logger = structlog.get_logger()
 
 EXIT_FAILED = 1
-_STANDARD_OUTPUT, _STANDARD_ERROR = 1, 2
+_STDOUT_FD, _STDERR_FD = 1, 2
 _LEVELS = {"debug": 10, "info": 20, "warning": 30, "error": 40, "critical": 50}
 _add_time = structlog.processors.TimeStamper(fmt="iso", utc=True)
 _level = 0
@@ -36,7 +36,7 @@ def set_level(level: str) -> None:
     _level = _LEVELS[level]
 
 
-def _drop_lower(
+def _filter_by_level(
     _: object, method: str, event: structlog.typing.EventDict
 ) -> structlog.typing.EventDict:
     if _LEVELS.get(method, _level) < _level and event["event"] != AUDIT:
@@ -44,14 +44,14 @@ def _drop_lower(
     return event
 
 
-def configure(level: str, form: str) -> None:
+def configure(level: str, log_format: str) -> None:
     """Set the log level (`debug` .. `error`) and the format (`text` or `json`) of the process."""
     global _is_json
-    _is_json = form == "json"
-    occupy_closed_streams()
+    _is_json = log_format == "json"
+    reserve_standard_fds()
     set_level(level)
     shared: list[structlog.typing.Processor] = [
-        _drop_lower,
+        _filter_by_level,
         structlog.processors.add_log_level,
         _add_time,
     ]
@@ -60,7 +60,7 @@ def configure(level: str, form: str) -> None:
         if _is_json
         else [
             structlog.dev.ConsoleRenderer(
-                colors=os.isatty(_STANDARD_ERROR),
+                colors=os.isatty(_STDERR_FD),
                 exception_formatter=structlog.dev.plain_traceback,
             )
         ]
@@ -68,28 +68,28 @@ def configure(level: str, form: str) -> None:
     structlog.configure(
         processors=shared + rendered,
         wrapper_class=structlog.make_filtering_bound_logger(logging.NOTSET),
-        logger_factory=structlog.WriteLoggerFactory(cast(TextIO, _output(_STANDARD_ERROR))),
+        logger_factory=structlog.WriteLoggerFactory(cast(TextIO, _output(_STDERR_FD))),
         cache_logger_on_first_use=True,
     )
-    _take_over_from_python()
+    _capture_python_output()
 
 
-def say(line: str) -> None:
+def print_line(line: str) -> None:
     """Print a line to stdout without blocking, as a JSON event if the log format is `json`."""
     if _is_json:
         event = _add_time(None, "info", {"event": line, "level": "info"})
         line = str(structlog.processors.JSONRenderer()(None, "info", event))
-    _output(_STANDARD_OUTPUT).write(line + "\n")
+    _output(_STDOUT_FD).write(line + "\n")
 
 
-def last_words(reason: str, bug: BaseException | None = None) -> None:
+def log_fatal(reason: str, bug: BaseException | None = None) -> None:
     """Report a fatal error: as `resplock: REASON` in a text log, or as an event in a JSON log.
 
     Waits briefly for the output to be flushed.
 
     bug: an exception whose traceback the JSON event includes.
     """
-    errors = _output(_STANDARD_ERROR)
+    errors = _output(_STDERR_FD)
     errors.drain()  # makes room in the queue
     if _is_json:
         logger.critical("fatal error", reason=reason, exc_info=bug)
@@ -98,27 +98,27 @@ def last_words(reason: str, bug: BaseException | None = None) -> None:
     errors.drain()
 
 
-def end_process(error: Exception) -> None:
+def exit_with_error(error: Exception) -> None:
     """Log the error and exit the process immediately, even if logging fails."""
     bug = None if isinstance(error, StorageError) else error
     try:
         if not _is_json:
             logger.critical("fatal error", reason=str(error), exc_info=bug)
-        last_words(str(error), bug)
+        log_fatal(str(error), bug)
     finally:
         os._exit(EXIT_FAILED)
 
 
-def describe_loss(lines: int) -> str | None:
+def format_dropped_lines(lines: int) -> str | None:
     """Return the log line that reports `lines` dropped lines, or None if warnings are disabled."""
-    teller = structlog.wrap_logger(structlog.ReturnLogger())
-    line: str | None = teller.warning("dropped log lines that could not be written", count=lines)
+    formatter = structlog.wrap_logger(structlog.ReturnLogger())
+    line: str | None = formatter.warning("dropped log lines that could not be written", count=lines)
     return line
 
 
 def lines_lost() -> int:
     """Return the number of log lines dropped since the process started."""
-    errors = _outputs.get(_STANDARD_ERROR)
+    errors = _outputs.get(_STDERR_FD)
     return errors.lost if errors else 0
 
 
@@ -129,7 +129,9 @@ _outputs: dict[int, StandardStream] = {}
 
 def _output(fd: int) -> StandardStream:
     if fd not in _outputs:
-        _outputs[fd] = output = StandardStream(fd, describe_loss if fd == _STANDARD_ERROR else None)
+        _outputs[fd] = output = StandardStream(
+            fd, format_dropped_lines if fd == _STDERR_FD else None
+        )
         atexit.register(output.drain)
     return _outputs[fd]
 
@@ -144,7 +146,7 @@ class _Forwarder(logging.Handler):
         logger.log(record.levelno, record.getMessage(), exc_info=record.exc_info)
 
 
-def _take_over_from_python() -> None:
+def _capture_python_output() -> None:
     logging.basicConfig(handlers=[_Forwarder()], level=logging.WARNING)
     logging.captureWarnings(True)
     sys.excepthook = _log_uncaught

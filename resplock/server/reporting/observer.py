@@ -16,7 +16,7 @@ from collections.abc import Sequence
 from typing import Any, Protocol
 
 from resplock import limits
-from resplock.server.reporting.durations import Durations
+from resplock.server.reporting.histogram import DurationHistogram
 from resplock.server.reporting.latency_events import LatencyEvents
 from resplock.server.reporting.slowlog import SlowLog
 
@@ -25,7 +25,7 @@ COMMAND, COMMIT, TURN = "command", "commit", "event-loop"
 _NEVER_NS = 2**63
 
 
-class Asker(Protocol):
+class SlowLogClient(Protocol):
     """The connection attributes that SLOWLOG shows."""
 
     address: str
@@ -41,18 +41,18 @@ class Observer:
     __slots__ = (
         "_slower_than_us",
         "_threshold_ms",
+        "durations",
         "failures",
         "latency",
         "rejections",
         "slow_log",
         "slow_ns",
-        "times",
     )
 
     def __init__(self) -> None:
         self.slow_log = SlowLog()
         self.latency = LatencyEvents()
-        self.times: dict[str, Durations] = {}
+        self.durations: dict[str, DurationHistogram] = {}
         """The durations of individually timed commands, by upper-case name."""
         self.failures: Counter[str] = Counter()
         """The number of failures of each timed command, excluding errors in deferred replies."""
@@ -62,7 +62,7 @@ class Observer:
         self._threshold_ms = 0
         self.slow_ns = 0
         """The lower of the SLOWLOG and LATENCY thresholds. Turns that take no longer need not be reported."""
-        self._follow()
+        self._update_threshold()
 
     # --- settings --------------------------------------------------------------------------------
 
@@ -74,7 +74,7 @@ class Observer:
     @slower_than_us.setter
     def slower_than_us(self, microseconds: int) -> None:
         self._slower_than_us = microseconds
-        self._follow()
+        self._update_threshold()
 
     @property
     def threshold_ms(self) -> int:
@@ -84,9 +84,9 @@ class Observer:
     @threshold_ms.setter
     def threshold_ms(self, milliseconds: int) -> None:
         self._threshold_ms = milliseconds
-        self._follow()
+        self._update_threshold()
 
-    def _follow(self) -> None:
+    def _update_threshold(self) -> None:
         slower, threshold = self._slower_than_us, self._threshold_ms
         self.slow_ns = min(
             slower * 1000 if slower >= 0 else _NEVER_NS,
@@ -95,46 +95,50 @@ class Observer:
 
     def reset_statistics(self) -> None:
         """Clear the per-command durations and error counts."""
-        self.times.clear()
+        self.durations.clear()
         self.failures.clear()
         self.rejections.clear()
 
     # --- measurements ----------------------------------------------------------------------------
 
-    def ran(self, name: str, words: Sequence[bytes], who: Asker, taken_ns: int) -> None:
+    def record_command(
+        self, name: str, words: Sequence[bytes], caller: SlowLogClient, duration_ns: int
+    ) -> None:
         """Record the execution of a local command."""
-        times = self.times.get(name)
-        if times is None:
-            times = self.times[name] = Durations()
-        times.note(taken_ns)
-        if taken_ns > self.slow_ns:
-            self._note(COMMAND, taken_ns)
-            self._keep(taken_ns, words, who)
+        histogram = self.durations.get(name)
+        if histogram is None:
+            histogram = self.durations[name] = DurationHistogram()
+        histogram.record(duration_ns)
+        if duration_ns > self.slow_ns:
+            self._record_latency(COMMAND, duration_ns)
+            self._record_slow(duration_ns, words, caller)
 
-    def turned(self, turn_ns: int, commit_ns: int, answers: Sequence[tuple[Any, Any]]) -> None:
+    def record_turn(
+        self, turn_ns: int, commit_ns: int, deliveries: Sequence[tuple[Any, Any]]
+    ) -> None:
         """Record a turn whose duration or commit latency exceeded `slow_ns`.
 
         commit_ns: the turn's highest commit latency; 0 if it completed no replicated command.
         answers: the turn's (client, results) pairs.
         """
         if commit_ns:
-            self._note(COMMIT, commit_ns)
-        self._note(TURN, turn_ns)
+            self._record_latency(COMMIT, commit_ns)
+        self._record_latency(TURN, turn_ns)
         # Use hasattr(): isinstance() takes 20 us for a Protocol, and a slow disk makes every turn slow.
-        who = next((client for client, _ in answers if hasattr(client, "last_command")), None)
-        if who is not None:
-            others = sum(len(results) for _, results in answers) - 1
-            words = [who.last_command.replace("|", " ").upper().encode()]
+        caller = next((client for client, _ in deliveries if hasattr(client, "last_command")), None)
+        if caller is not None:
+            others = sum(len(results) for _, results in deliveries) - 1
+            words = [caller.last_command.replace("|", " ").upper().encode()]
             if others:
                 words.append(b"... (%d more commands in this turn)" % others)
-            self._keep(max(turn_ns, commit_ns), words, who)
+            self._record_slow(max(turn_ns, commit_ns), words, caller)
 
-    def _note(self, event: str, taken_ns: int) -> None:
-        taken_ms = taken_ns // 1_000_000
-        if self._threshold_ms and taken_ms >= self._threshold_ms:
-            self.latency.note(event, int(time.time()), taken_ms)
+    def _record_latency(self, event: str, duration_ns: int) -> None:
+        duration_ms = duration_ns // 1_000_000
+        if self._threshold_ms and duration_ms >= self._threshold_ms:
+            self.latency.record(event, int(time.time()), duration_ms)
 
-    def _keep(self, taken_ns: int, words: Sequence[bytes], who: Asker) -> None:
-        taken_us = taken_ns // 1000
-        if 0 <= self._slower_than_us < taken_us:
-            self.slow_log.note(int(time.time()), taken_us, words, who.address, who.name)
+    def _record_slow(self, duration_ns: int, words: Sequence[bytes], caller: SlowLogClient) -> None:
+        duration_us = duration_ns // 1000
+        if 0 <= self._slower_than_us < duration_us:
+            self.slow_log.record(int(time.time()), duration_us, words, caller.address, caller.name)

@@ -13,12 +13,12 @@ import msgspec
 from resplock import limits
 
 
-class SlowCommand(msgspec.Struct, frozen=True):
+class SlowLogEntry(msgspec.Struct, frozen=True):
     """A SLOWLOG entry. `words` is the command and its arguments, truncated."""
 
     id: int
     unix_s: int
-    taken_us: int
+    duration_us: int
     words: tuple[bytes, ...]
     address: str
     client_name: bytes
@@ -28,27 +28,27 @@ class SlowLog:
     """The latest slow commands, newest first. Entry IDs keep increasing across a reset."""
 
     def __init__(self) -> None:
-        self._entries: deque[SlowCommand] = deque(maxlen=limits.SLOWLOG_ENTRIES_DEFAULT)
+        self._entries: deque[SlowLogEntry] = deque(maxlen=limits.SLOWLOG_ENTRIES_DEFAULT)
         self._next_id = 0
 
     def __len__(self) -> int:
         return len(self._entries)
 
-    def note(
+    def record(
         self,
         unix_s: int,
-        taken_us: int,
+        duration_us: int,
         words: Sequence[bytes],
         address: str,
         client_name: bytes,
     ) -> None:
         """Add a command."""
-        kept = tuple(shorten(words))
-        entry = SlowCommand(self._next_id, unix_s, taken_us, kept, address, client_name)
+        kept = tuple(truncate_arguments(words))
+        entry = SlowLogEntry(self._next_id, unix_s, duration_us, kept, address, client_name)
         self._entries.appendleft(entry)
         self._next_id += 1
 
-    def latest(self, count: int) -> list[SlowCommand]:
+    def latest(self, count: int) -> list[SlowLogEntry]:
         """Return the newest `count` commands, or all commands if `count` is negative."""
         entries = list(self._entries)
         return entries if count < 0 else entries[:count]
@@ -64,14 +64,14 @@ class SlowLog:
         return self._entries.maxlen
 
     @entries_max.setter
-    def entries_max(self, most: int) -> None:
-        self._entries = deque(list(self._entries)[:most], maxlen=most)
+    def entries_max(self, maximum: int) -> None:
+        self._entries = deque(list(self._entries)[:maximum], maxlen=maximum)
 
 
-def shorten(words: Sequence[bytes]) -> list[bytes]:
+def truncate_arguments(words: Sequence[bytes]) -> list[bytes]:
     """Truncate a command's arguments as Redis does, noting how much was omitted."""
-    most, bytes_max = limits.SLOWLOG_WORDS_MAX, limits.SLOWLOG_WORD_BYTES_MAX
-    kept = words if len(words) <= most else words[: most - 1]
+    maximum, bytes_max = limits.SLOWLOG_ARGUMENTS_MAX, limits.SLOWLOG_ARGUMENT_BYTES_MAX
+    kept = words if len(words) <= maximum else words[: maximum - 1]
     shown = [
         word
         if len(word) <= bytes_max

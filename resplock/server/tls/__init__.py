@@ -15,9 +15,16 @@ the same, but runs each handshake as its bytes arrive, so 2,000 clients connecti
 event loop for seconds. It also needs twice the memory per connection, and does not support half-close.
 """
 
-from resplock.server.tls.contexts import Contexts, make
-from resplock.server.tls.handshakes import Handshakes
-from resplock.server.tls.keeper import TlsKeeper
+from resplock.server.tls.contexts import TlsContexts, build_contexts
+from resplock.server.tls.handshakes import HandshakeThrottle
 from resplock.server.tls.layer import TlsLayer, explain
+from resplock.server.tls.reloader import TlsReloader
 
-__all__ = ["Contexts", "Handshakes", "TlsKeeper", "TlsLayer", "explain", "make"]
+__all__ = [
+    "TlsContexts",
+    "HandshakeThrottle",
+    "TlsReloader",
+    "TlsLayer",
+    "explain",
+    "build_contexts",
+]

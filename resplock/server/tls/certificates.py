@@ -1,6 +1,6 @@
 """Read a certificate's expiry, issuer and names.
 
-Pure. The ssl module exposes these fields only for a peer's certificate. For local certificates, `read_all`
+Pure. The ssl module exposes these fields only for a peer's certificate. For local certificates, `parse_pem`
 parses the DER encoding itself (RFC 5280, section 4.1).
 """
 
@@ -23,7 +23,7 @@ _COMMON_NAME = bytes([0x55, 4, 3])
 _CERTIFICATE = re.compile(f"{ssl.PEM_HEADER}.*?{ssl.PEM_FOOTER}", re.DOTALL)
 
 
-class Link(NamedTuple):
+class ChainCertificate(NamedTuple):
     """One certificate in a chain."""
 
     der: bytes
@@ -55,16 +55,16 @@ def _common_name(name: bytes) -> str:
     return ""
 
 
-def read_all(pem: str) -> list[Link]:
+def parse_pem(pem: str) -> list[ChainCertificate]:
     """Return the certificates in a PEM text, in order.
 
     Raises ValueError or IndexError if the first certificate is missing or corrupt. Later corrupt certificates
     are skipped.
     """
-    found: list[Link] = []
+    found: list[ChainCertificate] = []
     for text in _CERTIFICATE.findall(pem):
         try:
-            found.append(_read(ssl.PEM_cert_to_DER_cert(text)))
+            found.append(_parse_der(ssl.PEM_cert_to_DER_cert(text)))
         except (ValueError, IndexError):
             if not found:
                 raise
@@ -73,17 +73,19 @@ def read_all(pem: str) -> list[Link]:
     return found
 
 
-def chain(own: Sequence[Link], authorities: Iterable[Link]) -> list[Link]:
+def build_chain(
+    own: Sequence[ChainCertificate], authorities: Iterable[ChainCertificate]
+) -> list[ChainCertificate]:
     """Return the chain from the leaf `own[0]` toward the root, as far as the issuers are available."""
-    found, above = [own[0]], [*own[1:], *authorities]
-    while candidates := [each for each in above if each.subject == found[-1].issuer]:
+    found, issuers = [own[0]], [*own[1:], *authorities]
+    while candidates := [each for each in issuers if each.subject == found[-1].issuer]:
         # A renewed CA certificate can appear twice.
         found.append(max(candidates, key=lambda each: each.expires_s))
-        above = [each for each in above if each.subject != found[-1].subject]
+        issuers = [each for each in issuers if each.subject != found[-1].subject]
     return found
 
 
-def _read(der: bytes) -> Link:
+def _parse_der(der: bytes) -> ChainCertificate:
     (_, certificate), *_ = _elements(der)
     (_, signed), *_ = _elements(certificate)
     fields = list(_elements(signed))
@@ -98,7 +100,7 @@ def _read(der: bytes) -> Link:
     expires_s = ssl.cert_time_to_seconds(
         f"{month} {int(digits[6:8]):2} {digits[8:10]}:{digits[10:12]}:{digits[12:14]} {digits[:4]} GMT"
     )
-    return Link(der, subject, issuer, expires_s)
+    return ChainCertificate(der, subject, issuer, expires_s)
 
 
 _MONTHS = ("Jan", "Feb", "Mar", "Apr", "May", "Jun", "Jul", "Aug", "Sep", "Oct", "Nov", "Dec")
@@ -115,20 +117,20 @@ def _elements(der: bytes) -> Iterator[tuple[int, bytes]]:
         der = der[start + size :]
 
 
-def names_one_of(certificate: Certificate, wanted: tuple[str, ...]) -> bool:
+def has_any_name(certificate: Certificate, expected: tuple[str, ...]) -> bool:
     """Return whether a certificate names one of these hosts or node IDs.
 
     A leading `*.` in a certificate's name matches one label. The common name counts too, because it can be
     any text, such as a node ID.
     """
     named = set(names_of(certificate))
-    for host in map(_normal, wanted):
+    for host in map(_normalize_host, expected):
         if host and (host in named or f"*.{host.partition('.')[2]}" in named):
             return True
     return False
 
 
-def fits_one_of(certificate: Certificate, patterns: Iterable[str]) -> bool:
+def matches_any_pattern(certificate: Certificate, patterns: Iterable[str]) -> bool:
     """Return whether any name in a certificate matches one of these glob patterns."""
     matchers = [glob.compile(pattern.lower().encode()) for pattern in patterns]
     return any(matches(name.encode()) for name in names_of(certificate) for matches in matchers)
@@ -146,10 +148,10 @@ def names_of(certificate: Certificate) -> tuple[str, ...]:
     names = [name for kind, name in alternative if kind in ("DNS", "IP Address")]
     subject = [pair for part in certificate.get("subject", ()) for pair in part]
     names += [name for kind, name in subject if kind == "commonName"]
-    return tuple(dict.fromkeys(map(_normal, names)))
+    return tuple(dict.fromkeys(map(_normalize_host, names)))
 
 
-def _normal(host: str) -> str:
+def _normalize_host(host: str) -> str:
     """Normalize a host name or IP address for comparison."""
     try:
         return str(ipaddress.ip_address(host.strip()))

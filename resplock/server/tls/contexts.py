@@ -13,13 +13,13 @@ from pathlib import Path
 
 from resplock.config import Settings
 from resplock.errors import ConfigError
-from resplock.server.tls import objections
-from resplock.server.tls.certificates import Link, chain, names_of, read_all
-from resplock.server.tls.pem_files import KeyPair, Stamps, load_authority, stamps
+from resplock.server.tls import validation
+from resplock.server.tls.certificates import ChainCertificate, build_chain, names_of, parse_pem
+from resplock.server.tls.pem_files import FileStats, KeyPair, load_ca_file, stat_files
 
 PROTOCOLS = {"tlsv1.2": ssl.TLSVersion.TLSv1_2, "tlsv1.3": ssl.TLSVersion.TLSv1_3}
 """The versions that --tls-protocols may name. RFC 8996 forbids the earlier ones."""
-_AUTHENTICATION = {
+_VERIFY_MODES = {
     "yes": ssl.CERT_REQUIRED,
     "optional": ssl.CERT_OPTIONAL,
     "no": ssl.CERT_NONE,
@@ -27,93 +27,101 @@ _AUTHENTICATION = {
 
 
 @dataclass(frozen=True)
-class Contexts:
+class TlsContexts:
     """The contexts for each kind of connection, all with the same certificate."""
 
     clients: ssl.SSLContext
     """The context for inbound client connections."""
-    accepting: ssl.SSLContext
+    peer_server: ssl.SSLContext
     """The context for inbound peer connections."""
-    dialing: ssl.SSLContext
+    peer_client: ssl.SSLContext
     """The context for outbound peer connections."""
-    chain: tuple[Link, ...]
+    chain: tuple[ChainCertificate, ...]
     """The node's certificate and its issuers, as far as the files contain them."""
-    authorities: tuple[Link, ...]
+    ca_certificates: tuple[ChainCertificate, ...]
     """The configured CA certificates, for both clients and peers."""
     names: tuple[str, ...]
     """The names in the node's certificate. Empty if the certificate fails verification."""
-    objection: str
+    validation_error: str
     """Why peers or clients would reject the certificate, or an empty string."""
-    stamps: Stamps
+    file_stats: FileStats
     """The metadata of the files, taken before they were read."""
 
 
-def make(settings: Settings) -> Contexts:
+def build_contexts(settings: Settings) -> TlsContexts:
     """Read all files and return the contexts. Raises ConfigError."""
-    before = stamps(settings)
-    needed_by = "--tls-port" if settings.tls_port else f"--tls-cluster {settings.tls_cluster}"
-    certificate = _needed(settings.tls_cert_file, "--tls-cert-file", needed_by)
-    key = _needed(settings.tls_key_file, "--tls-key-file", needed_by)
-    own = KeyPair(certificate, key, settings.tls_key_file_pass)
-    has_authority = settings.tls_ca_cert_file or settings.tls_ca_cert_dir
-    if settings.tls_port and settings.tls_auth_clients != "no" and not has_authority:
+    before = stat_files(settings)
+    required_by = "--tls-port" if settings.tls_port else f"--tls-cluster {settings.tls_cluster}"
+    certificate = _require(settings.tls_cert_file, "--tls-cert-file", required_by)
+    key = _require(settings.tls_key_file, "--tls-key-file", required_by)
+    key_pair = KeyPair(certificate, key, settings.tls_key_file_pass)
+    has_ca = settings.tls_ca_cert_file or settings.tls_ca_cert_dir
+    if settings.tls_port and settings.tls_auth_clients != "no" and not has_ca:
         raise ConfigError(
             f"--tls-auth-clients {settings.tls_auth_clients} requires --tls-ca-cert-file or "
             "--tls-ca-cert-dir to verify client certificates; use --tls-auth-clients no to disable "
             "client certificates"
         )
-    if settings.tls_cluster != "no" and not (has_authority or settings.tls_cluster_ca_cert_file):
+    if settings.tls_cluster != "no" and not (has_ca or settings.tls_cluster_ca_cert_file):
         raise ConfigError(
             f"--tls-cluster {settings.tls_cluster} requires --tls-ca-cert-file, --tls-ca-cert-dir or "
             "--tls-cluster-ca-cert-file to verify peer certificates"
         )
 
     def context(
-        is_server: bool, authentication: ssl.VerifyMode, *, is_for_nodes: bool = True
+        is_server: bool, authentication: ssl.VerifyMode, *, is_for_peers: bool = True
     ) -> ssl.SSLContext:
-        made = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER if is_server else ssl.PROTOCOL_TLS_CLIENT)
-        made.check_hostname = False  # `names_one_of` checks names, and allows node IDs too
-        made.verify_mode = authentication
+        ssl_context = ssl.SSLContext(
+            ssl.PROTOCOL_TLS_SERVER if is_server else ssl.PROTOCOL_TLS_CLIENT
+        )
+        ssl_context.check_hostname = False  # `has_any_name` checks names, and allows node IDs too
+        ssl_context.verify_mode = authentication
         # Otherwise, a TLS 1.2 client could force one handshake after another.
-        made.options |= ssl.OP_NO_RENEGOTIATION
-        _choose_protocols(made, settings.tls_protocols)
-        _choose_ciphers(made, settings)
-        own.load_into(made)
-        if is_for_nodes and settings.tls_cluster_ca_cert_file is not None:
-            load_authority(made, settings.tls_cluster_ca_cert_file, "--tls-cluster-ca-cert-file")
+        ssl_context.options |= ssl.OP_NO_RENEGOTIATION
+        _set_protocols(ssl_context, settings.tls_protocols)
+        _set_ciphers(ssl_context, settings)
+        key_pair.load_into(ssl_context)
+        if is_for_peers and settings.tls_cluster_ca_cert_file is not None:
+            load_ca_file(
+                ssl_context, settings.tls_cluster_ca_cert_file, "--tls-cluster-ca-cert-file"
+            )
             # The cluster's CA can be an intermediate under a root that also signs other certificates.
-            made.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN
+            ssl_context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN
         else:
-            _load_authorities(made, settings)
-        return made
+            _load_cas(ssl_context, settings)
+        return ssl_context
 
-    clients = context(True, _AUTHENTICATION[settings.tls_auth_clients], is_for_nodes=False)
+    clients = context(True, _VERIFY_MODES[settings.tls_auth_clients], is_for_peers=False)
     accepting, dialing = context(True, ssl.CERT_REQUIRED), context(False, ssl.CERT_REQUIRED)
-    objection, shown = "", None
+    validation_error, parsed_certificate = "", None
     if settings.tls_cluster != "no":
-        objection, shown = objections.of_nodes(settings, accepting, dialing)
-    if settings.tls_port and not objection:
-        objection, shown = objections.of_clients(clients, own.links[0])
-    authorities = tuple(_authorities(settings))
-    return Contexts(
+        validation_error, parsed_certificate = validation.validate_for_peers(
+            settings, accepting, dialing
+        )
+    if settings.tls_port and not validation_error:
+        validation_error, parsed_certificate = validation.validate_for_clients(
+            clients, key_pair.certificates[0]
+        )
+    authorities = tuple(_ca_certificates(settings))
+    return TlsContexts(
         clients,
         accepting,
         dialing,
-        chain=tuple(chain(own.links, authorities)),
-        authorities=authorities,
-        names=names_of(shown or {}),
-        objection=objection,
-        stamps=before,
+        chain=tuple(build_chain(key_pair.certificates, authorities)),
+        ca_certificates=authorities,
+        names=names_of(parsed_certificate or {}),
+        validation_error=validation_error,
+        file_stats=before,
     )
 
 
-def _needed(path: Path | None, flag: str, needed_by: str) -> Path:
+def _require(path: Path | None, flag: str, required_by: str) -> Path:
     if path is None:
-        raise ConfigError(f"{needed_by} requires {flag}")
+        raise ConfigError(f"{required_by} requires {flag}")
     return path
 
 
-def _choose_protocols(context: ssl.SSLContext, text: str) -> None:
+def _set_protocols(context: ssl.SSLContext, text: str) -> None:
     context.minimum_version = ssl.TLSVersion.TLSv1_2
     words = text.split()
     if unknown := [word for word in words if word.lower() not in PROTOCOLS]:
@@ -126,7 +134,7 @@ def _choose_protocols(context: ssl.SSLContext, text: str) -> None:
         context.minimum_version, context.maximum_version = versions[0], versions[-1]
 
 
-def _choose_ciphers(context: ssl.SSLContext, settings: Settings) -> None:
+def _set_ciphers(context: ssl.SSLContext, settings: Settings) -> None:
     if settings.tls_ciphers:
         try:
             context.set_ciphers(settings.tls_ciphers)
@@ -143,7 +151,7 @@ def _choose_ciphers(context: ssl.SSLContext, settings: Settings) -> None:
 # --- certificate authorities ---------------------------------------------------------------------
 
 
-def _authorities(settings: Settings) -> Iterator[Link]:
+def _ca_certificates(settings: Settings) -> Iterator[ChainCertificate]:
     """Yield the configured CA certificates, skipping any that cannot be read."""
     files = [settings.tls_ca_cert_file, settings.tls_cluster_ca_cert_file]
     if settings.tls_ca_cert_dir is not None:
@@ -151,14 +159,14 @@ def _authorities(settings: Settings) -> Iterator[Link]:
     for file in files:
         if file is not None and file.is_file():
             with contextlib.suppress(ValueError, IndexError, OSError):
-                yield from read_all(file.read_text("latin-1"))
+                yield from parse_pem(file.read_text("latin-1"))
 
 
-def _load_authorities(context: ssl.SSLContext, settings: Settings) -> None:
+def _load_cas(context: ssl.SSLContext, settings: Settings) -> None:
     """Load the CAs that are trusted for client and peer certificates."""
     file, directory = settings.tls_ca_cert_file, settings.tls_ca_cert_dir
     if file is not None:
-        load_authority(context, file, "--tls-ca-cert-file")
+        load_ca_file(context, file, "--tls-ca-cert-file")
     if directory is not None:
         try:
             has_any = any(each.suffix[1:].isdigit() for each in directory.iterdir())

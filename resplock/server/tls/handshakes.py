@@ -21,71 +21,73 @@ from resplock.server.tls.layer import TlsLayer
 
 logger = structlog.get_logger()
 
-_SWEEP_EVERY_S = 1.0
+_SWEEP_INTERVAL_S = 1.0
 
 
-class Handshakes:
+class HandshakeThrottle:
     """The connections of one port that have not completed their handshake."""
 
-    def __init__(self, room: Callable[[], int], failed: Callable[[TlsLayer, str], None]) -> None:
+    def __init__(
+        self, capacity: Callable[[], int], failed: Callable[[TlsLayer, str], None]
+    ) -> None:
         """room: returns the maximum number of pending handshakes.
         failed: called with the connection and the reason when a handshake fails.
         """
-        self._room = room
+        self._capacity = capacity
         self._failed = failed
         self._loop = asyncio.get_running_loop()
-        self._open: dict[TlsLayer, int] = {}  # sweep counts, oldest connection first
+        self._pending: dict[TlsLayer, int] = {}  # sweep counts, oldest connection first
         self._waiting: deque[tuple[TlsLayer, int]] = deque()
         self._waiting_bytes = 0
-        self._sweeping: asyncio.TimerHandle | None = None
+        self._sweep_timer: asyncio.TimerHandle | None = None
 
     def __len__(self) -> int:
         """Return the number of connections without a complete handshake."""
-        return len(self._open)
+        return len(self._pending)
 
-    def begun(self, layer: TlsLayer) -> None:
+    def register(self, layer: TlsLayer) -> None:
         """Register a new connection, and close the oldest if there are too many."""
-        self._open[layer] = 0
-        if len(self._open) > self._room():
-            self._dismiss(next(iter(self._open)), "too many connections")
-        if self._sweeping is None:
-            self._sweeping = self._loop.call_later(_SWEEP_EVERY_S, self._sweep)
+        self._pending[layer] = 0
+        if len(self._pending) > self._capacity():
+            self._drop(next(iter(self._pending)), "too many connections")
+        if self._sweep_timer is None:
+            self._sweep_timer = self._loop.call_later(_SWEEP_INTERVAL_S, self._sweep)
 
     def step(self, layer: TlsLayer, size: int) -> None:
         """Queue the next handshake step. Close the connection if too many bytes are already queued."""
-        if self._waiting_bytes + size > limits.TLS_WAITING_BYTES_MAX:
-            self._dismiss(layer, "too much data is queued for TLS handshakes")
+        if self._waiting_bytes + size > limits.TLS_PENDING_BYTES_MAX:
+            self._drop(layer, "too much data is queued for TLS handshakes")
             return
         if not self._waiting:
             self._loop.call_soon(self._run)
         self._waiting.append((layer, size))
         self._waiting_bytes += size
 
-    def ended(self, layer: TlsLayer, error: str) -> None:
+    def finished(self, layer: TlsLayer, error: str) -> None:
         """Forget a connection whose handshake is complete or has failed."""
-        if self._open.pop(layer, None) is not None and error:
+        if self._pending.pop(layer, None) is not None and error:
             self._failed(layer, error)
 
     def close(self) -> None:
         """Close all connections whose handshake is not complete."""
-        if self._sweeping is not None:
-            self._sweeping.cancel()
-        for layer in list(self._open):
-            self._open.pop(layer, None)
+        if self._sweep_timer is not None:
+            self._sweep_timer.cancel()
+        for layer in list(self._pending):
+            self._pending.pop(layer, None)
             layer.abort()
 
     def _run(self) -> None:
         """Run queued handshake steps in arrival order, until this iteration's time budget is used up."""
-        ends_s = monotonic() + limits.TLS_MS_PER_TURN / 1000
+        deadline_s = monotonic() + limits.TLS_MS_PER_TURN / 1000
         while self._waiting:
             layer, size = self._waiting.popleft()
             self._waiting_bytes -= size
             try:
-                layer.shake_hands()
+                layer.advance_handshake()
             except Exception:  # from the inner protocol's callbacks
                 logger.exception("closed a connection because of an error after its TLS handshake")
                 layer.abort()
-            if monotonic() >= ends_s:
+            if monotonic() >= deadline_s:
                 break
         if self._waiting:
             self._loop.call_soon(self._run)
@@ -96,17 +98,17 @@ class Handshakes:
         Sweeps are counted instead of elapsed time, so that a pause of this process is not blamed on the
         client. Time spent waiting in the queue does not count either.
         """
-        self._sweeping = None
+        self._sweep_timer = None
         waiting = {layer for layer, _ in self._waiting}
-        for layer, sweeps in list(self._open.items()):
+        for layer, sweeps in list(self._pending.items()):
             if layer in waiting:
                 continue
-            self._open[layer] = sweeps + 1
+            self._pending[layer] = sweeps + 1
             if sweeps >= limits.TLS_HANDSHAKE_S_MAX:
-                self._dismiss(layer, "the TLS handshake timed out")
-        if self._open:
-            self._sweeping = self._loop.call_later(_SWEEP_EVERY_S, self._sweep)
+                self._drop(layer, "the TLS handshake timed out")
+        if self._pending:
+            self._sweep_timer = self._loop.call_later(_SWEEP_INTERVAL_S, self._sweep)
 
-    def _dismiss(self, layer: TlsLayer, reason: str) -> None:
-        self.ended(layer, reason)
+    def _drop(self, layer: TlsLayer, reason: str) -> None:
+        self.finished(layer, reason)
         layer.abort()

@@ -24,16 +24,16 @@ _RECORD_BYTES_MAX = 16 * 1024
 """The maximum plaintext size of a TLS record, and so of one read or write call."""
 
 
-class Handshaker(Protocol):
+class HandshakeScheduler(Protocol):
     """Schedules the TLS handshakes of a set of connections."""
 
-    def begun(self, layer: TlsLayer) -> None:
+    def register(self, layer: TlsLayer) -> None:
         """Register a new connection."""
 
     def step(self, layer: TlsLayer, size: int) -> None:
-        """Call `layer.shake_hands`, now or soon. size: the number of received bytes waiting for it."""
+        """Call `layer.advance_handshake`, now or soon. size: the number of received bytes waiting for it."""
 
-    def ended(self, layer: TlsLayer, error: str) -> None:
+    def finished(self, layer: TlsLayer, error: str) -> None:
         """Handle the end of a handshake. error: why it failed, or empty on success."""
 
 
@@ -44,10 +44,10 @@ class TlsLayer(asyncio.Protocol):
         self,
         context: ssl.SSLContext,
         inner: asyncio.Protocol,
-        handshaker: Handshaker,
+        scheduler: HandshakeScheduler,
         *,
         is_server: bool = True,
-        allows_plain: bool = False,
+        allows_plaintext: bool = False,
     ) -> None:
         """is_server: whether this is an inbound connection.
         allows_plain: connect `inner` directly to the socket if the peer does not start a TLS handshake.
@@ -55,17 +55,17 @@ class TlsLayer(asyncio.Protocol):
         self._incoming, self._outgoing = ssl.MemoryBIO(), ssl.MemoryBIO()
         self._tls = context.wrap_bio(self._incoming, self._outgoing, server_side=is_server)
         self._inner = inner
-        self._handshaker = handshaker
-        self._allows_plain = allows_plain
+        self._scheduler = scheduler
+        self._allows_plaintext = allows_plaintext
         self.address = ""
         """The peer's `host:port`, or an empty string if the peer disconnected before that was known."""
         self._transport: asyncio.Transport | None = None
-        self._has_heard = not is_server  # the client speaks first
+        self._has_started = not is_server  # the client speaks first
         self._is_waiting = False  # reading is paused until the next handshake step
         self._is_open = False  # the handshake is complete
-        self._is_told_end = False  # `inner.eof_received` was called
+        self._eof_reported = False  # `inner.eof_received` was called
         self._keeps_open = False  # `inner` keeps writing after EOF
-        self._has_said_goodbye = False
+        self._close_notify_sent = False
         self._error: Exception | None = None
 
     # --- the socket's protocol -------------------------------------------------------------------
@@ -74,31 +74,31 @@ class TlsLayer(asyncio.Protocol):
         self._transport = cast(asyncio.Transport, transport)  # not a subclass in uvloop
         if peer := transport.get_extra_info("peername"):
             self.address = join_host(*peer[:2])
-        self._handshaker.begun(self)
-        if self._has_heard:
-            self._handshaker.step(self, 0)
+        self._scheduler.register(self)
+        if self._has_started:
+            self._scheduler.step(self, 0)
 
     def data_received(self, data: bytes) -> None:
         if self._is_open:
-            if not self._has_said_goodbye:
+            if not self._close_notify_sent:
                 self._incoming.write(data)
                 self._read()
             return
-        self._has_heard = True
-        if self._allows_plain and data[0] != _HANDSHAKE_RECORD:
-            self._step_aside(data)
+        self._has_started = True
+        if self._allows_plaintext and data[0] != _HANDSHAKE_RECORD:
+            self._switch_to_plaintext(data)
             return
-        self._allows_plain = False
+        self._allows_plaintext = False
         self._incoming.write(data)
         if self._transport is not None:
             self._is_waiting = True
             self._transport.pause_reading()
-            self._handshaker.step(self, len(data))
+            self._scheduler.step(self, len(data))
 
     def eof_received(self) -> bool:
         if not self._is_open:
             return False
-        self._end_input()
+        self._report_eof()
         return self._keeps_open
 
     def connection_lost(self, error: Exception | None) -> None:
@@ -109,11 +109,11 @@ class TlsLayer(asyncio.Protocol):
             self._transport = None  # last, so that `inner` can still query the socket
         if not self._is_open:
             reason = "the peer closed the connection during the TLS handshake"
-            self._handshaker.ended(self, reason if self._has_heard else "")
+            self._scheduler.finished(self, reason if self._has_started else "")
 
     # --- the handshake ---------------------------------------------------------------------------
 
-    def shake_hands(self) -> None:
+    def advance_handshake(self) -> None:
         """Advance the handshake with the received bytes. This can take a millisecond."""
         if self._transport is None or self._transport.is_closing():
             return
@@ -121,30 +121,30 @@ class TlsLayer(asyncio.Protocol):
             self._tls.do_handshake()
         except ssl.SSLWantReadError:
             self._send()
-            self._read_on()
+            self._resume_after_step()
             return
         except ssl.SSLError as error:
             self._send()  # the alert that tells the peer why
             self._transport.close()
-            self._handshaker.ended(self, explain(error))
+            self._scheduler.finished(self, explain(error))
             return
         self._send()
         self._is_open = True
-        self._handshaker.ended(self, "")
-        self._read_on()
+        self._scheduler.finished(self, "")
+        self._resume_after_step()
         self._inner.connection_made(cast(asyncio.Transport, self))
         self._read()
 
-    def _read_on(self) -> None:
+    def _resume_after_step(self) -> None:
         if self._is_waiting and self._transport is not None:
             self._is_waiting = False
             self._transport.resume_reading()
 
-    def _step_aside(self, data: bytes) -> None:
+    def _switch_to_plaintext(self, data: bytes) -> None:
         """Connect `inner` directly to the socket, for a plaintext connection."""
         transport = self._transport
         assert transport is not None
-        self._handshaker.ended(self, "")
+        self._scheduler.finished(self, "")
         transport.set_protocol(self._inner)
         self._inner.connection_made(transport)
         self._inner.data_received(data)
@@ -153,7 +153,7 @@ class TlsLayer(asyncio.Protocol):
 
     def write(self, data: bytes) -> None:
         """Encrypt and send bytes. As with a socket's transport, they are dropped on a broken connection."""
-        if self._transport is None or self._has_said_goodbye or self._error is not None:
+        if self._transport is None or self._close_notify_sent or self._error is not None:
             return
         try:
             written = self._tls.write(data) if data else 0
@@ -168,7 +168,7 @@ class TlsLayer(asyncio.Protocol):
 
     def write_eof(self) -> None:
         """Send close_notify and half-close the connection. Later input is discarded."""
-        self._say_goodbye()
+        self._send_close_notify()
         if self._transport is not None:
             self._transport.write_eof()
 
@@ -178,7 +178,7 @@ class TlsLayer(asyncio.Protocol):
 
     def close(self) -> None:
         """Close the connection once everything is sent."""
-        self._say_goodbye()
+        self._send_close_notify()
         if self._transport is not None:
             self._transport.close()
 
@@ -252,7 +252,7 @@ class TlsLayer(asyncio.Protocol):
         if parts:
             self._inner.data_received(parts[0] if len(parts) == 1 else b"".join(parts))
         if has_ended:
-            self._end_input()
+            self._report_eof()
 
     def _fail(self, error: ssl.SSLError) -> None:
         """Abort the connection after a fatal TLS error. `inner` gets the error in `connection_lost`."""
@@ -260,20 +260,20 @@ class TlsLayer(asyncio.Protocol):
         self._send()  # the alert that tells the peer why
         self.abort()
 
-    def _end_input(self) -> None:
+    def _report_eof(self) -> None:
         """Report EOF to `inner` once, and close the connection unless `inner` keeps it open."""
-        if self._is_told_end:
+        if self._eof_reported:
             return
-        self._is_told_end = True
+        self._eof_reported = True
         self._keeps_open = bool(self._inner.eof_received())
         if not self._keeps_open:
             self.close()
 
-    def _say_goodbye(self) -> None:
+    def _send_close_notify(self) -> None:
         """Send the close_notify alert, after which nothing more can be sent."""
-        if self._has_said_goodbye or not self._is_open:
+        if self._close_notify_sent or not self._is_open:
             return
-        self._has_said_goodbye = True
+        self._close_notify_sent = True
         try:
             self._tls.unwrap()
         except ssl.SSLError:

@@ -12,12 +12,12 @@ from typing import TypeAlias
 
 from resplock.config import Settings
 from resplock.errors import ConfigError
-from resplock.server.tls.certificates import read_all
+from resplock.server.tls.certificates import parse_pem
 
-Stamps: TypeAlias = "tuple[tuple[str, int, int, int], ...]"
+FileStats: TypeAlias = "tuple[tuple[str, int, int, int], ...]"
 """The path, mtime (ns), size and inode of each file, for detecting changes."""
 
-_UTF8_MARK, _UTF16_MARKS = b"\xef\xbb\xbf", (b"\xff\xfe", b"\xfe\xff")
+_UTF8_BOM, _UTF16_BOMS = b"\xef\xbb\xbf", (b"\xff\xfe", b"\xfe\xff")
 """The byte-order marks that editors put at the start of a file."""
 
 
@@ -27,26 +27,26 @@ def read(path: Path, flag: str, content: str) -> str:
         data = path.read_bytes()
     except OSError as error:
         raise ConfigError(f"{flag} {path}: cannot be read: {error.strerror}") from error
-    if data.startswith(_UTF16_MARKS):
+    if data.startswith(_UTF16_BOMS):
         raise ConfigError(
             f"{flag} {path}: is encoded in UTF-16, which OpenSSL cannot read: save it as ASCII or UTF-8"
         )
-    text = data.removeprefix(_UTF8_MARK).decode("latin-1")
+    text = data.removeprefix(_UTF8_BOM).decode("latin-1")
     if f"{content}-----" not in text:
         raise ConfigError(f"{flag} {path}: contains no {content.lower()} in PEM format")
     return text
 
 
-def fault_of(text: str) -> str:
+def find_format_error(text: str) -> str:
     """Return the likely formatting error in a PEM text that OpenSSL rejected, or an empty string."""
-    marked = _UTF8_MARK.decode("latin-1")
-    for number, line in enumerate(text.replace(marked, "").splitlines(), 1):
-        before, mark, _ = line.partition("-----BEGIN ")
-        if mark and before.isspace():
+    bom = _UTF8_BOM.decode("latin-1")
+    for number, line in enumerate(text.replace(bom, "").splitlines(), 1):
+        before, marker, _ = line.partition("-----BEGIN ")
+        if marker and before.isspace():
             return f"line {number} is indented, which OpenSSL does not accept"
-        if mark and before:
+        if marker and before:
             return f"line {number} ends one PEM block and starts the next: insert a line break between them"
-    if text.startswith(marked):
+    if text.startswith(bom):
         return "starts with a byte-order mark, which old versions of OpenSSL do not accept"
     return ""
 
@@ -66,7 +66,7 @@ class KeyPair:
         self._passphrase, self._flags = passphrase, flags
         pem = read(certificate, flags[0], "CERTIFICATE")
         try:
-            self.links = read_all(pem)
+            self.certificates = parse_pem(pem)
             """The certificates in the file, leaf first."""
         except (ValueError, IndexError) as error:
             raise ConfigError(
@@ -88,46 +88,46 @@ class KeyPair:
 
     def _explain(self, reason: str) -> str:
         """Return the error message for a failed load. reason: OpenSSL's reason code, or empty."""
-        links, (flag, key_flag, pass_flag) = self.links, self._flags
+        certificates, (flag, key_flag, pass_flag) = self.certificates, self._flags
         certificate, key = f"{flag} {self._certificate}", f"{key_flag} {self._key}"
         for file, path in ((certificate, self._certificate), (key, self._key)):
-            if fault := fault_of(path.read_text("latin-1")):
-                return f"{file}: {fault}"
+            if problem := find_format_error(path.read_text("latin-1")):
+                return f"{file}: {problem}"
         if reason == "KEY_VALUES_MISMATCH":
-            if any(links[0].subject == each.issuer for each in links[1:]):
+            if any(certificates[0].subject == each.issuer for each in certificates[1:]):
                 return (
-                    f"{certificate}: starts with the CA certificate {links[0].name!r}, but the leaf "
+                    f"{certificate}: starts with the CA certificate {certificates[0].name!r}, but the leaf "
                     "certificate must come first"
                 )
             return f"{key}: does not match the certificate in {certificate}"
         if self._is_encrypted:
             return f"{key}: cannot be decrypted: the passphrase in {pass_flag} is wrong"
-        if reason in _WEAK:
-            return f"{certificate}: {_WEAK[reason]}"
+        if reason in _WEAK_CRYPTO_REASONS:
+            return f"{certificate}: {_WEAK_CRYPTO_REASONS[reason]}"
         return (
             f"{key}: this key or the certificate in {flag} is corrupt: OpenSSL cannot load them "
             f"({reason.replace('_', ' ').lower() or 'no reason given'})"
         )
 
 
-_WEAK = {
+_WEAK_CRYPTO_REASONS = {
     "EE_KEY_TOO_SMALL": "its key is too short: RSA keys need at least 2048 bits",
     "CA_KEY_TOO_SMALL": "the key of its CA is too short: RSA keys need at least 2048 bits",
     "CA_MD_TOO_WEAK": "it is signed with an insecure hash algorithm, such as SHA-1",
 }
 
 
-def load_authority(context: ssl.SSLContext, file: Path, flag: str) -> None:
+def load_ca_file(context: ssl.SSLContext, file: Path, flag: str) -> None:
     """Make a context trust the CA certificates in a file. Raises ConfigError."""
     text = read(file, flag, "CERTIFICATE")
     try:
         context.load_verify_locations(file)
     except (ssl.SSLError, OSError) as error:
-        fault = fault_of(text) or "one of its certificates is corrupt"
-        raise ConfigError(f"{flag} {file}: {fault}") from error
+        problem = find_format_error(text) or "one of its certificates is corrupt"
+        raise ConfigError(f"{flag} {file}: {problem}") from error
 
 
-def stamps(settings: Settings) -> Stamps:
+def stat_files(settings: Settings) -> FileStats:
     """Return the metadata of all configured TLS files, for detecting changes."""
     named = (
         settings.tls_cert_file,

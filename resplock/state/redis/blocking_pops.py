@@ -30,173 +30,180 @@ from msgspec.structs import replace
 
 from resplock import limits
 from resplock import operations as ops
+from resplock.state.blocked_pops import BlockedPop, Delivery
 from resplock.state.collections import Collection
-from resplock.state.item_waits import Delivery, ItemWait
-from resplock.state.ledger import Ledger, deadline_at
 from resplock.state.records import Mode
-from resplock.state.redis import elements, lists, pops, strings
-from resplock.state.redis.strings import DONE, NO_ITEM, NOTHING
+from resplock.state.redis import elements, lists, multi_pops, strings
+from resplock.state.redis.strings import DONE, NULL_ARRAY, NULL_BULK
+from resplock.state.store import Store, clamp_deadline
 from resplock.types import LockName
 
 _DISCONNECTED: Final = ops.Unblocked("disconnected")
 
 
-def take(ledger: Ledger, operation: ops.TakeItem, index: int) -> ops.Answer:
+def blocking_pop(store: Store, operation: ops.BlockingPop, index: int) -> ops.Answer:
     """Apply BLPOP, BRPOP, BLMPOP, BZPOPMIN, BZPOPMAX, BZMPOP, BLMOVE or BRPOPLPUSH.
 
     If no key has an item, block only if `operation.client` is set.
     """
-    client, found = operation.client, _found(ledger, operation, index)
+    client, found = operation.client, _first_nonempty(store, operation, index)
     if isinstance(found, ops.WrongType):
         return found
     if found is None:
         if client is not None:
-            return _wait(ledger, operation, client, index)
-        return NOTHING if operation.moves else NO_ITEM
+            return _block(store, operation, client, index)
+        return NULL_BULK if operation.moves else NULL_ARRAY
     if operation.moves:
-        return _move(ledger, operation, index)
-    taken, expires_ms = _pop(ledger, *found, operation, index)
+        return _blmove(store, operation, index)
+    result, expires_ms = _pop(store, *found, operation, index)
     if client is None:
-        return taken
-    delivery = _delivery(index, client, taken, operation, expires_ms, is_claimed=True)
-    ledger.item_waits.put_delivery(delivery)
-    ledger.ended.append(end_of(delivery))
-    return delivery.taken
+        return result
+    delivery = _new_delivery(index, client, result, operation, expires_ms, is_claimed=True)
+    store.blocked_pops.put_delivery(delivery)
+    store.ended_waits.append(delivery_notification(delivery))
+    return delivery.result
 
 
-def _found(
-    ledger: Ledger, wanted: ops.TakeItem, index: int
+def _first_nonempty(
+    store: Store, operation: ops.BlockingPop, index: int
 ) -> tuple[LockName, Collection] | ops.WrongType | None:
     """Return the first nonempty source key, or None. Return WrongType if an earlier key has another type."""
-    return elements.first_to_change(ledger, wanted.sources, wanted.kind, index)
+    return elements.first_nonempty(store, operation.sources, operation.kind, index)
 
 
 def _pop(
-    ledger: Ledger, name: LockName, found: Collection, wanted: ops.TakeItem, index: int
-) -> tuple[ops.Taken, int]:
+    store: Store, name: LockName, found: Collection, operation: ops.BlockingPop, index: int
+) -> tuple[ops.BlockingPopResult, int]:
     """Pop from a nonempty key. Return the popped items and the key's expiry time (0 for none)."""
-    lock = ledger.locks.get(name)
+    lock = store.locks.get(name)
     assert lock is not None, "collection is missing its key"
-    count = 1 if wanted.count is None else wanted.count
-    popped = pops.popped(ledger, name, found, count, wanted.from_front, index)
-    if wanted.count is not None:
-        taken = ops.Taken(name, popped=popped)
+    count = 1 if operation.count is None else operation.count
+    popped = multi_pops.pop_elements(store, name, found, count, operation.from_front, index)
+    if operation.count is not None:
+        result = ops.BlockingPopResult(name, popped=popped)
     elif isinstance(popped, ops.PoppedItems):
-        taken = ops.Taken(name, popped.items[0])
+        result = ops.BlockingPopResult(name, popped.items[0])
     else:
-        taken = ops.Taken(name, popped=ops.PoppedMember(name, *popped.pairs[0]))
-    return taken, lock.next_deadline_ms
+        result = ops.BlockingPopResult(name, popped=ops.PoppedMember(name, *popped.pairs[0]))
+    return result, lock.next_deadline_ms
 
 
-def _delivery(
+def _new_delivery(
     ticket: int,
     client: ops.ClientId,
-    taken: ops.Taken,
-    wanted: ops.TakeItem,
+    result: ops.BlockingPopResult,
+    operation: ops.BlockingPop,
     expires_ms: int,
     *,
     is_claimed: bool,
 ) -> Delivery:
-    name, item, popped = taken.name, taken.item, taken.popped
-    from_front = wanted.from_front
+    name, item, popped = result.name, result.item, result.popped
+    from_front = operation.from_front
     return Delivery(ticket, client, name, item, from_front, expires_ms, is_claimed, popped)
 
 
-def _move(ledger: Ledger, wanted: ops.TakeItem, index: int) -> ops.Answer:
-    source, target = wanted.names
-    move = ops.MoveItem((source, target), wanted.from_front, wanted.to_front)
-    return lists.HANDLERS[ops.MoveItem](ledger, move, index)
+def _blmove(store: Store, operation: ops.BlockingPop, index: int) -> ops.Answer:
+    source, target = operation.names
+    move = ops.LMove((source, target), operation.from_front, operation.to_front)
+    return lists.HANDLERS[ops.LMove](store, move, index)
 
 
 # --- waiting -------------------------------------------------------------------------------------
 
 
-def _wait(ledger: Ledger, wanted: ops.TakeItem, client: ops.ClientId, index: int) -> ops.Answer:
-    waits = ledger.item_waits
-    if waits.places >= limits.WAITERS_MAX:
+def _block(
+    store: Store, operation: ops.BlockingPop, client: ops.ClientId, index: int
+) -> ops.Answer:
+    waits = store.blocked_pops
+    if waits.queued_count >= limits.WAITERS_MAX:
         return ops.Busy(f"{limits.WAITERS_MAX} places are taken in the queues of all keys together")
-    for name in wanted.sources:
-        if (waiters := waits.count(wanted.kind, name)) >= limits.WAITERS_PER_LOCK:
+    for name in operation.sources:
+        if (waiters := waits.count(operation.kind, name)) >= limits.WAITERS_PER_LOCK:
             return ops.QueueFull(name, waiters)
-    deadline_ms = deadline_at(ledger.clock_ms + wanted.wait_ms) if wanted.wait_ms else 0
-    waits.add(ItemWait(index, client, wanted, deadline_ms))
+    deadline_ms = clamp_deadline(store.clock_ms + operation.wait_ms) if operation.wait_ms else 0
+    waits.add(BlockedPop(index, client, operation, deadline_ms))
     return ops.Blocked(index)
 
 
-def _end(ledger: Ledger, wait: ItemWait, outcome: ops.Answer) -> None:
+def _unblock_with(store: Store, wait: BlockedPop, outcome: ops.Answer) -> None:
     """Unblock a waiter with the answer `outcome`."""
-    ledger.item_waits.remove(wait)
-    ledger.ended.append(ops.Ended(wait.ticket, wait.client, outcome, wait.wanted.names, b"", b""))
+    store.blocked_pops.remove(wait)
+    store.ended_waits.append(
+        ops.WaitEnded(wait.ticket, wait.client, outcome, wait.operation.names, b"", b"")
+    )
 
 
-def end_due(ledger: Ledger) -> None:
-    """Time out the waiters whose deadline has passed, within the `ledger.ends_left` budget."""
-    waits = ledger.item_waits
-    while ledger.ends_left > 0 and (due := waits.timers.due(ledger.clock_ms)) is not None:
-        ledger.ends_left -= limits.PLACE_END_COST
-        _end(ledger, waits.waits[due[1]], NO_ITEM)
+def time_out_due(store: Store) -> None:
+    """Time out the waiters whose deadline has passed, within the `store.expiries_left` budget."""
+    waits = store.blocked_pops
+    while store.expiries_left > 0 and (due := waits.timers.due(store.clock_ms)) is not None:
+        store.expiries_left -= limits.WAITER_REMOVAL_COST
+        _unblock_with(store, waits.waits[due[1]], NULL_ARRAY)
 
 
-def serve(ledger: Ledger, index: int) -> None:
+def serve_blocked_clients(store: Store, index: int) -> None:
     """Serve the clients that are blocked on keys that the last operation created."""
-    waits = ledger.item_waits
+    waits = store.blocked_pops
     fronts: list[tuple[int, LockName]] = []
     while True:
-        for name in waits.ready:
+        for name in waits.ready_keys:
             heappush(fronts, (0, name))
-        waits.ready.clear()
+        waits.ready_keys.clear()
         if not fronts:
             return
         ticket, name = heappop(fronts)
-        kind = _kind_to_wake(ledger, name)
+        kind = _blockable_type(store, name)
         wait = waits.front(kind, name) if kind is not None else None
         if wait is None:
             continue
         if wait.ticket != ticket:  # the key has a different first waiter now
             heappush(fronts, (wait.ticket, name))
-        elif _serve_one(ledger, wait, index):
+        elif _serve_one(store, wait, index):
             heappush(fronts, (ticket, name))
 
 
-def _kind_to_wake(ledger: Ledger, name: LockName) -> ops.CollectionType | None:
+def _blockable_type(store: Store, name: LockName) -> ops.CollectionType | None:
     """Return the key's current type if clients can block on it. The type may have changed since creation."""
-    lock = ledger.locks.get(name)
-    return _KINDS.get(lock.mode) if lock is not None else None
+    lock = store.locks.get(name)
+    return _BLOCKABLE_TYPES.get(lock.mode) if lock is not None else None
 
 
-_KINDS: Final[dict[Mode, ops.CollectionType]] = {Mode.LIST: "list", Mode.SORTED_SET: "zset"}
+_BLOCKABLE_TYPES: Final[dict[Mode, ops.CollectionType]] = {
+    Mode.LIST: "list",
+    Mode.SORTED_SET: "zset",
+}
 
 
-def _serve_one(ledger: Ledger, wait: ItemWait, index: int) -> bool:
+def _serve_one(store: Store, wait: BlockedPop, index: int) -> bool:
     """Try to serve or time out a waiter. Return whether it was unblocked."""
-    wanted = wait.wanted
-    if 0 < wait.deadline_ms <= ledger.clock_ms:
-        _end(ledger, wait, NO_ITEM)
+    operation = wait.operation
+    if 0 < wait.deadline_ms <= store.clock_ms:
+        _unblock_with(store, wait, NULL_ARRAY)
         return True
-    found = _found(ledger, wanted, index)
+    found = _first_nonempty(store, operation, index)
     if found is None:
         return False
     if isinstance(found, ops.WrongType):
-        _end(ledger, wait, found)
-    elif wanted.moves:
-        _end(ledger, wait, _move(ledger, wanted, index))
+        _unblock_with(store, wait, found)
+    elif operation.moves:
+        _unblock_with(store, wait, _blmove(store, operation, index))
     else:
-        taken, expires_ms = _pop(ledger, *found, wanted, index)
-        ledger.item_waits.remove(wait)
-        ledger.item_waits.put_delivery(
-            _delivery(wait.ticket, wait.client, taken, wanted, expires_ms, is_claimed=False)
+        result, expires_ms = _pop(store, *found, operation, index)
+        store.blocked_pops.remove(wait)
+        store.blocked_pops.put_delivery(
+            _new_delivery(wait.ticket, wait.client, result, operation, expires_ms, is_claimed=False)
         )
-        ledger.ended.append(ops.Offered(wait.ticket, wait.client))
+        store.ended_waits.append(ops.ItemOffered(wait.ticket, wait.client))
     return True
 
 
-def unblock(ledger: Ledger, operation: ops.Unblock) -> ops.Cancelled:
+def unblock(store: Store, operation: ops.Unblock) -> ops.Cancelled:
     """Apply CLIENT UNBLOCK. If INDOUBT errors left the connection with several waits, end the newest."""
-    waits = ledger.item_waits
-    for ticket in reversed(waits.by_client.members_of(operation.client)):
+    waits = store.blocked_pops
+    for ticket in reversed(waits.by_client.sorted_members(operation.client)):
         wait = waits.waits.get(ticket)
         if wait is not None:
-            _end(ledger, wait, ops.Unblocked() if operation.error else NO_ITEM)
+            _unblock_with(store, wait, ops.Unblocked() if operation.error else NULL_ARRAY)
             return ops.Cancelled(1)
     return ops.Cancelled(0)
 
@@ -204,82 +211,88 @@ def unblock(ledger: Ledger, operation: ops.Unblock) -> ops.Cancelled:
 # --- deliveries ----------------------------------------------------------------------------------
 
 
-def end_of(delivery: Delivery) -> ops.Ended:
+def delivery_notification(delivery: Delivery) -> ops.WaitEnded:
     """Return the notification that tells the client's node to send the item."""
-    return ops.Ended(delivery.ticket, delivery.client, delivery.taken, (delivery.name,), b"", b"")
+    return ops.WaitEnded(
+        delivery.ticket, delivery.client, delivery.result, (delivery.name,), b"", b""
+    )
 
 
-def under_way(ledger: Ledger) -> list[ops.Ended | ops.Offered]:
+def pending_notifications(store: Store) -> list[ops.WaitEnded | ops.ItemOffered]:
     """Rebuild the notifications for all in-flight deliveries, for a node that has loaded a snapshot."""
     return [
-        end_of(each) if each.is_claimed else ops.Offered(each.ticket, each.client)
-        for each in ledger.item_waits.deliveries.values()
+        delivery_notification(each)
+        if each.is_claimed
+        else ops.ItemOffered(each.ticket, each.client)
+        for each in store.blocked_pops.deliveries.values()
     ]
 
 
-def report(ledger: Ledger, operation: ops.ReportItems, index: int) -> ops.Done:
+def report_deliveries(store: Store, operation: ops.ReportDeliveries, index: int) -> ops.Done:
     """Apply a node's report of delivered, returned and claimed items. Idempotent."""
-    waits = ledger.item_waits
+    waits = store.blocked_pops
     for ticket in operation.delivered:
-        waits.take_delivery(ticket)
+        waits.pop_delivery(ticket)
     for ticket in sorted(operation.returned, reverse=True):
-        _give_back(ledger, ticket, index)
+        _return_to_key(store, ticket, index)
     for ticket in operation.claimed:
         delivery = waits.deliveries.get(ticket)
         if delivery is not None and not delivery.is_claimed:
             waits.deliveries[ticket] = replace(delivery, is_claimed=True)
-            ledger.ended.append(end_of(delivery))
+            store.ended_waits.append(delivery_notification(delivery))
     return DONE
 
 
-def disconnect(ledger: Ledger, clients: Iterable[ops.ClientId], index: int) -> None:
+def disconnect(store: Store, clients: Iterable[ops.ClientId], index: int) -> None:
     """Remove the waiters of disconnected clients, and return their unclaimed items to their keys."""
-    waits = ledger.item_waits
-    tickets = [ticket for client in clients for ticket in waits.by_client.members_of(client)]
+    waits = store.blocked_pops
+    tickets = [ticket for client in clients for ticket in waits.by_client.sorted_members(client)]
     for ticket in tickets:
         wait = waits.waits.get(ticket)
         if wait is not None:
-            _end(ledger, wait, _DISCONNECTED)
+            _unblock_with(store, wait, _DISCONNECTED)
     for ticket in sorted(tickets, reverse=True):  # restore items in reverse pop order
         delivery = waits.deliveries.get(ticket)
         if delivery is not None and not delivery.is_claimed:
             names = (delivery.name,)
-            ledger.ended.append(ops.Ended(ticket, delivery.client, _DISCONNECTED, names, b"", b""))
-            _give_back(ledger, ticket, index)
+            store.ended_waits.append(
+                ops.WaitEnded(ticket, delivery.client, _DISCONNECTED, names, b"", b"")
+            )
+            _return_to_key(store, ticket, index)
 
 
-def forget_claimed(ledger: Ledger, clients: Iterable[ops.ClientId]) -> None:
+def discard_claimed(store: Store, clients: Iterable[ops.ClientId]) -> None:
     """Discard the claimed deliveries of an exited process's clients, which may have received the items."""
-    waits = ledger.item_waits
+    waits = store.blocked_pops
     for client in clients:
-        for ticket in waits.by_client.members_of(client):
+        for ticket in waits.by_client.sorted_members(client):
             if ticket in waits.deliveries and waits.deliveries[ticket].is_claimed:
-                waits.take_delivery(ticket)
+                waits.pop_delivery(ticket)
 
 
-def _give_back(ledger: Ledger, ticket: int, index: int) -> None:
+def _return_to_key(store: Store, ticket: int, index: int) -> None:
     """Cancel a delivery, and put its items back where they were popped from."""
-    delivery = ledger.item_waits.take_delivery(ticket)
-    if delivery is None or 0 < delivery.expires_ms <= ledger.clock_ms:
+    delivery = store.blocked_pops.pop_delivery(ticket)
+    if delivery is None or 0 < delivery.expires_ms <= store.clock_ms:
         return
     name, popped = (
         delivery.name,
         delivery.popped or ops.PoppedItems(delivery.name, (delivery.item,)),
     )
     is_list = isinstance(popped, ops.PoppedItems)
-    found = elements.to_change(ledger, name, "list" if is_list else "zset", index)
+    found = elements.lookup_write(store, name, "list" if is_list else "zset", index)
     if isinstance(found, ops.WrongType):
         return
     size = len(found)
     if isinstance(popped, ops.PoppedItems):
         _return_items(found, popped.items, to_front=delivery.from_front)
     else:
-        _return_members(ledger, name, found, popped.pairs, index)
+        _return_members(store, name, found, popped.pairs, index)
     if len(found) == size:
         return
-    elements.finish(ledger, name, found, index)
+    elements.finish_write(store, name, found, index)
     if not size and delivery.expires_ms:
-        strings.expire(ledger, ops.Expire(name, delivery.expires_ms - ledger.clock_ms), index)
+        strings.expire(store, ops.Expire(name, delivery.expires_ms - store.clock_ms), index)
 
 
 def _return_items(found: Collection, items: Sequence[bytes], *, to_front: bool) -> None:
@@ -288,14 +301,14 @@ def _return_items(found: Collection, items: Sequence[bytes], *, to_front: bool) 
     size = 0
     for item in reversed(items):
         size += len(item)
-        if elements.refusal_to_grow(found, len(returned) + 1, size):
+        if elements.growth_error(found, len(returned) + 1, size):
             break
         returned.append(item)
     found.push(returned, to_front=to_front)
 
 
 def _return_members(
-    ledger: Ledger,
+    store: Store,
     name: LockName,
     found: Collection,
     pairs: Sequence[tuple[bytes, float]],
@@ -305,13 +318,13 @@ def _return_members(
     for member, score in pairs:
         if member in found.elements:
             continue
-        if elements.refusal_to_grow(found, 1, len(member) + 8):
+        if elements.growth_error(found, 1, len(member) + 8):
             return
-        elements.put(ledger, name, found, member, score, index)
+        elements.put(store, name, found, member, score, index)
 
 
-HANDLERS: Final[dict[type[Any], Callable[[Ledger, Any, int], ops.Answer]]] = {
-    ops.TakeItem: take,
-    ops.ReportItems: report,
+HANDLERS: Final[dict[type[Any], Callable[[Store, Any, int], ops.Answer]]] = {
+    ops.BlockingPop: blocking_pop,
+    ops.ReportDeliveries: report_deliveries,
 }
-"""Handlers by operation type: (ledger, operation, log index) -> answer."""
+"""Handlers by operation type: (store, operation, log index) -> answer."""

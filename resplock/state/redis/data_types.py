@@ -8,68 +8,68 @@ from typing import Any, Final
 
 from resplock import operations as ops
 from resplock.state import releases
-from resplock.state.ledger import Ledger
 from resplock.state.redis import (
     blocking_pops,
-    draws,
-    element_pages,
+    element_scans,
     elements,
     hashes,
     lists,
-    pops,
+    multi_pops,
+    random_elements,
     sets,
     sorted_sets,
     sorting,
 )
+from resplock.state.store import Store
 
-HANDLERS: Final[dict[type[Any], Callable[[Ledger, Any, int], ops.Answer]]] = {
+HANDLERS: Final[dict[type[Any], Callable[[Store, Any, int], ops.Answer]]] = {
     **hashes.HANDLERS,
     **sets.HANDLERS,
-    **draws.HANDLERS,
+    **random_elements.HANDLERS,
     **sorted_sets.HANDLERS,
     **lists.HANDLERS,
-    **pops.HANDLERS,
+    **multi_pops.HANDLERS,
     **blocking_pops.HANDLERS,
     **sorting.HANDLERS,
 }
-"""Handlers by operation type: (ledger, operation, log index) -> answer."""
+"""Handlers by operation type: (store, operation, log index) -> answer."""
 
-READERS: Final[dict[type[Any], Callable[[Ledger, Any], ops.Answer]]] = {
-    **hashes.READERS,
-    **sets.READERS,
-    **draws.READERS,
-    **element_pages.READERS,
-    **sorted_sets.READERS,
-    **lists.READERS,
-    **sorting.READERS,
+QUERY_HANDLERS: Final[dict[type[Any], Callable[[Store, Any], ops.Answer]]] = {
+    **hashes.QUERY_HANDLERS,
+    **sets.QUERY_HANDLERS,
+    **random_elements.QUERY_HANDLERS,
+    **element_scans.QUERY_HANDLERS,
+    **sorted_sets.QUERY_HANDLERS,
+    **lists.QUERY_HANDLERS,
+    **sorting.QUERY_HANDLERS,
 }
-"""Handlers by query type: (ledger, query) -> answer."""
+"""Handlers by query type: (store, query) -> answer."""
 
-_COMBINING: Final = (ops.CombineMembers, ops.CombineScores, ops.CountCommon)
-SEARCHING: Final = frozenset(
+_COMBINE_QUERIES: Final = (ops.SCombine, ops.ZCombine, ops.InterCard)
+FULL_SCAN_COMMANDS: Final = frozenset(
     {
-        ops.RemoveItems,
-        ops.InsertItem,
-        ops.TrimList,
-        ops.FindItems,
+        ops.LRem,
+        ops.LInsert,
+        ops.LTrim,
+        ops.LPos,
         ops.ScanElements,
-        ops.DrawElements,
-        ops.PopMembers,
+        ops.RandomElements,
+        ops.SPop,
     }
 )
 """Commands that may scan their whole collection, however short the reply is."""
 
 
-def read_within(ledger: Ledger, query: ops.CollectionQuery, index: int) -> ops.Answer:
+def evaluate_in_apply(store: Store, query: ops.CollectionQuery, index: int) -> ops.Answer:
     """Evaluate a query during `apply`: deterministically, and within the log entry's budgets."""
-    if isinstance(query, _COMBINING):
-        if not elements.may_go_through(ledger, query.names, index):
-            return elements.BUSY
-    elif isinstance(query, ops.GetSorted):
-        if not sorting.may_sort(ledger, query, index):
-            return elements.BUSY
+    if isinstance(query, _COMBINE_QUERIES):
+        if not elements.charge_full_scan(store, query.names, index):
+            return elements.KEY_BUDGET_EXHAUSTED
+    elif isinstance(query, ops.SortRo):
+        if not sorting.charge_sort(store, query, index):
+            return elements.KEY_BUDGET_EXHAUSTED
     else:
-        releases.settle(ledger, query.name, index)
-    if isinstance(query, ops.DrawElements):
-        query = draws.seeded(ledger, query, index)
-    return READERS[type(query)](ledger, query)
+        releases.expire_overdue(store, query.name, index)
+    if isinstance(query, ops.RandomElements):
+        query = random_elements.with_seed(store, query, index)
+    return QUERY_HANDLERS[type(query)](store, query)

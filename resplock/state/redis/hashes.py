@@ -12,81 +12,82 @@ from typing import Any, Final
 from resplock import operations as ops
 from resplock.errors import CommandError
 from resplock.limits import INTEGER_MAX
-from resplock.redis.strings import DECIMALS, INFINITE, decimal, integer
+from resplock.redis.strings import DECIMAL_CONTEXT, NOT_FINITE_ERROR, parse_decimal, parse_int64
 from resplock.state.collections import Collection
-from resplock.state.ledger import Ledger
 from resplock.state.redis import elements
-from resplock.state.redis.strings import DONE, NO, NOTHING, written
+from resplock.state.redis.strings import DONE, NULL_BULK, ZERO, format_decimal
+from resplock.state.store import Store
 from resplock.types import LockName
 
-_NOT_AN_INTEGER: Final = ops.Refused("hash value is not an integer")
-_NOT_A_DECIMAL: Final = ops.Refused("hash value is not a float")
-_OVERFLOW: Final = ops.Refused("increment or decrement would overflow")
+_NOT_AN_INTEGER: Final = ops.Rejected("hash value is not an integer")
+_NOT_A_DECIMAL: Final = ops.Rejected("hash value is not a float")
+_OVERFLOW: Final = ops.Rejected("increment or decrement would overflow")
 
 
-def _set_fields(ledger: Ledger, operation: ops.SetFields, index: int) -> ops.Answer:
+def _hset(store: Store, operation: ops.HSet, index: int) -> ops.Answer:
     """Apply HSET, HMSET or HSETNX."""
     name, pairs = operation.name, operation.pairs
-    found = elements.to_change(ledger, name, "hash", index)
-    if isinstance(found, ops.WrongType):
-        return found
-    if operation.if_absent and pairs[0] in found.elements:
-        return NO
-    new = len({field for field in pairs[::2] if field not in found.elements})
-    if refused := elements.refusal_to_grow(found, new, sum(map(len, pairs))):
-        return refused
+    collection = elements.lookup_write(store, name, "hash", index)
+    if isinstance(collection, ops.WrongType):
+        return collection
+    if operation.if_absent and pairs[0] in collection.elements:
+        return ZERO
+    new = len({field for field in pairs[::2] if field not in collection.elements})
+    if rejection := elements.growth_error(collection, new, sum(map(len, pairs))):
+        return rejection
     for field, value in zip(pairs[::2], pairs[1::2], strict=False):
-        elements.put(ledger, name, found, field, value, index)
-    elements.finish(ledger, name, found, index)
-    return ops.Number(new) if operation.counts else DONE
+        elements.put(store, name, collection, field, value, index)
+    elements.finish_write(store, name, collection, index)
+    return ops.Number(new) if operation.returns_count else DONE
 
 
-def increment(ledger: Ledger, operation: ops.IncrementField, index: int) -> ops.Answer:
+def hincrby(store: Store, operation: ops.HIncrBy, index: int) -> ops.Answer:
     """Apply HINCRBY."""
-    found = elements.to_change(ledger, operation.name, "hash", index)
-    if isinstance(found, ops.WrongType):
-        return found
+    collection = elements.lookup_write(store, operation.name, "hash", index)
+    if isinstance(collection, ops.WrongType):
+        return collection
     try:
-        total = integer(_value(found, operation.field) or b"0") + operation.by
+        total = parse_int64(_field_value(collection, operation.field) or b"0") + operation.by
     except CommandError:
         return _NOT_AN_INTEGER
     if not -INTEGER_MAX - 1 <= total <= INTEGER_MAX:
         return _OVERFLOW
-    refused = _set_field(ledger, operation.name, found, operation.field, b"%d" % total, index)
-    return refused or ops.Number(total)
+    rejection = _set_field(store, operation.name, collection, operation.field, b"%d" % total, index)
+    return rejection or ops.Number(total)
 
 
-def _increment_decimal(
-    ledger: Ledger, operation: ops.IncrementFieldDecimal, index: int
-) -> ops.Answer:
+def _hincrbyfloat(store: Store, operation: ops.HIncrByFloat, index: int) -> ops.Answer:
     """Apply HINCRBYFLOAT."""
-    found = elements.to_change(ledger, operation.name, "hash", index)
-    if isinstance(found, ops.WrongType):
-        return found
+    collection = elements.lookup_write(store, operation.name, "hash", index)
+    if isinstance(collection, ops.WrongType):
+        return collection
     try:
-        by, before = decimal(operation.by), decimal(_value(found, operation.field) or b"0")
-        value = written(DECIMALS.add(before, by))
+        by, before = (
+            parse_decimal(operation.by),
+            parse_decimal(_field_value(collection, operation.field) or b"0"),
+        )
+        value = format_decimal(DECIMAL_CONTEXT.add(before, by))
     except CommandError:
         return _NOT_A_DECIMAL
     except DecimalException:
-        return ops.Refused(INFINITE)
-    refused = _set_field(ledger, operation.name, found, operation.field, value, index)
-    return refused or ops.Bulk(value)
+        return ops.Rejected(NOT_FINITE_ERROR)
+    rejection = _set_field(store, operation.name, collection, operation.field, value, index)
+    return rejection or ops.Bulk(value)
 
 
 def _set_field(
-    ledger: Ledger, name: LockName, found: Collection, field: bytes, value: bytes, index: int
-) -> ops.Refused | None:
+    store: Store, name: LockName, collection: Collection, field: bytes, value: bytes, index: int
+) -> ops.Rejected | None:
     """Set one field, or return an error if the hash would exceed its size limits."""
-    more = field not in found.elements
-    if refused := elements.refusal_to_grow(found, more, len(field) + len(value)):
-        return refused
-    elements.put(ledger, name, found, field, value, index)
-    elements.finish(ledger, name, found, index)
+    is_new = field not in collection.elements
+    if rejection := elements.growth_error(collection, is_new, len(field) + len(value)):
+        return rejection
+    elements.put(store, name, collection, field, value, index)
+    elements.finish_write(store, name, collection, index)
     return None
 
 
-def _value(collection: Collection | None, field: bytes) -> bytes | None:
+def _field_value(collection: Collection | None, field: bytes) -> bytes | None:
     element = collection.elements.get(field) if collection is not None else None
     if element is None:
         return None
@@ -94,79 +95,83 @@ def _value(collection: Collection | None, field: bytes) -> bytes | None:
     return element.value
 
 
-def _add_members(ledger: Ledger, operation: ops.AddMembers, index: int) -> ops.Answer:
+def _sadd(store: Store, operation: ops.SAdd, index: int) -> ops.Answer:
     """Apply SADD."""
     name = operation.name
-    found = elements.to_change(ledger, name, "set", index)
-    if isinstance(found, ops.WrongType):
-        return found
-    new = [each for each in dict.fromkeys(operation.members) if each not in found.elements]
-    if refused := elements.refusal_to_grow(found, len(new), sum(map(len, new))):
-        return refused
+    collection = elements.lookup_write(store, name, "set", index)
+    if isinstance(collection, ops.WrongType):
+        return collection
+    new = [each for each in dict.fromkeys(operation.members) if each not in collection.elements]
+    if rejection := elements.growth_error(collection, len(new), sum(map(len, new))):
+        return rejection
     for member in new:
-        elements.put(ledger, name, found, member, b"", index)
+        elements.put(store, name, collection, member, b"", index)
     if new:
-        elements.finish(ledger, name, found, index)
+        elements.finish_write(store, name, collection, index)
     return ops.Number(len(new))
 
 
-HANDLERS: Final[dict[type[Any], Callable[[Ledger, Any, int], ops.Answer]]] = {
-    ops.SetFields: _set_fields,
-    ops.IncrementField: increment,
-    ops.IncrementFieldDecimal: _increment_decimal,
-    ops.AddMembers: _add_members,
+HANDLERS: Final[dict[type[Any], Callable[[Store, Any, int], ops.Answer]]] = {
+    ops.HSet: _hset,
+    ops.HIncrBy: hincrby,
+    ops.HIncrByFloat: _hincrbyfloat,
+    ops.SAdd: _sadd,
     ops.RemoveElements: elements.remove_elements,
 }
-"""Handlers by operation type: (ledger, operation, log index) -> answer."""
+"""Handlers by operation type: (store, operation, log index) -> answer."""
 
 
 # --- reading -------------------------------------------------------------------------------------
 
 
-def _get_fields(ledger: Ledger, query: ops.GetFields) -> ops.Answer:
+def _hget(store: Store, query: ops.HGet) -> ops.Answer:
     """Evaluate HGET or HMGET."""
-    found = elements.to_read(ledger, query.name, "hash")
-    if isinstance(found, ops.WrongType):
-        return found
-    if query.many:
-        return ops.Values(tuple([_value(found, field) for field in query.fields]))
-    value = _value(found, query.fields[0])
-    return NOTHING if value is None else ops.Bulk(value)
+    collection = elements.lookup_read(store, query.name, "hash")
+    if isinstance(collection, ops.WrongType):
+        return collection
+    if query.returns_array:
+        return ops.Values(tuple([_field_value(collection, field) for field in query.fields]))
+    value = _field_value(collection, query.fields[0])
+    return NULL_BULK if value is None else ops.Bulk(value)
 
 
-def _get_elements(ledger: Ledger, query: ops.GetElements) -> ops.Answer:
+def _get_elements(store: Store, query: ops.GetElements) -> ops.Answer:
     """Evaluate HGETALL, HKEYS, HVALS or SMEMBERS."""
-    shows = query.shows
-    found = elements.to_read(ledger, query.name, "set" if shows == "members" else "hash")
-    if isinstance(found, ops.WrongType):
-        return found
-    every = found.elements if found is not None else {}
-    if shows == "members":
-        return ops.Members(tuple(every))
-    if shows == "fields":
-        return ops.Values(tuple(every))
-    pairs = [(field, element.value) for field, element in every.items()]
+    reply_kind = query.reply_kind
+    collection = elements.lookup_read(
+        store, query.name, "set" if reply_kind == "members" else "hash"
+    )
+    if isinstance(collection, ops.WrongType):
+        return collection
+    by_name = collection.elements if collection is not None else {}
+    if reply_kind == "members":
+        return ops.Members(tuple(by_name))
+    if reply_kind == "fields":
+        return ops.Values(tuple(by_name))
+    pairs = [(field, element.value) for field, element in by_name.items()]
     values: list[Any] = [value for _, value in pairs]
-    if shows == "values":
+    if reply_kind == "values":
         return ops.Values(tuple(values))
     return ops.Pairs(
-        tuple([word for field, value in zip(every, values, strict=True) for word in (field, value)])
+        tuple(
+            [word for field, value in zip(by_name, values, strict=True) for word in (field, value)]
+        )
     )
 
 
-def _get_field_length(ledger: Ledger, query: ops.GetFieldLength) -> ops.Answer:
+def _hstrlen(store: Store, query: ops.HStrLen) -> ops.Answer:
     """Evaluate HSTRLEN."""
-    found = elements.to_read(ledger, query.name, "hash")
-    if isinstance(found, ops.WrongType):
-        return found
-    return ops.Number(len(_value(found, query.field) or b""))
+    collection = elements.lookup_read(store, query.name, "hash")
+    if isinstance(collection, ops.WrongType):
+        return collection
+    return ops.Number(len(_field_value(collection, query.field) or b""))
 
 
-READERS: Final[dict[type[Any], Callable[[Ledger, Any], ops.Answer]]] = {
+QUERY_HANDLERS: Final[dict[type[Any], Callable[[Store, Any], ops.Answer]]] = {
     ops.CountElements: elements.count_elements,
     ops.HasElements: elements.has_elements,
-    ops.GetFields: _get_fields,
+    ops.HGet: _hget,
     ops.GetElements: _get_elements,
-    ops.GetFieldLength: _get_field_length,
+    ops.HStrLen: _hstrlen,
 }
-"""Handlers by query type: (ledger, query) -> answer."""
+"""Handlers by query type: (store, query) -> answer."""

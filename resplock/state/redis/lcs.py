@@ -1,7 +1,7 @@
 """LCS: the longest common subsequence of two string values.
 
 Pure and deterministic. The run time is proportional to the product of the two lengths, which is limited to
-COMPARED_MAX. Scripts are charged in advance (see `steps_for`).
+COMPARED_MAX. Scripts are charged in advance (see `script_cost`).
 """
 
 from __future__ import annotations
@@ -9,50 +9,50 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Final, TypeAlias
 
-from resplock.errors import LimitReached
-from resplock.limits import COMPARED_MAX
-from resplock.operations import Bulk, CompareStrings, Matches, Number, WrongType
-from resplock.state.ledger import Ledger
+from resplock.errors import LimitExceeded
+from resplock.limits import LCS_CELLS_MAX
+from resplock.operations import Bulk, Lcs, LcsMatches, Number, WrongType
 from resplock.state.records import Hold
-from resplock.state.redis.strings import hold_of
+from resplock.state.redis.strings import string_hold
+from resplock.state.store import Store
 
 Range: TypeAlias = tuple[int, int, int, int]
 """A match: (first, last) in the first value, then (first, last) in the second. All bounds are inclusive."""
-_TOO_LONG: Final = f"the lengths of two values that are compared may multiply to {COMPARED_MAX}"
+_TOO_LONG: Final = f"the lengths of two values that are compared may multiply to {LCS_CELLS_MAX}"
 
 
-def compare(ledger: Ledger, query: CompareStrings) -> Bulk | Number | Matches | WrongType:
+def lcs(store: Store, query: Lcs) -> Bulk | Number | LcsMatches | WrongType:
     """Evaluate LCS. Raises LimitReached if the values are too long."""
     values = []
     for name in query.names:
-        hold = hold_of(ledger.locks.get(name))
+        hold = string_hold(store.locks.get(name))
         if isinstance(hold, WrongType):
             return hold
         values.append(b"" if hold is None else hold.owner)
     one, other = values
-    if len(one) * len(other) > COMPARED_MAX:
-        raise LimitReached(_TOO_LONG)
-    lengths = _lengths(one, other)
-    if query.shows == "LEN":
+    if len(one) * len(other) > LCS_CELLS_MAX:
+        raise LimitExceeded(_TOO_LONG)
+    lengths = _length_table(one, other)
+    if query.reply_kind == "LEN":
         return Number(lengths[-1][-1])
-    ranges = list(_ranges(one, other, lengths))
-    if not query.shows:
+    ranges = list(_matching_ranges(one, other, lengths))
+    if not query.reply_kind:
         return Bulk(b"".join([one[first : last + 1] for first, last, _, _ in reversed(ranges)]))
-    long = [each for each in ranges if each[1] - each[0] + 1 >= query.length_min]
-    return Matches(tuple(long), lengths[-1][-1], query.with_lengths)
+    long = [each for each in ranges if each[1] - each[0] + 1 >= query.min_match_length]
+    return LcsMatches(tuple(long), lengths[-1][-1], query.with_lengths)
 
 
-def steps_for(ledger: Ledger, query: CompareStrings) -> int:
+def script_cost(store: Store, query: Lcs) -> int:
     """Return the cost of LCS in script steps: one for each cell of the dynamic programming table."""
     cells = 1
     for name in query.names:
-        hold = hold_of(ledger.locks.get(name))
+        hold = string_hold(store.locks.get(name))
         if isinstance(hold, Hold):
             cells *= len(hold.owner) + 1
     return cells
 
 
-def _lengths(one: bytes, other: bytes) -> list[list[int]]:
+def _length_table(one: bytes, other: bytes) -> list[list[int]]:
     """Return the dynamic programming table: [i][j] is the LCS length of `one[:i]` and `other[:j]`."""
     above = [0] * (len(other) + 1)
     rows = [above]
@@ -70,7 +70,7 @@ def _lengths(one: bytes, other: bytes) -> list[list[int]]:
     return rows
 
 
-def _ranges(one: bytes, other: bytes, lengths: list[list[int]]) -> Iterator[Range]:
+def _matching_ranges(one: bytes, other: bytes, lengths: list[list[int]]) -> Iterator[Range]:
     """Yield the matching ranges from last to first, breaking ties as Redis does."""
     i, j = len(one), len(other)
     while i and j:

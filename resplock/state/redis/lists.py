@@ -11,206 +11,214 @@ from typing import Any, Final
 from resplock import operations as ops
 from resplock.limits import SCRIPT_CHANGE_STEPS
 from resplock.state.collections import Collection
-from resplock.state.ledger import Ledger
 from resplock.state.redis import elements
-from resplock.state.redis.strings import DONE, NO, NO_ITEM, NOTHING
+from resplock.state.redis.strings import DONE, NULL_ARRAY, NULL_BULK, ZERO
+from resplock.state.store import Store
 from resplock.types import LockName
 
-_NO_SUCH_KEY: Final = ops.Refused("no such key")
-_OUT_OF_RANGE: Final = ops.Refused("index out of range")
+_NO_SUCH_KEY: Final = ops.Rejected("no such key")
+_OUT_OF_RANGE: Final = ops.Rejected("index out of range")
 
 
-def _push(ledger: Ledger, operation: ops.PushItems, index: int) -> ops.Answer:
+def _lpush_or_rpush(store: Store, operation: ops.ListPush, index: int) -> ops.Answer:
     """Apply LPUSH, RPUSH, LPUSHX or RPUSHX."""
-    found = elements.to_change(ledger, operation.name, "list", index)
-    if isinstance(found, ops.WrongType):
-        return found
-    if operation.if_present and not len(found):
-        return NO
+    collection = elements.lookup_write(store, operation.name, "list", index)
+    if isinstance(collection, ops.WrongType):
+        return collection
+    if operation.if_present and not len(collection):
+        return ZERO
     items = operation.items
-    if refused := elements.refusal_to_grow(found, len(items), sum(map(len, items))):
-        return refused
-    found.push(items, to_front=operation.to_front)
-    elements.finish(ledger, operation.name, found, index)
-    return ops.Number(len(found))
+    if rejection := elements.growth_error(collection, len(items), sum(map(len, items))):
+        return rejection
+    collection.push(items, to_front=operation.to_front)
+    elements.finish_write(store, operation.name, collection, index)
+    return ops.Number(len(collection))
 
 
-def _pop(ledger: Ledger, operation: ops.PopItems, index: int) -> ops.Answer:
+def _lpop_or_rpop(store: Store, operation: ops.ListPop, index: int) -> ops.Answer:
     """Apply LPOP or RPOP."""
-    found = elements.to_change(ledger, operation.name, "list", index)
-    if isinstance(found, ops.WrongType):
-        return found
-    if not len(found):
-        return NOTHING if operation.count is None else NO_ITEM
+    collection = elements.lookup_write(store, operation.name, "list", index)
+    if isinstance(collection, ops.WrongType):
+        return collection
+    if not len(collection):
+        return NULL_BULK if operation.count is None else NULL_ARRAY
     count = 1 if operation.count is None else operation.count
-    items = popped(ledger, operation.name, found, count, operation.from_front, index)
+    items = pop_items(store, operation.name, collection, count, operation.from_front, index)
     return ops.Bulk(items[0]) if operation.count is None else ops.Values(items)
 
 
-def popped(
-    ledger: Ledger, name: LockName, found: Collection, count: int, from_front: bool, index: int
+def pop_items(
+    store: Store, name: LockName, collection: Collection, count: int, from_front: bool, index: int
 ) -> tuple[bytes, ...]:
     """Pop and return up to `count` items from one end of a list."""
-    items = found.take_many(count, from_front=from_front)
+    items = collection.pop_many(count, from_front=from_front)
     if items:
-        ledger.change_steps += SCRIPT_CHANGE_STEPS * len(items)
-        elements.finish(ledger, name, found, index)
+        store.uncharged_steps += SCRIPT_CHANGE_STEPS * len(items)
+        elements.finish_write(store, name, collection, index)
     return tuple(items)
 
 
-def _set(ledger: Ledger, operation: ops.SetItem, index: int) -> ops.Answer:
+def _lset(store: Store, operation: ops.LSet, index: int) -> ops.Answer:
     """Apply LSET."""
-    found = elements.to_change(ledger, operation.name, "list", index)
-    if isinstance(found, ops.WrongType):
-        return found
-    if not len(found):
+    collection = elements.lookup_write(store, operation.name, "list", index)
+    if isinstance(collection, ops.WrongType):
+        return collection
+    if not len(collection):
         return _NO_SUCH_KEY
-    if not -len(found) <= operation.position < len(found):
+    if not -len(collection) <= operation.position < len(collection):
         return _OUT_OF_RANGE
-    if refused := elements.refusal_to_grow(found, 0, len(operation.item)):
-        return refused
-    found.splice(operation.position % len(found), 1, [operation.item])
-    elements.finish(ledger, operation.name, found, index)
+    if rejection := elements.growth_error(collection, 0, len(operation.item)):
+        return rejection
+    collection.splice(operation.position % len(collection), 1, [operation.item])
+    elements.finish_write(store, operation.name, collection, index)
     return DONE
 
 
-def _insert(ledger: Ledger, operation: ops.InsertItem, index: int) -> ops.Answer:
+def _linsert(store: Store, operation: ops.LInsert, index: int) -> ops.Answer:
     """Apply LINSERT."""
-    found = elements.to_change(ledger, operation.name, "list", index)
-    if isinstance(found, ops.WrongType):
-        return found
-    if not len(found):
-        return NO
-    if operation.pivot not in found.items:
+    collection = elements.lookup_write(store, operation.name, "list", index)
+    if isinstance(collection, ops.WrongType):
+        return collection
+    if not len(collection):
+        return ZERO
+    if operation.pivot not in collection.items:
         return ops.Number(-1)
-    if refused := elements.refusal_to_grow(found, 1, len(operation.item)):
-        return refused
-    found.insert(found.items.index(operation.pivot) + (not operation.is_before), operation.item)
-    elements.finish(ledger, operation.name, found, index)
-    return ops.Number(len(found))
+    if rejection := elements.growth_error(collection, 1, len(operation.item)):
+        return rejection
+    collection.insert(
+        collection.items.index(operation.pivot) + (not operation.is_before), operation.item
+    )
+    elements.finish_write(store, operation.name, collection, index)
+    return ops.Number(len(collection))
 
 
-def _remove(ledger: Ledger, operation: ops.RemoveItems, index: int) -> ops.Answer:
+def _lrem(store: Store, operation: ops.LRem, index: int) -> ops.Answer:
     """Apply LREM."""
-    found = elements.to_change(ledger, operation.name, "list", index)
-    if isinstance(found, ops.WrongType):
-        return found
-    size, count = len(found), operation.count
-    places = _search(found.items, operation.item, size, abs(count) or size, from_front=count >= 0)
-    for place in sorted(places, reverse=True):
-        found.take(place)
-    if places:
-        elements.finish(ledger, operation.name, found, index)
-    return ops.Number(len(places))
+    collection = elements.lookup_write(store, operation.name, "list", index)
+    if isinstance(collection, ops.WrongType):
+        return collection
+    size, count = len(collection), operation.count
+    positions = _search(
+        collection.items, operation.item, size, abs(count) or size, from_front=count >= 0
+    )
+    for position in sorted(positions, reverse=True):
+        collection.pop_at(position)
+    if positions:
+        elements.finish_write(store, operation.name, collection, index)
+    return ops.Number(len(positions))
 
 
-def _trim(ledger: Ledger, operation: ops.TrimList, index: int) -> ops.Answer:
+def _ltrim(store: Store, operation: ops.LTrim, index: int) -> ops.Answer:
     """Apply LTRIM."""
-    found = elements.to_change(ledger, operation.name, "list", index)
-    if isinstance(found, ops.WrongType):
-        return found
-    begin, end = elements.positions(len(found), operation.first, operation.last)
-    if end - begin < len(found):
-        found.splice(end, len(found) - end, [])
-        found.splice(0, begin, [])
-        elements.finish(ledger, operation.name, found, index)
+    collection = elements.lookup_write(store, operation.name, "list", index)
+    if isinstance(collection, ops.WrongType):
+        return collection
+    start, end = elements.index_range(len(collection), operation.first, operation.last)
+    if end - start < len(collection):
+        collection.splice(end, len(collection) - end, [])
+        collection.splice(0, start, [])
+        elements.finish_write(store, operation.name, collection, index)
     return DONE
 
 
-def _move(ledger: Ledger, operation: ops.MoveItem, index: int) -> ops.Answer:
+def _lmove(store: Store, operation: ops.LMove, index: int) -> ops.Answer:
     """Apply LMOVE or RPOPLPUSH."""
     source, target = operation.names
-    found = elements.to_change(ledger, source, "list", index)
-    if isinstance(found, ops.WrongType):
-        return found
-    if not len(found):
-        return NOTHING
-    other = found if source == target else elements.to_change(ledger, target, "list", index)
-    if isinstance(other, ops.WrongType):
-        return other
-    item = found.items[0 if operation.from_front else -1]
-    if other is not found and (refused := elements.refusal_to_grow(other, 1, len(item))):
-        return refused
-    found.take(0 if operation.from_front else -1)
-    other.insert(0 if operation.to_front else len(other.items), item)
-    elements.finish(ledger, target, other, index)
-    if other is not found:
-        elements.finish(ledger, source, found, index)
+    collection = elements.lookup_write(store, source, "list", index)
+    if isinstance(collection, ops.WrongType):
+        return collection
+    if not len(collection):
+        return NULL_BULK
+    destination = (
+        collection if source == target else elements.lookup_write(store, target, "list", index)
+    )
+    if isinstance(destination, ops.WrongType):
+        return destination
+    item = collection.items[0 if operation.from_front else -1]
+    if destination is not collection and (
+        rejection := elements.growth_error(destination, 1, len(item))
+    ):
+        return rejection
+    collection.pop_at(0 if operation.from_front else -1)
+    destination.insert(0 if operation.to_front else len(destination.items), item)
+    elements.finish_write(store, target, destination, index)
+    if destination is not collection:
+        elements.finish_write(store, source, collection, index)
     return ops.Bulk(item)
 
 
-HANDLERS: Final[dict[type[Any], Callable[[Ledger, Any, int], ops.Answer]]] = {
-    ops.PushItems: _push,
-    ops.PopItems: _pop,
-    ops.SetItem: _set,
-    ops.InsertItem: _insert,
-    ops.RemoveItems: _remove,
-    ops.TrimList: _trim,
-    ops.MoveItem: _move,
+HANDLERS: Final[dict[type[Any], Callable[[Store, Any, int], ops.Answer]]] = {
+    ops.ListPush: _lpush_or_rpush,
+    ops.ListPop: _lpop_or_rpop,
+    ops.LSet: _lset,
+    ops.LInsert: _linsert,
+    ops.LRem: _lrem,
+    ops.LTrim: _ltrim,
+    ops.LMove: _lmove,
 }
-"""Handlers by operation type: (ledger, operation, log index) -> answer."""
+"""Handlers by operation type: (store, operation, log index) -> answer."""
 
 
-def _get_item(ledger: Ledger, query: ops.GetItem) -> ops.Answer:
+def _lindex(store: Store, query: ops.LIndex) -> ops.Answer:
     """Evaluate LINDEX."""
-    found = elements.to_read(ledger, query.name, "list")
-    if isinstance(found, ops.WrongType):
-        return found
-    if found is None or not -len(found) <= query.position < len(found):
-        return NOTHING
-    return ops.Bulk(found.items[query.position])
+    collection = elements.lookup_read(store, query.name, "list")
+    if isinstance(collection, ops.WrongType):
+        return collection
+    if collection is None or not -len(collection) <= query.position < len(collection):
+        return NULL_BULK
+    return ops.Bulk(collection.items[query.position])
 
 
-def _get_items(ledger: Ledger, query: ops.GetItems) -> ops.Answer:
+def _lrange(store: Store, query: ops.LRange) -> ops.Answer:
     """Evaluate LRANGE."""
-    found = elements.to_read(ledger, query.name, "list")
-    if isinstance(found, ops.WrongType):
-        return found
-    items = found.items if found is not None else []
-    begin, end = elements.positions(len(items), query.first, query.last)
-    return ops.Values(tuple(items[begin:end]))
+    collection = elements.lookup_read(store, query.name, "list")
+    if isinstance(collection, ops.WrongType):
+        return collection
+    items = collection.items if collection is not None else []
+    start, end = elements.index_range(len(items), query.first, query.last)
+    return ops.Values(tuple(items[start:end]))
 
 
-def _find_items(ledger: Ledger, query: ops.FindItems) -> ops.Answer:
+def _lpos(store: Store, query: ops.LPos) -> ops.Answer:
     """Evaluate LPOS."""
-    found = elements.to_read(ledger, query.name, "list")
-    if isinstance(found, ops.WrongType):
-        return found
-    items = found.items if found is not None else []
-    places = _places(items, query)
+    collection = elements.lookup_read(store, query.name, "list")
+    if isinstance(collection, ops.WrongType):
+        return collection
+    items = collection.items if collection is not None else []
+    positions = _lpos_matches(items, query)
     if query.count is not None:
-        return ops.Numbers(tuple(places))
-    return ops.Number(places[0]) if places else NOTHING
+        return ops.Numbers(tuple(positions))
+    return ops.Number(positions[0]) if positions else NULL_BULK
 
 
-def _places(items: list[bytes], query: ops.FindItems) -> list[int]:
+def _lpos_matches(items: list[bytes], query: ops.LPos) -> list[int]:
     """Return the matching indexes for LPOS, in search order."""
     size = len(items)
-    compared = min(query.most or size, size)
+    maxlen = min(query.maxlen or size, size)
     skipped = abs(query.rank) - 1
     count = 1 if query.count is None else query.count or size
-    places = _search(items, query.item, compared, skipped + count, from_front=query.rank > 0)
-    return places[skipped:]
+    positions = _search(items, query.item, maxlen, skipped + count, from_front=query.rank > 0)
+    return positions[skipped:]
 
 
 def _search(
-    items: list[bytes], item: bytes, compared: int, most: int, *, from_front: bool
+    items: list[bytes], item: bytes, maxlen: int, limit: int, *, from_front: bool
 ) -> list[int]:
-    """Search `compared` items from one end of a list. Return the positions of the first `most` matches."""
-    places: list[int] = []
+    """Search `maxlen` items from one end of a list. Return the positions of the first `most` matches."""
+    positions: list[int] = []
     last = len(items) - 1
-    for offset in range(compared):
-        place = offset if from_front else last - offset
-        if items[place] == item:
-            places.append(place)
-            if len(places) == most:
+    for offset in range(maxlen):
+        position = offset if from_front else last - offset
+        if items[position] == item:
+            positions.append(position)
+            if len(positions) == limit:
                 break
-    return places
+    return positions
 
 
-READERS: Final[dict[type[Any], Callable[[Ledger, Any], ops.Answer]]] = {
-    ops.GetItem: _get_item,
-    ops.GetItems: _get_items,
-    ops.FindItems: _find_items,
+QUERY_HANDLERS: Final[dict[type[Any], Callable[[Store, Any], ops.Answer]]] = {
+    ops.LIndex: _lindex,
+    ops.LRange: _lrange,
+    ops.LPos: _lpos,
 }
-"""Handlers by query type: (ledger, query) -> answer."""
+"""Handlers by query type: (store, query) -> answer."""

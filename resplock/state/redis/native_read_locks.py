@@ -13,105 +13,111 @@ from typing import Final
 from resplock import levels, limits
 from resplock import operations as ops
 from resplock.errors import CommandError
-from resplock.redis.messages import GRAMMARS as PUBLISHING
+from resplock.redis.pubsub import GRAMMARS as PUBLISHING
 from resplock.redis.strings import GRAMMARS
 from resplock.state import releases
-from resplock.state.ledger import Ledger
 from resplock.state.records import Mode
-from resplock.state.redis import elements, hashes, messages, strings
+from resplock.state.redis import elements, hashes, pubsub, strings
+from resplock.state.store import Store
 from resplock.types import LockName, key_of
 
-_ZERO: Final = ops.Scripted(b":0\r\n")
-_ONE: Final = ops.Scripted(b":1\r\n")
-_TIME_STEPS: Final = 6
+_ZERO: Final = ops.ScriptReply(b":0\r\n")
+_ONE: Final = ops.ScriptReply(b":1\r\n")
+_TIMEOUT_KEY_STEPS: Final = 6
 """The cost, in script steps, of checking one timeout key."""
 
 
-def release(ledger: Ledger, operation: ops.Evaluate, index: int) -> ops.Scripted | None:
+def release(store: Store, operation: ops.Eval, index: int) -> ops.ScriptReply | None:
     """Decrement the reader's count. After the last reader, delete the lock and publish the unlock message."""
     if len(operation.names) < 5 or len(operation.arguments) < 4:
         return None
-    if ledger.feature_level < levels.RELEASE_0_3:
+    if store.feature_level < levels.RELEASE_0_3:
         return None
-    name, channel, own_times, times, latch, *_ = operation.names
+    name, channel, own_timeout_prefix, timeout_prefix, latch, *_ = operation.names
     message, reader, publish, latch_ttl, *_ = operation.arguments
-    releases.settle(ledger, latch, index)
-    if ledger.locks.get(latch) is not None:
+    releases.expire_overdue(store, latch, index)
+    if store.locks.get(latch) is not None:
         return None
-    left = _times_left(ledger, name, reader, index)
-    if left is None or not _are_keys(own_times, times, left):
+    counts = _counts_after_release(store, name, reader, index)
+    if counts is None or not _timeout_keys_fit(own_timeout_prefix, timeout_prefix, counts):
         return None
-    released = LockName(b"%b:%d" % (own_times, left[reader] + 1))
+    released = LockName(b"%b:%d" % (own_timeout_prefix, counts[reader] + 1))
     if released == name or publish.upper() not in PUBLISHING:
         return None
     try:
-        told = PUBLISHING[publish.upper()].bind([publish, key_of(channel), message], name[0])
+        notification = PUBLISHING[publish.upper()].bind(
+            [publish, key_of(channel), message], name[0]
+        )
         zero, one = [
             GRAMMARS[b"SET"].bind([b"SET", key_of(latch), each, b"PX", latch_ttl], name[0])
             for each in (b"0", b"1")
         ]
     except CommandError:
         return None
-    assert isinstance(told, ops.Publish)
-    ledger.script_steps_left -= _TIME_STEPS * sum(left.values())
-    hashes.increment(ledger, ops.IncrementField(name, reader, -1), index)
-    if not left[reader]:
-        elements.remove_elements(ledger, ops.RemoveElements(name, "hash", (reader,)), index)
-    strings.execute(ledger, ops.Delete(released), index)
-    ttl_ms = _longest_ttl_ms(ledger, times, left, index)
+    assert isinstance(notification, ops.Publish)
+    store.script_steps_left -= _TIMEOUT_KEY_STEPS * sum(counts.values())
+    hashes.hincrby(store, ops.HIncrBy(name, reader, -1), index)
+    if not counts[reader]:
+        elements.remove_elements(store, ops.RemoveElements(name, "hash", (reader,)), index)
+    strings.execute(store, ops.Del(released), index)
+    ttl_ms = _longest_ttl_ms(store, timeout_prefix, counts, index)
     if ttl_ms > 0:
-        strings.execute(ledger, ops.Expire(name, ttl_ms), index)
-        strings.execute(ledger, zero, index)
+        strings.execute(store, ops.Expire(name, ttl_ms), index)
+        strings.execute(store, zero, index)
         return _ZERO
-    strings.execute(ledger, ops.Delete(name), index)
-    messages.publish(ledger, told)
-    strings.execute(ledger, one, index)
+    strings.execute(store, ops.Del(name), index)
+    pubsub.publish(store, notification)
+    strings.execute(store, one, index)
     return _ONE
 
 
-def _times_left(
-    ledger: Ledger, name: LockName, reader: bytes, index: int
+def _counts_after_release(
+    store: Store, name: LockName, reader: bytes, index: int
 ) -> dict[bytes, int] | None:
     """Return each reader's reentry count after this release, or None to fall back to the interpreter."""
-    releases.settle(ledger, name, index)
-    lock, found = ledger.locks.get(name), ledger.collections.get(name)
+    releases.expire_overdue(store, name, index)
+    lock, found = store.locks.get(name), store.collections.get(name)
     if lock is None or lock.mode is not Mode.HASH or found is None:
         return None
     values = {field: element.value for field, element in found.elements.items()}
     if values.pop(b"mode", b"") != b"read" or reader not in values:
         return None
-    times: dict[bytes, int] = {}
+    counts: dict[bytes, int] = {}
     for field, value in values.items():
         if not isinstance(value, bytes) or not value.isdigit() or value.startswith(b"0"):
             return None
         if len(value) > 3:
             return None
-        times[field] = int(value)
-    if sum(times.values()) > limits.SCRIPT_OTHER_KEYS_MAX:
+        counts[field] = int(value)
+    if sum(counts.values()) > limits.SCRIPT_OTHER_KEYS_MAX:
         return None
-    times[reader] -= 1
-    return times
+    counts[reader] -= 1
+    return counts
 
 
-def _are_keys(own_times: LockName, times: LockName, readers: Iterable[bytes]) -> bool:
+def _timeout_keys_fit(
+    own_timeout_prefix: LockName, timeout_prefix: LockName, readers: Iterable[bytes]
+) -> bool:
     """Return whether the names of all timeout keys fit within the key length limit."""
-    longest = len(times) + max(map(len, readers)) + len(b"::rwlock_timeout:")
-    return max(len(own_times) + 1, longest) + 3 <= limits.KEY_BYTES_MAX
+    longest = len(timeout_prefix) + max(map(len, readers)) + len(b"::rwlock_timeout:")
+    return max(len(own_timeout_prefix) + 1, longest) + 3 <= limits.KEY_BYTES_MAX
 
 
-def _longest_ttl_ms(ledger: Ledger, times: LockName, left: dict[bytes, int], index: int) -> int:
+def _longest_ttl_ms(
+    store: Store, timeout_prefix: LockName, counts: dict[bytes, int], index: int
+) -> int:
     """Return the longest TTL among the readers' timeout keys, or a negative number if there is none."""
     longest_ms = -1
-    for reader, count in left.items():
+    for reader, count in counts.items():
         for number in range(count, 0, -1):
-            key = LockName(b"%b:%b:rwlock_timeout:%d" % (times, reader, number))
-            answer = strings.execute(ledger, ops.GetTtl(key, 1), index)
+            key = LockName(b"%b:%b:rwlock_timeout:%d" % (timeout_prefix, reader, number))
+            answer = strings.execute(store, ops.GetTtl(key, 1), index)
             assert isinstance(answer, ops.Number)
             longest_ms = max(longest_ms, answer.value)
     return longest_ms
 
 
-RELEASE: Final = """
+RELEASE_SCRIPT: Final = """
     local answered = redis.call('get', KEYS[5])
     if answered ~= false then
         return tonumber(answered)
@@ -158,5 +164,5 @@ RELEASE: Final = """
     redis.call('set', KEYS[5], 1, 'px', ARGV[4])
     return 1
 """
-KNOWN: Final = ((RELEASE, release),)
+NATIVE_SCRIPTS: Final = ((RELEASE_SCRIPT, release),)
 """Pairs of Lua source and native implementation."""

@@ -14,24 +14,28 @@ from typing import Any, Final
 
 from resplock import levels, limits
 from resplock import operations as ops
-from resplock.acl.catalogue import KEYLESS_IN_SCRIPTS
-from resplock.acl.permissions import ChannelUse, Denial, KeyUse
-from resplock.errors import CommandError, LimitReached
+from resplock.acl.catalog import KEYLESS_IN_SCRIPTS
+from resplock.acl.permissions import ChannelAccess, Denial, KeyAccess
+from resplock.errors import CommandError, LimitExceeded
 from resplock.redis import sorting
 from resplock.redis.data_types import GRAMMARS as OF_DATA_TYPES
-from resplock.redis.data_types import level_of, level_of_command
-from resplock.redis.key_uses import uses_of_keys
-from resplock.redis.payloads import TOO_LONG
-from resplock.redis.strings import GRAMMARS, integer, wrong_arity
-from resplock.redis.unsupported import IN_SCRIPTS_SINCE_0_5, NOT_ALLOWED_IN_SCRIPTS, refusal
+from resplock.redis.data_types import required_level, required_level_for_command
+from resplock.redis.key_access import key_access
+from resplock.redis.payloads import STRING_TOO_LONG_ERROR
+from resplock.redis.strings import GRAMMARS, parse_int64, wrong_arity
+from resplock.redis.unsupported import (
+    IN_SCRIPTS_SINCE_0_5,
+    NOT_ALLOWED_IN_SCRIPTS,
+    script_rejection,
+)
 from resplock.script import ErrorReply, Reply, Run, StatusReply
-from resplock.script.failures import BudgetExceeded
+from resplock.script.errors import BudgetExceeded
 from resplock.state import collections, releases
-from resplock.state.ledger import Ledger
-from resplock.state.redis import data_types, draws, elements, lcs, messages, sets, strings
+from resplock.state.redis import data_types, elements, lcs, pubsub, random_elements, sets, strings
 from resplock.state.redis import sorting as element_sorting
-from resplock.state.redis.script_replies import reply_of
+from resplock.state.redis.script_replies import to_script_reply
 from resplock.state.script_clock import ScriptClock
+from resplock.state.store import Store
 from resplock.types import LockName, key_of
 
 _UNKNOWN: Final = ErrorReply(b"ERR Unknown Redis command called from script")
@@ -40,7 +44,7 @@ _UNDECLARED: Final = ErrorReply(
     b"ERR Script attempted to access a key that it did not declare in KEYS"
 )
 _NOT_ALLOWED: Final = ErrorReply(b"ERR " + NOT_ALLOWED_IN_SCRIPTS)
-_NOT_FOR_SCRIPTS: Final = frozenset(
+_FORBIDDEN_COMMANDS: Final = frozenset(
     b"""
     AUTH BLPOP BRPOP CLIENT CONFIG DBSIZE DEBUG DISCARD DUMP ECHO EVAL EVALSHA EVAL_RO EVALSHA_RO EXEC
     FCALL FCALL_RO FLUSHALL FLUSHDB FUNCTION HELLO INFO KEYS LCS MEMORY MONITOR MOVE MULTI OBJECT PING
@@ -52,46 +56,48 @@ _NOT_FOR_SCRIPTS: Final = frozenset(
 they may be slow. Level RELEASE_0_5 allows the commands in IN_SCRIPTS_SINCE_0_5.
 """
 _COMMANDS: Final = {
-    name: each for name, each in GRAMMARS.items() if name not in _NOT_FOR_SCRIPTS
+    name: each for name, each in GRAMMARS.items() if name not in _FORBIDDEN_COMMANDS
 } | OF_DATA_TYPES
 _COMMANDS_0_5: Final = _COMMANDS | {
     name: each for name, each in GRAMMARS.items() if name in IN_SCRIPTS_SINCE_0_5
 }
-_COMMANDS_AT: Final = {
+_COMMANDS_BY_LEVEL: Final = {
     level: _COMMANDS_0_5
     if level >= levels.RELEASE_0_5
-    else {name: each for name, each in _COMMANDS.items() if level_of_command(name) <= level}
+    else {
+        name: each for name, each in _COMMANDS.items() if required_level_for_command(name) <= level
+    }
     for level in levels.KNOWN
 }
 """The commands that scripts can call, by feature level. As in Redis 7.2, they never block in a script."""
 _WRITES: Final = frozenset({*strings.HANDLERS, *data_types.HANDLERS})
-_REWRITING: Final = (ops.Append, ops.Overwrite)
+_REWRITING_COMMANDS: Final = (ops.Append, ops.SetRange)
 """Commands that copy a possibly long value, but reply only with its length."""
-_LIMITS: Final = frozenset(
+_LIMIT_ERRORS: Final = frozenset(
     (
-        ops.Refused(TOO_LONG),
-        *collections.LIMITS,
-        *elements.LIMITS,
-        *sets.LIMITS,
-        *draws.LIMITS,
-        *element_sorting.LIMITS,
+        ops.Rejected(STRING_TOO_LONG_ERROR),
+        *collections.LIMIT_ERRORS,
+        *elements.LIMIT_ERRORS,
+        *sets.LIMIT_ERRORS,
+        *random_elements.LIMIT_ERRORS,
+        *element_sorting.LIMIT_ERRORS,
     )
 )
 """Errors for limits that Redis does not have."""
-_KEYS: Final[int] = limits.KEYS_PER_ENTRY
+_KEY_BUDGET: Final[int] = limits.KEYS_PER_ENTRY
 _SYNTAX_ERROR: Final = ErrorReply(b"ERR syntax error")
 _READ_ONLY: Final = ErrorReply(b"ERR Write commands are not allowed from read-only scripts.")
 _OK: Final = StatusReply(b"OK")
 _PONG: Final = StatusReply(b"PONG")
 
 
-class Caller:
+class ScriptContext:
     """Executes the commands of one script run."""
 
     def __init__(
         self,
-        ledger: Ledger,
-        operation: ops.Evaluate | ops.CallFunction,
+        store: Store,
+        operation: ops.Eval | ops.FCall,
         read_only: bool,
         index: int,
         steps_max: int = 0,
@@ -101,37 +107,37 @@ class Caller:
         steps_max: the step budget that the script and its commands share. It is 0 below feature level
         RELEASE_0_3, where they have separate limits.
         """
-        self.ledger = ledger
+        self.ledger = store
         self._declared = frozenset(operation.names)
         self._db = 0
         if operation.names:
             self._db = operation.names[0][0]
-        elif ledger.feature_level >= levels.RELEASE_0_5:
+        elif store.feature_level >= levels.RELEASE_0_5:
             self._db = operation.db
         self._read_only = read_only
         self._index = index
         self._rewritten_bytes = 0
         self._undeclared: set[LockName] = set()
         user = operation.user
-        self._permissions = ledger.users.permissions(user) if user else None
+        self._permissions = store.users.permissions(user) if user else None
         self._messages = 0
-        self._unix_offset_ms = ledger.unix_offset_ms
-        self._level = ledger.feature_level
-        self._commands = _COMMANDS_AT[self._level]
+        self._unix_offset_ms = store.unix_offset_ms
+        self._level = store.feature_level
+        self._commands = _COMMANDS_BY_LEVEL[self._level]
         self._steps_max = steps_max
         self._run: Run | None = None
         self._is_exceeded = False
-        self._limits_met: list[bytes] = []
+        self._limit_errors: list[bytes] = []
         """The error texts of commands that hit a limit. The script may have caught these errors."""
-        self._keys_left, self._keys_counted = ledger.keys_left, 0
+        self._keys_left, self._keys_counted = store.keys_left, 0
         if steps_max:
-            ledger.keys_left = _KEYS  # earlier commands cannot starve the script
+            store.keys_left = _KEY_BUDGET  # earlier commands cannot starve the script
 
-    def begin(self, run: Run) -> None:
+    def start(self, run: Run) -> None:
         """Attach the `Run` whose step budget the commands are charged to."""
-        run.set_steps(self._steps_max)
+        run.set_step_limit(self._steps_max)
         self._run = run
-        self.ledger.change_steps = 0
+        self.ledger.uncharged_steps = 0
 
     def finish(self) -> None:
         """Restore the Unix time offset that `_time` changed, and charge the log entry's key budget."""
@@ -140,122 +146,126 @@ class Caller:
             self._is_exceeded = self._run.is_exceeded
             self._run = None  # break the reference cycle between this object and the run
         if self._steps_max:
-            self.ledger.keys_left += self._keys_left - _KEYS
+            self.ledger.keys_left += self._keys_left - _KEY_BUDGET
 
-    def was_stopped(self, reply: Reply) -> bool:
+    def was_aborted(self, reply: Reply) -> bool:
         """Return whether a limit aborted the script, given the script's final reply."""
-        if self._is_exceeded or not self._limits_met:
+        if self._is_exceeded or not self._limit_errors:
             return self._is_exceeded
-        return isinstance(reply, ErrorReply) and any(map(reply.text.startswith, self._limits_met))
+        return isinstance(reply, ErrorReply) and any(map(reply.text.startswith, self._limit_errors))
 
-    def call(self, words: list[bytes]) -> Reply:
+    def call(self, argv: list[bytes]) -> Reply:
         """Execute one command and return its reply. Raises BudgetExceeded."""
         if self._run is None:
-            return self._call(words)
+            return self._call(argv)
         try:
-            reply = self._call(words)
-        except LimitReached as reached:
-            reply = self._limit_met(reached.text)
-        self._count_work(self._run)
+            reply = self._call(argv)
+        except LimitExceeded as reached:
+            reply = self._record_limit_error(reached.text)
+        self._charge_work(self._run)
         return reply
 
-    def _limit_met(self, text: str) -> ErrorReply:
+    def _record_limit_error(self, text: str) -> ErrorReply:
         """Record that a command hit a limit, and return its error reply."""
         reply = ErrorReply(b"ERR " + text.encode())
-        self._limits_met.append(reply.text)
+        self._limit_errors.append(reply.text)
         return reply
 
-    def _count_work(self, run: Run) -> None:
+    def _charge_work(self, run: Run) -> None:
         """Charge the script for the work of the last command. Raises BudgetExceeded."""
-        ledger = self.ledger
-        if not ledger.change_steps and ledger.keys_left == _KEYS:
+        store = self.ledger
+        if not store.uncharged_steps and store.keys_left == _KEY_BUDGET:
             return
-        steps, ledger.change_steps = ledger.change_steps, 0
-        if ledger.undo is not None and ledger.undo.collections.steps:
-            steps += ledger.undo.collections.steps
-            ledger.undo.collections.steps = 0
-        keys = _KEYS - ledger.keys_left
+        steps, store.uncharged_steps = store.uncharged_steps, 0
+        if store.undo is not None and store.undo.collections.steps:
+            steps += store.undo.collections.steps
+            store.undo.collections.steps = 0
+        keys = _KEY_BUDGET - store.keys_left
         if keys > self._keys_counted:
             steps += limits.SCRIPT_COMBINED_STEPS * (keys - self._keys_counted)
             self._keys_counted = keys
         if steps:
             run.spend(steps)
 
-    def _call(self, words: list[bytes]) -> Reply:
-        grammar = self._commands.get(words[0].upper())
+    def _call(self, argv: list[bytes]) -> Reply:
+        grammar = self._commands.get(argv[0].upper())
         if grammar is None:
-            return self._other(words)
+            return self._call_special(argv)
         arity = grammar.arity
-        if len(words) != arity if arity > 0 else len(words) < -arity:
+        if len(argv) != arity if arity > 0 else len(argv) < -arity:
             return _ARITY
         try:
-            bound: Any = grammar.bind(words, self._db)
+            command: Any = grammar.bind(argv, self._db)
         except CommandError as error:
-            if self._run is not None and isinstance(error, LimitReached):
+            if self._run is not None and isinstance(error, LimitExceeded):
                 raise
             return ErrorReply(b"ERR " + error.text.encode())
-        if level_of(bound) > self._level:
+        if required_level(command) > self._level:
             return _SYNTAX_ERROR
-        if type(bound) in data_types.SEARCHING:
-            self._count_searched(bound.name)
-        if self._read_only and type(bound) in _WRITES:
+        if type(command) in data_types.FULL_SCAN_COMMANDS:
+            self._charge_scan(command.name)
+        if self._read_only and type(command) in _WRITES:
             return _READ_ONLY
-        if isinstance(bound, ops.Publish):
-            return self._denied(words[0], channels=[ChannelUse(words[1])]) or self._publish(bound)
-        names: tuple[LockName, ...] = bound.names if hasattr(bound, "names") else (bound.name,)
-        if not self._declared.issuperset(names) and not self._may_use(names):
+        if isinstance(command, ops.Publish):
+            return self._command_acl_error(
+                argv[0], channels=[ChannelAccess(argv[1])]
+            ) or self._publish(command)
+        names: tuple[LockName, ...] = (
+            command.names if hasattr(command, "names") else (command.name,)
+        )
+        if not self._declared.issuperset(names) and not self._may_use_undeclared(names):
             return _UNDECLARED
-        if self._permissions is not None and (denied := self._denied_keys(words, bound, names)):
+        if self._permissions is not None and (denied := self._key_acl_error(argv, command, names)):
             return denied
-        outcome = self._carried_out(bound)
+        outcome = self._execute(command)
         if self._run is not None:
             if type(outcome) is ops.Busy:
-                return self._limit_met(outcome.what)
-            if type(outcome) is ops.Refused and outcome in _LIMITS:
-                return self._limit_met(outcome.text)
-        return reply_of(outcome)
+                return self._record_limit_error(outcome.reason)
+            if type(outcome) is ops.Rejected and outcome in _LIMIT_ERRORS:
+                return self._record_limit_error(outcome.text)
+        return to_script_reply(outcome)
 
-    def _carried_out(self, bound: Any) -> ops.Answer:
+    def _execute(self, command: Any) -> ops.Answer:
         """Apply an operation, or evaluate a query."""
-        handler = data_types.HANDLERS.get(type(bound))
+        handler = data_types.HANDLERS.get(type(command))
         if handler is not None:
-            return handler(self.ledger, bound, self._index)
-        if type(bound) in data_types.READERS:
-            return data_types.read_within(self.ledger, bound, self._index)
-        if type(bound) is ops.CompareStrings:
-            return self._lcs(bound)
+            return handler(self.ledger, command, self._index)
+        if type(command) in data_types.QUERY_HANDLERS:
+            return data_types.evaluate_in_apply(self.ledger, command, self._index)
+        if type(command) is ops.Lcs:
+            return self._lcs(command)
         try:
-            outcome = strings.execute(self.ledger, bound, self._index)
-        except LimitReached as reached:
+            outcome = strings.execute(self.ledger, command, self._index)
+        except LimitExceeded as reached:
             if self._run is not None:
                 raise
-            return ops.Refused(reached.text)
-        if type(bound) in _REWRITING and type(outcome) is ops.Number:
-            self._count_rewritten(outcome.value)
+            return ops.Rejected(reached.text)
+        if type(command) in _REWRITING_COMMANDS and type(outcome) is ops.Number:
+            self._charge_rewrite(outcome.value)
         return outcome
 
-    def _lcs(self, query: ops.CompareStrings) -> ops.Answer:
+    def _lcs(self, query: ops.Lcs) -> ops.Answer:
         """Evaluate LCS. Raises BudgetExceeded or LimitReached."""
         assert self._run is not None, "LCS needs a feature level that counts steps"
         for name in query.names:
-            releases.settle(self.ledger, name, self._index)
-        self._run.spend(lcs.steps_for(self.ledger, query))
-        return lcs.compare(self.ledger, query)
+            releases.expire_overdue(self.ledger, name, self._index)
+        self._run.spend(lcs.script_cost(self.ledger, query))
+        return lcs.lcs(self.ledger, query)
 
-    def _denied_keys(
-        self, words: list[bytes], bound: Any, names: Sequence[LockName]
+    def _key_acl_error(
+        self, argv: list[bytes], command: Any, names: Sequence[LockName]
     ) -> ErrorReply | None:
         """Return an ACL error if the script's user may not run this command on these keys, else None."""
-        keys = [KeyUse(key_of(name), *uses_of_keys(words)) for name in names]
-        if denied := self._denied(words[0], keys=keys):
+        keys = [KeyAccess(key_of(name), *key_access(argv)) for name in names]
+        if denied := self._command_acl_error(argv[0], keys=keys):
             return denied
-        if isinstance(bound, ops.SortElements | ops.GetSorted) and (error := sorting.denial(bound)):
-            if self._permissions and not self._permissions.may_read_all(words[0].upper()):
+        if isinstance(command, ops.Sort | ops.SortRo) and (error := sorting.acl_error(command)):
+            if self._permissions and not self._permissions.may_read_all(argv[0].upper()):
                 return ErrorReply(b"ERR " + error.encode())
         return None
 
-    def _denied(
-        self, command: bytes, keys: Sequence[KeyUse] = (), channels: Sequence[ChannelUse] = ()
+    def _command_acl_error(
+        self, command: bytes, keys: Sequence[KeyAccess] = (), channels: Sequence[ChannelAccess] = ()
     ) -> ErrorReply | None:
         """Return an ACL error if the script's user may not run this command, else None."""
         if self._permissions is None:
@@ -263,7 +273,7 @@ class Caller:
         denial = self._permissions.denial_in_script(command.upper(), keys, channels)
         return None if denial is None else _acl_error(denial, self._permissions.user)
 
-    def _may_use(self, names: Sequence[LockName]) -> bool:
+    def _may_use_undeclared(self, names: Sequence[LockName]) -> bool:
         """Return whether the script may access undeclared keys, and count them. Raises BudgetExceeded.
 
         Such access is allowed because lock libraries derive further key names from their declared keys.
@@ -280,7 +290,7 @@ class Caller:
         if count > known:
             more = limits.SCRIPT_KEY_STEPS * (count - known)
             more += steps_for_elements(self.ledger, names)
-            self._run.allow_steps(more, limits.SCRIPT_STEPS_IN_ALL_MAX)
+            self._run.raise_step_limit(more, limits.SCRIPT_TOTAL_STEPS_MAX)
         return True
 
     def _publish(self, operation: ops.Publish) -> Reply:
@@ -291,15 +301,15 @@ class Caller:
             raise BudgetExceeded(
                 f"the script publishes more than {limits.SCRIPT_MESSAGES_MAX} messages"
             )
-        messages.publish(self.ledger, operation)
+        pubsub.publish(self.ledger, operation)
         return 0
 
-    def _count_searched(self, name: LockName) -> None:
+    def _charge_scan(self, name: LockName) -> None:
         assert self._run is not None, "collection commands need a feature level that counts steps"
         found = self.ledger.collections.get(name)
         self._run.spend(len(found or ()) // limits.SCRIPT_SEARCHED_PER_STEP)
 
-    def _count_rewritten(self, count: int) -> None:
+    def _charge_rewrite(self, count: int) -> None:
         if self._run is not None:
             self._run.spend(count // limits.SCRIPT_BYTES_PER_STEP)
             return
@@ -309,40 +319,40 @@ class Caller:
                 f"the script rewrites more than {limits.SCRIPT_REWRITTEN_BYTES_MAX} bytes"
             )
 
-    def _other(self, words: list[bytes]) -> Reply:
+    def _call_special(self, argv: list[bytes]) -> Reply:
         """Execute a keyless command such as TIME, or return the error for an unavailable command."""
-        name = words[0].upper()
+        name = argv[0].upper()
         if name in KEYLESS_IN_SCRIPTS and self._level >= levels.RELEASE_0_5:
-            return self._keyless(name, words)
-        if name in _NOT_FOR_SCRIPTS or name.startswith(b"LOCK."):
+            return self._call_keyless(name, argv)
+        if name in _FORBIDDEN_COMMANDS or name.startswith(b"LOCK."):
             return _NOT_ALLOWED
         if name != b"TIME":
-            why_not = refusal(name, self._level)
-            return _UNKNOWN if why_not is None else ErrorReply(b"ERR " + why_not.encode())
-        if len(words) != 1:
+            error = script_rejection(name, self._level)
+            return _UNKNOWN if error is None else ErrorReply(b"ERR " + error.encode())
+        if len(argv) != 1:
             return _ARITY
         return self._time()
 
-    def _keyless(self, name: bytes, words: list[bytes]) -> Reply:
+    def _call_keyless(self, name: bytes, argv: list[bytes]) -> Reply:
         """Execute DBSIZE, ECHO, PING or SELECT. As in Redis, arity is checked before permissions."""
-        if name != b"PING" and len(words) != (1 if name == b"DBSIZE" else 2):
+        if name != b"PING" and len(argv) != (1 if name == b"DBSIZE" else 2):
             return _ARITY
         if self._permissions is not None:
-            denial = self._permissions.denial(KEYLESS_IN_SCRIPTS[name], words, (), ())
+            denial = self._permissions.denial(KEYLESS_IN_SCRIPTS[name], argv, (), ())
             if denial is not None:
                 return _acl_error(denial, self._permissions.user)
         if name == b"SELECT":
-            return self._select(words[1])
+            return self._select(argv[1])
         if name == b"DBSIZE":
             return self.ledger.count_keys(self._db)
-        if len(words) > 2:
+        if len(argv) > 2:
             return ErrorReply(b"ERR " + wrong_arity("ping").text.encode())
-        return words[1] if len(words) == 2 else _PONG
+        return argv[1] if len(argv) == 2 else _PONG
 
     def _select(self, index: bytes) -> Reply:
         """Execute SELECT. The database of the client's connection does not change."""
         try:
-            db = integer(index)
+            db = parse_int64(index)
         except CommandError as error:
             return ErrorReply(b"ERR " + error.text.encode())
         if not 0 <= db < limits.DATABASES:
@@ -352,11 +362,11 @@ class Caller:
 
     def _time(self) -> Reply:
         """Execute TIME. The script's later commands interpret Unix times by the same clock."""
-        ledger = self.ledger
-        if ledger.script_clock is None and ledger.feature_level >= levels.RELEASE_0_3:
-            ledger.script_clock = ScriptClock(ledger.unix_offset_ms, ledger.clock_ms)
-        ledger.unix_offset_ms = ledger.time_offset_ms
-        seconds, ms = divmod(ledger.clock_ms + ledger.unix_offset_ms, 1000)
+        store = self.ledger
+        if store.script_clock is None and store.feature_level >= levels.RELEASE_0_3:
+            store.script_clock = ScriptClock(store.unix_offset_ms, store.clock_ms)
+        store.unix_offset_ms = store.time_offset_ms
+        seconds, ms = divmod(store.clock_ms + store.unix_offset_ms, 1000)
         return [b"%d" % seconds, b"%d" % (ms * 1000)]
 
 
@@ -365,7 +375,7 @@ def _acl_error(denial: Denial, user: ops.User) -> ErrorReply:
     return ErrorReply(b"ERR ACL failure in script: " + text.encode(errors="surrogateescape"))
 
 
-def steps_for_elements(ledger: Ledger, names: Sequence[LockName]) -> int:
+def steps_for_elements(store: Store, names: Sequence[LockName]) -> int:
     """Return the extra steps that a script is allowed for the elements of these keys."""
-    found = [ledger.collections.get(name) for name in names]
+    found = [store.collections.get(name) for name in names]
     return limits.SCRIPT_ELEMENT_STEPS * sum([len(each) for each in found if each is not None])

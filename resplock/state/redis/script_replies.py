@@ -9,7 +9,7 @@ from typing import Final
 
 from resplock import operations as ops
 from resplock.script import ErrorReply, Reply, StatusReply
-from resplock.script.values import shortest_number
+from resplock.script.values import format_shortest
 from resplock.types import key_of
 
 _OK: Final = StatusReply(b"OK")
@@ -18,7 +18,7 @@ _WRONG_TYPE: Final = ErrorReply(
 )
 
 
-def reply_of(outcome: ops.Answer) -> Reply:
+def to_script_reply(outcome: ops.Answer) -> Reply:
     """Convert a command's answer to a RESP2-style reply for a script."""
     match outcome:
         case ops.Done():
@@ -38,21 +38,21 @@ def reply_of(outcome: ops.Answer) -> Reply:
         case ops.WrongType():
             return _WRONG_TYPE
         case ops.Busy():
-            return ErrorReply(b"BUSY " + outcome.what.encode())
-        case ops.Refused():
+            return ErrorReply(b"BUSY " + outcome.reason.encode())
+        case ops.Rejected():
             return ErrorReply(f"{outcome.code} {outcome.text}".encode())
         case _:
-            return _nested(outcome)
+            return _nested_reply(outcome)
 
 
-def _nested(outcome: ops.Answer) -> Reply:
+def _nested_reply(outcome: ops.Answer) -> Reply:
     """Convert an answer that contains scores or nested arrays."""
     match outcome:
         case ops.Score():
             return _score(outcome.value)
         case ops.Scores():
             return [_score(each) for each in outcome.values]
-        case ops.Scored():
+        case ops.ScoredMembers():
             return [word for name, score in outcome.pairs for word in (name, _score(score))]
         case ops.ElementPage():
             return [b"%d" % outcome.cursor, list(outcome.items)]
@@ -61,25 +61,25 @@ def _nested(outcome: ops.Answer) -> Reply:
         case ops.PoppedScores():
             pairs: list[Reply] = [[member, _score(score)] for member, score in outcome.pairs]
             return [key_of(outcome.name), pairs]
-        case ops.RankedScore():
+        case ops.RankAndScore():
             return [outcome.rank, _score(outcome.score)]
         case ops.ScoredMember():
             return [outcome.member, _score(outcome.score)]
         case ops.PoppedMember():
             return [key_of(outcome.name), outcome.member, _score(outcome.score)]
-        case ops.Taken(popped=None):
+        case ops.BlockingPopResult(popped=None):
             return [key_of(outcome.name), outcome.item]
-        case ops.Taken():
-            return _nested(outcome.popped)
-        case ops.Matches():
-            return [b"matches", _ranges(outcome), b"len", outcome.length]
-        case ops.NoItem():
+        case ops.BlockingPopResult():
+            return _nested_reply(outcome.popped)
+        case ops.LcsMatches():
+            return [b"matches", _lcs_ranges(outcome), b"len", outcome.length]
+        case ops.NullArray():
             return None
         case _:
             raise AssertionError(f"unexpected answer to a script's command: {outcome!r}")
 
 
-def _ranges(matches: ops.Matches) -> Reply:
+def _lcs_ranges(matches: ops.LcsMatches) -> Reply:
     """Return the matching ranges of LCS with IDX."""
     ranges: list[Reply] = []
     for first, last, other_first, other_last in matches.ranges:
@@ -91,4 +91,4 @@ def _ranges(matches: ops.Matches) -> Reply:
 
 
 def _score(score: float | None) -> bytes | None:
-    return None if score is None else shortest_number(score)
+    return None if score is None else format_shortest(score)

@@ -13,252 +13,252 @@ from typing import Any, Final, TypeAlias, assert_never
 from resplock import glob, levels, limits
 from resplock import operations as ops
 from resplock.errors import CommandError
-from resplock.redis.payloads import FUNCTIONS, seal
+from resplock.redis.payloads import FUNCTIONS, encode_payload
 from resplock.script import (
+    CompileError,
     Dialect,
     ErrorReply,
     Library,
     Program,
     Reply,
-    UnsupportedScript,
     dialects,
     encode,
     script_sha1,
 )
 from resplock.script.shebang import NO_WRITES
 from resplock.state import undo
-from resplock.state.ledger import Ledger
 from resplock.state.libraries import Libraries
 from resplock.state.redis import elements
-from resplock.state.redis.native import NATIVES
-from resplock.state.redis.script_commands import Caller, steps_for_elements
+from resplock.state.redis.native import NATIVE_BY_SHAPE
+from resplock.state.redis.script_commands import ScriptContext, steps_for_elements
+from resplock.state.store import Store
 from resplock.types import key_of
 
-_NIL_2: Final = b"$-1\r\n"
-_NIL_3: Final = b"_\r\n"
-_MAY_WRITE: Final = ops.Scripted(
+_NIL_RESP2: Final = b"$-1\r\n"
+_NIL_RESP3: Final = b"_\r\n"
+_WRITE_FLAG_ERROR: Final = ops.ScriptReply(
     b"-ERR Can not execute a script with write flag using *_ro command.\r\n"
 )
-_NO_SCRIPT: Final = ops.Scripted(b"-NOSCRIPT No matching script. Please use EVAL.\r\n")
-_NO_FUNCTION: Final = ops.Scripted(b"-ERR Function not found\r\n")
+_NO_SCRIPT: Final = ops.ScriptReply(b"-NOSCRIPT No matching script. Please use EVAL.\r\n")
+_NO_FUNCTION: Final = ops.ScriptReply(b"-ERR Function not found\r\n")
 _DONE: Final = ops.Done()
-_REFUSED_STEPS: Final = limits.SCRIPT_TOKEN_STEPS * limits.SCRIPT_TOKENS_MAX
+_FAILED_COMPILE_STEPS: Final = limits.SCRIPT_TOKEN_STEPS * limits.SCRIPT_TOKENS_MAX
 _BUSY: Final = ops.Busy(f"scripts take more than {limits.SCRIPT_STEPS_PER_ENTRY} steps at once")
 
 
-def evaluate(ledger: Ledger, operation: ops.Evaluate, index: int) -> ops.Scripted | ops.Busy:
+def eval_script(store: Store, operation: ops.Eval, index: int) -> ops.ScriptReply | ops.Busy:
     """Apply EVAL, EVALSHA or their _RO variants. A new script is added to the script cache."""
-    if ledger.script_steps_left <= 0:
+    if store.script_steps_left <= 0:
         return _BUSY
     try:
         if operation.by_sha:
-            program = ledger.scripts.use(operation.script.lower())
+            program = store.scripts.get(operation.script.lower())
         else:
-            program = _learned(ledger, script_sha1(operation.script), operation.script)
-    except UnsupportedScript as refusal:
-        return _refused(refusal)
+            program = _get_or_compile(store, script_sha1(operation.script), operation.script)
+    except CompileError as error:
+        return _unsupported_reply(error)
     if program is None:
         return _NO_SCRIPT
     flags = program.flags
     # Native scripts skip the per-command ACL checks, so restricted users need the interpreter.
-    native = None if operation.user else NATIVES.get(program.shape)
+    native = None if operation.user else NATIVE_BY_SHAPE.get(program.fingerprint)
     if native is not None and flags is None and not operation.read_only:
-        done = native(ledger, operation, index)
+        done = native(store, operation, index)
         if done is not None:
-            ledger.script_steps_left -= limits.SCRIPT_NATIVE_STEPS
+            store.script_steps_left -= limits.SCRIPT_NATIVE_STEPS
             return done
     if operation.read_only and flags is not None and NO_WRITES not in flags:
-        return _MAY_WRITE
-    is_reader = operation.read_only or (flags is not None and NO_WRITES in flags)
-    if ledger.feature_level >= levels.RELEASE_0_3:
-        return _run(ledger, operation, is_reader, index, program.run)
+        return _WRITE_FLAG_ERROR
+    read_only = operation.read_only or (flags is not None and NO_WRITES in flags)
+    if store.feature_level >= levels.RELEASE_0_3:
+        return _run(store, operation, read_only, index, program.run)
     keys = [key_of(name) for name in operation.names]
-    caller = Caller(ledger, operation, is_reader, index)
+    context = ScriptContext(store, operation, read_only, index)
     # Charge the whole budget now and refund the unused steps later, because a `DryRun` may abort the script.
-    most = limits.SCRIPT_STEPS_MAX + limits.SCRIPT_KEY_STEPS * len(keys)
-    ledger.script_steps_left -= most
+    budget = limits.SCRIPT_STEPS_MAX + limits.SCRIPT_KEY_STEPS * len(keys)
+    store.script_steps_left -= budget
     arguments = list(operation.arguments)
     try:
-        reply, steps = program.run(keys, arguments, caller.call, _dialect(ledger))
+        reply, steps = program.run(keys, arguments, context.call, _dialect(store))
     finally:
-        caller.finish()
-    ledger.script_steps_left += most - steps
-    return scripted(reply)
+        context.finish()
+    store.script_steps_left += budget - steps
+    return encode_reply(reply)
 
 
 def _run(
-    ledger: Ledger,
-    operation: ops.Evaluate | ops.CallFunction,
-    is_reader: bool,
+    store: Store,
+    operation: ops.Eval | ops.FCall,
+    read_only: bool,
     index: int,
     run: Callable[..., tuple[Reply, int]],
-) -> ops.Scripted | ops.Busy:
+) -> ops.ScriptReply | ops.Busy:
     """Run a script or function, and roll back its changes if a limit aborts it."""
-    if ledger.keys_left <= 0:
-        return elements.BUSY
-    most = limits.SCRIPT_STEPS_MAX + limits.SCRIPT_KEY_STEPS * len(operation.names)
-    most += steps_for_elements(ledger, operation.names)
-    most = min(most, limits.SCRIPT_STEPS_IN_ALL_MAX)
-    if ledger.undo is not None:  # inside a transaction, which has one shared step budget
-        most = min(most, ledger.script_steps_left)
+    if store.keys_left <= 0:
+        return elements.KEY_BUDGET_EXHAUSTED
+    budget = limits.SCRIPT_STEPS_MAX + limits.SCRIPT_KEY_STEPS * len(operation.names)
+    budget += steps_for_elements(store, operation.names)
+    budget = min(budget, limits.SCRIPT_TOTAL_STEPS_MAX)
+    if store.undo is not None:  # inside a transaction, which has one shared step budget
+        budget = min(budget, store.script_steps_left)
     # Charge the whole budget now and refund the unused steps later, because a `DryRun` may abort the script.
-    ledger.script_steps_left -= most
-    savepoint = ledger.savepoint()
-    caller = Caller(ledger, operation, is_reader, index, most)
+    store.script_steps_left -= budget
+    savepoint = store.savepoint()
+    context = ScriptContext(store, operation, read_only, index, budget)
     keys, arguments = [key_of(name) for name in operation.names], list(operation.arguments)
     try:
-        reply, steps = run(keys, arguments, caller.call, _dialect(ledger), caller.begin)
+        reply, steps = run(keys, arguments, context.call, _dialect(store), context.start)
     finally:
-        caller.finish()
-    ledger.script_steps_left += most - steps
+        context.finish()
+    store.script_steps_left += budget - steps
     if savepoint is not None:
-        if caller.was_stopped(reply):
-            undo.roll_back(ledger, savepoint)
-        undo.end(ledger, savepoint)
-    return scripted(reply)
+        if context.was_aborted(reply):
+            undo.roll_back(store, savepoint)
+        undo.release_savepoint(store, savepoint)
+    return encode_reply(reply)
 
 
-def load(ledger: Ledger, operation: ops.LoadScript, index: int) -> ops.Scripted | ops.Busy:
+def script_load(store: Store, operation: ops.ScriptLoad, index: int) -> ops.ScriptReply | ops.Busy:
     """Apply SCRIPT LOAD."""
-    if ledger.script_steps_left <= 0:
+    if store.script_steps_left <= 0:
         return _BUSY
     sha = script_sha1(operation.script)
     try:
-        _learned(ledger, sha, operation.script)
-    except UnsupportedScript as refusal:
-        return _refused(refusal)
-    return scripted(sha)
+        _get_or_compile(store, sha, operation.script)
+    except CompileError as error:
+        return _unsupported_reply(error)
+    return encode_reply(sha)
 
 
-def flush(ledger: Ledger, operation: ops.FlushScripts, index: int) -> ops.Done:
+def script_flush(store: Store, operation: ops.ScriptFlush, index: int) -> ops.Done:
     """Apply SCRIPT FLUSH."""
-    if ledger.undo is not None and ledger.undo.flushed is None:
-        ledger.undo.flushed = ledger.scripts.sources()
-    ledger.scripts.clear()
+    if store.undo is not None and store.undo.flushed_scripts is None:
+        store.undo.flushed_scripts = store.scripts.sources()
+    store.scripts.clear()
     return _DONE
 
 
-def exist(ledger: Ledger, query: ops.ScriptsExist) -> ops.Scripted:
+def script_exists(store: Store, query: ops.ScriptExists) -> ops.ScriptReply:
     """Evaluate SCRIPT EXISTS."""
-    return scripted([int(digest.lower() in ledger.scripts) for digest in query.digests])
+    return encode_reply([int(digest.lower() in store.scripts) for digest in query.digests])
 
 
 # --- functions -----------------------------------------------------------------------------------
 
 
-def call_function(
-    ledger: Ledger, operation: ops.CallFunction, index: int
-) -> ops.Scripted | ops.Busy:
+def fcall(store: Store, operation: ops.FCall, index: int) -> ops.ScriptReply | ops.Busy:
     """Apply FCALL or FCALL_RO."""
-    if ledger.script_steps_left <= 0:
+    if store.script_steps_left <= 0:
         return _BUSY
-    found = ledger.libraries.find_function(operation.function)
+    found = store.libraries.find_function(operation.function)
     if found is None:
         return _NO_FUNCTION
     library, function = found
     writes = NO_WRITES not in library.functions[function].flags
     if writes and operation.read_only:
-        return _MAY_WRITE
-    if ledger.feature_level >= levels.RELEASE_0_3:
-        return _run(ledger, operation, not writes, index, partial(library.call, function))
-    caller = Caller(ledger, operation, not writes, index)
+        return _WRITE_FLAG_ERROR
+    if store.feature_level >= levels.RELEASE_0_3:
+        return _run(store, operation, not writes, index, partial(library.call, function))
+    context = ScriptContext(store, operation, not writes, index)
     keys = [key_of(name) for name in operation.names]
     arguments = list(operation.arguments)
     try:
-        reply, steps = library.call(function, keys, arguments, caller.call, _dialect(ledger))
+        reply, steps = library.call(function, keys, arguments, context.call, _dialect(store))
     finally:
-        caller.finish()
-    ledger.script_steps_left -= steps
-    return scripted(reply)
+        context.finish()
+    store.script_steps_left -= steps
+    return encode_reply(reply)
 
 
-def load_library(
-    ledger: Ledger, operation: ops.LoadLibrary, index: int
-) -> ops.Bulk | ops.Refused | ops.Busy:
+def function_load(
+    store: Store, operation: ops.FunctionLoad, index: int
+) -> ops.Bulk | ops.Rejected | ops.Busy:
     """Apply FUNCTION LOAD."""
-    libraries = _compiled(ledger, (operation.source,))
+    libraries = _compile_libraries(store, (operation.source,))
     if not isinstance(libraries, list):
         return libraries
-    why_not = ledger.libraries.add(libraries, replaces=operation.replaces)
-    return ops.Refused(why_not) if why_not else ops.Bulk(libraries[0].name)
+    error = store.libraries.add(libraries, replaces=operation.replaces)
+    return ops.Rejected(error) if error else ops.Bulk(libraries[0].name)
 
 
-def restore_libraries(
-    ledger: Ledger, operation: ops.RestoreLibraries, index: int
-) -> ops.Done | ops.Refused | ops.Busy:
+def function_restore(
+    store: Store, operation: ops.FunctionRestore, index: int
+) -> ops.Done | ops.Rejected | ops.Busy:
     """Apply FUNCTION RESTORE."""
-    libraries = _compiled(ledger, operation.sources)
+    libraries = _compile_libraries(store, operation.sources)
     if not isinstance(libraries, list):
         return libraries
-    into = Libraries() if operation.flushes else ledger.libraries
-    why_not = into.add(libraries, replaces=operation.replaces)
-    if why_not:
-        return ops.Refused(why_not)
-    ledger.libraries = into
+    into = Libraries() if operation.flushes else store.libraries
+    error = into.add(libraries, replaces=operation.replaces)
+    if error:
+        return ops.Rejected(error)
+    store.libraries = into
     return _DONE
 
 
-def _compiled(ledger: Ledger, sources: Sequence[bytes]) -> list[Library] | ops.Refused | ops.Busy:
+def _compile_libraries(
+    store: Store, sources: Sequence[bytes]
+) -> list[Library] | ops.Rejected | ops.Busy:
     """Compile libraries, and charge the log entry's script step budget."""
     libraries: list[Library] = []
     for source in sources:
-        if ledger.script_steps_left <= 0:
+        if store.script_steps_left <= 0:
             return _BUSY
         try:
-            library = Library(source, _dialect(ledger))
-        except UnsupportedScript as refusal:
-            ledger.script_steps_left -= _REFUSED_STEPS
-            return ops.Refused(refusal.reply)
-        ledger.script_steps_left -= library.steps
+            library = Library(source, _dialect(store))
+        except CompileError as error:
+            store.script_steps_left -= _FAILED_COMPILE_STEPS
+            return ops.Rejected(error.reply)
+        store.script_steps_left -= library.steps
         libraries.append(library)
     return libraries
 
 
-def delete_library(
-    ledger: Ledger, operation: ops.DeleteLibrary, index: int
-) -> ops.Done | ops.Refused:
+def function_delete(
+    store: Store, operation: ops.FunctionDelete, index: int
+) -> ops.Done | ops.Rejected:
     """Apply FUNCTION DELETE."""
-    if operation.library not in ledger.libraries:
-        return ops.Refused("Library not found")
-    ledger.libraries.delete(operation.library)
+    if operation.library not in store.libraries:
+        return ops.Rejected("Library not found")
+    store.libraries.delete(operation.library)
     return _DONE
 
 
-def flush_libraries(ledger: Ledger, operation: ops.FlushLibraries, index: int) -> ops.Done:
+def function_flush(store: Store, operation: ops.FunctionFlush, index: int) -> ops.Done:
     """Apply FUNCTION FLUSH."""
-    ledger.libraries.clear()
+    store.libraries.clear()
     return _DONE
 
 
-def answer(
-    ledger: Ledger, query: ops.ScriptQuery
-) -> ops.Scripted | ops.LibraryPage | ops.LibraryCounts | ops.Bulk:
+def evaluate_query(
+    store: Store, query: ops.ScriptQuery
+) -> ops.ScriptReply | ops.LibraryList | ops.LibraryCounts | ops.Bulk:
     """Evaluate SCRIPT EXISTS, or FUNCTION LIST, STATS or DUMP. Raises CommandError."""
     match query:
-        case ops.ScriptsExist():
-            return exist(ledger, query)
-        case ops.ListLibraries():
-            return list_libraries(ledger, query)
-        case ops.CountLibraries():
-            return ops.LibraryCounts(len(ledger.libraries), ledger.libraries.functions)
-        case ops.DumpLibraries():
-            return dump_libraries(ledger)
+        case ops.ScriptExists():
+            return script_exists(store, query)
+        case ops.FunctionList():
+            return function_list(store, query)
+        case ops.FunctionStats():
+            return ops.LibraryCounts(len(store.libraries), store.libraries.function_count)
+        case ops.FunctionDump():
+            return function_dump(store)
         case _:
             assert_never(query)
 
 
-def list_libraries(ledger: Ledger, query: ops.ListLibraries) -> ops.LibraryPage:
+def function_list(store: Store, query: ops.FunctionList) -> ops.LibraryList:
     """Evaluate FUNCTION LIST. Raises CommandError if the reply would be too large."""
     matches = glob.compile(query.pattern)
-    wanted = [library for library in ledger.libraries if matches(library.name)]
-    if query.with_code and sum(len(each.source) for each in wanted) > limits.VALUES_BYTES_MAX:
+    matching = [library for library in store.libraries if matches(library.name)]
+    if query.with_code and sum(len(each.source) for each in matching) > limits.VALUES_BYTES_MAX:
         raise CommandError(
             f"their code is together longer than {limits.VALUES_BYTES_MAX} bytes: use LIBRARYNAME"
         )
-    return ops.LibraryPage(tuple([_info(library, query.with_code) for library in wanted]))
+    return ops.LibraryList(tuple([_library_info(library, query.with_code) for library in matching]))
 
 
-def _info(library: Library, with_code: bool) -> ops.LibraryInfo:
+def _library_info(library: Library, with_code: bool) -> ops.LibraryInfo:
     functions = [
         ops.FunctionInfo(name, each.description, each.flags)
         for name, each in library.functions.items()
@@ -266,53 +266,53 @@ def _info(library: Library, with_code: bool) -> ops.LibraryInfo:
     return ops.LibraryInfo(library.name, tuple(functions), library.source if with_code else None)
 
 
-def dump_libraries(ledger: Ledger) -> ops.Bulk:
+def function_dump(store: Store) -> ops.Bulk:
     """Evaluate FUNCTION DUMP. Raises CommandError if the payload would be too large for FUNCTION RESTORE."""
-    sources = [library.source for library in ledger.libraries]
+    sources = [library.source for library in store.libraries]
     if sum(map(len, sources)) > limits.ARGUMENT_BYTES_MAX:
         raise CommandError(f"they are together longer than {limits.ARGUMENT_BYTES_MAX} bytes")
-    return ops.Bulk(seal(FUNCTIONS, sources))
+    return ops.Bulk(encode_payload(FUNCTIONS, sources))
 
 
-def scripted(reply: Reply) -> ops.Scripted:
+def encode_reply(reply: Reply) -> ops.ScriptReply:
     """Encode a reply for both RESP2 and RESP3."""
-    resp2, resp3 = encode(reply, _NIL_2), encode(reply, _NIL_3)
-    return ops.Scripted(resp2) if resp2 == resp3 else ops.Scripted(resp2, resp3)
+    resp2, resp3 = encode(reply, _NIL_RESP2), encode(reply, _NIL_RESP3)
+    return ops.ScriptReply(resp2) if resp2 == resp3 else ops.ScriptReply(resp2, resp3)
 
 
-def _refused(refusal: UnsupportedScript) -> ops.Scripted:
-    text = f"ERR {refusal.reply}"
-    return scripted(ErrorReply(text.encode().replace(b"\r", b" ").replace(b"\n", b" ")))
+def _unsupported_reply(error: CompileError) -> ops.ScriptReply:
+    text = f"ERR {error.reply}"
+    return encode_reply(ErrorReply(text.encode().replace(b"\r", b" ").replace(b"\n", b" ")))
 
 
-def _learned(ledger: Ledger, sha: bytes, source: bytes) -> Program:
+def _get_or_compile(store: Store, sha: bytes, source: bytes) -> Program:
     """Return a script from the cache, or compile and cache it, which costs steps.
 
     A script that fails to compile, or that a `DryRun` aborts, is charged as a script of the maximum length.
     """
-    known = ledger.scripts.use(sha)
+    known = store.scripts.get(sha)
     if known is not None:
         return known
-    ledger.script_steps_left -= _REFUSED_STEPS
-    program = ledger.scripts.learn(sha, source, _dialect(ledger))
-    ledger.script_steps_left += _REFUSED_STEPS - limits.SCRIPT_TOKEN_STEPS * program.tokens
+    store.script_steps_left -= _FAILED_COMPILE_STEPS
+    program = store.scripts.add(sha, source, _dialect(store))
+    store.script_steps_left += _FAILED_COMPILE_STEPS - limits.SCRIPT_TOKEN_STEPS * program.tokens
     return program
 
 
-def _dialect(ledger: Ledger) -> Dialect:
-    return dialects.NEWEST if ledger.feature_level >= levels.RELEASE_0_3 else dialects.OF_0_1
+def _dialect(store: Store) -> Dialect:
+    return dialects.NEWEST if store.feature_level >= levels.RELEASE_0_3 else dialects.RELEASE_0_1
 
 
 Handler: TypeAlias = Callable[
-    [Ledger, Any, int], "ops.Scripted | ops.Busy | ops.Done | ops.Bulk | ops.Refused"
+    [Store, Any, int], "ops.ScriptReply | ops.Busy | ops.Done | ops.Bulk | ops.Rejected"
 ]
 HANDLERS: Final[dict[type, Handler]] = {
-    ops.Evaluate: evaluate,
-    ops.LoadScript: load,
-    ops.FlushScripts: flush,
-    ops.CallFunction: call_function,
-    ops.LoadLibrary: load_library,
-    ops.DeleteLibrary: delete_library,
-    ops.FlushLibraries: flush_libraries,
-    ops.RestoreLibraries: restore_libraries,
+    ops.Eval: eval_script,
+    ops.ScriptLoad: script_load,
+    ops.ScriptFlush: script_flush,
+    ops.FCall: fcall,
+    ops.FunctionLoad: function_load,
+    ops.FunctionDelete: function_delete,
+    ops.FunctionFlush: function_flush,
+    ops.FunctionRestore: function_restore,
 }

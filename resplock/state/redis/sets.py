@@ -12,156 +12,156 @@ from typing import Any, Final, TypeAlias
 from resplock import limits
 from resplock import operations as ops
 from resplock.state.collections import Collection, ElementValues
-from resplock.state.ledger import Ledger
 from resplock.state.records import Mode
 from resplock.state.redis import elements
-from resplock.state.redis.strings import NO, WRONG_TYPE, YES, store_elements
+from resplock.state.redis.strings import ONE, WRONG_TYPE, ZERO, store_elements
+from resplock.state.store import Store
 from resplock.types import LockName
 
-_TOO_MUCH: Final = ops.Refused(
+_TOO_MANY_ELEMENTS: Final = ops.Rejected(
     f"the keys have more than {limits.COMBINED_ELEMENTS_MAX} elements together"
 )
-LIMITS: Final[tuple[ops.Refused, ...]] = (_TOO_MUCH,)
+LIMIT_ERRORS: Final[tuple[ops.Rejected, ...]] = (_TOO_MANY_ELEMENTS,)
 """Errors for limits that Redis does not have."""
 _Merge: TypeAlias = Callable[[float, float], float]
 _SETS: Final = (Mode.SET,)
-_BOTH: Final = (Mode.SET, Mode.SORTED_SET)
+_SETS_AND_SORTED_SETS: Final = (Mode.SET, Mode.SORTED_SET)
 
 
-def _move(ledger: Ledger, operation: ops.MoveMember, index: int) -> ops.Answer:
+def _smove(store: Store, operation: ops.SMove, index: int) -> ops.Answer:
     """Apply SMOVE."""
     source, target = operation.names
     member = operation.member
-    found = elements.to_change(ledger, source, "set", index)
+    found = elements.lookup_write(store, source, "set", index)
     if isinstance(found, ops.WrongType):
         return found
     if not len(found):
-        return NO
-    other = found if source == target else elements.to_change(ledger, target, "set", index)
-    if isinstance(other, ops.WrongType):
-        return other
+        return ZERO
+    destination = found if source == target else elements.lookup_write(store, target, "set", index)
+    if isinstance(destination, ops.WrongType):
+        return destination
     if member not in found.elements:
-        return NO
-    if other is found:
-        return YES
-    if member not in other.elements:
-        if refused := elements.refusal_to_grow(other, 1, len(member)):
-            return refused
-        elements.put(ledger, target, other, member, b"", index)
-        elements.finish(ledger, target, other, index)
-    elements.remove(ledger, source, found, member)
-    elements.finish(ledger, source, found, index)
-    return YES
+        return ZERO
+    if destination is found:
+        return ONE
+    if member not in destination.elements:
+        if rejection := elements.growth_error(destination, 1, len(member)):
+            return rejection
+        elements.put(store, target, destination, member, b"", index)
+        elements.finish_write(store, target, destination, index)
+    elements.remove(store, source, found, member)
+    elements.finish_write(store, source, found, index)
+    return ONE
 
 
-def _store_members(ledger: Ledger, operation: ops.StoreMembers, index: int) -> ops.Answer:
+def _scombinestore(store: Store, operation: ops.SCombineStore, index: int) -> ops.Answer:
     """Apply SUNIONSTORE, SINTERSTORE or SDIFFSTORE."""
     target, *names = operation.names
-    if not elements.may_go_through(ledger, names, index):
-        return elements.BUSY
-    found = _sources(ledger, names, _SETS)
+    if not elements.charge_full_scan(store, names, index):
+        return elements.KEY_BUDGET_EXHAUSTED
+    found = _sources(store, names, _SETS)
     if not isinstance(found, list):
         return found
-    values: ElementValues = dict.fromkeys(_members(found, operation.how), b"")
-    return store_elements(ledger, target, "set", values, index)
+    values: ElementValues = dict.fromkeys(_combined_members(found, operation.operator), b"")
+    return store_elements(store, target, "set", values, index)
 
 
-def _store_scores(ledger: Ledger, operation: ops.StoreScores, index: int) -> ops.Answer:
+def _zcombinestore(store: Store, operation: ops.ZCombineStore, index: int) -> ops.Answer:
     """Apply ZUNIONSTORE, ZINTERSTORE or ZDIFFSTORE."""
     target, *names = operation.names
-    if not elements.may_go_through(ledger, names, index):
-        return elements.BUSY
-    found = _sources(ledger, names, _BOTH)
+    if not elements.charge_full_scan(store, names, index):
+        return elements.KEY_BUDGET_EXHAUSTED
+    found = _sources(store, names, _SETS_AND_SORTED_SETS)
     if not isinstance(found, list):
         return found
-    values: ElementValues = {**_scores(found, operation.how, operation.weighing)}
-    return store_elements(ledger, target, "zset", values, index)
+    values: ElementValues = {**_combined_scores(found, operation.operator, operation.aggregation)}
+    return store_elements(store, target, "zset", values, index)
 
 
-HANDLERS: Final[dict[type[Any], Callable[[Ledger, Any, int], ops.Answer]]] = {
-    ops.MoveMember: _move,
-    ops.StoreMembers: _store_members,
-    ops.StoreScores: _store_scores,
+HANDLERS: Final[dict[type[Any], Callable[[Store, Any, int], ops.Answer]]] = {
+    ops.SMove: _smove,
+    ops.SCombineStore: _scombinestore,
+    ops.ZCombineStore: _zcombinestore,
 }
-"""Handlers by operation type: (ledger, operation, log index) -> answer."""
+"""Handlers by operation type: (store, operation, log index) -> answer."""
 
 
 # --- reading -------------------------------------------------------------------------------------
 
 
-def _combine_members(ledger: Ledger, query: ops.CombineMembers) -> ops.Answer:
+def _scombine(store: Store, query: ops.SCombine) -> ops.Answer:
     """Evaluate SUNION, SINTER or SDIFF."""
-    found = _sources(ledger, query.names, _SETS)
+    found = _sources(store, query.names, _SETS)
     if not isinstance(found, list):
         return found
-    members = _members(found, query.how)
-    return elements.refusal_to_return(members) or ops.Members(tuple(members))
+    members = _combined_members(found, query.operator)
+    return elements.reply_size_error(members) or ops.Members(tuple(members))
 
 
-def _combine_scores(ledger: Ledger, query: ops.CombineScores) -> ops.Answer:
+def _zcombine(store: Store, query: ops.ZCombine) -> ops.Answer:
     """Evaluate ZUNION, ZINTER or ZDIFF."""
-    found = _sources(ledger, query.names, _BOTH)
+    found = _sources(store, query.names, _SETS_AND_SORTED_SETS)
     if not isinstance(found, list):
         return found
-    scores = _scores(found, query.how, query.weighing)
-    if refused := elements.refusal_to_return(scores):
-        return refused
+    scores = _combined_scores(found, query.operator, query.aggregation)
+    if rejection := elements.reply_size_error(scores):
+        return rejection
     order = sorted([(score, member) for member, score in scores.items()])
     if query.with_scores:
-        return ops.Scored(tuple([(member, score) for score, member in order]))
+        return ops.ScoredMembers(tuple([(member, score) for score, member in order]))
     return ops.Values(tuple([member for _, member in order]))
 
 
-def _count_common(ledger: Ledger, query: ops.CountCommon) -> ops.Answer:
+def _intercard(store: Store, query: ops.InterCard) -> ops.Answer:
     """Evaluate SINTERCARD or ZINTERCARD."""
-    found = _sources(ledger, query.names, _SETS if query.kind == "set" else _BOTH)
+    found = _sources(store, query.names, _SETS if query.kind == "set" else _SETS_AND_SORTED_SETS)
     if not isinstance(found, list):
         return found
-    count = len(_members(found, "inter"))
-    return ops.Number(min(count, query.most) if query.most else count)
+    count = len(_combined_members(found, "inter"))
+    return ops.Number(min(count, query.limit) if query.limit else count)
 
 
-READERS: Final[dict[type[Any], Callable[[Ledger, Any], ops.Answer]]] = {
-    ops.CombineMembers: _combine_members,
-    ops.CombineScores: _combine_scores,
-    ops.CountCommon: _count_common,
+QUERY_HANDLERS: Final[dict[type[Any], Callable[[Store, Any], ops.Answer]]] = {
+    ops.SCombine: _scombine,
+    ops.ZCombine: _zcombine,
+    ops.InterCard: _intercard,
 }
-"""Handlers by query type: (ledger, query) -> answer."""
+"""Handlers by query type: (store, query) -> answer."""
 
 
 # --- set operations ------------------------------------------------------------------------------
 
 
 def _sources(
-    ledger: Ledger, names: Sequence[LockName], modes: Sequence[Mode]
-) -> list[Collection] | ops.WrongType | ops.Refused:
+    store: Store, names: Sequence[LockName], modes: Sequence[Mode]
+) -> list[Collection] | ops.WrongType | ops.Rejected:
     """Return the collections of the source keys, treating a missing key as an empty set."""
     found: list[Collection] = []
     for name in names:
-        lock = ledger.locks.get(name)
+        lock = store.locks.get(name)
         if lock is None or not lock.holds:
-            found.append(_NONE)
+            found.append(_EMPTY_SET)
             continue
-        collection = ledger.collections.get(name)
+        collection = store.collections.get(name)
         if collection is None or collection.mode not in modes:
             return WRONG_TYPE
         found.append(collection)
     if sum(map(len, found)) > limits.COMBINED_ELEMENTS_MAX:
-        return _TOO_MUCH
+        return _TOO_MANY_ELEMENTS
     return found
 
 
-_NONE: Final = Collection(Mode.SET)
+_EMPTY_SET: Final = Collection(Mode.SET)
 
 
-def _members(sources: list[Collection], how: ops.Combination) -> list[bytes]:
+def _combined_members(sources: list[Collection], operator: ops.SetOperator) -> list[bytes]:
     """Return the members of a union, intersection or difference, in source order."""
-    if how == "union":
+    if operator == "union":
         union: dict[bytes, None] = {}
         for source in sources:
             union.update(dict.fromkeys(source.elements))
         return list(union)
-    if how == "inter":
+    if operator == "inter":
         first, *others = sorted(sources, key=len)
         common = list(first.elements)
         for other in others:
@@ -180,20 +180,20 @@ def _shorter(one: dict[bytes, Any], other: dict[bytes, Any]) -> dict[bytes, Any]
     return one if len(one) < len(other) else other
 
 
-def _scores(
-    sources: list[Collection], how: ops.Combination, weighing: ops.Weighing
+def _combined_scores(
+    sources: list[Collection], operator: ops.SetOperator, aggregation: ops.Aggregation
 ) -> dict[bytes, float]:
     """Return the members of a union, intersection or difference, with their aggregated scores."""
-    if how == "diff":
-        known = _scores_of(sources[0], 1.0)
-        return {member: known[member] for member in _members(sources, how)}
-    weights = weighing.weights or (1.0,) * len(sources)
+    if operator == "diff":
+        known = _weighted_scores(sources[0], 1.0)
+        return {member: known[member] for member in _combined_members(sources, operator)}
+    weights = aggregation.weights or (1.0,) * len(sources)
     # Aggregate the smallest key first, as Redis does, because floating-point sums depend on the order.
     ordered = sorted(zip(sources, weights, strict=False), key=lambda each: len(each[0]))
-    totals = _scores_of(*ordered[0])
-    merge = _AGGREGATES[weighing.aggregate]
-    if how == "union":
-        return _union(totals, [_scores_of(*each) for each in ordered[1:]], merge)
+    totals = _weighted_scores(*ordered[0])
+    merge = _AGGREGATES[aggregation.aggregate]
+    if operator == "union":
+        return _union(totals, [_weighted_scores(*each) for each in ordered[1:]], merge)
     for source, weight in ordered[1:]:
         totals = _intersection(totals, source, weight, merge)
     return totals
@@ -232,22 +232,22 @@ def _intersection(
     return common
 
 
-def _scores_of(source: Collection, weight: float) -> dict[bytes, float]:
+def _weighted_scores(source: Collection, weight: float) -> dict[bytes, float]:
     """Return the weighted scores of a source. The members of a plain set have the score 1."""
     if source.mode is Mode.SET:
         return dict.fromkeys(source.elements, weight)
     if weight == 1.0:
-        return {member: score for score, member in source.order}
-    return {member: _number(weight * score) for score, member in source.order}
+        return {member: score for score, member in source.by_score}
+    return {member: _nan_to_zero(weight * score) for score, member in source.by_score}
 
 
-def _number(score: float) -> float:
+def _nan_to_zero(score: float) -> float:
     """Replace NaN, such as the sum of inf and -inf, with 0."""
     return score if score == score else 0.0
 
 
 _AGGREGATES: Final[dict[str, _Merge]] = {
-    "SUM": lambda one, other: _number(one + other),
+    "SUM": lambda one, other: _nan_to_zero(one + other),
     "MIN": min,
     "MAX": max,
 }

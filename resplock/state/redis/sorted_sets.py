@@ -13,55 +13,55 @@ from typing import Any, Final, TypeAlias
 
 from resplock import operations as ops
 from resplock.state.collections import Collection, ElementValues
-from resplock.state.ledger import Ledger
 from resplock.state.redis import elements
-from resplock.state.redis.strings import NO_ITEM, store_elements
+from resplock.state.redis.strings import NULL_ARRAY, store_elements
+from resplock.state.store import Store
 from resplock.types import LockName
 
-RangeQuery: TypeAlias = ops.GetByRank | ops.GetByScore | ops.GetByName
+RangeQuery: TypeAlias = ops.ZRange | ops.ZRangeByScore | ops.ZRangeByLex
 
-_NOT_A_NUMBER: Final = ops.Refused("resulting score is not a number (NaN)")
+_NOT_A_NUMBER: Final = ops.Rejected("resulting score is not a number (NaN)")
 
 
-def _add(ledger: Ledger, operation: ops.AddScores, index: int) -> ops.Answer:
+def _zadd(store: Store, operation: ops.ZAdd, index: int) -> ops.Answer:
     """Apply ZADD or ZINCRBY."""
     name = operation.name
-    found = elements.to_change(ledger, name, "zset", index)
-    if isinstance(found, ops.WrongType):
-        return found
-    new = {member for _, member in operation.pairs if member not in found.elements}
+    collection = elements.lookup_write(store, name, "zset", index)
+    if isinstance(collection, ops.WrongType):
+        return collection
+    new = {member for _, member in operation.pairs if member not in collection.elements}
     if operation.condition != "XX":
-        if refused := elements.refusal_to_grow(
-            found, len(new), sum([len(each) + 8 for each in new])
+        if rejection := elements.growth_error(
+            collection, len(new), sum([len(each) + 8 for each in new])
         ):
-            return refused
+            return rejection
     added = changed = 0
     score: float | None = None
-    for wanted, member in operation.pairs:
-        before = _score(found, member)
-        score = _new_score(operation, before, wanted)
+    for given, member in operation.pairs:
+        before = _score(collection, member)
+        score = _new_score(operation, before, given)
         if score is None:
             continue
         if math.isnan(score):
             return _NOT_A_NUMBER
         if score != before:
-            is_new = elements.put(ledger, name, found, member, score, index)
+            is_new = elements.put(store, name, collection, member, score, index)
             added += is_new
             changed += not is_new
     if added or changed:
-        elements.finish(ledger, name, found, index)
+        elements.finish_write(store, name, collection, index)
     if operation.increments:
         return ops.Score(score)
     return ops.Number(added + changed if operation.counts_changed else added)
 
 
-def _new_score(operation: ops.AddScores, before: float | None, wanted: float) -> float | None:
+def _new_score(operation: ops.ZAdd, before: float | None, given: float) -> float | None:
     """Return a member's new score, or None if NX, XX, GT or LT prevents the update."""
     if before is None:
-        return None if operation.condition == "XX" else wanted
+        return None if operation.condition == "XX" else given
     if operation.condition == "NX":
         return None
-    score = before + wanted if operation.increments else wanted
+    score = before + given if operation.increments else given
     if operation.comparison == "GT" and score <= before:
         return None
     if operation.comparison == "LT" and score >= before:
@@ -77,113 +77,119 @@ def _score(collection: Collection | None, member: bytes) -> float | None:
     return element.value
 
 
-def _remove_by_score(ledger: Ledger, operation: ops.RemoveByScore, index: int) -> ops.Answer:
+def _zremrangebyscore(store: Store, operation: ops.ZRemRangeByScore, index: int) -> ops.Answer:
     """Apply ZREMRANGEBYSCORE."""
-    found = elements.to_change(ledger, operation.name, "zset", index)
-    if isinstance(found, ops.WrongType):
-        return found
-    begin, end = _positions(found, operation.first, operation.last)
-    return ops.Number(len(elements.remove_ranked(ledger, operation.name, found, begin, end, index)))
+    collection = elements.lookup_write(store, operation.name, "zset", index)
+    if isinstance(collection, ops.WrongType):
+        return collection
+    start, end = _score_range(collection, operation.first, operation.last)
+    return ops.Number(
+        len(elements.remove_ranked(store, operation.name, collection, start, end, index))
+    )
 
 
-def _remove_by_rank(ledger: Ledger, operation: ops.RemoveByRank, index: int) -> ops.Answer:
+def _zremrangebyrank(store: Store, operation: ops.ZRemRangeByRank, index: int) -> ops.Answer:
     """Apply ZREMRANGEBYRANK."""
-    found = elements.to_change(ledger, operation.name, "zset", index)
-    if isinstance(found, ops.WrongType):
-        return found
-    begin, end = elements.positions(len(found), operation.first, operation.last)
-    return ops.Number(len(elements.remove_ranked(ledger, operation.name, found, begin, end, index)))
+    collection = elements.lookup_write(store, operation.name, "zset", index)
+    if isinstance(collection, ops.WrongType):
+        return collection
+    start, end = elements.index_range(len(collection), operation.first, operation.last)
+    return ops.Number(
+        len(elements.remove_ranked(store, operation.name, collection, start, end, index))
+    )
 
 
-def _remove_by_name(ledger: Ledger, operation: ops.RemoveByName, index: int) -> ops.Answer:
+def _zremrangebylex(store: Store, operation: ops.ZRemRangeByLex, index: int) -> ops.Answer:
     """Apply ZREMRANGEBYLEX."""
-    found = elements.to_change(ledger, operation.name, "zset", index)
-    if isinstance(found, ops.WrongType):
-        return found
-    begin, end = _named_positions(found, operation.first, operation.last)
-    return ops.Number(len(elements.remove_ranked(ledger, operation.name, found, begin, end, index)))
+    collection = elements.lookup_write(store, operation.name, "zset", index)
+    if isinstance(collection, ops.WrongType):
+        return collection
+    start, end = _lex_range(collection, operation.first, operation.last)
+    return ops.Number(
+        len(elements.remove_ranked(store, operation.name, collection, start, end, index))
+    )
 
 
-def _pop(ledger: Ledger, operation: ops.PopScores, index: int) -> ops.Answer:
+def _zpopmin_or_zpopmax(store: Store, operation: ops.ZPop, index: int) -> ops.Answer:
     """Apply ZPOPMIN or ZPOPMAX."""
     name = operation.name
-    found = elements.to_change(ledger, name, "zset", index)
-    if isinstance(found, ops.WrongType):
-        return found
-    pairs = popped(ledger, name, found, operation.count, operation.from_end, index)
+    collection = elements.lookup_write(store, name, "zset", index)
+    if isinstance(collection, ops.WrongType):
+        return collection
+    pairs = pop_members(store, name, collection, operation.count, operation.from_end, index)
     if pairs and operation.is_single:
         return ops.ScoredMember(*pairs[0])
-    return ops.Scored(pairs)
+    return ops.ScoredMembers(pairs)
 
 
-def popped(
-    ledger: Ledger, name: LockName, found: Collection, count: int, from_end: bool, index: int
+def pop_members(
+    store: Store, name: LockName, collection: Collection, count: int, from_end: bool, index: int
 ) -> tuple[tuple[bytes, float], ...]:
     """Pop up to `count` members from one end of a sorted set, and return them with their scores."""
-    begin = max(len(found) - count, 0) if from_end else 0
-    end = len(found) if from_end else min(count, len(found))
-    pairs = [(member, score) for score, member in found.order[begin:end]]
-    elements.remove_ranked(ledger, name, found, begin, end, index)
+    start = max(len(collection) - count, 0) if from_end else 0
+    end = len(collection) if from_end else min(count, len(collection))
+    pairs = [(member, score) for score, member in collection.by_score[start:end]]
+    elements.remove_ranked(store, name, collection, start, end, index)
     return tuple(pairs[::-1] if from_end else pairs)
 
 
-def _store_range(ledger: Ledger, operation: ops.StoreRange, index: int) -> ops.Answer:
+def _zrangestore(store: Store, operation: ops.ZRangeStore, index: int) -> ops.Answer:
     """Apply ZRANGESTORE."""
     target, source = operation.names
-    if not elements.may_go_through(ledger, (source,), index):
-        return elements.BUSY
-    found = elements.to_read(ledger, source, "zset")
-    if isinstance(found, ops.WrongType):
-        return found
+    if not elements.charge_full_scan(store, (source,), index):
+        return elements.KEY_BUDGET_EXHAUSTED
+    collection = elements.lookup_read(store, source, "zset")
+    if isinstance(collection, ops.WrongType):
+        return collection
     values: ElementValues = {}
-    if found is not None:
-        begin, end = _selected(found, operation.range)
-        values = {member: score for score, member in found.order[begin:end]}
-    return store_elements(ledger, target, "zset", values, index)
+    if collection is not None:
+        start, end = _selected_ranks(collection, operation.range)
+        values = {member: score for score, member in collection.by_score[start:end]}
+    return store_elements(store, target, "zset", values, index)
 
 
-HANDLERS: Final[dict[type[Any], Callable[[Ledger, Any, int], ops.Answer]]] = {
-    ops.AddScores: _add,
-    ops.RemoveByScore: _remove_by_score,
-    ops.RemoveByRank: _remove_by_rank,
-    ops.RemoveByName: _remove_by_name,
-    ops.PopScores: _pop,
-    ops.StoreRange: _store_range,
+HANDLERS: Final[dict[type[Any], Callable[[Store, Any, int], ops.Answer]]] = {
+    ops.ZAdd: _zadd,
+    ops.ZRemRangeByScore: _zremrangebyscore,
+    ops.ZRemRangeByRank: _zremrangebyrank,
+    ops.ZRemRangeByLex: _zremrangebylex,
+    ops.ZPop: _zpopmin_or_zpopmax,
+    ops.ZRangeStore: _zrangestore,
 }
-"""Handlers by operation type: (ledger, operation, log index) -> answer."""
+"""Handlers by operation type: (store, operation, log index) -> answer."""
 
 
 # --- reading -------------------------------------------------------------------------------------
 
 
-def _positions(collection: Collection, first: ops.Bound, last: ops.Bound) -> tuple[int, int]:
-    """Return the half-open range of ranks whose scores lie between two bounds."""
-    order = collection.order
-    find_first = bisect_right if first.is_open else bisect_left
-    find_last = bisect_left if last.is_open else bisect_right
-    begin = find_first(order, first.score, key=_by_score)
-    return begin, max(begin, find_last(order, last.score, key=_by_score))
-
-
-def _named_positions(
-    collection: Collection, first: ops.NameBound, last: ops.NameBound
+def _score_range(
+    collection: Collection, first: ops.ScoreBound, last: ops.ScoreBound
 ) -> tuple[int, int]:
+    """Return the half-open range of ranks whose scores lie between two bounds."""
+    order = collection.by_score
+    find_first = bisect_right if first.is_exclusive else bisect_left
+    find_last = bisect_left if last.is_exclusive else bisect_right
+    start = find_first(order, first.score, key=_by_score)
+    return start, max(start, find_last(order, last.score, key=_by_score))
+
+
+def _lex_range(collection: Collection, first: ops.LexBound, last: ops.LexBound) -> tuple[int, int]:
     """Return the half-open range of ranks between two lexicographic bounds. Assumes equal scores."""
-    order = collection.order
-    find_first = bisect_right if first.is_open else bisect_left
-    find_last = bisect_left if last.is_open else bisect_right
+    order = collection.by_score
+    find_first = bisect_right if first.is_exclusive else bisect_left
+    find_last = bisect_left if last.is_exclusive else bisect_right
     if first.member is None:
-        begin = len(order) if first.is_open else 0
+        start = len(order) if first.is_exclusive else 0
     else:
-        begin = find_first(order, first.member, key=_by_name)
+        start = find_first(order, first.member, key=_by_member)
     if last.member is None:
-        end = 0 if last.is_open else len(order)
+        end = 0 if last.is_exclusive else len(order)
     else:
-        end = find_last(order, last.member, key=_by_name)
-    return begin, max(begin, end)
+        end = find_last(order, last.member, key=_by_member)
+    return start, max(start, end)
 
 
-def _by_name(pair: tuple[float, bytes]) -> bytes:
+def _by_member(pair: tuple[float, bytes]) -> bytes:
     return pair[1]
 
 
@@ -191,101 +197,101 @@ def _by_score(pair: tuple[float, bytes]) -> float:
     return pair[0]
 
 
-def _get_scores(ledger: Ledger, query: ops.GetScores) -> ops.Answer:
+def _zscore(store: Store, query: ops.ZScore) -> ops.Answer:
     """Evaluate ZSCORE or ZMSCORE."""
-    found = elements.to_read(ledger, query.name, "zset")
-    if isinstance(found, ops.WrongType):
-        return found
-    scores = tuple([_score(found, member) for member in query.members])
-    return ops.Scores(scores) if query.many else ops.Score(scores[0])
+    collection = elements.lookup_read(store, query.name, "zset")
+    if isinstance(collection, ops.WrongType):
+        return collection
+    scores = tuple([_score(collection, member) for member in query.members])
+    return ops.Scores(scores) if query.returns_array else ops.Score(scores[0])
 
 
-def _get_rank(ledger: Ledger, query: ops.GetRank) -> ops.Answer:
+def _zrank(store: Store, query: ops.ZRank) -> ops.Answer:
     """Evaluate ZRANK or ZREVRANK."""
-    found = elements.to_read(ledger, query.name, "zset")
-    if isinstance(found, ops.WrongType):
-        return found
-    score = _score(found, query.member)
-    if found is None or score is None:
+    collection = elements.lookup_read(store, query.name, "zset")
+    if isinstance(collection, ops.WrongType):
+        return collection
+    score = _score(collection, query.member)
+    if collection is None or score is None:
         return ops.Bulk(None)
-    rank = bisect_left(found.order, (score, query.member))
-    return ops.Number(len(found) - 1 - rank if query.from_end else rank)
+    rank = bisect_left(collection.by_score, (score, query.member))
+    return ops.Number(len(collection) - 1 - rank if query.from_end else rank)
 
 
-def _get_ranked_score(ledger: Ledger, query: ops.GetRankedScore) -> ops.Answer:
+def _zrank_withscore(store: Store, query: ops.ZRankWithScore) -> ops.Answer:
     """Evaluate ZRANK or ZREVRANK with WITHSCORE."""
-    rank = _get_rank(ledger, ops.GetRank(query.name, query.member, query.from_end))
+    rank = _zrank(store, ops.ZRank(query.name, query.member, query.from_end))
     if isinstance(rank, ops.Number):
-        score = _score(ledger.collections.get(query.name), query.member)
+        score = _score(store.collections.get(query.name), query.member)
         assert score is not None, "ranked member has no score"
-        return ops.RankedScore(rank.value, score)
-    return NO_ITEM if isinstance(rank, ops.Bulk) else rank
+        return ops.RankAndScore(rank.value, score)
+    return NULL_ARRAY if isinstance(rank, ops.Bulk) else rank
 
 
-def _count_names(ledger: Ledger, query: ops.CountNames) -> ops.Answer:
+def _zlexcount(store: Store, query: ops.ZLexCount) -> ops.Answer:
     """Evaluate ZLEXCOUNT."""
-    found = elements.to_read(ledger, query.name, "zset")
-    if found is None or isinstance(found, ops.WrongType):
-        return ops.Number(0) if found is None else found
-    begin, end = _named_positions(found, query.first, query.last)
-    return ops.Number(end - begin)
+    collection = elements.lookup_read(store, query.name, "zset")
+    if collection is None or isinstance(collection, ops.WrongType):
+        return ops.Number(0) if collection is None else collection
+    start, end = _lex_range(collection, query.first, query.last)
+    return ops.Number(end - start)
 
 
-def _count(ledger: Ledger, query: ops.CountScores) -> ops.Answer:
+def _zcount(store: Store, query: ops.ZCount) -> ops.Answer:
     """Evaluate ZCOUNT."""
-    found = elements.to_read(ledger, query.name, "zset")
-    if found is None or isinstance(found, ops.WrongType):
-        return ops.Number(0) if found is None else found
-    begin, end = _positions(found, query.first, query.last)
-    return ops.Number(end - begin)
+    collection = elements.lookup_read(store, query.name, "zset")
+    if collection is None or isinstance(collection, ops.WrongType):
+        return ops.Number(0) if collection is None else collection
+    start, end = _score_range(collection, query.first, query.last)
+    return ops.Number(end - start)
 
 
-def _get_range(ledger: Ledger, query: RangeQuery) -> ops.Answer:
+def _zrange(store: Store, query: RangeQuery) -> ops.Answer:
     """Evaluate ZRANGE, ZREVRANGE, ZRANGEBYSCORE, ZREVRANGEBYSCORE, ZRANGEBYLEX or ZREVRANGEBYLEX."""
-    found = elements.to_read(ledger, query.name, "zset")
-    if isinstance(found, ops.WrongType):
-        return found
+    collection = elements.lookup_read(store, query.name, "zset")
+    if isinstance(collection, ops.WrongType):
+        return collection
     order: list[tuple[float, bytes]] = []
-    if found is not None:
-        begin, end = _selected(found, query)
-        order = found.order[begin:end]
+    if collection is not None:
+        start, end = _selected_ranks(collection, query)
+        order = collection.by_score[start:end]
     if query.is_reversed:
         order.reverse()
-    if not isinstance(query, ops.GetByName) and query.with_scores:
-        return ops.Scored(tuple([(member, score) for score, member in order]))
+    if not isinstance(query, ops.ZRangeByLex) and query.with_scores:
+        return ops.ScoredMembers(tuple([(member, score) for score, member in order]))
     return ops.Values(tuple([member for _, member in order]))
 
 
-def _selected(collection: Collection, query: RangeQuery) -> tuple[int, int]:
+def _selected_ranks(collection: Collection, query: RangeQuery) -> tuple[int, int]:
     """Return the half-open range of ranks that a query selects."""
-    if isinstance(query, ops.GetByRank):
+    if isinstance(query, ops.ZRange):
         size = len(collection)
-        begin, end = elements.positions(size, query.first, query.last)
-        return (size - end, size - begin) if query.is_reversed else (begin, end)
+        start, end = elements.index_range(size, query.first, query.last)
+        return (size - end, size - start) if query.is_reversed else (start, end)
     if query.offset < 0:
         return 0, 0
-    if isinstance(query, ops.GetByName):
-        begin, end = _named_positions(collection, query.first, query.last)
+    if isinstance(query, ops.ZRangeByLex):
+        start, end = _lex_range(collection, query.first, query.last)
     else:
-        begin, end = _positions(collection, query.first, query.last)
-    count = end - begin if query.count < 0 else query.count
+        start, end = _score_range(collection, query.first, query.last)
+    count = end - start if query.count < 0 else query.count
     if query.is_reversed:
         end -= query.offset
-        begin = max(begin, end - count)
+        start = max(start, end - count)
     else:
-        begin += query.offset
-        end = min(end, begin + count)
-    return begin, max(begin, end)
+        start += query.offset
+        end = min(end, start + count)
+    return start, max(start, end)
 
 
-READERS: Final[dict[type[Any], Callable[[Ledger, Any], ops.Answer]]] = {
-    ops.GetScores: _get_scores,
-    ops.GetRank: _get_rank,
-    ops.CountScores: _count,
-    ops.GetRankedScore: _get_ranked_score,
-    ops.CountNames: _count_names,
-    ops.GetByRank: _get_range,
-    ops.GetByScore: _get_range,
-    ops.GetByName: _get_range,
+QUERY_HANDLERS: Final[dict[type[Any], Callable[[Store, Any], ops.Answer]]] = {
+    ops.ZScore: _zscore,
+    ops.ZRank: _zrank,
+    ops.ZCount: _zcount,
+    ops.ZRankWithScore: _zrank_withscore,
+    ops.ZLexCount: _zlexcount,
+    ops.ZRange: _zrange,
+    ops.ZRangeByScore: _zrange,
+    ops.ZRangeByLex: _zrange,
 }
-"""Handlers by query type: (ledger, query) -> answer."""
+"""Handlers by query type: (store, query) -> answer."""

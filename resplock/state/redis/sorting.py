@@ -11,116 +11,116 @@ from collections.abc import Callable, Sequence
 from typing import Any, Final
 
 from resplock.errors import CommandError
-from resplock.limits import SORT_LOOKED_AT_MAX
-from resplock.operations import Answer, GetSorted, Refused, SortElements, Values, WrongType
-from resplock.redis.sorted_sets import decimal_score_of
-from resplock.redis.sorting import ELEMENT, pattern_in
+from resplock.limits import SORT_LOOKUPS_MAX
+from resplock.operations import Answer, Rejected, Sort, SortRo, Values, WrongType
+from resplock.redis.sorted_sets import parse_decimal_score
+from resplock.redis.sorting import SELF_PATTERN, parse_pattern
 from resplock.state import releases
 from resplock.state.collections import Collection
-from resplock.state.ledger import Ledger
 from resplock.state.records import Mode
 from resplock.state.redis import elements
 from resplock.state.redis.strings import ELEMENTS_PER_KEY, WRONG_TYPE, store_items
+from resplock.state.store import Store
 from resplock.types import LockName
 
-_NOT_NUMBERS: Final = Refused("One or more scores can't be converted into double")
-_TOO_MANY: Final = Refused(f"BY and GET look at more than {SORT_LOOKED_AT_MAX} keys")
-LIMITS: Final[tuple[Refused, ...]] = (_TOO_MANY,)
+_NOT_NUMBERS: Final = Rejected("One or more scores can't be converted into double")
+_TOO_MANY_LOOKUPS: Final = Rejected(f"BY and GET look at more than {SORT_LOOKUPS_MAX} keys")
+LIMIT_ERRORS: Final[tuple[Rejected, ...]] = (_TOO_MANY_LOOKUPS,)
 """Errors for limits that Redis does not have."""
 _SORTABLE: Final = (Mode.LIST, Mode.SET, Mode.SORTED_SET)
 
 
-def _sort(ledger: Ledger, operation: SortElements, index: int) -> Answer:
+def _sort(store: Store, operation: Sort, index: int) -> Answer:
     """Apply SORT, with or without STORE."""
     query, target = operation.query, operation.target
-    if not may_sort(ledger, query, index):
-        return elements.BUSY
-    found = _found(ledger, query)
+    if not charge_sort(store, query, index):
+        return elements.KEY_BUDGET_EXHAUSTED
+    found = _sort_result(store, query)
     if not isinstance(found, list):
         return found
     if target is None:
-        return _values(found)
-    return store_items(ledger, target, [value or b"" for value in found], index)
+        return _values_reply(found)
+    return store_items(store, target, [value or b"" for value in found], index)
 
 
-def may_sort(ledger: Ledger, query: GetSorted, index: int) -> bool:
+def charge_sort(store: Store, query: SortRo, index: int) -> bool:
     """Charge the log entry's key budget for a SORT. Return False if the budget is exhausted."""
-    releases.settle(ledger, query.name, index)
-    if ledger.keys_left <= 0:
+    releases.expire_overdue(store, query.name, index)
+    if store.keys_left <= 0:
         return False
-    ledger.keys_left -= worth(ledger, query)
+    store.keys_left -= sort_cost(store, query)
     return True
 
 
-def worth(ledger: Ledger, query: GetSorted) -> int:
+def sort_cost(store: Store, query: SortRo) -> int:
     """Return the cost of a SORT, in units of the key budget (`keys_left`)."""
-    looked_at = _looked_at(ledger, query) // ELEMENTS_PER_KEY
-    return elements.keys_worth(ledger, (query.name,)) + looked_at
+    lookups = _lookup_count(store, query) // ELEMENTS_PER_KEY
+    return elements.full_scan_cost(store, (query.name,)) + lookups
 
 
-HANDLERS: Final[dict[type[Any], Callable[[Ledger, Any, int], Answer]]] = {SortElements: _sort}
-"""Handlers by operation type: (ledger, operation, log index) -> answer."""
+HANDLERS: Final[dict[type[Any], Callable[[Store, Any, int], Answer]]] = {Sort: _sort}
+"""Handlers by operation type: (store, operation, log index) -> answer."""
 
 
 # --- reading -------------------------------------------------------------------------------------
 
 
-def _get_sorted(ledger: Ledger, query: GetSorted) -> Answer:
+def _sort_ro(store: Store, query: SortRo) -> Answer:
     """Evaluate SORT_RO."""
-    found = _found(ledger, query)
-    return _values(found) if isinstance(found, list) else found
+    found = _sort_result(store, query)
+    return _values_reply(found) if isinstance(found, list) else found
 
 
-def _values(values: list[bytes | None]) -> Values | Refused:
-    return elements.refusal_to_return(filter(None, values)) or Values(tuple(values))
+def _values_reply(values: list[bytes | None]) -> Values | Rejected:
+    return elements.reply_size_error(filter(None, values)) or Values(tuple(values))
 
 
-READERS: Final[dict[type[Any], Callable[[Ledger, Any], Answer]]] = {GetSorted: _get_sorted}
-"""Handlers by query type: (ledger, query) -> answer."""
+QUERY_HANDLERS: Final[dict[type[Any], Callable[[Store, Any], Answer]]] = {SortRo: _sort_ro}
+"""Handlers by query type: (store, query) -> answer."""
 
 
-def _looked_at(ledger: Ledger, query: GetSorted) -> int:
+def _lookup_count(store: Store, query: SortRo) -> int:
     """Return the number of lookups for BY and GET. A hash field counts double: it takes twice as long."""
-    found = ledger.collections.get(query.name)
+    found = store.collections.get(query.name)
     size = len(found) if found is not None else 0
-    begin, end = _part(query, size)
+    start, end = _limit_range(query, size)
     by_pattern = query.by_pattern or b""
-    looked_at = size * _worth(by_pattern) if b"*" in by_pattern else 0
-    return looked_at + (end - begin) * sum(map(_worth, query.get_patterns))
+    lookups = size * _lookup_cost(by_pattern) if b"*" in by_pattern else 0
+    return lookups + (end - start) * sum(map(_lookup_cost, query.get_patterns))
 
 
-def _worth(pattern: bytes) -> int:
+def _lookup_cost(pattern: bytes) -> int:
     return 2 if b"->" in pattern else 1
 
 
-def _part(query: GetSorted, size: int) -> tuple[int, int]:
+def _limit_range(query: SortRo, size: int) -> tuple[int, int]:
     """Return the half-open range of positions that LIMIT selects."""
-    begin = min(max(query.offset, 0), size)
-    return begin, size if query.count < 0 else min(begin + query.count, size)
+    start = min(max(query.offset, 0), size)
+    return start, size if query.count < 0 else min(start + query.count, size)
 
 
-def _found(ledger: Ledger, query: GetSorted) -> list[bytes | None] | WrongType | Refused:
+def _sort_result(store: Store, query: SortRo) -> list[bytes | None] | WrongType | Rejected:
     """Return the result of a SORT."""
-    lock = ledger.locks.get(query.name)
+    lock = store.locks.get(query.name)
     if lock is None or not lock.holds:
         return []
-    collection = ledger.collections.get(query.name)
+    collection = store.collections.get(query.name)
     if collection is None or lock.mode not in _SORTABLE:
         return WRONG_TYPE
-    if _looked_at(ledger, query) > SORT_LOOKED_AT_MAX:
-        return _TOO_MANY
-    ordered = _ordered(ledger, query, collection)
-    if isinstance(ordered, Refused):
+    if _lookup_count(store, query) > SORT_LOOKUPS_MAX:
+        return _TOO_MANY_LOOKUPS
+    ordered = _sorted_elements(store, query, collection)
+    if isinstance(ordered, Rejected):
         return ordered
-    begin, end = _part(query, len(ordered))
+    start, end = _limit_range(query, len(ordered))
     if not query.get_patterns:
-        return [*ordered[begin:end]]
-    db, chosen = query.name[:1], ordered[begin:end]
-    columns = [_values_of(ledger, db, pattern, chosen) for pattern in query.get_patterns]
+        return [*ordered[start:end]]
+    db, chosen = query.name[:1], ordered[start:end]
+    columns = [_lookup_pattern(store, db, pattern, chosen) for pattern in query.get_patterns]
     return [value for row in zip(*columns, strict=True) for value in row]
 
 
-def _ordered(ledger: Ledger, query: GetSorted, collection: Collection) -> list[bytes] | Refused:
+def _sorted_elements(store: Store, query: SortRo, collection: Collection) -> list[bytes] | Rejected:
     """Return all elements in the requested order."""
     members, by_pattern = _members(collection), query.by_pattern
     values: Sequence[bytes | None] = members
@@ -129,14 +129,16 @@ def _ordered(ledger: Ledger, query: GetSorted, collection: Collection) -> list[b
             if collection.mode is Mode.SET:  # a set has no inherent order
                 members.sort()
             return members[::-1] if query.is_reversed else members
-        values = _values_of(ledger, query.name[:1], by_pattern, members)
+        values = _lookup_pattern(store, query.name[:1], by_pattern, members)
     keys: list[Any]
-    if query.as_text:  # missing values sort first
+    if query.is_alpha:  # missing values sort first
         keys = [b"" if value is None else b"=" + value for value in values]
         order = sorted(range(len(keys)), key=keys.__getitem__, reverse=query.is_reversed)
         return [members[at] for at in order]
     try:
-        keys = [float(each) if each and each.isdigit() else _number(each) for each in values]
+        keys = [
+            float(each) if each and each.isdigit() else _parse_sort_key(each) for each in values
+        ]
     except CommandError:
         return _NOT_NUMBERS
     return [
@@ -148,31 +150,31 @@ def _members(collection: Collection) -> list[bytes]:
     if collection.mode is Mode.LIST:
         return collection.items.copy()
     if collection.mode is Mode.SORTED_SET:
-        return [member for _, member in collection.order]
+        return [member for _, member in collection.by_score]
     return list(collection.elements)
 
 
-def _number(value: bytes | None) -> float:
+def _parse_sort_key(value: bytes | None) -> float:
     """Parse a sort key as C's strtod does. A missing or empty value is 0. Raises CommandError."""
     if not value:
         return 0.0
-    number = decimal_score_of(value.lstrip())
+    number = parse_decimal_score(value.lstrip())
     if math.isinf(number) and b"n" not in value.lower():
         raise CommandError("out of range")
     return number
 
 
-def _values_of(
-    ledger: Ledger, db: bytes, words: bytes, members: Sequence[bytes]
+def _lookup_pattern(
+    store: Store, db: bytes, raw_pattern: bytes, members: Sequence[bytes]
 ) -> Sequence[bytes | None]:
     """Look up a BY or GET pattern for each element. Return the string or hash field values."""
-    if words == ELEMENT:
+    if raw_pattern == SELF_PATTERN:
         return members
-    pattern = pattern_in(words)
+    pattern = parse_pattern(raw_pattern)
     if pattern is None:
         return [None] * len(members)
-    before, after, now_ms = db + pattern.before, pattern.after, ledger.clock_ms
-    locks = [ledger.locks.get(LockName(before + member + after)) for member in members]
+    before, after, now_ms = db + pattern.before, pattern.after, store.clock_ms
+    locks = [store.locks.get(LockName(before + member + after)) for member in members]
     alive = [lock if lock and not 0 < lock.next_deadline_ms <= now_ms else None for lock in locks]
     if not pattern.field:
         return [
@@ -180,15 +182,15 @@ def _values_of(
             for lock in alive
         ]
     return [
-        _field(ledger, LockName(before + member + after), pattern.field)
+        _field(store, LockName(before + member + after), pattern.field)
         if lock and lock.mode is Mode.HASH
         else None
         for lock, member in zip(alive, members, strict=True)
     ]
 
 
-def _field(ledger: Ledger, name: LockName, field: bytes) -> bytes | None:
-    collection = ledger.collections.get(name)
+def _field(store: Store, name: LockName, field: bytes) -> bytes | None:
+    collection = store.collections.get(name)
     assert collection is not None, "hash is missing its collection"
     found = collection.elements.get(field)
     return found.value if found is not None and isinstance(found.value, bytes) else None

@@ -34,201 +34,205 @@ from resplock import limits
 from resplock import operations as ops
 from resplock.errors import CommandError
 from resplock.state import queries, releases, undo
-from resplock.state.ledger import Ledger
 from resplock.state.redis import data_types, elements, sorting
+from resplock.state.store import Store
 from resplock.types import LockName
 
 if TYPE_CHECKING:
     from resplock.state.table import LockTable
 
-Do: TypeAlias = Callable[[ops.Operation, int], ops.Answer]
+ApplyStep: TypeAlias = Callable[[ops.Operation, int], ops.Answer]
 """Applies one step of a transaction: (step, log index) -> answer."""
 
-_ABORTED: Final = ops.Executed(None)
+_ABORTED: Final = ops.ExecResult(None)
 _BUSY: Final = ops.Busy("transactions, scripts, long values or many keys take too much at once")
-_TOO_LONG: Final = ops.Refused(
+_REPLY_LIMIT_ERROR: Final = ops.Rejected(
     f"not run: the replies of this transaction are longer than {limits.TRANSACTION_REPLY_BYTES_MAX} "
     "bytes"
 )
-_TOO_MUCH: Final = ops.Refused(
+_STEP_LIMIT_ERROR: Final = ops.Rejected(
     f"not run: this transaction takes more than {limits.TRANSACTION_STEPS_PER_ENTRY} steps"
 )
 _TOO_LONG_REPLIES: Final = f"its replies are longer than {limits.TRANSACTION_REPLY_BYTES_MAX} bytes"
 _TOO_MANY_STEPS: Final = f"it takes more than {limits.TRANSACTION_STEPS_MAX} steps"
-_OF_LIBRARIES: Final = (
-    ops.LoadLibrary,
-    ops.DeleteLibrary,
-    ops.FlushLibraries,
-    ops.RestoreLibraries,
+_LIBRARY_WRITES: Final = (
+    ops.FunctionLoad,
+    ops.FunctionDelete,
+    ops.FunctionFlush,
+    ops.FunctionRestore,
 )
 """Operations that modify the function libraries in place."""
-_PAGES: Final = (ops.ListLocks, ops.ListKeys, ops.ScanKeys)
+_LISTING_QUERIES: Final = (ops.ListLocks, ops.Keys, ops.Scan)
 """Queries that list many keys."""
-_SLOW: Final = (
+_SLOW_QUERIES: Final = (
     ops.RandomKey,
-    ops.CompareStrings,
-    ops.DumpString,
-    ops.DumpLibraries,
-    ops.ListLibraries,
+    ops.Lcs,
+    ops.Dump,
+    ops.FunctionDump,
+    ops.FunctionList,
 )
-"""Queries that may be as slow as those in `_PAGES`."""
+"""Queries that may be as slow as those in `_LISTING_QUERIES`."""
 _PAGE_BYTES: Final = max(limits.LIST_BYTES_MAX, limits.VALUES_BYTES_MAX)
 _SHORT_BYTES: Final = 2 * limits.KEY_BYTES_MAX
-_NEWER_BYTES: Final = 6
+_NEWER_LOCK_FIELDS_BYTES: Final = 6
 """The bytes that the fields from `holds` on add to an encoded LockInfo, including two header bytes."""
-_NEWER_HOLD_BYTES: Final = 4
+_NEWER_HOLD_FIELDS_BYTES: Final = 4
 """The bytes that the fields from `number` on add to an encoded HoldInfo."""
 _encode = msgspec.msgpack.Encoder().encode
 
 
-def watch(ledger: Ledger, operation: ops.Watch, index: int) -> ops.Watched:
+def watch(store: Store, operation: ops.Watch, index: int) -> ops.Watched:
     """Apply WATCH: start tracking these keys, and return their change numbers."""
-    return ops.Watched(tuple([number_of_change(ledger, name, index) for name in operation.names]))
+    return ops.Watched(tuple([watch_key(store, name, index) for name in operation.names]))
 
 
-def number_of_change(ledger: Ledger, name: LockName, index: int) -> int:
-    releases.settle(ledger, name, index)
-    watched = ledger.watched
+def watch_key(store: Store, name: LockName, index: int) -> int:
+    releases.expire_overdue(store, name, index)
+    watched = store.watched
     if name in watched:
         watched.move_to_end(name)
         return watched[name]
-    ledger.changes += 1
-    watched[name] = ledger.changes
+    store.last_change_number += 1
+    watched[name] = store.last_change_number
     if len(watched) > limits.WATCHED_MAX:
         watched.popitem(last=False)
-    return ledger.changes
+    return store.last_change_number
 
 
 def execute(
-    ledger: Ledger, operation: ops.Execute, index: int, do: Do
-) -> ops.Executed | ops.Busy | ops.Refused:
+    store: Store, operation: ops.Exec, index: int, apply_step: ApplyStep
+) -> ops.ExecResult | ops.Busy | ops.Rejected:
     """Apply EXEC: run all steps, unless a watched key has changed."""
-    if ledger.transaction_steps_left <= 0 or ledger.keys_left <= 0 or ledger.script_steps_left <= 0:
+    if store.transaction_steps_left <= 0 or store.keys_left <= 0 or store.script_steps_left <= 0:
         return _BUSY
-    if ledger.answer_bytes_left <= 0:
+    if store.reply_bytes_left <= 0:
         return _BUSY
-    ledger.transaction_steps_left -= len(operation.watched)
-    if not all(is_unchanged(ledger, *each, index) for each in operation.watched):
+    store.transaction_steps_left -= len(operation.watched)
+    if not all(is_unchanged(store, *each, index) for each in operation.watched):
         return _ABORTED
-    savepoint = ledger.savepoint()
+    savepoint = store.savepoint()
     if savepoint is not None:
-        outcome = _carried_out(ledger, operation.steps, index, do)
-        if isinstance(outcome, ops.Refused):
-            undo.roll_back(ledger, savepoint)
-        undo.end(ledger, savepoint)
+        outcome = _run_steps(store, operation.steps, index, apply_step)
+        if isinstance(outcome, ops.Rejected):
+            undo.roll_back(store, savepoint)
+        undo.release_savepoint(store, savepoint)
         return outcome
     results: list[ops.Answer] = []
-    room, steps_left = limits.TRANSACTION_REPLY_BYTES_MAX, limits.TRANSACTION_STEPS_PER_ENTRY
+    bytes_left, steps_left = limits.TRANSACTION_REPLY_BYTES_MAX, limits.TRANSACTION_STEPS_PER_ENTRY
     for step in operation.steps:
-        if room <= 0 or steps_left <= 0:
-            results.append(_TOO_LONG if room <= 0 else _TOO_MUCH)
+        if bytes_left <= 0 or steps_left <= 0:
+            results.append(_REPLY_LIMIT_ERROR if bytes_left <= 0 else _STEP_LIMIT_ERROR)
             continue
-        steps = steps_of(ledger, step)
+        steps = step_cost(store, step)
         steps_left -= steps
-        ledger.transaction_steps_left -= steps
-        result = do(step, index)
-        room -= _size(step, result)
+        store.transaction_steps_left -= steps
+        result = apply_step(step, index)
+        bytes_left -= _reply_size(step, result)
         results.append(result)
-    ledger.answer_bytes_left -= limits.TRANSACTION_REPLY_BYTES_MAX - room
-    return ops.Executed(tuple(results))
+    store.reply_bytes_left -= limits.TRANSACTION_REPLY_BYTES_MAX - bytes_left
+    return ops.ExecResult(tuple(results))
 
 
-def _carried_out(
-    ledger: Ledger, steps: Sequence[ops.Operation], index: int, do: Do
-) -> ops.Executed | ops.Refused:
+def _run_steps(
+    store: Store, steps: Sequence[ops.Operation], index: int, apply_step: ApplyStep
+) -> ops.ExecResult | ops.Rejected:
     """Run the steps of a transaction. Return EXECABORT if it hits a limit; the caller then rolls back.
 
     The transaction gets fresh budgets, so its success does not depend on other commands in the log entry.
     """
-    keys_left, script_steps_left = ledger.keys_left, ledger.script_steps_left
-    answer_bytes_left = ledger.answer_bytes_left
-    ledger.keys_left = limits.KEYS_PER_ENTRY
-    room, steps_left = limits.TRANSACTION_REPLY_BYTES_MAX, limits.TRANSACTION_STEPS_MAX
+    keys_left, script_steps_left = store.keys_left, store.script_steps_left
+    answer_bytes_left = store.reply_bytes_left
+    store.keys_left = limits.KEYS_PER_ENTRY
+    bytes_left, steps_left = limits.TRANSACTION_REPLY_BYTES_MAX, limits.TRANSACTION_STEPS_MAX
     results: list[ops.Answer] = []
-    why_not = ""
+    error = ""
     for step in steps:
-        if room <= 0 or steps_left <= 0:
-            why_not = _TOO_LONG_REPLIES if room <= 0 else _TOO_MANY_STEPS
+        if bytes_left <= 0 or steps_left <= 0:
+            error = _TOO_LONG_REPLIES if bytes_left <= 0 else _TOO_MANY_STEPS
             break
-        if type(step) in _OF_LIBRARIES:
-            ledger.libraries = ledger.libraries.copy()
-        steps_left -= steps_of(ledger, step)
-        ledger.answer_bytes_left = room
-        ledger.script_steps_left = most = (
-            max(steps_left, 1) * limits.TRANSACTION_STEP_IN_SCRIPT_STEPS
+        if type(step) in _LIBRARY_WRITES:
+            store.libraries = store.libraries.copy()
+        steps_left -= step_cost(store, step)
+        store.reply_bytes_left = bytes_left
+        store.script_steps_left = budget = (
+            max(steps_left, 1) * limits.SCRIPT_STEPS_PER_TRANSACTION_STEP
         )
-        ledger.change_steps = 0
-        result = do(step, index)
-        work = ledger.change_steps + most - ledger.script_steps_left
-        steps_left -= work // limits.TRANSACTION_STEP_IN_SCRIPT_STEPS
+        store.uncharged_steps = 0
+        result = apply_step(step, index)
+        work = store.uncharged_steps + budget - store.script_steps_left
+        steps_left -= work // limits.SCRIPT_STEPS_PER_TRANSACTION_STEP
         if type(result) is ops.Busy:
-            why_not = result.what
+            error = result.reason
             break
-        room -= _size(step, result)
+        bytes_left -= _reply_size(step, result)
         results.append(result)
     steps_taken = limits.TRANSACTION_STEPS_MAX - steps_left
-    ledger.transaction_steps_left -= steps_taken
-    ledger.keys_left += keys_left - limits.KEYS_PER_ENTRY
-    ledger.script_steps_left = script_steps_left
-    ledger.answer_bytes_left = answer_bytes_left - limits.TRANSACTION_REPLY_BYTES_MAX + room
-    if why_not:
-        return ops.Refused(f"Transaction discarded because of: {why_not}", "EXECABORT")
-    return ops.Executed(tuple(results))
+    store.transaction_steps_left -= steps_taken
+    store.keys_left += keys_left - limits.KEYS_PER_ENTRY
+    store.script_steps_left = script_steps_left
+    store.reply_bytes_left = answer_bytes_left - limits.TRANSACTION_REPLY_BYTES_MAX + bytes_left
+    if error:
+        return ops.Rejected(f"Transaction discarded because of: {error}", "EXECABORT")
+    return ops.ExecResult(tuple(results))
 
 
-def is_unchanged(ledger: Ledger, name: LockName, number: int, index: int) -> bool:
-    releases.settle(ledger, name, index)
-    return ledger.watched.get(name) == number
+def is_unchanged(store: Store, name: LockName, number: int, index: int) -> bool:
+    releases.expire_overdue(store, name, index)
+    return store.watched.get(name) == number
 
 
-def steps_of(ledger: Ledger, step: ops.Operation | ops.Query) -> int:
+def step_cost(store: Store, step: ops.Operation | ops.Query) -> int:
     """Estimate the cost of an operation or query: about one step per key."""
     if isinstance(step, ops.KeepAlive):
-        return 1 + ledger.owners.count(step.owner)
-    what = step.query if isinstance(step, ops.Look) else step
-    if isinstance(what, (*_PAGES, *_SLOW)):
+        return 1 + store.owners.count(step.owner)
+    command = step.query if isinstance(step, ops.LoggedQuery) else step
+    if isinstance(command, (*_LISTING_QUERIES, *_SLOW_QUERIES)):
         return limits.TRANSACTION_PAGE_STEPS
-    names = getattr(what, "names", ())
-    if isinstance(what, ops.SetQuery | ops.SetOperation):
-        return elements.keys_worth(ledger, names) or 1
-    if isinstance(what, ops.SortElements | ops.GetSorted):
-        return sorting.worth(ledger, what.query if isinstance(what, ops.SortElements) else what)
+    names = getattr(command, "names", ())
+    if isinstance(command, ops.SetQuery | ops.SetOperation):
+        return elements.full_scan_cost(store, names) or 1
+    if isinstance(command, ops.Sort | ops.SortRo):
+        return sorting.sort_cost(store, command.query if isinstance(command, ops.Sort) else command)
     return len(names) or 1
 
 
-def _size(step: ops.Operation, result: ops.Answer) -> int:
+def _reply_size(step: ops.Operation, result: ops.Answer) -> int:
     """Return the approximate size of a reply, or an upper bound if the reply may differ between replicas."""
-    query = step.query if isinstance(step, ops.Look) else None
-    if isinstance(query, _PAGES):
+    query = step.query if isinstance(step, ops.LoggedQuery) else None
+    if isinstance(query, _LISTING_QUERIES):
         return _PAGE_BYTES
     if isinstance(query, ops.GetStats | ops.RandomKey):
         return _SHORT_BYTES
     if type(result) is ops.LockInfo:  # every release must compute the same size
         counted = replace(result, holds=0, user=None, client_name=None, address=None)
-        return len(_encode(counted)) - _NEWER_BYTES - len(result.holders) * _NEWER_HOLD_BYTES
+        return (
+            len(_encode(counted))
+            - _NEWER_LOCK_FIELDS_BYTES
+            - len(result.holders) * _NEWER_HOLD_FIELDS_BYTES
+        )
     return len(_encode(result))
 
 
-def look_alone(table: LockTable, operation: ops.Look, index: int) -> ops.Answer:
+def evaluate_logged_query(table: LockTable, operation: ops.LoggedQuery, index: int) -> ops.Answer:
     """Evaluate a logged query outside a transaction, and charge it to the log entry's transaction budgets.
 
     The first OWNER_BYTES_MAX bytes of the answer are free, because any operation may return that much.
     """
-    if table.transaction_steps_left <= 0 or table.answer_bytes_left <= 0:
+    if table.transaction_steps_left <= 0 or table.reply_bytes_left <= 0:
         return _BUSY
-    table.transaction_steps_left -= steps_of(table, operation)
-    answer = look(table, operation.query, index)
-    table.answer_bytes_left -= max(0, _size(operation, answer) - limits.OWNER_BYTES_MAX)
+    table.transaction_steps_left -= step_cost(table, operation)
+    answer = evaluate_in_apply(table, operation.query, index)
+    table.reply_bytes_left -= max(0, _reply_size(operation, answer) - limits.OWNER_BYTES_MAX)
     return answer
 
 
-def look(table: LockTable, query: ops.Query, index: int) -> ops.Answer:
+def evaluate_in_apply(table: LockTable, query: ops.Query, index: int) -> ops.Answer:
     """Evaluate a query during `apply`, after processing the overdue expirations of its keys."""
     if isinstance(query, ops.CollectionQuery):
-        return data_types.read_within(table, query, index)
-    for name in ops.names_in(query):
-        releases.settle(table, name, index)
+        return data_types.evaluate_in_apply(table, query, index)
+    for name in ops.keys_read_by(query):
+        releases.expire_overdue(table, name, index)
     try:
-        return queries.answer(table, query, table.clock_ms)
+        return queries.evaluate(table, query, table.clock_ms)
     except CommandError as error:
-        return ops.Refused(error.text)
+        return ops.Rejected(error.text)

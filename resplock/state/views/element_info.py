@@ -13,35 +13,37 @@ from typing import Final
 from resplock import limits
 from resplock.operations import HoldInfo, LockInfo
 from resplock.state.collections import Collection
-from resplock.state.ledger import Ledger
 from resplock.state.records import Hold, Mode
 from resplock.state.redis.strings import TYPES
-from resplock.state.views.holding_client import NOBODY, ShownClient, shown_client
+from resplock.state.store import Store
+from resplock.state.views.holder_client import NO_CLIENT, ClientDetails, client_details
 from resplock.state.views.plain_data import MODE_FIELD, WRITE_MEMBER
 from resplock.types import LockName, UnixMs
 
-_HOLDS_MAX: Final = 1_000_000
+_REENTRY_COUNT_MAX: Final = 1_000_000
 """The maximum reentrancy count to report from a hash field's value."""
 
 
 def element_info(
-    table: Ledger,
+    table: Store,
     name: LockName,
     collection: Collection,
     hold: Hold,
     now_ms: int,
-    room: int,
+    bytes_left: int,
     *,
     hides_addresses: bool,
 ) -> LockInfo:
-    """Describe a collection key as a lock, in about `room` bytes of reply."""
+    """Describe a collection key as a lock, in about `bytes_left` bytes of reply."""
     ttl_ms = table.remaining_ms(hold, now_ms)
     expires_ms = hold.deadline_ms + table.unix_offset_ms if hold.deadline_ms else 0
     expires_at = UnixMs(min(expires_ms, limits.INTEGER_MAX))
-    holders = tuple(_holders(collection, expires_at, ttl_ms, room, hides_addresses=hides_addresses))
-    is_exclusive = len(holders) == 1 or _is_written(collection)
+    holders = tuple(
+        _holders(collection, expires_at, ttl_ms, bytes_left, hides_addresses=hides_addresses)
+    )
+    is_exclusive = len(holders) == 1 or _is_write_locked(collection)
     first = holders[0] if holders else None
-    client: HoldInfo | ShownClient = NOBODY
+    client: HoldInfo | ClientDetails = NO_CLIENT
     if first is not None and is_exclusive and first.user is not None:
         client = first
     return LockInfo(
@@ -65,7 +67,7 @@ def element_info(
     )
 
 
-def _is_written(collection: Collection) -> bool:
+def _is_write_locked(collection: Collection) -> bool:
     """Return whether a reserved element marks the lock as write-locked (exclusive)."""
     mode = collection.elements.get(MODE_FIELD)
     if collection.mode is Mode.HASH:
@@ -74,20 +76,25 @@ def _is_written(collection: Collection) -> bool:
 
 
 def _holders(
-    collection: Collection, expires_at: UnixMs, ttl_ms: int, room: int, *, hides_addresses: bool
+    collection: Collection,
+    expires_at: UnixMs,
+    ttl_ms: int,
+    bytes_left: int,
+    *,
+    hides_addresses: bool,
 ) -> Iterator[HoldInfo]:
-    """Yield as many holders as fit in `room` bytes, oldest first, and at least one if there are any."""
+    """Yield as many holders as fit in `bytes_left` bytes, oldest first, and at least one if there are any."""
     reserved = MODE_FIELD if collection.mode is Mode.HASH else WRITE_MEMBER
     shown = 0
     for owner, each in collection.elements.items():
         if owner == reserved:
             continue
-        room -= 250 + len(owner) + len(each.by)
-        if room < 0 and shown:
+        bytes_left -= 250 + len(owner) + len(each.sender)
+        if bytes_left < 0 and shown:
             return
         shown += 1
         acquired_at = UnixMs(each.acquired_at)
-        client = shown_client(each.by, hides_addresses=hides_addresses)
+        client = client_details(each.sender, hides_addresses=hides_addresses)
         yield HoldInfo(
             owner=owner,
             version=each.version,
@@ -95,7 +102,7 @@ def _holders(
             expires_at=expires_at,
             ttl_ms=ttl_ms,
             permits=1,
-            holds=_holds(each.value),
+            holds=_reentry_count(each.value),
             metadata=(),
             user=client.user,
             client_name=client.client_name,
@@ -103,8 +110,8 @@ def _holders(
         )
 
 
-def _holds(value: bytes | float) -> int:
+def _reentry_count(value: bytes | float) -> int:
     """Return the reentrancy count that a hash field's value encodes, or 1 if it is not a count."""
-    if isinstance(value, bytes) and value.isdigit() and len(value) <= len(str(_HOLDS_MAX)):
-        return min(max(int(value), 1), _HOLDS_MAX)
+    if isinstance(value, bytes) and value.isdigit() and len(value) <= len(str(_REENTRY_COUNT_MAX)):
+        return min(max(int(value), 1), _REENTRY_COUNT_MAX)
     return 1

@@ -12,33 +12,35 @@ import msgspec
 from resplock import glob, limits
 from resplock.errors import CommandError
 from resplock.operations import ListLocks, LockInfo, LockPage
-from resplock.state.ledger import Ledger
 from resplock.state.records import Hold, Lock
-from resplock.state.sorted_slots import CROWDED
+from resplock.state.sorted_slots import LARGE_SLOT_THRESHOLD
+from resplock.state.store import Store
 from resplock.state.views.lock_info import lock_info, reply_bytes
 from resplock.state.views.plain_data import is_plain_data
 from resplock.types import DB_PREFIXES, LockName, hash_slot, key_of
 
 LAST_PAGE = b"0"
 """The cursor that requests the first page, and that the last page returns."""
-_FIRST = LockName(b"")
+_BEFORE_FIRST = LockName(b"")
 _HOLD_STEPS = 12
 """The filter steps charged for each of a lock's holds but the first, which LIST_LOOKED_AT_MAX covers."""
 
 
 class _Cursor(msgspec.Struct):
-    """The start of a page: a hash slot, the last name visited, and the ID of a `Sorting` (0 for none)."""
+    """The start of a page: a hash slot, the last name visited, and the ID of a `IncrementalSort` (0 for
+    none).
+    """
 
     slot: int = 0
-    after: LockName = _FIRST
-    sorting: int = 0
+    after: LockName = _BEFORE_FIRST
+    sort_id: int = 0
 
     def encode(self) -> bytes:
-        sorting = b"-%d" % self.sorting if self.sorting else b""
+        sorting = b"-%d" % self.sort_id if self.sort_id else b""
         return b"%d-%b%b" % (self.slot, self.after.hex().encode(), sorting)
 
 
-def page(table: Ledger, query: ListLocks, now_ms: int) -> LockPage:
+def list_locks(table: Store, query: ListLocks, now_ms: int) -> LockPage:
     """Return the next page. Raises CommandError if the cursor is invalid.
 
     A lock that exists throughout the iteration is listed exactly once, regardless of other changes.
@@ -47,44 +49,49 @@ def page(table: Ledger, query: ListLocks, now_ms: int) -> LockPage:
     limits.LIST_LOOKED_AT_MAX inspected locks, or limits.LIST_STEPS_MAX filter steps. It may be empty, but
     always makes progress by inspecting at least one lock or sorting some names.
     """
-    cursor = _read_cursor(query.cursor)
-    wanted = _Filter(query, table)
+    cursor = _parse_cursor(query.cursor)
+    lock_filter = _Filter(query, table)
     found: list[LockInfo] = []
-    room, looked_at = limits.LIST_BYTES_MAX, 0
+    bytes_left, inspected = limits.LIST_BYTES_MAX, 0
     slot = cursor.slot - 1
-    while (slot := table.locks.next_used(slot + 1)) < limits.SLOTS:
+    while (slot := table.locks.next_used_slot(slot + 1)) < limits.SLOTS:
         if slot != cursor.slot:
             cursor = _Cursor(slot)
-        locks = _locks_of(table, cursor)
+        locks = _locks_after(table, cursor)
         if locks is None:
             return LockPage(cursor.encode(), tuple(found))
         for name, lock in locks:
-            if looked_at >= limits.LIST_LOOKED_AT_MAX or wanted.steps >= limits.LIST_STEPS_MAX:
+            if inspected >= limits.LIST_EXAMINED_MAX or lock_filter.steps >= limits.LIST_STEPS_MAX:
                 return LockPage(cursor.encode(), tuple(found))
-            looked_at += 1
+            inspected += 1
             cursor.after = name
-            if not wanted(name, lock):
+            if not lock_filter(name, lock):
                 continue
             info = lock_info(
-                table, name, lock, now_ms, hides_addresses=query.hides_addresses, room=room
+                table,
+                name,
+                lock,
+                now_ms,
+                hides_addresses=query.hides_addresses,
+                bytes_left=bytes_left,
             )
             found.append(info)
-            room -= reply_bytes(info)
-            if len(found) >= query.count or room <= 0:
+            bytes_left -= reply_bytes(info)
+            if len(found) >= query.count or bytes_left <= 0:
                 return LockPage(cursor.encode(), tuple(found))
-        table.sortings.drop(cursor.sorting)
+        table.list_sorts.drop(cursor.sort_id)
     return LockPage(LAST_PAGE, tuple(found))
 
 
-def _locks_of(table: Ledger, cursor: _Cursor) -> Iterator[tuple[LockName, Lock]] | None:
+def _locks_after(table: Store, cursor: _Cursor) -> Iterator[tuple[LockName, Lock]] | None:
     """Return the slot's locks after the cursor, in order; None if the slot is still being sorted."""
-    sorting = table.sortings.get(cursor.sorting)
+    sorting = table.list_sorts.get(cursor.sort_id)
     if sorting is None:
-        cursor.sorting = 0
-        if table.locks.count(cursor.slot) <= CROWDED:
+        cursor.sort_id = 0
+        if table.locks.count(cursor.slot) <= LARGE_SLOT_THRESHOLD:
             return (each for each in table.locks.sorted_slot(cursor.slot) if each[0] > cursor.after)
-        cursor.sorting, sorting = table.sortings.add(table.locks.names(cursor.slot))
-    if not sorting.sort_more():
+        cursor.sort_id, sorting = table.list_sorts.add(table.locks.names(cursor.slot))
+    if not sorting.sort_next_run():
         return None
     return (
         (name, lock)
@@ -93,31 +100,31 @@ def _locks_of(table: Ledger, cursor: _Cursor) -> Iterator[tuple[LockName, Lock]]
     )
 
 
-def _read_cursor(cursor: bytes) -> _Cursor:
+def _parse_cursor(cursor: bytes) -> _Cursor:
     if cursor == LAST_PAGE:
         return _Cursor()
     slot, dash, rest = cursor.partition(b"-")
     after, _, sorting = rest.partition(b"-")
     try:
-        read = _Cursor(
+        parsed = _Cursor(
             int(slot), LockName(bytes.fromhex(after.decode("ascii"))), int(sorting or b"0")
         )
     except ValueError:
         dash = b""
-    if not dash or not slot.isdigit() or read.slot >= limits.SLOTS:
+    if not dash or not slot.isdigit() or parsed.slot >= limits.SLOTS:
         raise CommandError(
             "LOCK.LIST: CURSOR must be 0 to begin, or what the last page gave", "ERR"
         )
-    if read.after and hash_slot(read.after) != read.slot:
+    if parsed.after and hash_slot(parsed.after) != parsed.slot:
         raise CommandError("LOCK.LIST: CURSOR was not given by any page", "ERR")
-    return read
+    return parsed
 
 
 class _Filter:
     """The predicate that selects locks for LOCK.LIST. It also counts the work that it does."""
 
     __slots__ = (
-        "_is_about_holds",
+        "_filters_holds",
         "_key_matches",
         "_key_steps",
         "_may_read",
@@ -130,22 +137,22 @@ class _Filter:
         "steps",
     )
 
-    def __init__(self, query: ListLocks, table: Ledger) -> None:
+    def __init__(self, query: ListLocks, table: Store) -> None:
         self.steps = 0
         """The work so far, in `glob.steps_per_byte` units. Comparing two metadata pairs is one step."""
         self._query = query
         self._table = table
         self._prefix = DB_PREFIXES[query.db]
         self._offset_ms = table.unix_offset_ms
-        self._may_read = table.users.readable(query.user)
-        self._key_matches, self._key_steps = _compiled(query.match)
-        self._owner_matches, self._owner_steps = _compiled(query.owner)
+        self._may_read = table.users.read_filter(query.user)
+        self._key_matches, self._key_steps = _compile_glob(query.match)
+        self._owner_matches, self._owner_steps = _compile_glob(query.owner)
         expires = query.expires_before or query.expires_after
-        self._is_about_holds = bool(query.owner or expires or query.metadata)
+        self._filters_holds = bool(query.owner or expires or query.metadata)
 
     def __call__(self, name: LockName, lock: Lock) -> bool:
         query = self._query
-        if name[:1] != self._prefix or not _is_in_state(lock, query):
+        if name[:1] != self._prefix or not _matches_state(lock, query):
             return False
         self.steps += self._key_steps * len(name)
         key = key_of(name)
@@ -153,23 +160,23 @@ class _Filter:
             return False
         if is_plain_data(self._table, name, lock):
             return False
-        if not self._is_about_holds:
+        if not self._filters_holds:
             return True
         self.steps += _HOLD_STEPS * max(len(lock.holds) - 1, 0)
-        return any(self._is_wanted(hold) for hold in lock.holds)
+        return any(self._matches_hold(hold) for hold in lock.holds)
 
-    def _is_wanted(self, hold: Hold) -> bool:
+    def _matches_hold(self, hold: Hold) -> bool:
         query = self._query
         if query.owner:
             self.steps += self._owner_steps * len(hold.owner)
             if not self._owner_matches(hold.owner):
                 return False
-        if not self._expires_in_time(hold):
+        if not self._matches_expiry(hold):
             return False
         self.steps += len(query.metadata) * len(hold.metadata)
         return all(pair in hold.metadata for pair in query.metadata)
 
-    def _expires_in_time(self, hold: Hold) -> bool:
+    def _matches_expiry(self, hold: Hold) -> bool:
         before, after = self._query.expires_before, self._query.expires_after
         if not (before or after):
             return True
@@ -180,7 +187,7 @@ class _Filter:
         return not ((before and expires_at >= before) or (after and expires_at <= after))
 
 
-def _is_in_state(lock: Lock, query: ListLocks) -> bool:
+def _matches_state(lock: Lock, query: ListLocks) -> bool:
     """Return whether a lock passes the query's `held` and `contested` filters.
 
     A lock with neither holders nor waiters, such as one in its lock-delay, is never listed.
@@ -188,9 +195,9 @@ def _is_in_state(lock: Lock, query: ListLocks) -> bool:
     if query.held and not lock.holds:
         return False
     if query.contested:
-        return lock.is_waited_for
-    return bool(lock.holds) or lock.is_waited_for
+        return lock.has_waiters
+    return bool(lock.holds) or lock.has_waiters
 
 
-def _compiled(pattern: bytes) -> tuple[glob.Matcher, int]:
+def _compile_glob(pattern: bytes) -> tuple[glob.Matcher, int]:
     return glob.compile(pattern), glob.steps_per_byte(pattern)

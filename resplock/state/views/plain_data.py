@@ -14,8 +14,8 @@ from itertools import islice
 from typing import Final
 
 from resplock.state.collections import Collection
-from resplock.state.ledger import Ledger
 from resplock.state.records import Lock, Mode
+from resplock.state.store import Store
 from resplock.types import LockName, key_of
 
 MODE_FIELD: Final = b"mode"
@@ -31,61 +31,61 @@ _REDISSON_PREFIXES: Final = (
     b"redisson_unlock_latch:",
 )
 """The prefixes of Redisson's bookkeeping keys for fair lock waiters, fencing tokens and releases."""
-_READ_HOLD: Final = b":rwlock_timeout:"
+_READ_TIMEOUT_MARKER: Final = b":rwlock_timeout:"
 """A substring of the key names in which Redisson stores the expiry of each read hold."""
-_LIMITER_PARTS: Final = (b":permits", b":value")
+_RATE_LIMITER_SUFFIXES: Final = (b":permits", b":value")
 """The suffixes of a Redisson rate limiter's usage keys. The limiter's name may be in braces."""
-_SETTINGS: Final = ({b"rate", b"interval", b"type"}, {b"start", b"end", b"count"})
+_RATE_LIMITER_FIELDS: Final = ({b"rate", b"interval", b"type"}, {b"start", b"end", b"count"})
 """The hash fields that identify a Redisson or Laravel rate limiter, respectively."""
 
 _NUMBER: Final = re.compile(rb"\d+(?:\.\d+)?")
-_EARLIEST_TIME: Final = 1_000_000_000.0
+_TIMESTAMP_MIN: Final = 1_000_000_000.0
 """The lowest score that is treated as a Unix timestamp, in seconds or any smaller unit."""
-_LOOKED_AT: Final = 10
+_SAMPLE_SIZE: Final = 10
 """The number of elements to sample. The rest are assumed to be similar."""
 
 
-def is_plain_data(table: Ledger, name: LockName, lock: Lock) -> bool:
+def is_plain_data(table: Store, name: LockName, lock: Lock) -> bool:
     """Return whether an existing key holds plain data instead of a lock."""
     key = key_of(name)
     if lock.mode in (Mode.SHARED, Mode.SEMAPHORE):
         return False
-    if key.startswith(_REDISSON_PREFIXES) or _READ_HOLD in key:
+    if key.startswith(_REDISSON_PREFIXES) or _READ_TIMEOUT_MARKER in key:
         return True
     if lock.mode >= Mode.HASH and not _has_holders(table.collections.get(name)):
         return True
-    return _is_of_limiter(table, name, key)
+    return _is_rate_limiter_key(table, name, key)
 
 
 def _has_holders(collection: Collection | None) -> bool:
     """Return whether the elements can be the holders of a lock."""
     assert collection is not None, "key is missing its collection"
     elements = collection.elements
-    some = islice(elements.items(), _LOOKED_AT)
+    sample = islice(elements.items(), _SAMPLE_SIZE)
     match collection.mode:
         case Mode.HASH:
-            if any(elements.keys() >= fields for fields in _SETTINGS):
+            if any(elements.keys() >= fields for fields in _RATE_LIMITER_FIELDS):
                 return False
-            return all(_is_of_lock(field, each.value) for field, each in some)
+            return all(_is_lock_field(field, each.value) for field, each in sample)
         case Mode.SORTED_SET:
-            return all(float(each.value) >= _EARLIEST_TIME for _, each in some)
+            return all(float(each.value) >= _TIMESTAMP_MIN for _, each in sample)
         case _:
             return collection.mode is Mode.SET
 
 
-def _is_of_lock(field: bytes, value: bytes | float) -> bool:
+def _is_lock_field(field: bytes, value: bytes | float) -> bool:
     """Return whether a hash field looks like a lock holder or the lock's mode."""
     assert isinstance(value, bytes), "hash contains a score"
     return value in _LOCK_MODES if field == MODE_FIELD else bool(_NUMBER.fullmatch(value))
 
 
-def _is_of_limiter(table: Ledger, name: LockName, key: bytes) -> bool:
+def _is_rate_limiter_key(table: Store, name: LockName, key: bytes) -> bool:
     """Return whether the key stores the usage of a Redisson rate limiter."""
-    for part in _LIMITER_PARTS:
+    for part in _RATE_LIMITER_SUFFIXES:
         limiter, found, _ = key.partition(part)
         if found:
             if limiter[:1] == b"{" and limiter[-1:] == b"}":
                 limiter = limiter[1:-1]
             settings = table.collections.get(LockName(name[:1] + limiter))
-            return settings is not None and settings.elements.keys() >= _SETTINGS[0]
+            return settings is not None and settings.elements.keys() >= _RATE_LIMITER_FIELDS[0]
     return False

@@ -15,14 +15,14 @@ from resplock import levels, limits
 from resplock.operations import (
     Acquire,
     AcquireAll,
-    Advice,
+    BackoffAdvice,
+    BlockingPop,
+    BlockingPopResult,
     Cancelled,
     ClientId,
     Granted,
     InDoubt,
     Release,
-    TakeItem,
-    Taken,
     TimedOut,
     Unblock,
     Unblocked,
@@ -39,7 +39,7 @@ RELEASE = array(b"LOCK.RELEASE", b"a", b"me")
 BLPOP = array(b"BLPOP", b"l", b"0")
 PING = array(b"PING")
 GRANTED = Granted(7, 30_000)
-TIMED_OUT = TimedOut(b"you", 3, 100, 1, Advice(10))
+TIMED_OUT = TimedOut(b"you", 3, 100, 1, BackoffAdvice(10))
 
 
 @pytest.fixture(autouse=True)
@@ -82,7 +82,7 @@ class Clock:
         """Let time pass, with about a sweep each second."""
         for _ in range(10 * seconds):
             self.now_ms += SECOND_MS // 10
-            self._server.loop.fire()
+            self._server.loop.fire_timers()
             self._server.loop.run()
 
 
@@ -104,7 +104,7 @@ def flags(server: FakeServer, client: FakeClient) -> str:
     other.call(b"CLIENT", b"LIST", b"ID", b"%d" % client.connection.id)
     server.loop.run()
     [line] = other.take()
-    other.transport.lose()
+    other.transport.lose_connection()
     return dict(field.split("=") for field in line.decode().split())["flags"]
 
 
@@ -169,7 +169,7 @@ def test_a_wait_for_several_locks_blocks_as_well(server: FakeServer, client: Fak
     assert wait.options is not None
     assert wait.options.client == id_of(client)
     assert client.connection.blocked
-    client.transport.lose()
+    client.transport.lose_connection()
     assert server.engine.gone == [id_of(client)]
 
 
@@ -195,7 +195,7 @@ def test_what_neither_waits_nor_ends_with_the_connection_is_not_attached_to_it(
     [acquire] = asked(server)
     assert acquire.options is None or acquire.options.client is None
     assert not client.connection.blocked
-    client.transport.lose()
+    client.transport.lose_connection()
     assert server.engine.gone == []
 
 
@@ -317,7 +317,7 @@ def test_whoever_asks_to_unblock_may_leave_meanwhile(
     other = server.connect()
     client.send(WAIT)
     other.call(b"CLIENT", b"UNBLOCK", b"%d" % client.connection.id)
-    other.transport.lose()
+    other.transport.lose_connection()
     server.engine.waiting.rotate(-1)
     server.engine.deliver([Cancelled(1)])
     assert other.take() == []
@@ -329,7 +329,7 @@ def test_whoever_asks_to_unblock_may_leave_meanwhile(
 def test_a_client_that_vanishes_gives_up_its_place(server: FakeServer, client: FakeClient) -> None:
     client.send(WAIT + PING)
     assert client.transport.reading, "else it would not be noticed"
-    client.transport.lose()
+    client.transport.lose_connection()
     assert server.engine.gone == [id_of(client)]
 
 
@@ -348,7 +348,7 @@ def test_what_is_sent_behind_a_wait_is_bounded(server: FakeServer, client: FakeC
 def test_a_client_that_shuts_its_side_has_left(server: FakeServer, client: FakeClient) -> None:
     """Nobody can tell it from one that has closed."""
     client.send(WAIT)
-    client.shut()
+    client.shutdown_write()
     assert server.engine.gone == [id_of(client)]
     server.loop.run()
     assert client.transport.closed
@@ -359,7 +359,7 @@ def test_a_client_that_shuts_its_side_is_answered_what_was_ahead(
     server: FakeServer, client: FakeClient
 ) -> None:
     client.send(ACQUIRE + WAIT + PING)
-    client.shut()
+    client.shutdown_write()
     assert server.engine.gone == []
     server.engine.answer(1)
     assert client.take() == [granted(1)]
@@ -372,7 +372,7 @@ def test_a_wait_that_had_its_turn_after_the_end_is_not_waited_for(
     server: FakeServer, client: FakeClient
 ) -> None:
     client.send(array(b"LOCK.GET", b"a") + WAIT)
-    client.shut()
+    client.shutdown_write()
     server.engine.answer(1)
     server.loop.run()
     assert client.take() == [None]
@@ -412,10 +412,10 @@ def test_only_a_grant_that_was_waited_for_is_given_back(
 def test_an_item_that_comes_too_late_is_returned(server: FakeServer, client: FakeClient) -> None:
     client.send(BLPOP + PING)
     [wait] = asked(server)
-    assert wait == TakeItem((lock_name(0, b"l"),), True, client=id_of(client))
+    assert wait == BlockingPop((lock_name(0, b"l"),), True, client=id_of(client))
     assert client.connection.blocked
     client.connection.abort()
-    server.engine.deliver([Taken(lock_name(0, b"l"), b"item", 7)])
+    server.engine.deliver([BlockingPopResult(lock_name(0, b"l"), b"item", 7)])
     assert server.engine.returned == [7]
     assert server.engine.gone == [id_of(client)]
 
@@ -453,7 +453,7 @@ def test_onclose_names_the_connection_and_does_not_block_it(
     first, _, last = asked(server)
     assert first.options.client == last.options.client == id_of(client)
     assert not client.connection.blocked
-    client.transport.lose()
+    client.transport.lose_connection()
     assert server.engine.gone == [id_of(client)]
 
 
@@ -467,7 +467,7 @@ def test_holds_are_not_left_to_another_when_there_is_no_leader(
     other.send(WAIT)
     clock.sweep(3)
     assert client.open
-    server.engine.node.is_cut_off = True
+    server.engine.node.is_partitioned = True
     clock.sweep(3)
     assert not client.open
     assert other.open
@@ -481,7 +481,7 @@ def test_nobody_waits_for_ever_at_a_node_without_a_leader(
     client.send(BLPOP)
     clock.sweep(3)
     assert client.open
-    server.engine.node.is_cut_off = True
+    server.engine.node.is_partitioned = True
     clock.sweep(3)
     assert not client.open
     assert other.open
@@ -498,7 +498,7 @@ def test_holds_are_not_left_to_another_by_a_node_that_was_stopped(
     server.engine.deliver([GRANTED])
     clock.sweep(1)
     clock.now_ms += limits.NODE_GONE_MS
-    server.loop.fire()
+    server.loop.fire_timers()
     server.loop.run()
     assert client.open is is_alone
     assert other.open
@@ -508,7 +508,7 @@ def test_holds_are_not_left_to_another_by_a_node_that_was_stopped(
 def test_no_more_are_attached_than_can_be_detached(
     server: FakeServer, client: FakeClient, command: bytes
 ) -> None:
-    server.engine.node.departing = limits.DISCONNECTS_QUEUED_MAX
+    server.engine.node.pending_disconnects = limits.DISCONNECTS_QUEUED_MAX
     client.send(command + PING)
     busy, pong = client.take()
     assert str(busy).startswith("BUSY ")
@@ -522,7 +522,7 @@ def test_no_more_are_attached_than_can_be_detached(
 def leave(server: FakeServer) -> None:
     """Do what a node does that shuts down."""
     for connection in server.clients:
-        connection.leave()
+        connection.shut_down()
 
 
 def test_a_node_that_shuts_down_turns_away_who_waits(

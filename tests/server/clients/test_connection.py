@@ -259,7 +259,7 @@ def test_a_snapshot_that_outlives_its_client_runs_nothing_more_of_it(
     server: FakeServer, client: FakeClient
 ) -> None:
     client.send(array(b"RAFT.SNAPSHOT") + ACQUIRE * 2 * limits.PIPELINE_DEPTH_MAX)
-    client.transport.lose()
+    client.transport.lose_connection()
     [then] = server.engine.snapshot_waiters
     then(TAKEN)
     server.settle()
@@ -273,12 +273,12 @@ def test_a_snapshot_that_outlives_its_client_runs_nothing_more_of_it(
 @pytest.fixture
 def learned(server: FakeServer, client: FakeClient) -> Iterator[mock.Mock]:
     """The client has sent this ACQUIRE often enough; counts what is taken as one like it."""
-    for _ in range(connection.LEARN_EVERY):
+    for _ in range(connection.CACHE_INTERVAL):
         client.send(ACQUIRE)
         server.settle()
     client.take()
     with mock.patch.object(
-        RepeatedCommand, "take", autospec=True, side_effect=RepeatedCommand.take
+        RepeatedCommand, "match", autospec=True, side_effect=RepeatedCommand.match
     ) as take:
         yield take
 
@@ -331,7 +331,7 @@ def test_behind_half_a_command_nothing_is_taken_as_like(
 def test_a_pipeline_teaches_at_once(server: FakeServer, client: FakeClient) -> None:
     pipeline = b"".join(array(b"LOCK.ACQUIRE", key, b"me") for key in (b"a", b"b"))
     with mock.patch.object(
-        RepeatedCommand, "take", autospec=True, side_effect=RepeatedCommand.take
+        RepeatedCommand, "match", autospec=True, side_effect=RepeatedCommand.match
     ) as take:
         for calls in (0, 1):
             client.send(pipeline)
@@ -357,7 +357,7 @@ def test_quit_waits_for_its_turn_and_drops_what_is_behind(
 
 def test_half_close_answers_everything_then_closes(server: FakeServer, client: FakeClient) -> None:
     client.send(ACQUIRE + array(b"PING") + array(b"DBSIZE") + ACQUIRE * 3 + b"*1\r\n$4\r\nPI")
-    client.shut()
+    client.shutdown_write()
     assert client.open
     server.settle()
     assert client.take() == [granted(1), b"PONG", 1, *[granted(1)] * 3]
@@ -366,7 +366,7 @@ def test_half_close_answers_everything_then_closes(server: FakeServer, client: F
 
 def test_half_close_of_an_idle_connection_closes_it(server: FakeServer, client: FakeClient) -> None:
     client.call(b"PING")
-    client.shut()
+    client.shutdown_write()
     server.settle()
     assert client.take() == [b"PONG"]
     assert not client.open
@@ -379,7 +379,7 @@ def test_half_close_while_replies_are_not_read_loses_none(
     client.transport.stalled = True
     echo = array(b"ECHO", b"x" * 1_000)
     client.send(echo * 300)
-    client.shut()
+    client.shutdown_write()
     for _ in range(20):
         server.settle()
         client.transport.drain()
@@ -392,7 +392,7 @@ def test_half_close_with_more_than_the_pipelines_depth(
     server: FakeServer, client: FakeClient
 ) -> None:
     client.send(array(b"LOCK.RENEW", b"a", b"me") * 3_000)
-    client.shut()
+    client.shutdown_write()
     server.settle()
     assert len(client.take()) == 3_000
     assert not client.open
@@ -402,7 +402,7 @@ def test_half_close_behind_a_slow_command_loses_nothing(
     server: FakeServer, client: FakeClient
 ) -> None:
     client.send(array(b"CLIENT", b"ID") + array(b"PING") * 3)
-    client.shut()
+    client.shutdown_write()
     server.settle()
     assert client.take() == [1, b"PONG", b"PONG", b"PONG"]
     assert not client.open
@@ -449,10 +449,10 @@ def test_what_comes_behind_a_protocol_error_is_thrown_away_until_the_client_ends
     client.send(*[ACQUIRE * 1000] * 100)
     client.connection.push(b"a message")
     server.settle()
-    assert client.transport.held_back == 0
-    assert client.connection.memory == 0
+    assert client.transport.unread_bytes == 0
+    assert client.connection.memory_bytes == 0
     assert len(client.take()) == 2
-    client.shut()
+    client.shutdown_write()
     server.settle()
     assert client.transport.closed
     assert all(timer.cancelled for timer in server.loop.timers)
@@ -471,7 +471,7 @@ def test_a_client_that_never_ends_behind_a_protocol_error_is_closed(
     assert client.transport.reading
     [lingering] = server.loop.timers
     assert lingering.delay_s == limits.LINGER_MS_MAX / 1000
-    server.loop.fire()
+    server.loop.fire_timers()
     assert not client.open
 
 
@@ -479,7 +479,7 @@ def test_a_client_that_has_ended_is_closed_at_once_behind_a_protocol_error(
     server: FakeServer, client: FakeClient
 ) -> None:
     client.send(ACQUIRE + b"*x\r\n")
-    client.shut()
+    client.shutdown_write()
     server.settle()
     assert len(client.take()) == 2
     assert client.transport.closed
@@ -532,7 +532,7 @@ def test_a_command_that_is_too_large_is_skipped_by_client_reply_skip(
 def test_a_client_that_is_gone_before_its_answer(server: FakeServer, client: FakeClient) -> None:
     """The race between a grant and a disconnect: the grant stands, nobody is told, nothing breaks."""
     client.send(ACQUIRE + array(b"PING") + ACQUIRE)
-    client.transport.lose(ConnectionResetError())
+    client.transport.lose_connection(ConnectionResetError())
     server.settle()
     assert server.engine.table.totals.acquisitions == 1
     assert client.received == b""
@@ -543,7 +543,7 @@ def test_commands_behind_a_lost_one_are_not_run(server: FakeServer, client: Fake
     """What was not begun when the client went is dropped as a whole, not with gaps."""
     behind = array(b"LOCK.RELEASE", b"a", b"me") * 2 * limits.PIPELINE_DEPTH_MAX
     client.send(ACQUIRE + array(b"PING") + behind)
-    client.transport.lose()
+    client.transport.lose_connection()
     server.settle()
     assert server.engine.table.totals.acquisitions == 1
     assert server.engine.table.totals.releases == 0
@@ -575,7 +575,7 @@ def test_commands_of_a_client_that_is_gone_still_count(
     server: FakeServer, client: FakeClient
 ) -> None:
     client.send(array(b"PING") * 5)
-    client.transport.lose()
+    client.transport.lose_connection()
     server.connect().call(b"PING")
     assert server.clients.commands_run == 6
 
@@ -673,7 +673,7 @@ def test_a_long_unknown_name_is_not_kept(server: FakeServer, client: FakeClient)
     client.call(b"x" * limits.ARGUMENT_BYTES_MAX)
     server.settle()
     assert client.connection.last_command == "NULL"
-    assert client.connection.memory == 0
+    assert client.connection.memory_bytes == 0
 
 
 @pytest.mark.parametrize("nasty", [b"a\r\n+OK\r\n", b"\0\r\n", b"\n\n", b"\r", bytes(range(256))])

@@ -56,11 +56,11 @@ def test_reading_stops_at_the_query_buffer_and_nothing_is_lost(
     for _ in range(chunks):
         client.send(chunk)
     assert not client.transport.reading
-    assert client.transport.held_back > 0
+    assert client.transport.unread_bytes > 0
     assert client.connection.parser.buffered <= limits.QUERY_BUFFER_BYTES_MAX + len(chunk)
     server.settle()
     assert client.transport.reading
-    assert client.transport.held_back == 0
+    assert client.transport.unread_bytes == 0
     assert len(client.take()) == chunks * 2_000
 
 
@@ -73,7 +73,7 @@ def test_reading_goes_on_while_a_large_command_comes_in(
     data = array(b"INFO", *arguments)
     for begin in range(0, len(data), 50_000):
         client.send(data[begin : begin + 50_000])
-    assert client.transport.held_back == 0
+    assert client.transport.unread_bytes == 0
     server.settle()
     assert client.take() == [b""]
 
@@ -95,7 +95,7 @@ def test_reading_stops_while_a_command_waits_for_its_turn(
     client.send(RENEW + array(b"PING"))
     assert not client.transport.reading
     client.send(array(b"PING"))
-    assert client.transport.held_back > 0
+    assert client.transport.unread_bytes > 0
     server.settle()
     assert client.transport.reading
     assert len(client.take()) == 3
@@ -114,14 +114,16 @@ def test_nothing_more_is_run_while_replies_are_not_read(
         client.send(echo * 5)
         sent += 5
         server.settle()
-    assert limits.OUTPUT_PAUSE_BYTES < client.connection.unsent < limits.OUTPUT_PAUSE_BYTES * 2
+    assert (
+        limits.OUTPUT_PAUSE_BYTES < client.connection.unsent_bytes < limits.OUTPUT_PAUSE_BYTES * 2
+    )
     client.send(echo * 100)
     sent += 100
-    assert client.transport.held_back == 100 * len(echo)
+    assert client.transport.unread_bytes == 100 * len(echo)
     before = client.connection.commands_run
     server.settle()
     assert client.connection.commands_run == before
-    while client.connection.unsent:
+    while client.connection.unsent_bytes:
         client.transport.drain()
         server.settle()
     assert client.take() == [b"x" * 10_000] * sent
@@ -186,7 +188,7 @@ def test_replies_that_come_at_once_never_close_however_large(
     client.send(array(b"LOCK.ACQUIRE", b"a", b"me") * DEPTH)
     for _ in range(8):
         server.engine.answer(DEPTH // 8)
-    assert client.connection.unsent > 4 * limits.OUTPUT_BUFFER_BYTES_MAX
+    assert client.connection.unsent_bytes > 4 * limits.OUTPUT_BUFFER_BYTES_MAX
     assert client.open
     client.send(array(b"LOCK.LIST"))
     for _ in range(3):
@@ -205,7 +207,7 @@ def test_a_client_that_does_not_read_gets_one_page_at_most(
     client.transport.stalled = True
     client.send(array(b"LOCK.LIST", b"COUNT", b"1000") * 200)
     server.settle()
-    assert client.connection.unsent < 2 * limits.LIST_BYTES_MAX
+    assert client.connection.unsent_bytes < 2 * limits.LIST_BYTES_MAX
     assert len(server.engine.waiting) == 0
 
 
@@ -220,14 +222,14 @@ def test_what_a_client_leaves_unread_is_bounded_for_local_commands_too(
     size = limits.QUERY_BUFFER_BYTES_MAX
     client.send(*(data[begin : begin + size] for begin in range(0, len(data), size)))
     server.settle()
-    assert client.connection.unsent < limits.OUTPUT_PAUSE_BYTES + 2 * size
+    assert client.connection.unsent_bytes < limits.OUTPUT_PAUSE_BYTES + 2 * size
     assert not client.transport.reading
 
 
 def test_pushes_beyond_the_limit_close(server: FakeServer, client: FakeClient) -> None:
     client.transport.stalled = True
     for _ in range(16):
-        client.connection.push(b"x" * (limits.PUSHED_BYTES_MAX // 16))
+        client.connection.push(b"x" * (limits.PUBSUB_BUFFER_BYTES_MAX // 16))
     assert client.open
     client.connection.push(b"x")
     assert client.transport.aborted
@@ -324,7 +326,7 @@ def test_the_loop_comes_to_rest_when_a_client_goes_in_the_middle(
     server: FakeServer, client: FakeClient
 ) -> None:
     client.send(array(b"PING") * 10_000)
-    client.transport.lose()
+    client.transport.lose_connection()
     server.loop.run()
     assert len(server.clients) == 0
     assert client.connection.commands_run <= 2 * DEPTH

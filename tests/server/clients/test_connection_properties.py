@@ -11,7 +11,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 from structlog.testing import capture_logs
 
-from resplock.server.clients import connection, shortcuts
+from resplock.server.clients import connection, fast_path
 from tests.replies import parse_replies
 from tests.server.fakes import FakeClient, FakeServer, array
 
@@ -25,7 +25,7 @@ def log() -> Iterator[None]:
 @pytest.fixture(autouse=True, params=[1, 17])
 def _learning(monkeypatch: pytest.MonkeyPatch, request: pytest.FixtureRequest) -> None:
     """Connections learn from every lone operation, or from some as they do."""
-    monkeypatch.setattr(connection, "LEARN_EVERY", request.param)
+    monkeypatch.setattr(connection, "CACHE_INTERVAL", request.param)
 
 
 KEYS = st.sampled_from([b"a", b"b"])
@@ -163,12 +163,12 @@ def one_at_a_time(requests: list[bytes], ending: bytes | None) -> FakeClient:
     """The replies to what was each sent once all before was answered, and nothing learned from it."""
     server = FakeServer()
     client = server.connect()
-    with mock.patch.object(shortcuts, "learn"):
+    with mock.patch.object(fast_path, "cache_template"):
         for request in [*requests, ending]:
             if client.open and request is not None:
                 client.send(request)
             elif client.open:
-                client.shut()
+                client.shutdown_write()
             server.settle()
     return client
 
@@ -199,7 +199,7 @@ def test_any_cut_any_delay(
     assert client.received == expected.received
     assert client.open == expected.open
     assert not server.engine.waiting
-    assert client.transport.held_back == 0 or not client.open
+    assert client.transport.unread_bytes == 0 or not client.open
     assert client.connection.idle
     assert client.transport.reading == client.open
     assert len(server.clients) == client.open
@@ -222,12 +222,12 @@ def test_a_client_that_goes_at_any_moment_takes_nothing_with_it(
         for action in schedule[number % len(schedule)] if schedule else ():
             steps += 1
             if steps == when and not lost.transport.closed:
-                lost.transport.lose(ConnectionResetError())
+                lost.transport.lose_connection(ConnectionResetError())
             if not lost.transport.closed:
                 actions.run(action)
             else:
                 server.loop.turn()
-    lost.transport.lose()
+    lost.transport.lose_connection()
     server.settle()
     assert len(other.take()) == len(requests)
     assert not server.engine.waiting

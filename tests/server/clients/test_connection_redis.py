@@ -48,7 +48,7 @@ def ours(requests: list[bytes]) -> bytes:
 @given(calls=st.lists(st.sampled_from(CALLS), max_size=12))
 def test_client_reply_is_that_of_redis(redis: RedisProcess, calls: list[list[bytes]]) -> None:
     requests = [*(array(*argv) for argv in calls), END]
-    expected = redis.answer(b"".join(requests))
+    expected = redis.exchange(b"".join(requests))
     assert ours(requests) == expected
     assert ours([b"".join(requests)]) == expected
 
@@ -64,4 +64,4 @@ def test_client_reply_is_that_of_redis(redis: RedisProcess, calls: list[list[byt
 )
 def test_quit_is_that_of_redis(redis: RedisProcess, calls: list[list[bytes]]) -> None:
     requests = [array(*argv) for argv in calls]
-    assert ours([b"".join(requests)]) == redis.answer(b"".join(requests))
+    assert ours([b"".join(requests)]) == redis.exchange(b"".join(requests))

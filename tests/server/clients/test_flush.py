@@ -13,9 +13,9 @@ from resplock.node.batches import Client
 from resplock.operations import (
     Acquire,
     Busy,
-    DeleteAll,
+    DelMany,
     Done,
-    Flush,
+    FlushDb,
     InDoubt,
     KeyPage,
     NoLeader,
@@ -53,8 +53,8 @@ class Engine:
         (operation,) = operations
         self.answer(client, operation, lambda: self.apply(operations)[0])
 
-    def ask(self, client: Client, query: Query) -> None:
-        self.answer(client, query, lambda: queries.answer(self.table, query, 1))
+    def submit_query(self, client: Client, query: Query) -> None:
+        self.answer(client, query, lambda: queries.evaluate(self.table, query, 1))
 
     def answer(self, client, asked, compute) -> None:  # type: ignore[no-untyped-def]
         result = self.canned.get(len(self.asked)) or compute()
@@ -77,7 +77,7 @@ class Asker:
         self.answers: list[Result] = []
         self.engine = engine
         asked = iter(range(allowed_times))
-        FlushJob(engine, self, Flush(db), lambda: next(asked, None) is not None).begin()
+        FlushJob(engine, self, FlushDb(db), lambda: next(asked, None) is not None).start()
         engine.run()
 
     def deliver(self, results: Sequence[Result]) -> None:
@@ -97,13 +97,13 @@ def engine(monkeypatch: pytest.MonkeyPatch) -> Engine:
 def test_few_keys_are_flushed_at_once(engine: Engine, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(limits, "KEYS_PER_ENTRY", 20_000)
     assert Asker(engine).answers == [Done()]
-    assert (engine.asked, len(engine.table.locks)) == ([Flush()], 0)
+    assert (engine.asked, len(engine.table.locks)) == ([FlushDb()], 0)
 
 
 @pytest.mark.parametrize(("db", "left"), [(-1, 0), (0, 2_500)])
 def test_many_keys_are_flushed_in_pieces(engine: Engine, db: int, left: int) -> None:
     assert Asker(engine, db).answers == [Done()]
-    pieces = [asked for asked in engine.asked if isinstance(asked, DeleteAll)]
+    pieces = [asked for asked in engine.asked if isinstance(asked, DelMany)]
     assert len(pieces) >= (5_000 - left) // limits.SCAN_COUNT_MAX
     assert max(len(piece.names) for piece in pieces) <= limits.SCAN_COUNT_MAX + 1
     assert sum(engine.table.locks_by_db) == left

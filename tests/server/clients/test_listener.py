@@ -14,7 +14,7 @@ import pytest
 
 from resplock import limits
 from resplock.errors import ConfigError
-from resplock.server.clients.listener import Listener, NewSocket, bind, keep_alive
+from resplock.server.clients.listener import Listener, SocketFactory, bind, enable_keepalive
 from tests.server.peers.nodes import eventually, on_uvloop
 
 HOST = "127.0.0.1"
@@ -23,7 +23,7 @@ SYSTEM_ALLOWS = int(Path("/proc/sys/net/core/somaxconn").read_text())
 
 @contextlib.asynccontextmanager
 async def bound(
-    port: int = 0, host: str = HOST, new_socket: NewSocket = socket.socket
+    port: int = 0, host: str = HOST, new_socket: SocketFactory = socket.socket
 ) -> AsyncIterator[Listener]:
     listener = await bind(host, port, new_socket)
     try:
@@ -145,13 +145,13 @@ def test_without_ipv6_both_means_ipv4() -> None:
 def test_keepalive_is_that_of_redis(interval_s: int, expected: tuple[int, ...] | None) -> None:
     with socket.socket() as connected:
         untouched = keepalive_of(connected)
-        keep_alive(connected, interval_s)
+        enable_keepalive(connected, interval_s)
         assert keepalive_of(connected) == (expected or untouched)
 
 
 def test_an_interval_that_the_system_does_not_take_leaves_its_own() -> None:
     with socket.socket() as connected:
-        keep_alive(connected, 100_000)
+        enable_keepalive(connected, 100_000)
         assert keepalive_of(connected)[0] == 1
 
 

@@ -14,13 +14,13 @@ from structlog.testing import capture_logs
 
 from resplock import glob, limits
 from resplock.errors import CommandError
-from resplock.operations import Event
+from resplock.operations import LockEvent
 from resplock.resp.events import (
-    EVENT_KINDS,
+    EVENT_TYPES,
     KEYEVENT_PREFIXES,
     KEYSPACE_PREFIXES,
     LOCK_PREFIX,
-    event_line,
+    format_event,
 )
 from resplock.server.clients.lock_events import LockEvents
 from resplock.server.clients.pubsub import PubSub
@@ -36,8 +36,8 @@ def log() -> Iterator[list[Any]]:
         yield logs
 
 
-def event(kind: str, key: bytes = b"k", db: int = 0, owner: bytes = b"me") -> Event:
-    return Event(kind, lock_name(db, key), owner, 7)
+def event(kind: str, key: bytes = b"k", db: int = 0, owner: bytes = b"me") -> LockEvent:
+    return LockEvent(kind, lock_name(db, key), owner, 7)
 
 
 class Listener:
@@ -154,7 +154,7 @@ KEYS = st.sampled_from([b"", b"k", b"k:1", b":", b"__:", b"a*", b"abc", b"[", b"
 CHANNELS = st.one_of(
     st.tuples(st.sampled_from([*KEYSPACE_PREFIXES, LOCK_PREFIX]), KEYS).map(b"".join),
     st.tuples(
-        st.sampled_from(KEYEVENT_PREFIXES), st.sampled_from([kind.encode() for kind in EVENT_KINDS])
+        st.sampled_from(KEYEVENT_PREFIXES), st.sampled_from([kind.encode() for kind in EVENT_TYPES])
     ).map(b"".join),
     st.binary(max_size=20),
 )
@@ -172,7 +172,7 @@ def patterns(draw: st.DrawFn) -> bytes:
 
 
 EVENTS = st.builds(
-    event, st.sampled_from(sorted(EVENT_KINDS)), KEYS.filter(bool), st.sampled_from([0, 1, 10, 15])
+    event, st.sampled_from(sorted(EVENT_TYPES)), KEYS.filter(bool), st.sampled_from([0, 1, 10, 15])
 )
 
 
@@ -181,7 +181,7 @@ def test_everybody_hears_just_what_a_naive_publisher_would_say(
     channels: list[bytes],
     shard: list[bytes],
     globs: list[bytes],
-    events: list[Event],
+    events: list[LockEvent],
     data: st.DataObject,
 ) -> None:
     node, me = Node(), Listener()
@@ -204,7 +204,7 @@ def test_everybody_hears_just_what_a_naive_publisher_would_say(
             messages = [
                 (KEYSPACE_PREFIXES[db] + key, kind),
                 (KEYEVENT_PREFIXES[db] + kind, key),
-                (LOCK_PREFIX + key, event_line(each)),
+                (LOCK_PREFIX + key, format_event(each)),
             ]
             for channel, text in messages[1:2] if kind == b"del" else messages:
                 said += [[b"message", channel, text]] if channel in own.channels else []
@@ -268,16 +268,16 @@ class TestCost:
             node.pubsub.subscribe(me, b"__keyspace@0__:other/%d" % number)
             node.pubsub.subscribe(me, b"__lock__:other/%d" % number)
             node.pubsub.subscribe_pattern(me, b"__keyspace@0__:others/%d*" % number)
-        with mock.patch.object(node.pubsub, "put", side_effect=AssertionError):
+        with mock.patch.object(node.pubsub, "add_server_message", side_effect=AssertionError):
             node.events.publish(
-                [event(kind, b"k/%d" % n) for kind in EVENT_KINDS for n in range(10)]
+                [event(kind, b"k/%d" % n) for kind in EVENT_TYPES for n in range(10)]
             )
         assert not node.soon
 
 
 class TestBursts:
     def test_a_turn_tells_of_so_many(self, monkeypatch: pytest.MonkeyPatch) -> None:
-        monkeypatch.setattr(limits, "EVENTS_TOLD_MAX", 3)
+        monkeypatch.setattr(limits, "EVENTS_PER_TURN", 3)
         node, me = Node(), Listener()
         node.pubsub.subscribe(me, b"__keyevent@0__:expired")
         node.events.publish([event("expired", b"%d" % n) for n in range(7)])
@@ -292,7 +292,7 @@ class TestBursts:
         assert [each[2] for part in told for each in part] == [b"%d" % n for n in range(8)]
 
     def test_a_turn_tells_of_so_many_bytes(self, monkeypatch: pytest.MonkeyPatch) -> None:
-        monkeypatch.setattr(limits, "EVENTS_TOLD_BYTES_MAX", 100)
+        monkeypatch.setattr(limits, "EVENT_BYTES_PER_TURN", 100)
         node, me = Node(), Listener()
         node.pubsub.subscribe(me, b"__keyevent@0__:expired")
         node.events.publish([event("expired", b"x" * 90) for _ in range(3)])
@@ -302,22 +302,22 @@ class TestBursts:
 
     def test_a_turn_takes_so_many_steps(self, monkeypatch: pytest.MonkeyPatch) -> None:
         """Patterns that are slow to match make a turn tell of less, not last longer."""
-        monkeypatch.setattr(limits, "EVENTS_TOLD_STEPS_MAX", 1_000)
+        monkeypatch.setattr(limits, "EVENT_STEPS_PER_TURN", 1_000)
         node, me = Node(), Listener()
         for number in range(20):
             node.pubsub.subscribe_pattern(me, b"__keyspace@0__:?*%d" % number)
-        assert node.pubsub.steps(50) == 20 * 4 + 20 * 50
+        assert node.pubsub.match_cost(50) == 20 * 4 + 20 * 50
         node.events.publish([event("expired", b"x3")] * 3)
         assert len(me.take()) == 1
         node.turn()
         assert len(me.take()) == 1
         node.pubsub.remove(me)
-        assert node.pubsub.steps(50) == 0
+        assert node.pubsub.match_cost(50) == 0
 
     def test_what_is_too_much_ends_the_connections_that_listen(
         self, monkeypatch: pytest.MonkeyPatch
     ) -> None:
-        monkeypatch.setattr(limits, "EVENTS_TOLD_MAX", 2)
+        monkeypatch.setattr(limits, "EVENTS_PER_TURN", 2)
         monkeypatch.setattr(limits, "EVENTS_QUEUED_MAX", 5)
         node, me = Node(), Listener()
         node.pubsub.subscribe(me, b"__keyevent@0__:expired")
@@ -335,7 +335,7 @@ class TestBursts:
     ) -> None:
         node, one, two = Node(), Listener(), Listener()
         node.pubsub.subscribe(one, b"__lock__:k")
-        with mock.patch.object(node.pubsub, "put", side_effect=KeyError("a bug")):
+        with mock.patch.object(node.pubsub, "add_server_message", side_effect=KeyError("a bug")):
             node.events.publish([event("acquired"), event("released")])
         assert "an event could not be published" in one.why_disconnected
         assert [line["exc_info"] for line in log] == [True]
@@ -349,7 +349,7 @@ class TestBursts:
         node.pubsub.subscribe(channel, b"__lock__:k")
         node.pubsub.subscribe_shard(shard, b"__keyevent@0__:expired")
         node.pubsub.subscribe_pattern(pattern, b"__keyspace@0__:*")
-        node.events.follow_owners(watcher, [b"me"])
+        node.events.watch_owners(watcher, [b"me"])
         node.pubsub.subscribe(news, b"+switch-master")
         node.pubsub.subscribe_pattern(news, b"+*")
         node.events.disconnect_subscribers()
@@ -361,29 +361,29 @@ class TestBursts:
 class TestWatching:
     def test_a_hold_that_ends_unasked(self) -> None:
         node, me = Node(), Listener()
-        assert node.events.follow_owners(me, [b"me", b"I"]) == 2
-        assert node.events.follow_owners(me, [b"me"]) == 2
-        assert node.events.followed_owners(me) == (b"me", b"I")
-        assert (node.keeps, node.events.followed_bytes(me)) == (True, 3)
+        assert node.events.watch_owners(me, [b"me", b"I"]) == 2
+        assert node.events.watch_owners(me, [b"me"]) == 2
+        assert node.events.watched_owners(me) == (b"me", b"I")
+        assert (node.keeps, node.events.watched_bytes(me)) == (True, 3)
         node.events.publish(
             [
                 event("acquired"),
                 event("expired"),
                 event("expired", owner=b"you"),
                 event("released"),
-                Event("released", lock_name(3, b"j"), b"I", 9, b"disconnected"),
+                LockEvent("released", lock_name(3, b"j"), b"I", 9, b"disconnected"),
             ]
         )
         assert me.take() == [
             [b"lock", b"expired", 0, b"k", b"me", 7, b""],
             [b"lock", b"released", 3, b"j", b"I", 9, b"disconnected"],
         ]
-        assert node.events.unfollow_owners(me, [b"me", b"nobody"]) == 1
+        assert node.events.unwatch_owners(me, [b"me", b"nobody"]) == 1
         node.events.publish([event("expired")])
         assert me.take() == []
         node.events.remove(me)
         node.events.remove(me)
-        assert (node.keeps, node.events.followed_owners(me), node.events.followed_bytes(me)) == (
+        assert (node.keeps, node.events.watched_owners(me), node.events.watched_bytes(me)) == (
             False,
             (),
             0,
@@ -393,16 +393,16 @@ class TestWatching:
         monkeypatch.setattr(limits, "OWNERS_WATCHED_MAX", 3)
         monkeypatch.setattr(limits, "OWNERS_WATCHED_ON_NODE_MAX", 4)
         node, me, other = Node(), Listener(), Listener()
-        node.events.follow_owners(me, [b"a", b"b", b"a"])
+        node.events.watch_owners(me, [b"a", b"b", b"a"])
         with pytest.raises(
             CommandError, match="limit of 3 watched owners per connection"
         ) as caught:
-            node.events.follow_owners(me, [b"c", b"d"])
+            node.events.watch_owners(me, [b"c", b"d"])
         assert caught.value.code == "BUSY"
-        assert node.events.followed_owners(me) == (b"a", b"b")
-        assert node.events.follow_owners(other, [b"b", b"c", b"d"]) == 3
+        assert node.events.watched_owners(me) == (b"a", b"b")
+        assert node.events.watch_owners(other, [b"b", b"c", b"d"]) == 3
         with pytest.raises(CommandError, match="limit of 4 watched owners per node"):
-            node.events.follow_owners(me, [b"e"])
+            node.events.watch_owners(me, [b"e"])
 
 
 # --- through connections -------------------------------------------------------------------------
@@ -419,7 +419,7 @@ class TestConnections:
         assert not node.keeps_events
         node.take_events.assert_called()
         ask(server, client, b"PSUBSCRIBE", b"*")
-        client.transport.lose()
+        client.transport.lose_connection()
         assert not node.keeps_events
 
     def test_watching_needs_resp3(self, server: FakeServer) -> None:
@@ -443,10 +443,10 @@ class TestConnections:
         client = server.connect()
         ask(server, client, b"HELLO", b"3")
         ask(server, client, b"LOCK.WATCH", b"me" * 100)
-        before = client.connection.memory
+        before = client.connection.memory_bytes
         ask(server, client, *end)
         assert not server.engine.node.keeps_events
-        assert client.connection.memory == before - 200
+        assert client.connection.memory_bytes == before - 200
 
     def test_who_missed_something_is_closed(self, server: FakeServer, log: list[Any]) -> None:
         listener, other = server.connect(), server.connect()

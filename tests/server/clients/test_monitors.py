@@ -100,16 +100,16 @@ def test_it_sees_its_own_commands_until_it_is_reset(
 
 def test_nobody_pays_when_the_last_one_has_gone(server: FakeServer, monitor: FakeClient) -> None:
     other = server.connect()
-    assert not other.connection.fast_path
-    monitor.transport.lose()
-    assert other.connection.fast_path
-    assert server.connect().connection.fast_path
+    assert not other.connection.is_fast_path_enabled
+    monitor.transport.lose_connection()
+    assert other.connection.is_fast_path_enabled
+    assert server.connect().connection.is_fast_path_enabled
 
 
 def test_one_that_does_not_read_is_closed(
     server: FakeServer, monitor: FakeClient, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(connection_module, "PUSHED_BYTES_MAX", 2_000)
+    monkeypatch.setattr(connection_module, "PUBSUB_BUFFER_BYTES_MAX", 2_000)
     monitor.transport.stalled = True
     other = server.connect()
     for _ in range(3):

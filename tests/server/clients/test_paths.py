@@ -13,7 +13,7 @@ import pytest
 from structlog.testing import capture_logs
 
 from resplock import levels
-from resplock.server.clients.connection import LEARN_EVERY
+from resplock.server.clients.connection import CACHE_INTERVAL
 from tests import calls
 from tests.server.fakes import FakeClient, FakeServer, array
 
@@ -66,7 +66,7 @@ def verdicts(server: FakeServer, user: str, words: list[str]) -> dict[str, str]:
         found[path] = verdict(send(server, client, *before, words)[-1])
     client = server.connect()
     send(server, client, ["AUTH", user, "x"])
-    for _ in range(LEARN_EVERY + 2):  # by then it is known as a repeated one
+    for _ in range(CACHE_INTERVAL + 2):  # by then it is known as a repeated one
         [reply] = send(server, client, words)
     found["repeated"] = verdict(reply)
     found["repeated in one piece"] = verdict(send(server, client, words, words, words)[-1])
@@ -85,7 +85,7 @@ def test_every_path_decides_alike(level: int) -> None:
     server.engine.table.feature_level = levels.FIRST
     server.engine.raise_level(level)
     refused = set()
-    for command in calls.shared_commands():
+    for command in calls.replicated_commands():
         if command.name in ("WATCH", "EXEC", "FLUSHALL", "FLUSHDB", "PUBLISH", "SPUBLISH"):
             continue
         for key in ("a1", "b1"):
@@ -108,9 +108,9 @@ def test_every_path_ties_a_hold_and_a_wait_to_their_connection(option: str) -> N
             if "WAIT" in asked:
                 send(server, holder, ["LOCK.ACQUIRE", "k", "you", "TTL", "0"])
             send(server, client, *before, ["LOCK.ACQUIRE", "k", "me", option, "1", *asked])
-            ties = [*table.tied.keyed, *table.queues.by_client.keyed]
+            ties = [*table.on_close_holds.keys, *table.queues.by_client.keys]
             assert [each.serial for each in ties] == [client.connection.attachment.serial]
             send(server, holder, ["LOCK.RELEASE", "k", "you"], ["LOCK.RELEASE", "k", "me"])
-            client.shut()
+            client.shutdown_write()
             server.settle()
             send(server, holder, ["LOCK.BREAK", "k"])

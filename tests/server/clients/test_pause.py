@@ -60,7 +60,7 @@ def test_who_leaves_meanwhile_is_forgotten(server: FakeServer) -> None:
     operator, client = server.connect(), server.connect()
     ask(server, operator, b"CLIENT", b"PAUSE", b"60000", b"WRITE")
     client.send(SET)
-    client.transport.lose()
+    client.transport.lose_connection()
     ask(server, operator, b"CLIENT", b"UNPAUSE")
     assert not server.engine.waiting
     assert ask(server, operator, b"GET", b"k") == [None]

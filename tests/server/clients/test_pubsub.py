@@ -113,7 +113,7 @@ class TestRegistry:
         pubsub.subscribe_pattern(other, b"*")
         outbox = Outbox()
         for number in range(3):
-            pubsub.put(outbox, b"a", b"%d" % number)
+            pubsub.add_server_message(outbox, b"a", b"%d" % number)
         assert (me.pushes, other.pushes, outbox.count) == (0, 0, 6)
         assert outbox.bytes > 0
         assert outbox.send() == 6
@@ -168,12 +168,12 @@ class TestBounds:
         monkeypatch.setattr(limits, limit, 2)
         pubsub, me = PubSub(), Listener()
         with pytest.raises(CommandError, match=words) as caught:
-            pubsub.check_bounds(me, **wanted)
+            pubsub.check_limits(me, **wanted)
         assert caught.value.code == "BUSY"
         for names in wanted.values():
-            pubsub.check_bounds(me, channels=names[:2] * 5)
-            pubsub.check_bounds(me, patterns=names[:2] * 5)
-            pubsub.check_bounds(me, shard_channels=names[:2] * 5)
+            pubsub.check_limits(me, channels=names[:2] * 5)
+            pubsub.check_limits(me, patterns=names[:2] * 5)
+            pubsub.check_limits(me, shard_channels=names[:2] * 5)
 
     def test_what_is_there_already_counts_once(self, monkeypatch: pytest.MonkeyPatch) -> None:
         monkeypatch.setattr(limits, "SUBSCRIPTIONS_MAX", 2)
@@ -181,12 +181,12 @@ class TestBounds:
         pubsub, me, other = PubSub(), Listener(), Listener()
         pubsub.subscribe(me, b"a")
         pubsub.subscribe(me, b"b")
-        pubsub.check_bounds(me, channels=(b"b", b"a"))
-        pubsub.check_bounds(other, channels=(b"a",))
+        pubsub.check_limits(me, channels=(b"b", b"a"))
+        pubsub.check_limits(other, channels=(b"a",))
         with pytest.raises(CommandError, match="subscriptions"):
-            pubsub.check_bounds(me, channels=(b"c",))
+            pubsub.check_limits(me, channels=(b"c",))
         with pytest.raises(CommandError, match="channels per node"):
-            pubsub.check_bounds(other, channels=(b"c",))
+            pubsub.check_limits(other, channels=(b"c",))
 
     def test_the_list_of_channels_ends(self, monkeypatch: pytest.MonkeyPatch) -> None:
         pubsub, me = PubSub(), Listener()
@@ -272,7 +272,7 @@ class TestConnections:
     def test_who_is_gone_is_forgotten(self, server: FakeServer) -> None:
         client = server.connect()
         ask(server, client, b"SUBSCRIBE", b"a")
-        client.transport.lose()
+        client.transport.lose_connection()
         assert server.clients.pubsub.publish(b"a", b"hi") == 0
 
     def test_who_does_not_read_is_closed(self, server: FakeServer, log: list[Any]) -> None:
@@ -280,7 +280,7 @@ class TestConnections:
         ask(server, client, b"SUBSCRIBE", b"a")
         client.transport.stalled = True
         message = b"x" * 100_000
-        for _ in range(limits.PUSHED_BYTES_MAX // len(message) + 1):
+        for _ in range(limits.PUBSUB_BUFFER_BYTES_MAX // len(message) + 1):
             assert client.open
             server.clients.pubsub.publish(b"a", message)
         assert not client.open
@@ -311,6 +311,6 @@ class TestConnections:
 
     def test_its_names_count_as_memory(self, server: FakeServer) -> None:
         client = server.connect()
-        before = client.connection.memory
+        before = client.connection.memory_bytes
         ask(server, client, b"SUBSCRIBE", b"c" * 1_000)
-        assert client.connection.memory == before + 1_000
+        assert client.connection.memory_bytes == before + 1_000

@@ -92,7 +92,7 @@ def test_subscribing_is_that_of_redis(
     # What HELLO itself answers is another test's.
     hello = array(b"CLIENT", b"REPLY", b"SKIP") + array(b"HELLO", protocol)
     requests = [hello, *(array(*argv) for argv in calls + END)]
-    expected = redis.answer(b"".join(requests))
+    expected = redis.exchange(b"".join(requests))
     received = ours(requests)
     assert len(received) == len(expected)
     assert in_any_order(received) == in_any_order(expected)

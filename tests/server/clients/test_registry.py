@@ -14,7 +14,7 @@ from structlog.testing import capture_logs
 from resplock import limits
 from resplock.resp.commands import COMMANDS, Command
 from resplock.server.clients import registry
-from resplock.server.reporting import repeated_warnings
+from resplock.server.reporting import throttled_warnings
 from tests.server.fakes import FakeClient, FakeServer, FakeTransport, array, ask
 
 SECOND_MS = 1_000
@@ -41,7 +41,7 @@ def log() -> Iterator[list[Any]]:
 def clock(monkeypatch: pytest.MonkeyPatch) -> Clock:
     clock = Clock()
     monkeypatch.setattr(registry, "now_ms", clock)
-    monkeypatch.setattr(repeated_warnings, "now_ms", clock)
+    monkeypatch.setattr(throttled_warnings, "now_ms", clock)
     return clock
 
 
@@ -55,7 +55,7 @@ def sweep_for(server: FakeServer, clock: Clock, duration_ms: int) -> None:
     """Let time pass, with about a sweep each second."""
     for _ in range(10 * duration_ms // SECOND_MS):
         clock.now_ms += SECOND_MS // 10
-        server.loop.fire()
+        server.loop.fire_timers()
         server.loop.run()
 
 
@@ -111,7 +111,11 @@ def test_protected_mode_refuses_everybody_else(peer: Any) -> None:
     server.loop.run()
     assert client.take() == []
     assert client.transport.closed
-    assert (len(server.clients), server.clients.refused, server.clients.received) == (0, 1, 1)
+    assert (
+        len(server.clients),
+        server.clients.connections_rejected,
+        server.clients.connections_received,
+    ) == (0, 1, 1)
 
 
 @pytest.mark.parametrize("settings", [{"requirepass": "secret"}, {"protected_mode": False}])
@@ -130,10 +134,10 @@ def test_a_client_that_is_gone_before_it_was_looked_at() -> None:
     client = server.connect(None)
     server.loop.run()
     assert client.transport.closed
-    assert server.clients.refused == 0, "it is no trouble to be told of"
+    assert server.clients.connections_rejected == 0, "it is no trouble to be told of"
     client = FakeServer(protected_mode=False).connect(None)
     assert client.open
-    client.transport.lose(ConnectionResetError())
+    client.transport.lose_connection(ConnectionResetError())
 
 
 def test_whoever_is_admitted_is_asked_by_the_system_whether_it_is_there() -> None:
@@ -156,7 +160,7 @@ def test_maxclients() -> None:
     server.loop.run()
     assert text(three.take()) == ["ERR"]
     assert three.transport.closed
-    assert (len(server.clients), server.clients.refused) == (2, 1)
+    assert (len(server.clients), server.clients.connections_rejected) == (2, 1)
     one.call(b"QUIT")
     server.loop.run()
     four = server.connect()
@@ -168,7 +172,7 @@ def test_maxclients() -> None:
 def test_ids_are_never_used_again() -> None:
     server = FakeServer()
     first = server.connect()
-    first.transport.lose()
+    first.transport.lose_connection()
     second = server.connect()
     assert second.connection.id > first.connection.id
     assert server.clients.get(first.connection.id) is None
@@ -580,7 +584,7 @@ def much_unread(server: FakeServer) -> FakeClient:
 def test_too_much_unread_for_too_long(clock: Clock) -> None:
     server = started()
     client = much_unread(server)
-    assert client.connection.unsent > limits.OUTPUT_BUFFER_BYTES_MAX
+    assert client.connection.unsent_bytes > limits.OUTPUT_BUFFER_BYTES_MAX
     sweep_for(server, clock, limits.UNREAD_MS_MAX)
     assert client.open
     sweep_for(server, clock, 3 * SECOND_MS)
@@ -619,7 +623,7 @@ def test_who_has_ended_must_read_the_rest_in_time(clock: Clock, how: str) -> Non
             client.call(b"QUIT")
         case "half-close":
             client.send(ACQUIRE)
-            client.shut()
+            client.shutdown_write()
         case "garbage":
             client.send(b"*x\r\n")
     server.settle()
@@ -645,7 +649,7 @@ def test_who_holds_most_back_goes_first(
     sweep_for(server, clock, SECOND_MS)
     assert small.open
     assert sum(client.open for client in large) == 2
-    assert sum(client.connection.memory for client in large if client.open) < 3_000_000
+    assert sum(client.connection.memory_bytes for client in large if client.open) < 3_000_000
     assert {entry["event"] for entry in log} == {
         "client closed: client memory limit exceeded, evicting the largest consumer"
     }
@@ -660,7 +664,7 @@ def test_much_at_once_does_not_wait_for_the_sweep(monkeypatch: pytest.MonkeyPatc
         for begin in range(0, len(data), 200_000):
             if client.open:
                 client.send(data[begin : begin + 200_000])
-    held = sum(client.connection.memory for client in crowd if client.open)
+    held = sum(client.connection.memory_bytes for client in crowd if client.open)
     assert held < (20 << 20) + (34 << 20)
 
 
@@ -668,7 +672,7 @@ def test_unread_replies_count_as_well(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(limits, "CLIENTS_BYTES_MAX", 20 << 20)
     server = started()
     crowd = [much_unread(server) for _ in range(20)]
-    assert sum(client.connection.memory for client in crowd if client.open) < (20 << 20) + (
+    assert sum(client.connection.memory_bytes for client in crowd if client.open) < (20 << 20) + (
         34 << 20
     )
     assert 0 < sum(client.open for client in crowd) < 20
@@ -679,7 +683,7 @@ def test_usual_clients_hold_nothing_back() -> None:
     client = server.connect()
     client.send(ACQUIRE * 100)
     server.settle()
-    assert client.connection.memory == 0
+    assert client.connection.memory_bytes == 0
 
 
 # --- the log -------------------------------------------------------------------------------------
@@ -692,7 +696,7 @@ def test_a_kind_of_trouble_is_logged_once_a_minute_with_a_count(
     for _ in range(200):
         client = server.connect()
         client.call(b"AUTH", b"wrong")
-        client.transport.lose()
+        client.transport.lose_connection()
     assert [entry["event"] for entry in log].count("audit") == limits.FAILED_LOGINS_LOGGED_PER_S
     log[:] = [entry for entry in log if entry["event"] != "audit"]
     assert [(entry["event"], entry["count"]) for entry in log] == [

@@ -193,7 +193,7 @@ def test_a_denied_select_names_the_user_and_the_command() -> None:
 def test_users_are_stored_as_earlier_releases_store_them() -> None:
     server = server_at()
     run(server, ["ACL SETUSER u +get +move +select +ping +echo +dbsize"])
-    assert server.engine.table.users.get(b"u").selectors[0].in_scripts == (b"GET", b"MOVE")
+    assert server.engine.table.users.get(b"u").selectors[0].script_commands == (b"GET", b"MOVE")
 
 
 def test_the_command_limit_spares_a_lock_in_the_selected_database() -> None:

@@ -39,7 +39,7 @@ def test_they_wait_for_each_other_and_nobody_else_waits(
 
 
 def test_a_keepalive_takes_as_long_as_its_owner_has_holds(server: FakeServer) -> None:
-    count = limits.SLOW_STEPS_TOGETHER // 3
+    count = limits.SLOW_STEPS_INFLIGHT_MAX // 3
     for number in range(count):
         ask(server, server.connect(), b"LOCK.ACQUIRE", b"k%d" % number, b"me")
     clients = [server.connect() for _ in range(10)]
@@ -55,10 +55,10 @@ def test_what_a_client_has_left_behind_is_dropped(server: FakeServer) -> None:
     first.call(b"LOCK.LIST")
     second.call(b"LOCK.KEEPALIVE", b"me")
     third.call(b"LOCK.LIST")
-    second.transport.lose()
+    second.transport.lose_connection()
     server.engine.answer(1)
     assert under_way(server) == [ListLocks]
-    first.transport.lose()
+    first.transport.lose_connection()
     server.settle()
     assert len(third.take()) == 1
 

@@ -37,7 +37,7 @@ def clients() -> Iterator[list[Client]]:
 
 
 def totals(counted: Traffic) -> tuple[int, int]:
-    counted.look()
+    counted.poll()
     return counted.received, counted.sent
 
 
@@ -49,7 +49,7 @@ def test_bytes_of_open_and_closed_connections(clients: list[Client]) -> None:
         client.socket.sendall(b"x" * 100 * size)
     eventually(lambda: totals(counted) == (6, 600))
     clients[0].other.sendall(b"x" * 10)
-    eventually(lambda: traffic.transferred(clients[0].socket) == (100, 11))
+    eventually(lambda: traffic.socket_byte_counts(clients[0].socket) == (100, 11))
     counted.remove(clients[0])
     clients[0].socket.close()
     clients[0].socket = None
@@ -69,5 +69,5 @@ def test_many_connections_are_asked_in_turn(
     for client in clients:
         counted.add(client)
         client.other.sendall(b"x")
-        eventually(lambda each=client: traffic.transferred(each.socket) == (0, 1))
+        eventually(lambda each=client: traffic.socket_byte_counts(each.socket) == (0, 1))
     assert [totals(counted)[0] for _ in range(4)] == [1, 2, 3, 3]

@@ -11,8 +11,8 @@ from hypothesis import strategies as st
 from structlog.testing import capture_logs
 
 from resplock import levels, limits
-from resplock.operations import Busy, Execute, InDoubt, NoLeader, Watch
-from resplock.server.clients.transaction import bytes_for_exec
+from resplock.operations import Busy, Exec, InDoubt, NoLeader, Watch
+from resplock.server.clients.transaction import transaction_bytes
 from resplock.types import lock_name
 from tests.redis_process import RedisProcess
 from tests.server.fakes import FakeClient, FakeServer, array, call
@@ -50,8 +50,8 @@ CALLS = [
 
 def are_as_redis(redis: RedisProcess, calls: list[str]) -> None:
     """The replies, whether the calls come one by one or together."""
-    redis.answer(array(b"FLUSHALL"))
-    expected = redis.answer(b"".join(array(*line.encode().split(b" ")) for line in calls))
+    redis.exchange(array(b"FLUSHALL"))
+    expected = redis.exchange(b"".join(array(*line.encode().split(b" ")) for line in calls))
     assert replies(calls) == expected
     assert replies(calls, at_once=True) == expected
 
@@ -85,9 +85,9 @@ def test_what_redis_does_with(redis: RedisProcess, calls: list[str]) -> None:
 
 
 def test_the_nil_of_exec_in_resp3_is_that_of_redis(redis: RedisProcess) -> None:
-    redis.answer(array(b"FLUSHALL"))
+    redis.exchange(array(b"FLUSHALL"))
     calls = ["HELLO 3", "WATCH a", "SET a 1", "MULTI", "PING", "EXEC", "MULTI", "GET b", "EXEC"]
-    expected = redis.answer(b"".join(array(*line.encode().split(b" ")) for line in calls))
+    expected = redis.exchange(b"".join(array(*line.encode().split(b" ")) for line in calls))
     _, _, after = expected.partition(b"$7\r\nmodules\r\n*0\r\n")
     assert replies(calls).endswith(b"$7\r\nmodules\r\n*0\r\n" + after)
     assert after.endswith(b"*1\r\n_\r\n")
@@ -98,7 +98,7 @@ def test_the_nil_of_exec_in_resp3_is_that_of_redis(redis: RedisProcess) -> None:
 
 def queued_bytes(client: FakeClient) -> int:
     connection = client.connection
-    return bytes_for_exec(connection.transaction, connection.watched_keys)
+    return transaction_bytes(connection.transaction, connection.watched_keys)
 
 
 def test_a_transaction_is_one_command_of_the_log(server: FakeServer) -> None:
@@ -108,7 +108,7 @@ def test_a_transaction_is_one_command_of_the_log(server: FakeServer) -> None:
     client.call(b"EXEC")
     [(_, command, is_operation)] = server.engine.waiting
     assert is_operation
-    assert isinstance(command, Execute)
+    assert isinstance(command, Exec)
     assert len(command.steps) == 2
     server.settle()
     assert client.take()[-1][0] == b"OK"
@@ -359,7 +359,7 @@ def test_whatever_refuses_a_command_discards_the_transaction(reason: str, code: 
         assert call(server, client, "SET b 1") == b"QUEUED"
     assert str(call(server, client, "HSET h f v")).startswith(f"{code} ")
     assert str(call(server, client, "EXEC")).startswith("EXECABORT Transaction discarded because")
-    assert not any(isinstance(each, Execute) for _, each, _ in server.engine.waiting)
+    assert not any(isinstance(each, Exec) for _, each, _ in server.engine.waiting)
     assert server.engine.table.locks.get(lock_name(0, b"a")) is None
     assert client.connection.transaction is None, "EXEC ends it in any case"
 
@@ -368,7 +368,7 @@ def test_a_node_that_has_just_started_does_not_say_that_the_level_lacks_a_comman
     """It may not have heard yet that the level has risen."""
     server = FakeServer()
     client = server.connect()
-    server.engine.node.is_abreast = False
+    server.engine.node.is_caught_up = False
     assert str(call(server, client, "HSET h f v")).startswith("CLUSTERDOWN this node has just")
     server.engine.raise_level(levels.NEWEST)
     assert call(server, client, "HSET h f v") == 1

@@ -6,7 +6,7 @@ import pytest
 
 from resplock import limits
 from resplock.server.clients import turn_budget as module
-from resplock.server.clients.output import READS_TOGETHER_MAX
+from resplock.server.clients.output import READ_BATCH_MAX
 from tests.server.fakes import FakeServer, array
 
 WORK_MS = limits.CLIENTS_MS_PER_TURN / 4
@@ -52,13 +52,13 @@ def test_some_have_their_turn_and_the_others_wait(server: FakeServer, wanted: by
 def test_those_who_are_answered_and_want_more_wait_too(server: FakeServer) -> None:
     clients = [server.connect() for _ in range(50)]
     for client in clients:
-        client.send(array(b"GET", b"a") * 3 * READS_TOGETHER_MAX)
+        client.send(array(b"GET", b"a") * 3 * READ_BATCH_MAX)
     server.loop.run()
-    assert len(server.engine.waiting) == READS_TOGETHER_MAX * len(clients)
+    assert len(server.engine.waiting) == READ_BATCH_MAX * len(clients)
     server.engine.answer()
-    assert 0 < len(server.engine.waiting) < READS_TOGETHER_MAX * len(clients) / 2
+    assert 0 < len(server.engine.waiting) < READ_BATCH_MAX * len(clients) / 2
     server.settle()
-    assert [len(client.take()) for client in clients] == [3 * READS_TOGETHER_MAX] * len(clients)
+    assert [len(client.take()) for client in clients] == [3 * READ_BATCH_MAX] * len(clients)
 
 
 def test_one_that_fails_takes_no_close_attached(server: FakeServer) -> None:

@@ -11,7 +11,7 @@ from redis.lock import Lock
 from structlog.testing import capture_logs
 
 from resplock import levels
-from resplock.operations import Delete, Evaluate, Execute, KeepAlive
+from resplock.operations import Del, Eval, Exec, KeepAlive
 from tests.server.fakes import FakeClient, FakeServer, array
 
 
@@ -166,9 +166,9 @@ def test_commands_on_their_way_are_checked_again(
     call(server, admin, "ACL SETUSER u on nopass +@all ~* &*")
     call(server, client, "AUTH u x")
     client.send(b"".join(array(*line.split()) for line in asked))
-    before = client.connection.rules_at
+    before = client.connection.acl_index
     call(server, admin, f"ACL SETUSER u {rules}")
-    assert (client.connection.rules_at == before) == is_done
+    assert (client.connection.acl_index == before) == is_done
 
 
 @pytest.mark.parametrize(
@@ -194,11 +194,11 @@ def test_an_open_transaction_is_checked_again(
         return
     assert call(server, client, "GET k") == b"QUEUED"
     client.call(b"EXEC")
-    before = client.connection.rules_at
+    before = client.connection.acl_index
     call(server, admin, "ACL SETUSER u -hget")
-    assert client.connection.rules_at == before
+    assert client.connection.acl_index == before
     call(server, admin, "ACL SETUSER u -set")
-    assert client.connection.rules_at > before
+    assert client.connection.acl_index > before
 
 
 def test_a_script_is_checked_when_it_is_applied(server: FakeServer) -> None:
@@ -206,17 +206,17 @@ def test_a_script_is_checked_when_it_is_applied(server: FakeServer) -> None:
     client, admin = server.connect(), server.connect()
     call(server, admin, "ACL SETUSER u on nopass +@all ~* &*")
     call(server, client, "AUTH u x")
-    script = Evaluate(b"return redis.call('set', KEYS[1], 1)", (b"\0k",))
-    asked = (script, KeepAlive(b"me"), Execute((script, Delete((b"\0k",)))))
+    script = Eval(b"return redis.call('set', KEYS[1], 1)", (b"\0k",))
+    asked = (script, KeepAlive(b"me"), Exec((script, Del((b"\0k",)))))
     access = client.connection.access
-    assert [access.name_user(each) for each in asked] == list(asked)
+    assert [access.with_user(each) for each in asked] == list(asked)
     call(server, admin, "ACL SETUSER u -set")
     named = replace(script, user=b"u")
     access = client.connection.access
-    assert [access.name_user(each) for each in asked] == [
+    assert [access.with_user(each) for each in asked] == [
         named,
         KeepAlive(b"me", user=b"u"),
-        Execute((named, Delete((b"\0k",)))),
+        Exec((named, Del((b"\0k",)))),
     ]
 
 
@@ -225,7 +225,7 @@ def test_a_script_of_a_user_who_may_do_more_from_now_on(server: FakeServer) -> N
     call(server, admin, "ACL SETUSER u on nopass +@all -hset ~*")
     call(server, client, "AUTH u x")
     client.call(b"EVAL", b"return redis.call('set', KEYS[1], 1)", b"1", b"k")
-    before = client.connection.rules_at
+    before = client.connection.acl_index
     call(server, admin, "ACL SETUSER u +@all &*")
     assert client.connection.access.has_full_access
-    assert client.connection.rules_at == before
+    assert client.connection.acl_index == before

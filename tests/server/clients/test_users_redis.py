@@ -194,7 +194,7 @@ def test_random_rules_and_calls_get_the_same_verdicts(
     calls += [[b"ACL", b"DRYRUN", b"u", *each.split()] for each in tried]
     calls.append([b"ACL", b"GETUSER", b"u"])
     calls.append([b"ACL", b"DELUSER", b"u"])
-    theirs, whole = parse_replies(redis.answer(b"".join(array(*call) for call in calls)))
+    theirs, whole = parse_replies(redis.exchange(b"".join(array(*call) for call in calls)))
     assert whole
     for call, our, their in zip(calls, of_ours(calls), theirs, strict=True):
         if call[1] != b"GETUSER":
@@ -211,9 +211,9 @@ def test_random_rules_and_calls_get_the_same_verdicts(
 
 def test_rules_may_name_every_command_of_redis(redis: RedisProcess) -> None:
     """Rules that come from a Redis server do, also for what is not supported here."""
-    categories, _ = parse_replies(redis.answer(array(b"ACL", b"CAT")))
+    categories, _ = parse_replies(redis.exchange(array(b"ACL", b"CAT")))
     asked = b"".join(array(b"ACL", b"CAT", each) for each in categories[0])
-    found, _ = parse_replies(redis.answer(asked))
+    found, _ = parse_replies(redis.exchange(asked))
     names = sorted({name for of_category in found for name in of_category})
     assert {b"lolwut", b"xgroup|create", b"client|caching"} <= set(names)
     rules = [sign + name for name in names for sign in (b"+", b"-")]

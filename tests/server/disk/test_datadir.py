@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from resplock import levels
-from resplock.errors import DirectoryInUse, NewerFormat, StorageError
+from resplock.errors import DirectoryInUse, StorageError, UnsupportedFormat
 from resplock.raft.entries import HardState
 from resplock.server.disk.datadir import DataDirectory, encode_identity
 from resplock.server.disk.log import Log
@@ -125,7 +125,7 @@ class TestIdentity:
         path = make(tmp_path / "data")
         (path / "identity").write_bytes(b'{"format":3,"what":"ever"}\n')
         with pytest.raises(
-            NewerFormat, match="has format 3, but this release supports only formats up to 2"
+            UnsupportedFormat, match="has format 3, but this release supports only formats up to 2"
         ):
             DataDirectory.open(path, NODE)
 
@@ -138,7 +138,7 @@ class TestIdentity:
         assert (tmp_path / "data" / "identity").read_bytes() == old, "release 0.1 can open it"
         newest = levels.NEWEST
         with pytest.raises(
-            NewerFormat, match=f"has feature level {newest + 1}, but this release supports"
+            UnsupportedFormat, match=f"has feature level {newest + 1}, but this release supports"
         ):
             made.allow_level(newest + 1)
         monkeypatch.setattr(levels, "KNOWN", (*levels.KNOWN, newest + 1))

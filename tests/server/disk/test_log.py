@@ -419,7 +419,7 @@ class TestFailures:
         def fail(_: int) -> None:
             raise OSError(5, "Input/output error")
 
-        monkeypatch.setattr(log_module, "MARK_SYNC_EVERY_MS", 1)
+        monkeypatch.setattr(log_module, "WATERMARK_SYNC_INTERVAL_MS", 1)
         with opened(path, fatal=fatal) as log:
             with monkeypatch.context() as patch:
                 patch.setattr("os.fdatasync", fail)
@@ -433,14 +433,14 @@ class TestFailures:
         ended: list[int] = []
         monkeypatch.setattr("os._exit", ended.append)
         with capture_logs() as logs:
-            log_module.end_process(StorageError("the reason"))
+            log_module.exit_process(StorageError("the reason"))
         assert ended == [1]
         assert (logs[0]["log_level"], logs[0]["reason"]) == ("critical", "the reason")
 
 
 def test_the_mark_is_synced_in_the_background(path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     synced = threading.Event()
-    monkeypatch.setattr(log_module, "MARK_SYNC_EVERY_MS", 1)
+    monkeypatch.setattr(log_module, "WATERMARK_SYNC_INTERVAL_MS", 1)
     with opened(path) as log:
         monkeypatch.setattr("os.fdatasync", lambda fd: synced.set())
         log.save(None, singles(1, 1))
@@ -472,7 +472,9 @@ def test_what_waits_for_a_sync_is_read_behind_what_is_on_the_disk(path: Path) ->
 
 def test_a_refused_start_lets_go_of_the_log(path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     with monkeypatch.context() as patch:
-        patch.setattr(log_module, "recover", lambda *_: (_ for _ in ()).throw(StorageError("no")))
+        patch.setattr(
+            log_module, "verify_log", lambda *_: (_ for _ in ()).throw(StorageError("no"))
+        )
         with pytest.raises(StorageError, match="no"):
             Log.open(path)
     with opened(path) as log:

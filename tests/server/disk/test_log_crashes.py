@@ -91,7 +91,7 @@ def test_at_any_step_a_crash_loses_nothing_that_was_acknowledged(
 ) -> None:
     path = make(tmp_path / "data")
     tried = 0
-    monkeypatch.setattr(log_module, "MARK_SYNC_EVERY_MS", 3_600_000)
+    monkeypatch.setattr(log_module, "WATERMARK_SYNC_INTERVAL_MS", 3_600_000)
     with opened(path) as log:
         for number, step in enumerate(STEPS):
             before = state_of(log)
@@ -152,7 +152,7 @@ def test_after_a_power_cut_the_mark_never_names_what_was_replaced(
 ) -> None:
     """The mark as the background thread synced it just before, the log as it was replaced."""
     path = make(tmp_path / "data")
-    monkeypatch.setattr(log_module, "MARK_SYNC_EVERY_MS", 3_600_000)
+    monkeypatch.setattr(log_module, "WATERMARK_SYNC_INTERVAL_MS", 3_600_000)
     with opened(path) as log:
         log.save(None, [*singles(1, 9), run(10, 10, 3)])
         log.sync_mark()
@@ -172,7 +172,7 @@ def test_after_a_power_cut_the_mark_never_names_what_was_not_synced(
     """A leader wrote without a sync, and the next one replaces some of that: the mark goes back to
     what is left, which must be durable first. Otherwise the node would refuse to start."""
     path = make(tmp_path / "data")
-    monkeypatch.setattr(log_module, "MARK_SYNC_EVERY_MS", 3_600_000)
+    monkeypatch.setattr(log_module, "WATERMARK_SYNC_INTERVAL_MS", 3_600_000)
     with opened(path) as log:
         log.save(None, singles(1, 9))
         with monkeypatch.context() as patch:
@@ -204,14 +204,14 @@ def test_of_what_is_synced_at_once_a_power_cut_may_leave_any_part(tmp_path: Path
         after = crashed(path, tmp_path / "after")
     shutil.copy(before / "log/mark", after / "log/mark")
     old, new = (
-        write_ahead_log.newest(each / "log/rocksdb").read_bytes() for each in (before, after)
+        write_ahead_log.newest_file(each / "log/rocksdb").read_bytes() for each in (before, after)
     )
     pages = [at for at in range(0, len(new), 4096) if new[at : at + 4096] != old[at : at + 4096]]
     assert len(pages) > 5
     for at in pages:
         cut = crashed(after, tmp_path / "cut")
         data = new[:at] + old[at : at + 4096] + new[at + 4096 :]
-        write_ahead_log.newest(cut / "log/rocksdb").write_bytes(data)
+        write_ahead_log.newest_file(cut / "log/rocksdb").write_bytes(data)
         with opened(cut) as log:
             assert log.last_index == 9
 
@@ -238,12 +238,12 @@ def test_a_power_cut_while_a_start_fills_files_to_overwrite_loses_nothing(
 
     with opened(path) as log:
         log.save(HardState(1, "n1"), singles(1, 9))
-        durable = write_ahead_log.end(write_ahead_log.newest(path / "log/rocksdb"))
+        durable = write_ahead_log.end(write_ahead_log.newest_file(path / "log/rocksdb"))
         with monkeypatch.context() as patch:
             patch.setattr(log.rocks, "database", Filled(log))
             log.prepare_files()
     for copy, begin in zip(copies, (durable, 0), strict=True):
-        file = write_ahead_log.newest(copy / "log/rocksdb")
+        file = write_ahead_log.newest_file(copy / "log/rocksdb")
         data, end = file.read_bytes(), write_ahead_log.end(file)
         assert end > 7_000_000
         pages = range(-(-begin // 4096) * 4096, end, 4096)
@@ -405,7 +405,7 @@ def test_a_snapshot_is_whole_or_absent_after_a_crash(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     path = make(tmp_path / "data")
-    monkeypatch.setattr(log_module, "MARK_SYNC_EVERY_MS", 3_600_000)
+    monkeypatch.setattr(log_module, "WATERMARK_SYNC_INTERVAL_MS", 3_600_000)
     with opened(path) as log:
         log.save(None, singles(1, 9))
         take_snapshot(log.snapshot_directory, meta_at(5))

@@ -6,8 +6,14 @@ from pathlib import Path
 from resplock.raft.entries import Entry, EntryKind, HardState
 from resplock.server.disk import records, snapshot_files
 from resplock.server.disk.datadir import DataDirectory, encode_identity
-from resplock.server.disk.marks import Mark, decode_mark, decode_vote, encode_mark, encode_vote
 from resplock.server.disk.records import Record
+from resplock.server.disk.vote_and_mark import (
+    LogEndMark,
+    decode_mark,
+    decode_vote,
+    encode_mark,
+    encode_vote,
+)
 from tests.server.disk.tools import NODE, meta_at, take_snapshot
 
 
@@ -30,7 +36,7 @@ def test_entry_format_2() -> None:
         "0011223344556677"  # salt
         "5b1ad650c986194e81c986194e4b86c9869edfabbaf381e345a434e367"
     )
-    veil = records.Veil(bytes.fromhex("0011223344556677"))
+    veil = records.Scrambler(bytes.fromhex("0011223344556677"))
     assert records.encode_entry(entry, 2, veil) == (key, value)
     assert records.decode_entry(key, value) == Record(2, entry)
 
@@ -51,7 +57,7 @@ def test_mark_format_1() -> None:
         "00000000fa1756ab"
     )
     assert encode_mark(5, 3, 70_002) == cell
-    assert decode_mark(cell) == (5, Mark(3, 70_002))
+    assert decode_mark(cell) == (5, LogEndMark(3, 70_002))
 
 
 def test_vote_format_1() -> None:

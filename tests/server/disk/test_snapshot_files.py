@@ -6,7 +6,7 @@ from pathlib import Path
 import msgspec
 import pytest
 
-from resplock.errors import DamagedSnapshot, NewerFormat, StorageError
+from resplock.errors import CorruptSnapshot, StorageError, UnsupportedFormat
 from resplock.raft.entries import SnapshotMeta
 from resplock.server.disk import snapshot_files
 from resplock.server.disk.snapshot_files import SnapshotWriter
@@ -41,9 +41,9 @@ def test_one_without_chunks(directory: Path) -> None:
 
 
 def test_none(directory: Path) -> None:
-    assert snapshot_files.listing(directory) == []
+    assert snapshot_files.list_snapshots(directory) == []
     assert snapshot_files.latest(directory) is None
-    with pytest.raises(DamagedSnapshot, match="does not exist"):
+    with pytest.raises(CorruptSnapshot, match="does not exist"):
         snapshot_files.read(directory, meta_at(5))
 
 
@@ -56,7 +56,7 @@ def test_the_latest_has_the_highest_index(directory: Path) -> None:
 def test_two_are_kept(directory: Path) -> None:
     for at in (5, 11, 7):
         take_snapshot(directory, meta_at(at))
-    assert [file.index for file in snapshot_files.listing(directory)] == [7, 11]
+    assert [file.index for file in snapshot_files.list_snapshots(directory)] == [7, 11]
 
 
 def test_one_that_is_replaced_while_it_is_read_is_read_to_its_end(directory: Path) -> None:
@@ -72,7 +72,7 @@ def test_one_that_is_replaced_while_it_is_read_is_read_to_its_end(directory: Pat
 def test_nothing_is_there_before_the_commit(directory: Path) -> None:
     writer = SnapshotWriter(directory, meta_at(5))
     writer.write(b"chunk")
-    assert snapshot_files.listing(directory) == []
+    assert snapshot_files.list_snapshots(directory) == []
     assert snapshot_files.latest(directory) is None
     writer.abort()
     assert names(directory) == []
@@ -100,7 +100,7 @@ def test_what_a_crash_left_is_removed(directory: Path) -> None:
     SnapshotWriter(directory, meta_at(6)).write(b"chunk")
     assert len(names(directory)) == 2
     snapshot_files.remove_unfinished(directory)
-    assert [file.index for file in snapshot_files.listing(directory)] == [5]
+    assert [file.index for file in snapshot_files.list_snapshots(directory)] == [5]
     assert len(names(directory)) == 1
 
 
@@ -108,7 +108,7 @@ def test_other_files_are_not_taken_for_snapshots(directory: Path) -> None:
     directory.mkdir()
     for name in ("notes.txt", "x-y.snapshot", "12.snapshot"):
         (directory / name).touch()
-    assert snapshot_files.listing(directory) == []
+    assert snapshot_files.list_snapshots(directory) == []
     snapshot_files.remove_old(directory)
     assert len(names(directory)) == 3
 
@@ -165,7 +165,7 @@ def test_a_sync_that_fails_leaves_no_snapshot(
         patch.setattr("os.fsync", fail)
         with pytest.raises(StorageError, match="Input/output error"):
             writer.commit()
-    assert snapshot_files.listing(directory) == []
+    assert snapshot_files.list_snapshots(directory) == []
 
 
 class TestDamage:
@@ -178,10 +178,10 @@ class TestDamage:
         good = path.read_bytes()
         for offset in range(len(good)):
             flip(path, offset, offset % 8)
-            with pytest.raises((DamagedSnapshot, NewerFormat)) as caught:
+            with pytest.raises((CorruptSnapshot, UnsupportedFormat)) as caught:
                 snapshot_files.verify(path)
             assert str(path) in str(caught.value)
-            with pytest.raises((DamagedSnapshot, NewerFormat)):
+            with pytest.raises((CorruptSnapshot, UnsupportedFormat)):
                 list(snapshot_files.read(path.parent, meta_at(5)))
             path.write_bytes(good)
         assert snapshot_files.verify(path) == meta_at(5)
@@ -190,10 +190,10 @@ class TestDamage:
         good = path.read_bytes()
         for length in range(len(good)):
             path.write_bytes(good[:length])
-            with pytest.raises(DamagedSnapshot):
+            with pytest.raises(CorruptSnapshot):
                 snapshot_files.verify(path)
         path.write_bytes(good + b"\0")
-        with pytest.raises(DamagedSnapshot, match="there is data after its trailer"):
+        with pytest.raises(CorruptSnapshot, match="there is data after its trailer"):
             snapshot_files.verify(path)
 
     def test_chunks_that_changed_places_are_noticed(self, directory: Path) -> None:
@@ -202,16 +202,16 @@ class TestDamage:
         good = path.read_bytes()
         at = good.index(b"one") - 8
         path.write_bytes(good[:at] + good[at + 11 : at + 22] + good[at : at + 11] + good[at + 22 :])
-        with pytest.raises(DamagedSnapshot, match="its chunks do not match its trailer"):
+        with pytest.raises(CorruptSnapshot, match="its chunks do not match its trailer"):
             snapshot_files.verify(path)
 
     def test_one_under_the_name_of_another_is_noticed(self, path: Path) -> None:
         other = path.rename(snapshot_files.snapshot_path(path.parent, meta_at(6)))
-        with pytest.raises(DamagedSnapshot, match="its header says index 5"):
+        with pytest.raises(CorruptSnapshot, match="its header says index 5"):
             snapshot_files.verify(other)
 
     def test_another_configuration_than_asked_for_is_noticed(self, path: Path) -> None:
-        with pytest.raises(DamagedSnapshot, match="its header says"):
+        with pytest.raises(CorruptSnapshot, match="its header says"):
             snapshot_files.read(path.parent, SnapshotMeta(5, 1))
 
     def test_an_older_one_is_the_latest_that_is_whole(self, path: Path) -> None:
@@ -219,12 +219,12 @@ class TestDamage:
         flip(snapshot_files.snapshot_path(path.parent, meta_at(8)), 100)
         assert snapshot_files.latest(path.parent) == meta_at(5)
         flip(path, 100)
-        with pytest.raises(DamagedSnapshot, match="00008-"):
+        with pytest.raises(CorruptSnapshot, match="00008-"):
             snapshot_files.latest(path.parent)
 
     def test_one_that_was_set_aside_stays_until_the_next(self, path: Path) -> None:
-        snapshot_files.set_aside(path)
-        assert snapshot_files.listing(path.parent) == []
+        snapshot_files.quarantine(path)
+        assert snapshot_files.list_snapshots(path.parent) == []
         assert names(path.parent) == [path.name + ".damaged"]
         snapshot_files.remove_old(path.parent)
         assert len(names(path.parent)) == 1
@@ -240,6 +240,6 @@ class TestDamage:
             header + snapshot_files.zlib.crc32(header).to_bytes(4, "big") + b"whatever"
         )
         with pytest.raises(
-            NewerFormat, match="has format 2, but this release supports only formats up to 1"
+            UnsupportedFormat, match="has format 2, but this release supports only formats up to 1"
         ):
             snapshot_files.verify(path)

@@ -146,7 +146,7 @@ def test_the_longest_record_fits_into_a_chunk() -> None:
         acquired_at=most,
         modified_at=most,
         metadata=((key, value),) * limits.METADATA_PAIRS_MAX,
-        terms=HoldTerms(most, most, most, client, is_unconfirmed=True, claim_ms=most),
+        terms=HoldTerms(most, most, most, client, is_unconfirmed=True, claim_deadline_ms=most),
     )
     lock = Lock((hold,) * limits.HOLDERS_PER_LOCK, most, Mode.SHARED)
     name = LockName(b"n" * limits.KEY_BYTES_MAX)

@@ -19,7 +19,7 @@ def test_the_newest_batch_is_the_one_that_was_written_last(
     database: Rocks, overwrites: bool
 ) -> None:
     if overwrites:
-        database.make_files_to_overwrite()
+        database.preallocate_wal()
     rng = random.Random(7)
     sequence = wal.newest_sequence(database.path)
     for number in range(200):

@@ -22,11 +22,11 @@ from resplock.raft.entries import (
 from resplock.server.disk import rocks
 from resplock.server.disk.datadir import DataDirectory
 from resplock.server.disk.log import Log
-from resplock.server.disk.marks import MarkFile, VoteFile
 from resplock.server.disk.snapshot_files import SnapshotWriter
+from resplock.server.disk.vote_and_mark import MarkFile, VoteFile
 from resplock.state.snapshots import TableSnapshot
 from resplock.state.table import LockTable
-from resplock.types import Index, NodeId, StampMs, Term
+from resplock.types import Index, NodeId, Term, TimestampMs
 from tests import write_ahead_log
 
 NODE = NodeId("n1")
@@ -87,7 +87,7 @@ def crashed(path: Path, to: Path) -> Path:
 
 def wal(path: Path) -> Path:
     """Return the active write-ahead log file."""
-    return write_ahead_log.newest(path / "log/rocksdb")
+    return write_ahead_log.newest_file(path / "log/rocksdb")
 
 
 def flip(file: Path, offset: int, bit: int = 0) -> None:
@@ -99,10 +99,10 @@ def flip(file: Path, offset: int, bit: int = 0) -> None:
 
 def tick(log: Log) -> None:
     """Append an entry that any node can apply."""
-    log.save(None, [clock(Term(1), Index(log.last_index + 1), StampMs(1_000_000))])
+    log.save(None, [clock(Term(1), Index(log.last_index + 1), TimestampMs(1_000_000))])
 
 
-def damage_what_is_no_longer_read(path: Path) -> None:
+def corrupt_compacted_entry(path: Path) -> None:
     """Create a data directory, compact its log after a snapshot, and corrupt a compacted entry.
 
     The entry is still in an SST file, which RocksDB reads during its own compactions but not at startup.

@@ -10,11 +10,11 @@ from http import HTTPStatus
 import pytest
 
 from resplock import limits
-from resplock.server.monitoring.http import HttpConnections, Page
+from resplock.server.monitoring.http import HttpConnections, Response
 
 
-def page(path: str) -> Page:
-    return Page(f"{path}\n".encode(), HTTPStatus.OK if path == "/a" else HTTPStatus.NOT_FOUND)
+def page(path: str) -> Response:
+    return Response(f"{path}\n".encode(), HTTPStatus.OK if path == "/a" else HTTPStatus.NOT_FOUND)
 
 
 @asynccontextmanager

@@ -11,7 +11,7 @@ from prometheus_client.metrics_core import Metric
 from prometheus_client.parser import text_string_to_metric_families
 
 from resplock.server.clients.listener import bind
-from resplock.server.monitoring import Monitor
+from resplock.server.monitoring import MonitoringServer
 from resplock.server.monitoring.metrics import NodeMetrics
 from tests.server.fakes import FakeServer
 
@@ -30,8 +30,8 @@ def without_labels(metrics: Iterable[Metric]) -> dict[str, float]:
     }
 
 
-def scrape(monitor: Monitor) -> dict[str, float]:
-    page = monitor.page("/metrics")
+def scrape(monitor: MonitoringServer) -> dict[str, float]:
+    page = monitor.handle("/metrics")
     assert page.status == HTTPStatus.OK
     return without_labels(text_string_to_metric_families(page.body.decode()))
 
@@ -40,12 +40,12 @@ async def test_a_node_that_starts_is_not_taken_for_one_that_is_down(
     server: FakeServer, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Nor for one that starts again once it serves."""
-    monitor = Monitor(await bind("127.0.0.1", 0))
+    monitor = MonitoringServer(await bind("127.0.0.1", 0))
     starting = scrape(monitor)
     assert starting["resplock_serving"] == starting["resplock_has_leader"] == 0
     later = time.time_ns() + 3_600_000_000_000
     monkeypatch.setattr(time, "time_ns", lambda: later)
-    monitor.serving(server.context)
+    monitor.mark_serving(server.context)
     serving = scrape(monitor)
     monitor.close()
     assert starting.keys() < serving.keys()
@@ -53,7 +53,7 @@ async def test_a_node_that_starts_is_not_taken_for_one_that_is_down(
 
 
 def test_counters_of_locks_wait_until_the_node_has_caught_up(server: FakeServer) -> None:
-    server.engine.node.is_abreast = False
+    server.engine.node.is_caught_up = False
     assert "resplock_acquisitions_total" not in samples(server)
-    server.engine.node.is_abreast = True
+    server.engine.node.is_caught_up = True
     assert "resplock_acquisitions_total" in samples(server)

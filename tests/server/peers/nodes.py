@@ -27,7 +27,7 @@ from resplock.raft.entries import Member
 from resplock.raft.log_reports import LogReport
 from resplock.raft.messages import Heartbeat, Message, PeerError
 from resplock.server.peers import Identity, Peers
-from resplock.server.tls import TlsKeeper
+from resplock.server.tls import TlsReloader
 from resplock.types import NodeId
 
 CLUSTER = "c1"
@@ -71,7 +71,7 @@ class Node:
         uuid: str = "",
         cluster: str = CLUSTER,
         open: bool = True,
-        tls: tuple[TlsCluster, TlsKeeper | None] = ("no", None),
+        tls: tuple[TlsCluster, TlsReloader | None] = ("no", None),
     ) -> None:
         self.id = NodeId(id)
         self.events: list[tuple[Any, ...]] = []
@@ -98,14 +98,14 @@ class Node:
     def port(self) -> int:
         return split_host(self.member.peer_address)[1]
 
-    def knows(self, *others: Node, removed: tuple[str, ...] = ()) -> None:
+    def set_members(self, *others: Node, removed: tuple[str, ...] = ()) -> None:
         self.peers.set_members([self.member, *(other.member for other in others)], removed)
 
     async def linked(self, *others: Node) -> None:
         for other in others:
             await eventually(lambda other=other: self.peers.status(other.id).connected)
 
-    def say(self, other: Node | str, number: int) -> bool:
+    def send(self, other: Node | str, number: int) -> bool:
         sent = self.peers.send(self.message(other, number))
         self.peers.flush()
         return sent
@@ -119,11 +119,11 @@ class Node:
         self.peers.flush()
         return sent
 
-    def heard(self, id: str) -> list[int]:
+    def received_from(self, id: str) -> list[int]:
         """Return the numbers received from a node."""
-        return [what for kind, who, what in self.told("raft") if who == id]
+        return [what for kind, who, what in self.events_of("raft") if who == id]
 
-    def told(self, *kinds: str) -> list[tuple[Any, ...]]:
+    def events_of(self, *kinds: str) -> list[tuple[Any, ...]]:
         return [event for event in self.events if event[0] in kinds]
 
     # --- PeerEvents ------------------------------------------------------------------------------
@@ -149,11 +149,11 @@ class Node:
     def adopt_cluster(self, cluster_id: str) -> None:
         self.events.append(("adopt", cluster_id))
 
-    def report_log(self) -> LogReport:
+    def log_report(self) -> LogReport:
         return self.report
 
     def log_reported(self, uuid: str, report: LogReport) -> None:
-        self.reported.append((uuid, report, len(self.told("up"))))
+        self.reported.append((uuid, report, len(self.events_of("up"))))
 
     def removed(self, text: str) -> None:
         self.events.append(("removed", text))
@@ -168,7 +168,7 @@ async def nodes(*wanted: str | Node, acquainted: bool = True) -> AsyncIterator[l
             await node.start()
         if acquainted:
             for node in found:
-                node.knows(*(other for other in found if other is not node))
+                node.set_members(*(other for other in found if other is not node))
         yield found
     finally:
         for node in found:

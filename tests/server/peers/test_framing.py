@@ -10,7 +10,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from resplock.raft.messages import PeerError
-from resplock.server.peers.framing import Frames, frame
+from resplock.server.peers.framing import FrameDecoder, frame
 
 payloads = st.lists(st.binary(min_size=1, max_size=200), max_size=20)
 
@@ -20,7 +20,9 @@ def cut(data: bytes, cuts: list[int]) -> list[bytes]:
     return [data[begin:end] for begin, end in itertools.pairwise(places)]
 
 
-def read(frames: Frames, pieces: list[bytes], found: list[bytes] | None = None) -> list[bytes]:
+def read(
+    frames: FrameDecoder, pieces: list[bytes], found: list[bytes] | None = None
+) -> list[bytes]:
     found = [] if found is None else found
     for piece in pieces:
         frames.feed(piece)
@@ -31,7 +33,7 @@ def read(frames: Frames, pieces: list[bytes], found: list[bytes] | None = None) 
 
 @given(payloads, st.lists(st.integers(min_value=0), max_size=30))
 def test_however_the_bytes_are_cut(wanted: list[bytes], cuts: list[int]) -> None:
-    frames = Frames(200)
+    frames = FrameDecoder(200)
     assert read(frames, cut(b"".join(map(frame, wanted)), cuts)) == wanted
     assert len(frames) == 0
 
@@ -44,25 +46,25 @@ def test_what_stands_before_a_bad_frame_is_read_however_it_is_cut(
     data = b"".join(map(frame, wanted)) + bad.to_bytes(4, "big") + b"whatever follows"
     found: list[bytes] = []
     with pytest.raises(PeerError, match=f"invalid frame size of {bad} bytes"):
-        read(Frames(200), cut(data, cuts), found)
+        read(FrameDecoder(200), cut(data, cuts), found)
     assert found == wanted
 
 
 def test_a_length_is_judged_before_its_bytes_are_there() -> None:
-    frames = Frames(1000)
+    frames = FrameDecoder(1000)
     frames.feed(b"GET ")
     with pytest.raises(PeerError):
         frames.next()
 
 
 def test_the_longest_frame_and_one_byte_more() -> None:
-    assert read(Frames(5), [frame(b"12345")]) == [b"12345"]
+    assert read(FrameDecoder(5), [frame(b"12345")]) == [b"12345"]
     with pytest.raises(PeerError):
-        read(Frames(5), [frame(b"123456")])
+        read(FrameDecoder(5), [frame(b"123456")])
 
 
 def test_the_bound_may_change_between_two_frames() -> None:
-    frames = Frames(5)
+    frames = FrameDecoder(5)
     frames.feed(frame(b"12345") + frame(b"x" * 500))
     assert frames.next() == b"12345"
     frames.bytes_max = 500
@@ -75,7 +77,7 @@ def test_a_long_frame_in_many_pieces_takes_time_in_proportion() -> None:
     def measure(size: int) -> float:
         data = frame(bytes(size))
         pieces = [data[at : at + 256] for at in range(0, len(data), 256)]
-        frames = Frames(size)
+        frames = FrameDecoder(size)
         begun = time.thread_time()
         assert len(read(frames, pieces)) == 1
         return time.thread_time() - begun

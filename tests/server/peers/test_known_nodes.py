@@ -10,15 +10,15 @@ import pytest
 from resplock.addresses import parse_address, parse_cluster
 from resplock.raft.configurations import tombstone
 from resplock.server.peers import Unreachable
-from resplock.server.peers.greeting import ConnectionKind, hello
-from tests.certificates import CLIENT, Authority
+from resplock.server.peers.handshake import ConnectionKind, hello
+from tests.certificates import CLIENT, CertificateAuthority
 from tests.server.peers.nodes import Node, eventually, nodes, on_uvloop
-from tests.server.peers.tls_nodes import TlsNode, refusal
+from tests.server.peers.tls_nodes import TlsNode, rejection
 
 
 @pytest.fixture
-def authority(tmp_path: Path) -> Authority:
-    return Authority(tmp_path)
+def authority(tmp_path: Path) -> CertificateAuthority:
+    return CertificateAuthority(tmp_path)
 
 
 def error_of(one: Node, other: Node) -> str:
@@ -27,7 +27,7 @@ def error_of(one: Node, other: Node) -> str:
 
 @pytest.mark.parametrize("id", ["client", "n2", "n9"])
 def test_a_client_gets_the_answer_to_a_probe_and_nothing_else(
-    authority: Authority, id: str
+    authority: CertificateAuthority, id: str
 ) -> None:
     """Whatever it calls itself."""
 
@@ -35,25 +35,25 @@ def test_a_client_gets_the_answer_to_a_probe_and_nothing_else(
         one, two = (TlsNode(each, authority.issue(each)) for each in ("n1", "n2"))
         client = TlsNode(id, authority.issue("client", purposes=[CLIENT]), "stranger")
         async with nodes(one, two, client, acquainted=False):
-            one.knows(two)
-            two.knows(one)
+            one.set_members(two)
+            two.set_members(one)
             await one.linked(two)
             assert (await client.peers.probe("127.0.0.1", one.port, "n1")).server.id == "n1"
             for kind in (ConnectionKind.RAFT, ConnectionKind.COMMANDS, ConnectionKind.SNAPSHOT):
-                assert await refusal(client, one.port, one.id, kind) == (
+                assert await rejection(client, one.port, one.id, kind) == (
                     f"handshake rejected: the certificate of {id} names client, but n1 knows no node "
                     "with any of these names. If it is a node, set --tls-cluster-names to a pattern that "
                     "matches the names in all nodes' certificates"
                 )
-            client.knows(one)
+            client.set_members(one)
             await eventually(lambda: "names client" in error_of(client, one))
-            assert client.told("up") == []
-            assert set(one.told("seen")) == {("seen", two.member)}
+            assert client.events_of("up") == []
+            assert set(one.events_of("seen")) == {("seen", two.member)}
 
     on_uvloop(run)()
 
 
-def test_another_server_at_the_address_of_a_node(authority: Authority) -> None:
+def test_another_server_at_the_address_of_a_node(authority: CertificateAuthority) -> None:
     """It calls itself by the name of the node that is called, or by that in its certificate."""
 
     async def run() -> None:
@@ -66,7 +66,9 @@ def test_another_server_at_the_address_of_a_node(authority: Authority) -> None:
     on_uvloop(run)()
 
 
-def test_who_is_called_back_has_to_show_the_certificate_of_the_caller(authority: Authority) -> None:
+def test_who_is_called_back_has_to_show_the_certificate_of_the_caller(
+    authority: CertificateAuthority,
+) -> None:
     """A node that is alone is called by another cluster, and by a client that gives the address of a node."""
 
     async def run() -> None:
@@ -76,8 +78,8 @@ def test_who_is_called_back_has_to_show_the_certificate_of_the_caller(authority:
         for caller in (two, client):
             calls: list[Any] = []
             async with nodes(one, two, client, acquainted=False):
-                one.peers.on_claim = lambda *call, calls=calls: calls.append(call)
-                caller.knows(one)
+                one.peers.on_foreign_cluster = lambda *call, calls=calls: calls.append(call)
+                caller.set_members(one)
                 await eventually(lambda calls=calls: calls)
                 certificate = calls[0][1]
                 if caller is two:
@@ -92,40 +94,40 @@ def test_who_is_called_back_has_to_show_the_certificate_of_the_caller(authority:
     on_uvloop(run)()
 
 
-def test_who_was_removed_is_told_so(authority: Authority) -> None:
+def test_who_was_removed_is_told_so(authority: CertificateAuthority) -> None:
     """The others may know its name no longer."""
 
     async def run() -> None:
         one, two = (TlsNode(id, authority.issue(id)) for id in ("n1", "n2"))
         async with nodes(one, two, acquainted=False):
-            one.knows(removed=(tombstone(two.member),))
-            two.knows(one)
-            await eventually(lambda: two.told("removed"))
+            one.set_members(removed=(tombstone(two.member),))
+            two.set_members(one)
+            await eventually(lambda: two.events_of("removed"))
 
     on_uvloop(run)()
 
 
-def test_one_that_joined_while_this_node_was_away(authority: Authority) -> None:
+def test_one_that_joined_while_this_node_was_away(authority: CertificateAuthority) -> None:
     """n3 has never heard of n5. It asks n1, which is gone, and n2, which names n4, which names n5."""
 
     async def run() -> None:
         ids = ("n1", "n2", "n3", "n4", "n5")
         one, two, three, four, five = found = [TlsNode(id, authority.issue(id)) for id in ids]
         async with nodes(*found, acquainted=False):
-            two.knows(three, four)
-            four.knows(two, three, five)
-            three.knows(one, two)
+            two.set_members(three, four)
+            four.set_members(two, three, five)
+            three.set_members(one, two)
             one.peers.close()
-            five.knows(three, four)
+            five.set_members(three, four)
             await five.linked(three, four)
             await three.linked(five)
-            three.say(five, 7)
-            await eventually(lambda: five.heard("n3") == [7])
+            three.send(five, 7)
+            await eventually(lambda: five.received_from("n3") == [7])
 
     on_uvloop(run)()
 
 
-def test_a_removed_server_is_no_longer_vouched_for(authority: Authority) -> None:
+def test_a_removed_server_is_no_longer_vouched_for(authority: CertificateAuthority) -> None:
     """Also when it calls as a new server with the same certificate."""
 
     async def run() -> None:
@@ -134,18 +136,20 @@ def test_a_removed_server_is_no_longer_vouched_for(authority: Authority) -> None
             for id, uuid in (("n1", ""), ("n2", ""), ("n3", "old"), ("n3", "new"))
         )
         async with nodes(one, two, three, again, acquainted=False):
-            one.knows(two)
-            two.knows(three)
-            three.knows(one)
+            one.set_members(two)
+            two.set_members(three)
+            three.set_members(one)
             await three.linked(one)
             for each in (one, two):
-                each.knows(removed=(tombstone(three.member),))
-            assert "n1 knows no node" in await refusal(again, one.port, one.id, ConnectionKind.RAFT)
+                each.set_members(removed=(tombstone(three.member),))
+            assert "n1 knows no node" in await rejection(
+                again, one.port, one.id, ConnectionKind.RAFT
+            )
 
     on_uvloop(run)()
 
 
-def test_when_nobody_is_left_to_ask_a_setting_says_it(authority: Authority) -> None:
+def test_when_nobody_is_left_to_ask_a_setting_says_it(authority: CertificateAuthority) -> None:
     """All nodes that n3 knew were replaced while it was away."""
 
     async def run() -> None:
@@ -153,9 +157,9 @@ def test_when_nobody_is_left_to_ask_a_setting_says_it(authority: Authority) -> N
             TlsNode(id, authority.issue(id, f"{id}.db")) for id in ("n1", "n3", "n4")
         )
         async with nodes(one, three, four, acquainted=False):
-            three.knows(one)
+            three.set_members(one)
             one.peers.close()
-            four.knows(three)
+            four.set_members(three)
             words = "the certificate of n4 names n4.db, n4, but n3 knows no node with any of these names"
             await eventually(lambda: words in error_of(four, three))
             three.use(tls_cluster_names="other, *.db")
@@ -164,7 +168,7 @@ def test_when_nobody_is_left_to_ask_a_setting_says_it(authority: Authority) -> N
     on_uvloop(run)()
 
 
-def test_the_setting_decides_alone(authority: Authority) -> None:
+def test_the_setting_decides_alone(authority: CertificateAuthority) -> None:
     """Known nodes need such a name, too."""
 
     async def run() -> None:
@@ -179,12 +183,12 @@ def test_the_setting_decides_alone(authority: Authority) -> None:
     on_uvloop(run)()
 
 
-def test_an_authority_for_nodes_alone(authority: Authority, tmp_path: Path) -> None:
+def test_an_authority_for_nodes_alone(authority: CertificateAuthority, tmp_path: Path) -> None:
     """It is one of two below a common root, and the certificates name nothing that is known."""
-    ours = Authority(tmp_path / "nodes", "nodes", issuer=authority)
-    others = Authority(tmp_path / "others", "others", issuer=authority)
+    ours = CertificateAuthority(tmp_path / "nodes", "nodes", issuer=authority)
+    others = CertificateAuthority(tmp_path / "others", "others", issuer=authority)
 
-    def issued(by: Authority, name: str) -> dict[str, Any]:
+    def issued(by: CertificateAuthority, name: str) -> dict[str, Any]:
         files = by.issue(name)
         chain = files["tls_cert_file"].read_bytes() + by.file.read_bytes()
         files["tls_cert_file"].write_bytes(chain)
@@ -197,17 +201,17 @@ def test_an_authority_for_nodes_alone(authority: Authority, tmp_path: Path) -> N
         async with nodes(one, two):
             await one.linked(two)
             async with nodes(web):
-                web.knows(one)
+                web.set_members(one)
                 await eventually(lambda: "certificate" in error_of(web, one))
                 with pytest.raises(Unreachable, match="certificate verification failed"):
                     await one.peers.probe("127.0.0.1", web.port, "n2")
-                assert web.told("up") == []
+                assert web.events_of("up") == []
 
     on_uvloop(run)()
 
 
 @pytest.mark.parametrize("contact", ["a node", "the leader"])
-def test_a_node_that_waits_to_be_added(authority: Authority, contact: str) -> None:
+def test_a_node_that_waits_to_be_added(authority: CertificateAuthority, contact: str) -> None:
     """It knows only an address, and the certificates name no hosts."""
 
     async def run() -> None:
@@ -217,12 +221,12 @@ def test_a_node_that_waits_to_be_added(authority: Authority, contact: str) -> No
             join = parse_address(f"127.0.0.1:1@{port}")
             new = TlsNode("n4", authority.issue("n4"), cluster_id="", join=join)
             async with nodes(new, acquainted=False):
-                leader.knows(one, new)
+                leader.set_members(one, new)
                 await leader.linked(new)
-                assert new.told("adopt") == [("adopt", "c1")]
+                assert new.events_of("adopt") == [("adopt", "c1")]
                 client = TlsNode("client", authority.issue("client"), "stranger")
                 async with nodes(client):
-                    assert "n4 knows no node" in await refusal(
+                    assert "n4 knows no node" in await rejection(
                         client, new.port, new.id, ConnectionKind.RAFT
                     )
 
@@ -239,7 +243,7 @@ def test_a_node_that_waits_to_be_added(authority: Authority, contact: str) -> No
     ],
 )
 def test_certificates_that_name_nodes_in_some_way(
-    authority: Authority, of_n1: tuple[str, ...], of_n2: tuple[str, ...]
+    authority: CertificateAuthority, of_n1: tuple[str, ...], of_n2: tuple[str, ...]
 ) -> None:
     """Ids, hosts, or all of them. The nodes are in a list, and have no log yet."""
     listed = parse_cluster("n1=one.db:1@2,n2=two.db:3@4")

@@ -13,9 +13,9 @@ from msgspec.structs import replace
 from structlog.testing import capture_logs
 
 from resplock import limits
-from resplock.raft.log_reports import LogReport, Mark
+from resplock.raft.log_reports import AckWatermark, LogReport
 from resplock.server.peers import links
-from resplock.server.peers.greeting import ConnectionKind
+from resplock.server.peers.handshake import ConnectionKind
 from tests.server.peers.nodes import Node, eventually, nodes, on_uvloop
 
 
@@ -24,10 +24,10 @@ async def test_nodes_that_know_each_other_are_linked_and_talk() -> None:
     async with nodes("n1", "n2", "n3") as found:
         for one, other in itertools.permutations(found, 2):
             await one.linked(other)
-            assert one.say(other, 7)
+            assert one.send(other, 7)
             assert one.forward(other, f"{one.id} to {other.id}")
         for one, other in itertools.permutations(found, 2):
-            await eventually(lambda one=one, other=other: other.heard(one.id) == [7])
+            await eventually(lambda one=one, other=other: other.received_from(one.id) == [7])
             text = ("node", one.id, f"{one.id} to {other.id}")
             await eventually(lambda other=other, text=text: text in other.events)
 
@@ -36,12 +36,12 @@ async def test_nodes_that_know_each_other_are_linked_and_talk() -> None:
 async def test_the_link_is_up_before_its_first_message_and_the_server_seen_before_that() -> None:
     async with nodes("n1", "n2") as (one, two):
         await one.linked(two)
-        one.say(two, 1)
-        await eventually(lambda: two.heard("n1"))
+        one.send(two, 1)
+        await eventually(lambda: two.received_from("n1"))
         incarnation = one.identity.incarnation
         kinds = [event[0] for event in two.events]
         assert two.events[0] == ("seen", one.member)
-        assert two.told("up") == [("up", "n1", incarnation)]
+        assert two.events_of("up") == [("up", "n1", incarnation)]
         assert kinds.index("up") < kinds.index("raft")
 
 
@@ -49,28 +49,28 @@ async def test_the_link_is_up_before_its_first_message_and_the_server_seen_befor
 async def test_one_that_is_dialed_answers_without_knowing_any_address() -> None:
     """As a server does that has just been added."""
     async with nodes("n1", "n4", acquainted=False) as (one, joiner):
-        one.knows(joiner)
+        one.set_members(joiner)
         await joiner.linked(one)
-        assert joiner.say(one, 3)
+        assert joiner.send(one, 3)
         assert joiner.forward(one, "hello")
-        await eventually(lambda: one.heard("n4") == [3] and one.told("node"))
+        await eventually(lambda: one.received_from("n4") == [3] and one.events_of("node"))
 
 
 @on_uvloop
 async def test_messages_keep_their_order_while_the_second_session_comes_up() -> None:
     async with nodes("n1", "n2", acquainted=False) as (one, two):
-        one.knows(two)
+        one.set_members(two)
         await two.linked(one)
-        two.knows(one)
+        two.set_members(one)
         for number in range(2000):
-            assert two.say(one, number)
+            assert two.send(one, number)
             if number % 20 == 0:
                 await asyncio.sleep(0)
-        await eventually(lambda: len(one.heard("n2")) == 2000)
-        assert one.heard("n2") == list(range(2000))
+        await eventually(lambda: len(one.received_from("n2")) == 2000)
+        assert one.received_from("n2") == list(range(2000))
         await eventually(lambda: two.peers.link(one.id).dialed is not None)
-        assert len(two.told("up")) == 1
-        assert two.told("down") == []
+        assert len(two.events_of("up")) == 1
+        assert two.events_of("down") == []
 
 
 @on_uvloop
@@ -84,9 +84,9 @@ async def test_many_messages_of_one_turn_arrive_whatever_their_size() -> None:
             assert one.peers.send(one.message(two, number))
         assert two.events == [event for event in two.events if event[0] in ("seen", "up")]
         one.peers.flush()
-        await eventually(lambda: len(two.told("node")) == len(texts))
-        assert [event[2] for event in two.told("node")] == texts
-        assert two.heard("n1") == list(range(100))
+        await eventually(lambda: len(two.events_of("node")) == len(texts))
+        assert [event[2] for event in two.events_of("node")] == texts
+        assert two.received_from("n1") == list(range(100))
 
 
 @on_uvloop
@@ -103,7 +103,7 @@ async def test_an_error_in_sending_to_one_node_ends_only_its_link() -> None:
             for other in (two, three):
                 assert one.peers.send(one.message(other, 7))
             one.peers.flush()
-            await eventually(lambda: three.heard("n1") == [7])
+            await eventually(lambda: three.received_from("n1") == [7])
             await eventually(lambda: ("down", "n2") in one.events)
             assert not one.forward(three, "\ud800"), "no text that can be encoded"
             await eventually(lambda: ("down", "n3") in one.events)
@@ -115,11 +115,13 @@ async def test_a_node_that_ends_is_noticed_at_once() -> None:
     async with nodes("n1", "n2", "n3") as (one, two, three):
         await two.linked(one, three)
         await three.linked(one, two)
+        two.events.clear()  # a link may have been replaced while both ends were dialing
+        three.events.clear()
         one.peers.close()
         await eventually(lambda: ("down", "n1") in two.events and ("down", "n1") in three.events)
-        assert not two.say(one, 1)
+        assert not two.send(one, 1)
         assert not two.forward(one, "x")
-        assert two.say(three, 1)
+        assert two.send(three, 1)
         assert two.peers.status(one.id).last_error
         assert ("down", "n2") not in three.events
 
@@ -173,11 +175,11 @@ async def test_one_that_comes_back_is_linked_again_with_its_new_incarnation() ->
         again = Node("n2")
         try:
             await again.start(two.port)
-            again.knows(one)
+            again.set_members(one)
             await one.linked(again)
-            assert one.told("up")[-1] == ("up", "n2", again.identity.incarnation)
-            one.say(again, 5)
-            await eventually(lambda: again.heard("n1") == [5])
+            assert one.events_of("up")[-1] == ("up", "n2", again.identity.incarnation)
+            one.send(again, 5)
+            await eventually(lambda: again.received_from("n1") == [5])
         finally:
             again.peers.close()
 
@@ -186,12 +188,12 @@ async def test_one_that_comes_back_is_linked_again_with_its_new_incarnation() ->
 async def test_a_new_incarnation_ends_the_link_to_the_old_one() -> None:
     """The old process's connections may still look alive: its machine lost power."""
     async with nodes("n1", "n2", acquainted=False) as (one, old):
-        old.knows(one)
+        old.set_members(one)
         await one.linked(old)
         again = Node("n2")
         try:
             await again.start()
-            again.knows(one)
+            again.set_members(one)
             new = again.identity.incarnation
             await eventually(lambda: ("up", "n2", new) in one.events)
             before = one.events[: one.events.index(("up", "n2", new))]
@@ -210,14 +212,14 @@ async def test_any_broken_stream_ends_the_session_and_another_takes_over() -> No
         assert session is not None
         session.streams[ConnectionKind.COMMANDS].transport.abort()  # as if the network had cut it
         await eventually(lambda: ("down", "n2") in one.events)
-        assert session.streams[ConnectionKind.RAFT].broken
+        assert session.streams[ConnectionKind.RAFT].close_reason
         await one.linked(two)
         await eventually(lambda: ("down", "n1") in two.events)
         await two.linked(one)
-        one.say(two, 9)
-        two.say(one, 8)
-        await eventually(lambda: two.heard("n1") == [9] and one.heard("n2") == [8])
-        kinds = [event[0] for event in one.told("up", "down")]
+        one.send(two, 9)
+        two.send(one, 8)
+        await eventually(lambda: two.received_from("n1") == [9] and one.received_from("n2") == [8])
+        kinds = [event[0] for event in one.events_of("up", "down")]
         assert kinds[:3] == ["up", "down", "up"]
 
 
@@ -225,10 +227,10 @@ async def test_any_broken_stream_ends_the_session_and_another_takes_over() -> No
 async def test_one_that_is_no_member_any_more_keeps_its_link_for_a_moment() -> None:
     async with nodes("n1", "n2", "n3") as (one, two, three):
         await one.linked(two, three)
-        one.knows(three)
-        assert one.say(two, 1)
-        await eventually(lambda: two.heard("n1") == [1])
-        two.knows()  # it has learned that it is alone
+        one.set_members(three)
+        assert one.send(two, 1)
+        await eventually(lambda: two.received_from("n1") == [1])
+        two.set_members()  # it has learned that it is alone
         await eventually(lambda: ("down", "n2") in one.events)
         assert ("down", "n3") not in one.events
 
@@ -243,8 +245,8 @@ async def test_a_new_address_is_dialed() -> None:
         try:
             await again.start()
             again.peers.open(again.identity, again)
-            one.knows(again)
-            await eventually(lambda: again.told("up") and one.peers.status(again.id).connected)
+            one.set_members(again)
+            await eventually(lambda: again.events_of("up") and one.peers.status(again.id).connected)
         finally:
             again.peers.close()
 
@@ -255,7 +257,7 @@ async def test_trouble_is_logged_once_a_minute() -> None:
         async with nodes("n1", "n2", acquainted=False) as (one, two):
             two.identity = replace(two.identity, cluster_id="c2")
             two.peers.open(two.identity, two)
-            one.knows(two)
+            one.set_members(two)
             await eventually(lambda: "c2" in one.peers.status(two.id).last_error)
             first = one.peers.next_session()
             await eventually(lambda: one.peers.next_session() > first + 8)
@@ -284,7 +286,7 @@ async def test_a_peer_that_dials_is_dialed_back_without_a_pause(
         again = Node("n2")
         try:
             await again.start(port)
-            again.knows(one)
+            again.set_members(one)
             await eventually(lambda: one.peers.link(again.id).dialed)
         finally:
             again.peers.close()
@@ -294,9 +296,9 @@ async def test_a_peer_that_dials_is_dialed_back_without_a_pause(
 async def test_before_a_link_is_up_each_has_heard_of_the_logs_as_they_are_then() -> None:
     """A node that has forgotten what it acknowledged must know that before it votes."""
     async with nodes("n1", "n2", acquainted=False) as (one, two):
-        one.report = two.report = LogReport(7, 6, 500, (Mark("uuid-n2", 6, 400),))
-        one.knows(two)
-        two.knows(one)
+        one.report = two.report = LogReport(7, 6, 500, (AckWatermark("uuid-n2", 6, 400),))
+        one.set_members(two)
+        two.set_members(one)
         for node, other in ((one, two), (two, one)):
             await node.linked(other)
             assert node.reported[0] == (other.member.uuid, other.report, 0)

@@ -9,7 +9,7 @@ import pytest
 
 from resplock import limits
 from resplock.server.peers.dialer import backoff_ms
-from resplock.server.peers.greeting import ConnectionKind
+from resplock.server.peers.handshake import ConnectionKind
 from tests.server.peers.nodes import eventually, nodes, on_uvloop
 
 
@@ -17,11 +17,11 @@ from tests.server.peers.nodes import eventually, nodes, on_uvloop
 async def test_a_peer_that_does_not_read_loses_its_link(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(limits, "PEER_UNSENT_BYTES_MAX", 1_000_000)
     async with nodes("n1", "n2", acquainted=False) as (one, two):
-        one.knows(two)
+        one.set_members(two)
         await one.linked(two)
         await two.linked(one)
         for stream in two.peers.link(one.id).accepted.streams.values():
-            stream.hold()
+            stream.pause()
         sent = 0
         while one.forward(two, "x" * 100_000) and sent < 1000:
             sent += 1
@@ -35,36 +35,36 @@ async def test_a_peer_that_does_not_read_loses_its_link(monkeypatch: pytest.Monk
 @on_uvloop
 async def test_votes_do_not_queue_behind_forwarded_commands() -> None:
     async with nodes("n1", "n2", acquainted=False) as (one, two):
-        one.knows(two)
+        one.set_members(two)
         await one.linked(two)
         await two.linked(one)
-        two.peers.link(one.id).accepted.streams[ConnectionKind.COMMANDS].hold()
+        two.peers.link(one.id).accepted.streams[ConnectionKind.COMMANDS].pause()
         for _ in range(10):
             assert one.forward(two, "x" * 1_000_000)
         assert one.peers.status(two.id).unsent_bytes > 1_000_000
-        one.say(two, 7)
-        await eventually(lambda: two.heard("n1") == [7])
-        assert two.told("node") == []
-        two.peers.link(one.id).accepted.streams[ConnectionKind.COMMANDS].release()
-        await eventually(lambda: len(two.told("node")) == 10)
+        one.send(two, 7)
+        await eventually(lambda: two.received_from("n1") == [7])
+        assert two.events_of("node") == []
+        two.peers.link(one.id).accepted.streams[ConnectionKind.COMMANDS].resume()
+        await eventually(lambda: len(two.events_of("node")) == 10)
 
 
 @on_uvloop
 async def test_a_frame_that_does_not_end_breaks_the_link() -> None:
     async with nodes("n1", "n2", acquainted=False) as (one, two):
-        one.knows(two)
+        one.set_members(two)
         await one.linked(two)
         await two.linked(one)
         stream = one.peers.link(two.id).sending.streams[ConnectionKind.RAFT]
         stream.queue.append(b"\x00\x00\x10\x00and no more")
         stream.flush()
         arrived = two.peers.link(one.id).accepted.streams[ConnectionKind.RAFT]
-        await eventually(lambda: arrived.held > 0)
+        await eventually(lambda: arrived.buffered_bytes > 0)
         for _ in range(20):
-            arrived.look(20)
-        assert two.told("down") == []
-        arrived.look(20)
-        assert two.told("down") == [("down", "n1")]
+            arrived.check_partial_frame(20)
+        assert two.events_of("down") == []
+        arrived.check_partial_frame(20)
+        assert two.events_of("down") == [("down", "n1")]
 
 
 @on_uvloop

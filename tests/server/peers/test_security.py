@@ -14,10 +14,10 @@ from msgspec.structs import replace
 from resplock import limits
 from resplock.addresses import join_host
 from resplock.config import Settings, TlsCluster
-from resplock.server.peers import Unreachable, greeting
-from resplock.server.peers.greeting import ConnectionKind
+from resplock.server.peers import Unreachable, handshake
+from resplock.server.peers.handshake import ConnectionKind
 from resplock.server.peers.stream import dial
-from resplock.server.tls import TlsKeeper, TlsLayer
+from resplock.server.tls import TlsLayer, TlsReloader
 from tests import certificates
 from tests.certificates import Certificates
 from tests.server.peers.nodes import Node, eventually, nodes, on_uvloop
@@ -26,7 +26,7 @@ from tests.server.peers.nodes import Node, eventually, nodes, on_uvloop
 def node(id: str, mode: TlsCluster, files: Certificates | None = None, **more: Any) -> Node:
     """A node whose certificate names 127.0.0.1."""
     used = (files or certificates.shared()).settings
-    return Node(id, tls=(mode, TlsKeeper(Settings(**{**used, "tls_cluster": mode}))), **more)
+    return Node(id, tls=(mode, TlsReloader(Settings(**{**used, "tls_cluster": mode}))), **more)
 
 
 def is_encrypted(one: Node, other: Node) -> bool:
@@ -55,10 +55,10 @@ def test_nodes_stay_linked_while_a_cluster_is_changed_to_tls(
             await one.linked(two)
             await two.linked(one)
             assert is_encrypted(one, two) is encrypted
-            one.say(two, 7)
+            one.send(two, 7)
             two.forward(one, "x" * 100_000)
-            await eventually(lambda: two.heard("n1") == [7])
-            await eventually(lambda: one.told("node"))
+            await eventually(lambda: two.received_from("n1") == [7])
+            await eventually(lambda: one.events_of("node"))
 
     on_uvloop(run)()
 
@@ -68,7 +68,7 @@ async def test_without_tls_nobody_gets_in() -> None:
     async with nodes(node("n1", "yes"), node("n2", "no")) as (one, two):
         await eventually(lambda: two.peers.status(one.id).last_error)
         await eventually(lambda: one.peers.status(two.id).last_error)
-        hello = greeting.hello(two.identity, ConnectionKind.PROBE)
+        hello = handshake.hello(two.identity, ConnectionKind.PROBE)
         with pytest.raises(Unreachable):
             await dial("127.0.0.1", one.port, hello)
         assert one.events == two.events == []
@@ -93,11 +93,11 @@ async def test_a_damaged_record_ends_the_link_which_comes_back() -> None:
         layer = session.streams[ConnectionKind.RAFT].transport
         assert isinstance(layer, TlsLayer)
         layer.data_received(b"\x17\x03\x03\x00\x20" + b"x" * 32)
-        assert one.say(two, 7), "nobody knows yet"
+        assert one.send(two, 7), "nobody knows yet"
         await eventually(lambda: ("down", "n2") in one.events and ("down", "n1") in two.events)
         await one.linked(two)
-        assert one.say(two, 8)
-        await eventually(lambda: two.heard("n1") == [8])
+        assert one.send(two, 8)
+        await eventually(lambda: two.received_from("n1") == [8])
 
 
 @on_uvloop
@@ -118,11 +118,11 @@ async def test_a_handshake_without_an_answer(monkeypatch: pytest.MonkeyPatch) ->
                 return True
 
         async with nodes(node("n1", "yes"), acquainted=False) as (one,):
-            monkeypatch.setattr(limits, "PEER_GREETING_MS_MAX", 50)
+            monkeypatch.setattr(limits, "PEER_HANDSHAKE_TIMEOUT_MS", 50)
             elsewhere = replace(one.member, id="n2", peer_address=join_host(*silent.getsockname()))
             one.peers.set_members([one.member, elsewhere])
             assert await asyncio.to_thread(lambda: is_closed(accept()))
-            monkeypatch.setattr(limits, "PEER_GREETING_MS_MAX", 60_000)
+            monkeypatch.setattr(limits, "PEER_HANDSHAKE_TIMEOUT_MS", 60_000)
             called = await asyncio.to_thread(accept)
         assert await asyncio.to_thread(is_closed, called)
 
@@ -137,7 +137,7 @@ async def test_a_client_without_a_certificate_gets_nothing_but_the_handshake() -
                 socket.create_connection(("127.0.0.1", one.port)) as plain,
                 context.wrap_socket(plain, server_hostname="localhost") as client,
             ):
-                hello = greeting.encode(greeting.hello(one.identity, ConnectionKind.PROBE))
+                hello = handshake.encode(handshake.hello(one.identity, ConnectionKind.PROBE))
                 client.sendall(len(hello).to_bytes(4, "big") + hello)
                 return client.recv(1000)
 

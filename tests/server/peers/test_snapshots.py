@@ -22,12 +22,12 @@ from resplock.server.disk import snapshot_files
 from resplock.server.disk.files import make_directory
 from resplock.server.disk.snapshot_files import SnapshotWriter
 from resplock.server.peers.dialer import dial_member
-from resplock.server.peers.greeting import ConnectionKind, Hello
+from resplock.server.peers.handshake import ConnectionKind, Hello
 from resplock.server.peers.snapshots import SnapshotTransfers
 from resplock.server.peers.stream import Stream
 from resplock.state.snapshots import TableSnapshot
 from resplock.state.table import LockTable
-from resplock.types import Index, NodeId, StampMs, lock_name
+from resplock.types import Index, NodeId, TimestampMs, lock_name
 from tests.server.peers.nodes import Node, eventually, nodes, on_uvloop
 
 LOCKS = 12_000
@@ -55,7 +55,7 @@ class Holder(Node):
         rng, table = random.Random(seed), LockTable()
         names = [lock_name(0, b"%d/%d" % (number, rng.getrandbits(60))) for number in range(locks)]
         operations = [Acquire(name, rng.randbytes(60), 1000) for name in names]
-        table.apply(Index(1), StampMs(1), operations)
+        table.apply(Index(1), TimestampMs(1), operations)
         writer = SnapshotWriter(self.directory, meta)
         for chunk in iter(TableSnapshot(table).next_chunk, None):
             writer.write(chunk)
@@ -82,7 +82,7 @@ class Holder(Node):
     def snapshot_sent(self, peer_id: NodeId, index: int, ok: bool) -> None:
         self.events.append(("sent", peer_id, index, ok))
 
-    def snapshot_damaged(self, meta: SnapshotMeta) -> None:
+    def snapshot_corrupt(self, meta: SnapshotMeta) -> None:
         self.events.append(("damaged", meta))
 
 
@@ -134,9 +134,9 @@ async def test_a_snapshot_arrives_durably_under_its_name(tmp_path: Path) -> None
     async with holders(tmp_path, "n1", "n2") as (one, two):
         meta = one.take_snapshot(100)
         one.transfers.send(two.member, meta)
-        await eventually(lambda: one.told("sent"))
-        assert one.told("sent") == [("sent", "n2", 100, True)]
-        assert two.told("arrived") == [("arrived", meta)]
+        await eventually(lambda: one.events_of("sent"))
+        assert one.events_of("sent") == [("sent", "n2", 100, True)]
+        assert two.events_of("arrived") == [("arrived", meta)]
         assert two.file(meta).read_bytes() == one.file(meta).read_bytes()
         assert snapshot_files.verify(two.file(meta)) == meta
         assert content(two.tables[100]) == content(one.tables[100])
@@ -168,8 +168,8 @@ async def test_after_a_break_it_goes_on_where_it_was(
     async with holders(tmp_path, "n1", "n2") as (one, two):
         meta = one.take_snapshot(100, seed)
         one.transfers.send(two.member, meta)
-        await eventually(lambda: one.told("sent"))
-        assert one.told("sent") == [("sent", "n2", 100, True)]
+        await eventually(lambda: one.events_of("sent"))
+        assert one.events_of("sent") == [("sent", "n2", 100, True)]
         assert not cuts.left
         assert two.file(meta).read_bytes() == one.file(meta).read_bytes()
         size = one.file(meta).stat().st_size
@@ -186,15 +186,15 @@ async def test_a_newer_one_replaces_an_older_one_half_way(
             patched.setattr(limits, "SNAPSHOT_ATTEMPTS_MAX", 1)
             cuts = Cuts(patched, [2])
             one.transfers.send(two.member, one.take_snapshot(100))
-            await eventually(lambda: one.told("sent"))
-            assert one.told("sent") == [("sent", "n2", 100, False)]
+            await eventually(lambda: one.events_of("sent"))
+            assert one.events_of("sent") == [("sent", "n2", 100, False)]
             assert not cuts.left
         assert len(list((two.directory / "incoming").iterdir())) == 1
         newer = three.take_snapshot(200, seed=2)
         three.transfers.send(two.member, newer)
-        await eventually(lambda: three.told("sent"))
-        assert three.told("sent") == [("sent", "n2", 200, True)]
-        assert [file.index for file in snapshot_files.listing(two.directory)] == [200]
+        await eventually(lambda: three.events_of("sent"))
+        assert three.events_of("sent") == [("sent", "n2", 200, True)]
+        assert [file.index for file in snapshot_files.list_snapshots(two.directory)] == [200]
         assert not list((two.directory / "incoming").iterdir())
 
 
@@ -203,10 +203,10 @@ async def test_one_that_is_not_wanted_counts_as_arrived(tmp_path: Path) -> None:
     async with holders(tmp_path, "n1", "n2") as (one, two):
         two.committed = 100
         one.transfers.send(two.member, one.take_snapshot(100, locks=10))
-        await eventually(lambda: one.told("sent"))
-        assert one.told("sent") == [("sent", "n2", 100, True)]
-        assert two.told("arrived") == []
-        assert snapshot_files.listing(two.directory) == []
+        await eventually(lambda: one.events_of("sent"))
+        assert one.events_of("sent") == [("sent", "n2", 100, True)]
+        assert two.events_of("arrived") == []
+        assert snapshot_files.list_snapshots(two.directory) == []
 
 
 @on_uvloop
@@ -217,9 +217,9 @@ async def test_this_nodes_damaged_file_is_not_sent(tmp_path: Path) -> None:
         data[len(data) // 2] ^= 1
         one.file(meta).write_bytes(data)
         one.transfers.send(two.member, meta)
-        await eventually(lambda: one.told("sent"))
-        assert one.told("damaged", "sent") == [("damaged", meta), ("sent", "n2", 100, False)]
-        assert two.told("arrived") == []
+        await eventually(lambda: one.events_of("sent"))
+        assert one.events_of("damaged", "sent") == [("damaged", meta), ("sent", "n2", 100, False)]
+        assert two.events_of("arrived") == []
 
 
 @on_uvloop
@@ -239,17 +239,17 @@ async def test_a_file_that_arrives_damaged_is_not_adopted_and_the_next_is_sent_w
         with monkeypatch.context() as patched, capture_logs() as logs:
             patched.setattr(os, "pread", read_damaged)
             one.transfers.send(two.member, meta)
-            await eventually(lambda: one.told("sent"))
-        assert one.told("sent") == [("sent", "n2", 100, False)]
-        assert two.told("arrived") == []
-        assert snapshot_files.listing(two.directory) == []
+            await eventually(lambda: one.events_of("sent"))
+        assert one.events_of("sent") == [("sent", "n2", 100, False)]
+        assert two.events_of("arrived") == []
+        assert snapshot_files.list_snapshots(two.directory) == []
         assert not (two.directory / "incoming").exists()
         assert {"received an unusable snapshot", "peer rejected a snapshot"} <= {
             line["event"] for line in logs
         }
         one.transfers.send(two.member, meta)
-        await eventually(lambda: len(one.told("sent")) == 2)
-        assert one.told("sent")[1] == ("sent", "n2", 100, True)
+        await eventually(lambda: len(one.events_of("sent")) == 2)
+        assert one.events_of("sent")[1] == ("sent", "n2", 100, True)
 
 
 @on_uvloop
@@ -259,9 +259,9 @@ async def test_a_peer_that_is_not_there(tmp_path: Path) -> None:
         two.peers.close()
         one.transfers.send(member, meta)
         one.transfers.send(member, meta)
-        await eventually(lambda: one.told("sent"))
-        assert one.told("sent") == [("sent", "n2", 100, False)]
-        assert one.told("damaged") == []
+        await eventually(lambda: one.events_of("sent"))
+        assert one.events_of("sent") == [("sent", "n2", 100, False)]
+        assert one.events_of("damaged") == []
 
 
 @on_uvloop
@@ -270,12 +270,12 @@ async def test_links_work_while_a_snapshot_is_sent(tmp_path: Path) -> None:
         await one.linked(two)
         one.transfers.send(two.member, one.take_snapshot(100))
         number = 0
-        while not one.told("sent"):
-            assert one.say(two, number)
+        while not one.events_of("sent"):
+            assert one.send(two, number)
             number += 1
             await asyncio.sleep(0)
-        await eventually(lambda: two.heard("n1") == list(range(number)))
-        assert one.told("down") == two.told("down") == []
+        await eventually(lambda: two.received_from("n1") == list(range(number)))
+        assert one.events_of("down") == two.events_of("down") == []
 
 
 @on_uvloop
@@ -296,12 +296,12 @@ async def test_garbage_on_a_snapshot_stream(tmp_path: Path) -> None:
             stream, _ = await stream_to(one, two)
             for _ in range(3):
                 stream.send(rng.randbytes(rng.randrange(1, 2000)))
-            stream.release()
-            await eventually(lambda stream=stream: stream.broken)
-        assert two.told("arrived", "down") == []
+            stream.resume()
+            await eventually(lambda stream=stream: stream.close_reason)
+        assert two.events_of("arrived", "down") == []
         one.transfers.send(two.member, one.take_snapshot(100, locks=10))
-        await eventually(lambda: one.told("sent"))
-        assert one.told("sent") == [("sent", "n2", 100, True)]
+        await eventually(lambda: one.events_of("sent"))
+        assert one.events_of("sent") == [("sent", "n2", 100, True)]
 
 
 @on_uvloop

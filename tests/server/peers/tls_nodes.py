@@ -7,9 +7,9 @@ from typing import Any
 import pytest
 
 from resplock.config import Settings
-from resplock.server.peers import GreetingRefused
-from resplock.server.peers.greeting import ConnectionKind, hello
-from resplock.server.tls import TlsKeeper
+from resplock.server.peers import HandshakeRejected
+from resplock.server.peers.handshake import ConnectionKind, hello
+from resplock.server.tls import TlsReloader
 from tests.server.peers.nodes import CLUSTER, Node
 
 
@@ -25,7 +25,7 @@ class TlsNode(Node):
         **settings: Any,
     ) -> None:
         self.files = files
-        self.keeper = TlsKeeper(Settings(tls_cluster="yes", **files, **settings))
+        self.keeper = TlsReloader(Settings(tls_cluster="yes", **files, **settings))
         super().__init__(id, uuid, cluster_id, tls=("yes", self.keeper))
 
     def use(self, **settings: Any) -> None:
@@ -33,11 +33,11 @@ class TlsNode(Node):
         self.keeper.reload(Settings(tls_cluster="yes", **self.files, **settings))
 
 
-async def refusal(client: Node, port: int, id: str, kind: ConnectionKind) -> str:
+async def rejection(client: Node, port: int, id: str, kind: ConnectionKind) -> str:
     """Return the final rejection from the node at `port`, after it has consulted its peers."""
     mine = hello(client.identity, kind, id, 1)
     while True:
-        with pytest.raises(GreetingRefused) as caught:
+        with pytest.raises(HandshakeRejected) as caught:
             await client.peers.dial("127.0.0.1", port, mine, id)
         if "is verifying the identity of" not in str(caught.value):
             return str(caught.value)

@@ -16,8 +16,8 @@ def log_of(cluster: Cluster, id: str) -> ClusterLog:
 
 def said(log: ClusterLog) -> list[str]:
     with capture_logs() as lines:
-        log.look()
-        log.look()
+        log.poll()
+        log.poll()
     return [line["event"] for line in lines]
 
 
@@ -37,7 +37,7 @@ def test_it_says_which_settings_keep_the_leader_from_its_lease() -> None:
     cluster.restart("n3")
     cluster.elect("n1")
     log = log_of(cluster, "n1")
-    log.look()
+    log.poll()
     cluster.tick(count=2)
     [line] = said(log)
     assert line.startswith("some nodes do not honor the leader lease")

@@ -11,7 +11,7 @@ from collections.abc import Iterator
 import pytest
 
 from resplock import limits
-from resplock.server.reporting.logs import describe_loss
+from resplock.server.reporting.logs import format_dropped_lines
 from resplock.streams import StandardStream
 
 PIPE_BYTES = 65_536
@@ -23,7 +23,7 @@ class Pipe:
 
     def __init__(self) -> None:
         self.reader, self.writer = os.pipe()
-        self.output = StandardStream(self.writer, describe_loss)
+        self.output = StandardStream(self.writer, format_dropped_lines)
 
     def read(self, lines: int) -> list[str]:
         """Read so many lines, as they come."""
@@ -44,7 +44,7 @@ class Pipe:
 
 @pytest.fixture
 def pipe(monkeypatch: pytest.MonkeyPatch) -> Iterator[Pipe]:
-    monkeypatch.setattr(limits, "LAST_WORDS_MS_MAX", 50)
+    monkeypatch.setattr(limits, "EXIT_FLUSH_TIMEOUT_MS", 50)
     pipe = Pipe()
     yield pipe
     for fd in (pipe.reader, pipe.writer):
@@ -129,8 +129,8 @@ thread.join()
     ("end", "last"),
     [
         ("raise KeyError('here')", "unhandled exception"),
-        ("logs.end_process(KeyError('here'))", "fatal error"),
-        ("logs.last_words('here'); raise SystemExit(1)", "fatal error"),
+        ("logs.exit_with_error(KeyError('here'))", "fatal error"),
+        ("logs.log_fatal('here'); raise SystemExit(1)", "fatal error"),
     ],
 )
 def test_every_line_of_a_json_log_is_json(end: str, last: str) -> None:
@@ -145,7 +145,7 @@ def test_every_line_of_a_json_log_is_json(end: str, last: str) -> None:
 
 
 def test_the_end_in_words() -> None:
-    done = run(BUGS.format(form="text", end="logs.end_process(KeyError('here'))"))
+    done = run(BUGS.format(form="text", end="logs.exit_with_error(KeyError('here'))"))
     assert done.returncode == 1
     assert "KeyError" in done.stderr
     assert done.stderr.splitlines()[-1] == "resplock: 'here'"
@@ -158,8 +158,8 @@ import os
 logs.configure("info", "text")
 fd = os.open("{tmp_path}/data", os.O_RDWR | os.O_CREAT)
 logs.logger.warning("not for the data")
-logs.say("nor is this")
-logs.last_words("nor this")
+logs.print_line("nor is this")
+logs.log_fatal("nor this")
 raise SystemExit(os.fstat(fd).st_size)
 """
     closed = ["sh", "-c", 'exec "$0" "$@" <&- >&- 2>&-', sys.executable, "-c"]

@@ -17,7 +17,7 @@ MS = 1_000_000
 
 def words_kept(*words: bytes) -> tuple[bytes, ...]:
     log = SlowLog()
-    log.note(1, 20_000, words, "a:1", b"me")
+    log.record(1, 20_000, words, "a:1", b"me")
     return log.latest(1)[0].words
 
 
@@ -25,7 +25,7 @@ class TestSlowLog:
     def test_the_newest_are_kept(self) -> None:
         log = SlowLog()
         for number in range(200):
-            log.note(number, 20_000, [b"GET"], "a:1", b"")
+            log.record(number, 20_000, [b"GET"], "a:1", b"")
         assert len(log) == 128
         assert [entry.id for entry in log.latest(3)] == [199, 198, 197]
         assert len(log.latest(-1)) == 128
@@ -33,7 +33,7 @@ class TestSlowLog:
         assert [entry.id for entry in log.latest(-1)] == [199, 198]
         log.entries_max = 3
         log.reset()
-        log.note(0, 20_000, [b"GET"], "a:1", b"")
+        log.record(0, 20_000, [b"GET"], "a:1", b"")
         assert [entry.id for entry in log.latest(-1)] == [200]
 
     def test_long_commands_are_shortened_as_in_redis(self) -> None:
@@ -47,22 +47,22 @@ class TestLatencyEvents:
     def test_one_sample_a_second_the_longest(self) -> None:
         events = LatencyEvents()
         for unix_s, taken_ms in ((1, 5), (1, 9), (1, 7), (2, 3)):
-            events.note("command", unix_s, taken_ms)
+            events.record("command", unix_s, taken_ms)
         assert events.history("command") == [(1, 9), (2, 3)]
         [(name, event)] = events.latest()
-        assert (name, event.longest_ms) == ("command", 9)
+        assert (name, event.max_ms) == ("command", 9)
 
     def test_the_oldest_are_forgotten(self) -> None:
         events = LatencyEvents()
         for second in range(200):
-            events.note("command", second, 1)
+            events.record("command", second, 1)
         assert len(events.history("command")) == 160
         assert events.history("command")[0] == (40, 1)
 
     def test_reset(self) -> None:
         events = LatencyEvents()
         for name in ("command", "commit", "event-loop"):
-            events.note(name, 1, 1)
+            events.record(name, 1, 1)
         assert events.reset(("commit", "commit", "nothing")) == 1
         assert events.reset(()) == 2
         assert events.latest() == []
@@ -77,13 +77,13 @@ class TestObserver:
         observer = Observer()
         link = object()  # another node, which asks for its own clients
         answers = [(None, [1]), (link, [1]), (asker("lock.acquire"), [1]), (asker("set"), [1, 2])]
-        observer.turned(15 * MS, 25 * MS, answers)
+        observer.record_turn(15 * MS, 25 * MS, answers)
         [entry] = observer.slow_log.latest(-1)
         assert entry.words == (b"LOCK.ACQUIRE", b"... (4 more commands in this turn)")
-        assert (entry.taken_us, entry.address, entry.client_name) == (25_000, "a:1", b"me")
-        observer.turned(15 * MS, 0, [(asker("lock.list"), [1])])
+        assert (entry.duration_us, entry.address, entry.client_name) == (25_000, "a:1", b"me")
+        observer.record_turn(15 * MS, 0, [(asker("lock.list"), [1])])
         assert observer.slow_log.latest(1)[0].words == (b"LOCK.LIST",)
-        observer.turned(15 * MS, 0, [])
+        observer.record_turn(15 * MS, 0, [])
         assert len(observer.slow_log) == 2
         assert observer.latency.latest() == []
 
@@ -92,8 +92,8 @@ class TestObserver:
         assert observer.slow_ns == 10 * MS
         observer.threshold_ms = 5
         assert observer.slow_ns == 5 * MS - 1
-        observer.turned(5 * MS, 6 * MS, [])
-        assert [(name, event.longest_ms) for name, event in observer.latency.latest()] == [
+        observer.record_turn(5 * MS, 6 * MS, [])
+        assert [(name, event.max_ms) for name, event in observer.latency.latest()] == [
             ("commit", 6),
             ("event-loop", 5),
         ]
@@ -105,8 +105,10 @@ class TestObserver:
     def test_times_of_commands(self) -> None:
         observer = Observer()
         for taken_us in (0, 1, 3, 3, 900):
-            observer.ran("CLIENT LIST", [b"CLIENT", b"LIST"], asker(""), taken_us * 1_000)
-        times = observer.times["CLIENT LIST"]
+            observer.record_command(
+                "CLIENT LIST", [b"CLIENT", b"LIST"], asker(""), taken_us * 1_000
+            )
+        times = observer.durations["CLIENT LIST"]
         assert (times.calls, times.total_ns) == (5, 907_000)
         assert times.histogram() == {1: 1, 2: 2, 4: 4, 1_024: 5}
 
@@ -131,7 +133,7 @@ def test_the_longest_log_is_told_in_a_reply_that_holds_nobody_up(
             break
     words = [b"x" * 200] * 100
     for _ in range(most):
-        server.engine.observer.slow_log.note(0, 0, words, "", b"")
+        server.engine.observer.slow_log.record(0, 0, words, "", b"")
     before = len(client.received)
     assert len(ask(server, client, "SLOWLOG GET -1")) == most
     assert len(client.received) - before < 12 << 20
@@ -162,7 +164,7 @@ def test_what_latency_shows(server: FakeServer, client: FakeClient) -> None:
     assert b"CONFIG SET latency-monitor-threshold" in ask(server, client, "LATENCY DOCTOR")
     ask(server, client, "CONFIG SET latency-monitor-threshold 10")
     assert ask(server, client, "LATENCY DOCTOR") == b"No events reached the threshold of 10 ms.\n"
-    server.engine.observer.turned(20 * MS, 30 * MS, [])
+    server.engine.observer.record_turn(20 * MS, 30 * MS, [])
     latest = ask(server, client, "LATENCY LATEST")
     assert [[name, last, most] for name, _, last, most in latest] == [
         [b"commit", 30, 30],

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 from cryptography import x509
 
-from resplock.server.tls.certificates import names_one_of, read_all
+from resplock.server.tls.certificates import has_any_name, parse_pem
 from tests import certificates
 
 
@@ -17,13 +17,13 @@ def test_the_end_is_that_which_cryptography_reads(tmp_path: Path, days: int) -> 
     """From 2050 on, times have another form."""
     text = (certificates.make(tmp_path, days=days).directory / "server.crt").read_text()
     end = x509.load_pem_x509_certificate(text.encode()).not_valid_after_utc
-    assert datetime.datetime.fromtimestamp(read_all(text)[0].expires_s, datetime.UTC) == end
+    assert datetime.datetime.fromtimestamp(parse_pem(text)[0].expires_s, datetime.UTC) == end
 
 
 @pytest.mark.parametrize("text", ["", "-----BEGIN CERTIFICATE-----\n-----END CERTIFICATE-----"])
 def test_a_file_without_certificates_is_refused(text: str) -> None:
     with pytest.raises((ValueError, IndexError)):
-        read_all(text)
+        parse_pem(text)
 
 
 @pytest.mark.parametrize(
@@ -53,4 +53,4 @@ def test_names(wanted: str, is_named: bool) -> None:
             ("email", "n2"),
         ),
     }
-    assert names_one_of(certificate, ("other", wanted)) is is_named
+    assert has_any_name(certificate, ("other", wanted)) is is_named

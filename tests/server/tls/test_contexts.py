@@ -15,9 +15,9 @@ from cryptography.hazmat.primitives import serialization
 
 from resplock.config import Settings
 from resplock.errors import ConfigError
-from resplock.server.tls.contexts import make
+from resplock.server.tls.contexts import build_contexts
 from tests import certificates
-from tests.certificates import Authority, Certificates
+from tests.certificates import CertificateAuthority, Certificates
 
 PASSPHRASE = "a secret that nobody may read"
 
@@ -47,7 +47,7 @@ def encrypt(key: Path) -> None:
 
 def refusal(wanted: Settings) -> str:
     with pytest.raises(ConfigError) as caught:
-        make(wanted)
+        build_contexts(wanted)
     text = str(caught.value)
     assert PASSPHRASE not in text
     assert "BEGIN" not in text
@@ -57,26 +57,26 @@ def refusal(wanted: Settings) -> str:
 def test_lines_may_end_as_on_windows(files: Certificates) -> None:
     for name in ("server.crt", "server.key", "ca.crt"):
         change(files.directory / name, lambda data: data.replace(b"\n", b"\r\n"))
-    make(settings(files))
+    build_contexts(settings(files))
 
 
 @pytest.mark.skipif(ssl.OPENSSL_VERSION_INFO < (3,), reason="OpenSSL refuses them")
 def test_a_byte_order_mark_does_no_harm(files: Certificates) -> None:
     for name in ("server.crt", "server.key", "ca.crt"):
         change(files.directory / name, lambda data: b"\xef\xbb\xbf" + data)
-    make(settings(files))
+    build_contexts(settings(files))
 
 
 def test_a_file_of_several_certificates(tmp_path: Path) -> None:
     """The node's own comes first, and each begins a line."""
-    root = Authority(tmp_path, "root")
-    authority = Authority(tmp_path, "intermediate", issuer=root)
+    root = CertificateAuthority(tmp_path, "root")
+    authority = CertificateAuthority(tmp_path, "intermediate", issuer=root)
     own = authority.issue("n1")
     file = own["tls_cert_file"]
     parts = [file.read_bytes(), authority.file.read_bytes()]
     wanted = Settings(tls_port=7380, **own)
     file.write_bytes(b"".join(parts))
-    assert [each.name for each in make(wanted).chain] == ["n1", "intermediate"]
+    assert [each.name for each in build_contexts(wanted).chain] == ["n1", "intermediate"]
     file.write_bytes(b"".join(reversed(parts)))
     assert refusal(wanted) == (
         f"--tls-cert-file {file}: starts with the CA certificate 'intermediate', but the leaf "
@@ -91,8 +91,8 @@ def test_a_file_of_several_certificates(tmp_path: Path) -> None:
 
 
 def test_clients_may_not_ask_for_another_handshake(files: Certificates) -> None:
-    found = make(settings(files, tls_cluster="yes"))
-    for context in (found.clients, found.accepting, found.dialing):
+    found = build_contexts(settings(files, tls_cluster="yes"))
+    for context in (found.clients, found.peer_server, found.peer_client):
         assert context.options & ssl.OP_NO_RENEGOTIATION
 
 
@@ -101,7 +101,7 @@ def test_text_around_a_certificate_is_ignored(files: Certificates) -> None:
         files.directory / "server.crt",
         lambda data: "Bag Attributes\n  name: Übung\n".encode() + data,
     )
-    make(settings(files))
+    build_contexts(settings(files))
 
 
 @pytest.mark.parametrize(
@@ -150,7 +150,7 @@ def test_an_encrypted_key(files: Certificates) -> None:
     assert refusal(settings(files, tls_key_file_pass="wrong")) == (
         f"--tls-key-file {key}: cannot be decrypted: the passphrase in --tls-key-file-pass is wrong"
     )
-    make(settings(files, tls_key_file_pass=PASSPHRASE))
+    build_contexts(settings(files, tls_key_file_pass=PASSPHRASE))
 
 
 @pytest.mark.parametrize(
@@ -184,4 +184,4 @@ def test_a_directory_of_authorities(files: Certificates, tmp_path: Path) -> None
     (directory / "ca.pem").write_bytes((files.directory / "ca.crt").read_bytes())
     assert f"run `openssl rehash {directory}`" in refusal(wanted)
     subprocess.run(["openssl", "rehash", str(directory)], check=True)
-    make(wanted)
+    build_contexts(wanted)

@@ -14,12 +14,12 @@ from structlog.testing import capture_logs
 
 from resplock import limits
 from resplock.config import Settings
-from resplock.server.tls import Handshakes, TlsLayer, explain, make
+from resplock.server.tls import HandshakeThrottle, TlsLayer, build_contexts, explain
 from tests import certificates
 from tests.server.fakes import LOOPBACK, FakeLoop, FakeTransport
 
 FILES = certificates.shared()
-CONTEXT = make(Settings(tls_port=7380, **{**FILES.settings, "tls_cluster": "no"})).clients
+CONTEXT = build_contexts(Settings(tls_port=7380, **{**FILES.settings, "tls_cluster": "no"})).clients
 
 
 class Port:
@@ -29,13 +29,13 @@ class Port:
         self.loop = FakeLoop()
         self.failures: list[str] = []
         with mock.patch.object(asyncio, "get_running_loop", return_value=self.loop):
-            self.handshakes = Handshakes(
+            self.handshakes = HandshakeThrottle(
                 lambda: room, lambda _, reason: self.failures.append(reason)
             )
 
     def sweep(self, times: int) -> None:
         for _ in range(times):
-            self.loop.fire()
+            self.loop.fire_timers()
         self.loop.run()
 
 
@@ -64,7 +64,7 @@ class Client(asyncio.Protocol):
         self.error = error
         self.events.append("lost")
 
-    def shake_hands(self) -> None:
+    def advance_handshake(self) -> None:
         """Go on as far as the server's answers allow."""
         try:
             self.tls.do_handshake()
@@ -80,7 +80,7 @@ class Client(asyncio.Protocol):
     def connect(self) -> None:
         """Take the whole handshake."""
         for _ in range(2):
-            self.shake_hands()
+            self.advance_handshake()
             self._port.loop.run()
             self.hear()
 
@@ -88,7 +88,7 @@ class Client(asyncio.Protocol):
 def test_what_follows_the_handshake_at_once_is_passed_on() -> None:
     port = Port()
     client = Client(port)
-    client.shake_hands()
+    client.advance_handshake()
     port.loop.run()
     client.hear()
     client.tls.do_handshake()
@@ -117,7 +117,7 @@ def test_one_turn_runs_only_some_of_many() -> None:
     port = Port()
     clients = [Client(port) for _ in range(300)]
     for client in clients:
-        client.shake_hands()
+        client.advance_handshake()
     port.loop.turn()
     answered = sum(bool(client.transport.sent) for client in clients)
     assert 0 < answered < len(clients)
@@ -146,7 +146,7 @@ def test_one_that_takes_too_long_is_closed() -> None:
 
 
 def test_the_bytes_that_wait_are_bounded(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(limits, "TLS_WAITING_BYTES_MAX", 1_000)
+    monkeypatch.setattr(limits, "TLS_PENDING_BYTES_MAX", 1_000)
     port = Port()
     one, two = Client(port), Client(port)
     one.transport.feed(b"\x16" * 900)
@@ -242,7 +242,7 @@ def test_an_error_behind_one_handshake_does_not_hold_up_the_others() -> None:
     with capture_logs() as log:
         for _ in range(2):
             for client in (broken, other):
-                client.shake_hands()
+                client.advance_handshake()
             port.loop.run()
             for client in (broken, other):
                 client.hear()

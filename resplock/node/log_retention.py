@@ -1,0 +1,68 @@
+"""Limits log compaction on the leader, to keep the entries that lagging members still need.
+
+Pure. A member that receives a snapshot then needs all entries logged during the transfer. If those were
+compacted, it would need another snapshot, and on a busy cluster with a slow network it would never catch up.
+
+Invariant: the retained log is at most `limits.LOG_RETENTION_FACTOR` times the bytes logged between two
+snapshots. A member whose transfer takes longer than that could not keep up anyway.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+
+from resplock import limits
+from resplock.raft.core import RaftCore
+from resplock.raft.progress import Progress
+from resplock.raft.replication import is_active
+from resplock.types import Index, NodeId
+
+
+class LogRetention:
+    """Computes how far one node's log may be compacted."""
+
+    __slots__ = ("_bytes", "_core", "_recent_snapshots", "_transfers")
+
+    def __init__(self, core: RaftCore) -> None:
+        self._core = core
+        self._transfers: dict[NodeId, Index] = {}
+        """The index of the snapshot that is being sent to each member."""
+        self._recent_snapshots: deque[tuple[int, int]] = deque()
+        """The index of each recent local snapshot, with the total bytes logged up to it."""
+        self._bytes = 0
+
+    def on_transfer_started(self, id: NodeId, index: int) -> None:
+        """Record the start of a snapshot transfer. A transfer in progress continues and keeps its index."""
+        self._transfers.setdefault(id, Index(index))
+
+    def on_transfer_ended(self, id: NodeId) -> None:
+        """Record the end of a snapshot transfer."""
+        self._transfers.pop(id, None)
+
+    def on_snapshot_started(self, index: int, logged_bytes: int) -> None:
+        """Record the start of a snapshot at `index`, `logged_bytes` after the previous one."""
+        self._bytes += logged_bytes
+        self._recent_snapshots.append((index, self._bytes))
+
+    def compactable_index(self, snapshot: int, interval_bytes: int) -> Index:
+        """Return the index up to which the log may be compacted once a newer snapshot is durable.
+
+        snapshot: the index of the current snapshot.
+        interval_bytes: the bytes logged between two snapshots.
+        """
+        bytes_max = limits.LOG_RETENTION_FACTOR * interval_bytes
+        while self._recent_snapshots and self._bytes - self._recent_snapshots[0][1] > bytes_max:
+            self._recent_snapshots.popleft()
+        first = self._recent_snapshots[0][0] if self._recent_snapshots else snapshot
+        needed = [self._needed_after(progress) for progress in self._core.progress.values()]
+        end = min([index for index in needed if index >= first], default=snapshot + 1)
+        # Keep the entry at `end`: its term is needed for the log matching check.
+        return Index(max(min(snapshot, end - 1), 0))
+
+    def _needed_after(self, progress: Progress) -> Index:
+        """Return the index after which a member needs entries; the last index if the member is inactive."""
+        if progress.id in self._transfers:
+            return self._transfers[progress.id]
+        if not is_active(self._core, progress):
+            return self._core.last_index
+        return progress.match_index or Index(progress.next_index - 1)

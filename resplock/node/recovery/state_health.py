@@ -1,0 +1,333 @@
+"""Tracks whether the local state machine is usable, and degrades the node while it is not.
+
+Pure. The state is unusable ("unfit") if it has diverged from the majority, or if applying an entry raised an
+internal error. The node's log and votes are still correct, and the cluster needs them: wiping the node would
+cost the cluster a vote. So the node continues to vote and to acknowledge entries. But until it has resynced
+from the leader (`recovery.resync`), or the failing command is skipped (`recovery.poison_entries`):
+
+- It becomes the leader only if no other node can. It then replicates the entries that the others lack, and
+  transfers leadership.
+- It serves neither queries nor waiters from its own state. Its clients get their results from the leader.
+- It neither takes nor sends a snapshot of a diverged or partially modified state.
+
+Invariants:
+
+- `RaftCore.is_degraded` is true while the state is unusable, and `RaftCore.is_suspended` while the node has
+  stopped applying entries at `applied_index`. An apply error suspends the node, and the partially modified
+  state is not read until it has been rebuilt.
+- `ApplyFailure.never_applied` is never wrongly true. An earlier process of this node may have applied any
+  entry that was in the log at startup, except those from `unapplied_from` on. The runtime persists that index
+  before it sends any reply.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from typing import final
+
+from msgspec.structs import replace
+
+from resplock import limits
+from resplock.node.messages import ApplyFailure, CheckVerdict, ResyncCancel, ResyncRequest
+from resplock.node.peers import PeerLink, PeerLinks
+from resplock.node.pipeline import Pipeline
+from resplock.node.reads import Reads
+from resplock.node.recovery.apply_barriers import ApplyBarriers
+from resplock.node.waiters import Waiters
+from resplock.raft.core import RaftCore
+from resplock.raft.entries import Entry, SkippedRange, SnapshotMeta
+from resplock.types import NodeId, Term
+
+_BARRIER = "standstill"
+_UNLOGGED_MAX = 16
+
+
+@final
+class StateHealth:
+    """The health of one node's state machine, and the progress of its recovery."""
+
+    __slots__ = (
+        "_applied_before",
+        "_awaits_snapshot",
+        "_barriers",
+        "_core",
+        "_has_snapshot",
+        "_last_request",
+        "_now_ms",
+        "_peers",
+        "_pipeline",
+        "_reads",
+        "_requested_ms",
+        "_suspended_by",
+        "_suspended_ms",
+        "_waiters",
+        "divergence_reason",
+        "error",
+        "failed_ms",
+        "failure",
+        "is_intact",
+        "is_unverified_copy",
+        "resynced_ms",
+        "taint_reason",
+        "unapplied_from",
+        "unlogged",
+    )
+
+    def __init__(
+        self,
+        core: RaftCore,
+        peers: PeerLinks,
+        barriers: ApplyBarriers,
+        pipeline: Pipeline,
+        waiters: Waiters,
+        reads: Reads,
+    ) -> None:
+        self._core = core
+        self._peers = peers
+        self._barriers = barriers
+        self._pipeline = pipeline
+        self._waiters = waiters
+        self._reads = reads
+        self._now_ms = self._requested_ms = 0
+        self._last_request: tuple[NodeId | None, Term, ApplyFailure | None] = (None, Term(0), None)
+        """The leader, term and failure of the last resync request."""
+        self._suspended_by: tuple[NodeId | None, Term] = (None, Term(0))
+        """The leader, and its term, whose snapshot this node is waiting for."""
+        self._suspended_ms = 0
+        self._awaits_snapshot = False
+        """Whether this node has stopped applying entries to wait for that leader's snapshot."""
+        self._has_snapshot = False
+        """Whether the snapshot has arrived, and is about to replace the local state."""
+        self.divergence_reason = ""
+        """The reason why the state is considered diverged; empty if it is not."""
+        self.is_unverified_copy = False
+        """Whether the state was copied from a peer and no consistency check has verified it since. The
+        runtime persists this flag.
+        """
+        self.resynced_ms: int | None = None
+        """The local time of the last resync of a diverged state; None if there was none."""
+        self.failure: ApplyFailure | None = None
+        """The entry that this node failed to apply, or None."""
+        self.error: Exception | None = None
+        """The exception that caused `failure`."""
+        self.failed_ms = 0
+        """The local time of the first tick after `failure`; 0 before that tick."""
+        self.is_intact = True
+        """Whether the state matches `applied_index`. An apply error leaves it partially modified."""
+        self.taint_reason = ""
+        """Why the state cannot be rebuilt from this node's snapshot (see `recovery.taint`); empty
+        if it can.
+        """
+        self._applied_before = int(core.last_index)
+        """The highest index that an earlier process of this node may have applied."""
+        self.unapplied_from = 0
+        """The first index of an entry that no process of this node has applied; 0 if unknown."""
+        self.unlogged: deque[tuple[str, Exception | None]] = deque(maxlen=_UNLOGGED_MAX)
+        """Each reason why the state became unusable, with its exception if any, until the runtime logs it.
+        The node may have recovered by then. The oldest items are dropped when the queue is full.
+        """
+
+    @property
+    def reason(self) -> str:
+        """The reason why the state is unusable; empty if it is usable."""
+        return (
+            self.divergence_reason
+            or self.taint_reason
+            or (str(self.failure) if self.failure is not None else "")
+        )
+
+    @property
+    def has_valid_state(self) -> bool:
+        """Whether the state is correct, so peers may copy it, even if this node is stuck at an entry."""
+        return self.is_intact and not self.divergence_reason
+
+    def _update_core_flags(self) -> None:
+        """Update the core's `is_degraded` and `is_suspended` flags."""
+        has_failed = self.failure is not None
+        self._core.is_degraded = has_failed or bool(self.divergence_reason)
+        self._core.is_suspended = has_failed or self._awaits_snapshot
+
+    # --- the leader's verdict --------------------------------------------------------------------
+
+    def on_verdict(self, leader: PeerLink, message: CheckVerdict) -> None:
+        """Handle the current leader's verdict on this node's state."""
+        if (leader.peer, message.term) != (self._core.leader_id, self._core.term):
+            return
+        if not message.has_diverged:
+            self.clear_diverged()
+            self.is_unverified_copy = False
+            return
+        self.mark_diverged("its state has diverged from the majority")
+        if message.barrier_ms:
+            self._suspended_by = leader.peer, self._core.term
+            self._barriers.schedule(_BARRIER, message.barrier_ms, self._suspend)
+
+    def mark_diverged(self, reason: str) -> None:
+        """Mark the state as diverged, and stop serving results from it."""
+        if reason != self.divergence_reason:
+            self.unlogged.append((reason, None))
+        was_consistent, self.divergence_reason = not self.divergence_reason, reason
+        self._update_core_flags()
+        if was_consistent:
+            self._pipeline.on_state_diverged()
+            self._waiters.on_state_diverged()
+            self._reads.requeue_all()
+
+    def clear_diverged(self) -> None:
+        """Clear the diverged mark. The state is usable again unless an apply error remains."""
+        self._barriers.cancel(_BARRIER)
+        self._awaits_snapshot = self._has_snapshot = False
+        self.divergence_reason = ""
+        self._update_core_flags()
+
+    def _suspend(self, _: int) -> None:
+        self._awaits_snapshot = True
+        self._suspended_ms = self._now_ms
+        self._update_core_flags()
+
+    # --- apply errors ----------------------------------------------------------------------------
+
+    def load_unapplied_from(self, unapplied_from: int) -> None:
+        """Restore `unapplied_from` as the previous process of this node persisted it."""
+        self.unapplied_from = unapplied_from
+        if unapplied_from:
+            self._applied_before = min(self._applied_before, unapplied_from - 1)
+
+    def on_apply_error(
+        self, entry: Entry, skipped: SkippedRange | None, skipped_count: int, error: Exception
+    ) -> None:
+        """Stop applying entries, because `entry` raised `error`.
+
+        skipped: the commands whose removal may let the entry apply; None if no command caused the error.
+        left_out: the number of the entry's commands that were already skipped.
+        """
+        never_applied = entry.first > self._applied_before
+        cause = f"{type(error).__name__}: {error}"[: limits.APPLY_ERROR_CHARACTERS_MAX]
+        self.failure = ApplyFailure(
+            entry.first, entry.last, skipped, cause, never_applied, skipped_count
+        )
+        self.error, self.failed_ms, self.is_intact = error, 0, False
+        self.unlogged.append((str(self.failure), error))
+        if never_applied:
+            self.unapplied_from = entry.first
+        self._update_core_flags()
+        self._reads.requeue_all()
+
+    def require_resync(self, skipped: SkippedRange) -> None:
+        """Wait for a resync, because this node's snapshot contains a skipped command.
+
+        The failure then blames no command: a leader expects a node to recover by itself from a skipped one.
+        """
+        assert self.failure is not None, "the node has not stopped applying"
+        self.taint_reason = (
+            f"its snapshot contains the skipped command at log index {skipped.first}"
+        )
+        self.failure = replace(self.failure, skipped=None, cause=self.taint_reason)
+        self.error = None
+        self.unlogged.append((self.taint_reason, None))
+
+    def on_applied(self, entry: Entry) -> None:
+        """Record that an entry was applied successfully."""
+        if entry.last >= self.unapplied_from:
+            self.unapplied_from = 0
+
+    def on_rebuilt(self) -> None:
+        """Record that the state was rebuilt up to `applied_index`."""
+        self.is_intact = True
+
+    def resume_if_skipped(self) -> None:
+        """Resume applying entries once the failing command, or another one in its entry, is skipped."""
+        failure, core = self.failure, self._core
+        if failure is None or failure.skipped is None or not self.is_intact:
+            return
+        skips, end = core.skips, core.commit_index
+        if skips.is_skipped(failure.skipped[0], end) or (
+            len(skips.indexes_between(failure.first, failure.last, end)) > failure.skipped_count
+        ):
+            self._clear_failure()
+
+    def _clear_failure(self) -> None:
+        self.failure = self.error = None
+        self.taint_reason = ""
+        self._update_core_flags()
+
+    # --- resync ----------------------------------------------------------------------------------
+
+    def needs_snapshot(self, meta: SnapshotMeta) -> bool:
+        """Return whether this node is waiting for a resync that this snapshot can provide."""
+        return self.can_resync_from(meta) and not self._has_snapshot
+
+    def can_resync_from(self, meta: SnapshotMeta) -> bool:
+        """Return whether a snapshot can replace the local state, even though the log already covers it."""
+        return self._core.is_suspended and meta.index >= self._min_snapshot_index
+
+    @property
+    def _min_snapshot_index(self) -> int:
+        if self.failure is None or self.taint_reason:
+            return self._core.applied_index
+        return self.failure.last
+
+    def on_snapshot_arrived(self) -> None:
+        """Record that a snapshot for the resync has arrived."""
+        self._has_snapshot = True
+
+    def on_snapshot_rejected(self) -> None:
+        """Record that the received snapshot was not usable, so that another one is requested."""
+        self._has_snapshot = False
+
+    def on_resynced(self) -> None:
+        """Record that a peer's snapshot has replaced the local state."""
+        self.is_unverified_copy = self.is_intact = True
+        if self.divergence_reason:
+            self.resynced_ms = self._now_ms
+        self.unapplied_from = 0
+        self._clear_failure()
+        self.clear_diverged()
+
+    @property
+    def was_resynced_recently(self) -> bool:
+        """Whether a diverged state was resynced within the last `limits.RESYNC_COOLDOWN_MS`."""
+        if self.resynced_ms is None:
+            return False
+        return self._now_ms - self.resynced_ms < limits.RESYNC_COOLDOWN_MS
+
+    def tick(self, now_ms: int) -> None:
+        """Request a resync while the state is unusable. Resume applying if no snapshot comes in time."""
+        self._now_ms = now_ms
+        if self.failure is not None and not self.failed_ms:
+            self.failed_ms = now_ms
+        core = self._core
+        if core.is_leader or self._has_snapshot:
+            return
+        view = core.leader_id, core.term
+        if not core.is_degraded:
+            self._cancel_resync_request()
+            return
+        if self._awaits_snapshot and (
+            view != self._suspended_by or now_ms - self._suspended_ms >= limits.RESYNC_TIMEOUT_MS
+        ):
+            self._awaits_snapshot = False
+            self._update_core_flags()
+        leader = self._peers.leader()
+        if leader is None or not leader.release:
+            return
+        request_key = (*view, self.failure)
+        if (
+            request_key != self._last_request
+            or now_ms - self._requested_ms >= limits.RESYNC_REQUEST_INTERVAL_MS
+        ):
+            self._last_request, self._requested_ms = request_key, now_ms
+            leader.send(self.resync_request())
+
+    def resync_request(self) -> ResyncRequest:
+        """Return the resync request to send."""
+        core = self._core
+        return ResyncRequest(core.term, self._min_snapshot_index, core.is_suspended, self.failure)
+
+    def _cancel_resync_request(self) -> None:
+        """Withdraw the resync request, if one was sent to the current leader."""
+        id, term, _ = self._last_request
+        if id is not None:
+            self._last_request = None, Term(0), None
+            if (id, term) == (self._core.leader_id, self._core.term) and id in self._peers.links:
+                self._peers.links[id].send(ResyncCancel(term))

@@ -1,0 +1,78 @@
+"""Script errors.
+
+    ScriptFailure            base class: the script fails with an error reply
+        UnsupportedScript    the source is not valid Lua, or uses an unsupported feature
+          BadShebang         the `#!lua` line is invalid, or a library failed to register its functions
+        BudgetExceeded       a step or memory limit was exceeded; `pcall` cannot catch this
+        LuaError             a runtime error, as from `error` or `redis.call`; `pcall` can catch this
+        LibraryError         a catchable error from a built-in function, which has no line number yet
+
+Pure. Error messages are part of a script's result, so they must never change between releases.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+if TYPE_CHECKING:
+    from resplock.script.values import Value
+
+
+class ScriptError(Exception):
+    """The base class of all script errors."""
+
+
+class CompileError(ScriptError):
+    """The script cannot be loaded. `text` gives the line and the reason."""
+
+    def __init__(self, line: int, text: str) -> None:
+        super().__init__(text)
+        self.text = f"user_script:{line}: {text}"
+
+    @property
+    def reply(self) -> str:
+        """The text of the error reply, without the error code."""
+        return f"Error compiling script (new function): {self.text}"
+
+
+class BadShebang(CompileError):
+    """The shebang line is invalid, or a library failed to register its functions."""
+
+    def __init__(self, text: str) -> None:
+        super().__init__(1, text)
+        self._message = text
+
+    @property
+    def reply(self) -> str:
+        """The text without the "Error compiling script" prefix, as in Redis."""
+        return self._message
+
+
+class BudgetExceeded(ScriptError):
+    """The script exceeded a limit in `resplock.limits`. `text` names the limit."""
+
+    def __init__(self, text: str) -> None:
+        super().__init__(text)
+        self.text = text
+
+
+class LuaError(ScriptError):
+    """A Lua error. `pcall` returns its `value`. `line` is 0 until it is known."""
+
+    def __init__(self, value: Value, line: int = 0) -> None:
+        super().__init__(value)
+        self.value = value
+        self.line = line
+
+
+class BuiltinError(ScriptError):
+    """A Lua error raised by a built-in function. The call site adds the line number to `text`."""
+
+    def __init__(self, text: bytes) -> None:
+        super().__init__(text)
+        self.text = text
+
+
+def located_error(line: int, text: bytes) -> LuaError:
+    """Return a `LuaError` whose message starts with the source position, like Lua's own runtime errors."""
+    return LuaError(b"user_script:%d: %b" % (line, text), line)

@@ -1,0 +1,53 @@
+"""Script shapes: fingerprints of the syntax tree that identify well-known scripts however they are formatted.
+
+Pure. Two scripts have the same shape if they differ only in whitespace, comments, quoting, redundant
+parentheses, variable names, and the case of command names.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from dataclasses import fields, is_dataclass
+from hashlib import sha1
+from typing import Any, Final
+
+from resplock.script import syntax
+
+_IGNORED_FIELDS: Final = frozenset({"height", "line", "cost", "size"})
+"""Node fields that the shape ignores: source positions, and values derived for the compiler."""
+
+
+def fingerprint_of(tree: syntax.FunctionBody) -> bytes:
+    """Return a digest of the shape of a whole script."""
+    serialized = ",".join(_serialize(tree, {}))
+    return sha1(serialized.encode(), usedforsecurity=False).digest()
+
+
+def _serialize(node: Any, names: dict[syntax.Local, int]) -> Iterator[str]:
+    match node:
+        case syntax.Local():
+            yield f"#{names.setdefault(node, len(names))}"
+        case syntax.Parenthesized(inner=inner) if not isinstance(inner, syntax.Call):
+            yield from _serialize(inner, names)
+        case syntax.Call(
+            function=syntax.Field(
+                of=syntax.ReadGlobal(name="redis"), key=syntax.Constant(value=b"call")
+            ),
+            arguments=[syntax.Constant(value=bytes() as command), *arguments],
+        ):
+            yield f"redis.call({command.lower()!r}"
+            yield from _serialize(arguments, names)
+            yield ")"
+        case list() | tuple():
+            yield "["
+            for each in node:
+                yield from _serialize(each, names)
+            yield "]"
+        case _ if is_dataclass(node):
+            yield f"{type(node).__name__}("
+            for field in fields(node):
+                if field.name not in _IGNORED_FIELDS:
+                    yield from _serialize(getattr(node, field.name), names)
+            yield ")"
+        case _:
+            yield repr(node)

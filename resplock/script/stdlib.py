@@ -1,0 +1,675 @@
+"""The built-in functions: `redis.*`, and the deterministic part of Lua's standard library.
+
+Pure. A script that uses any other Redis built-in is rejected at load time. Some of those would make replicas
+diverge (time, randomness, memory addresses), and others have unbounded run time (pattern matching). Lua 5.1
+manual, section 5.
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Callable
+from hashlib import sha1
+from typing import Any, Final
+
+from resplock import limits
+from resplock.script.errors import BuiltinError, LuaError
+from resplock.script.replies import to_lua
+from resplock.script.run import RegisteredFunction, Run
+from resplock.script.shebang import FLAGS, INVALID_NAME_ERROR, NAME
+from resplock.script.values import (
+    Function,
+    Table,
+    Value,
+    is_true,
+    table_of,
+    to_display_string,
+    to_integer,
+    to_number,
+    to_number_in_base,
+    to_text,
+    type_name,
+)
+
+Arguments = list[Value]
+
+# --- arguments -----------------------------------------------------------------------------------
+
+
+def _argument(arguments: Arguments, index: int) -> Value:
+    return arguments[index] if index < len(arguments) else None
+
+
+def _type_error(arguments: Arguments, index: int, name: str, expected: str) -> BuiltinError:
+    got = type_name(arguments[index]) if index < len(arguments) else "no value"
+    return _argument_error(index, name, f"{expected} expected, got {got}")
+
+
+def _argument_error(index: int, name: str, text: str) -> BuiltinError:
+    return BuiltinError(f"bad argument #{index + 1} to '{name}' ({text})".encode())
+
+
+def _table_argument(arguments: Arguments, name: str) -> Table:
+    table = _argument(arguments, 0)
+    if type(table) is not Table:
+        raise _type_error(arguments, 0, name, "table")
+    return table
+
+
+def _number_argument(
+    arguments: Arguments, index: int, name: str, default: float | None = None
+) -> float:
+    given = _argument(arguments, index)
+    if given is None and default is not None:
+        return default
+    number = to_number(given)
+    if number is None:
+        raise _type_error(arguments, index, name, "number")
+    return number
+
+
+def _integer_argument(
+    arguments: Arguments, index: int, name: str, default: float | None = None
+) -> int:
+    """Return a numeric argument truncated toward zero, as by a C cast, and clamped to +/-
+    `_INTEGER_CLAMP`.
+    """
+    return max(
+        -_INTEGER_CLAMP,
+        min(_INTEGER_CLAMP, to_integer(_number_argument(arguments, index, name, default))),
+    )
+
+
+_INTEGER_CLAMP: Final = 2**31
+
+
+def _string_argument(arguments: Arguments, index: int, name: str) -> bytes:
+    text = to_text(_argument(arguments, index))
+    if text is None:
+        raise _type_error(arguments, index, name, "string")
+    return text
+
+
+def _required_argument(arguments: Arguments, name: str) -> Value:
+    if not arguments:
+        raise _argument_error(0, name, "value expected")
+    return arguments[0]
+
+
+def _string_result(run: Run, text: bytes) -> list[Value]:
+    run.charge_string(len(text))
+    return [text]
+
+
+# --- redis.* -------------------------------------------------------------------------------------
+
+
+def _redis_call(run: Run, arguments: Arguments) -> list[Value]:
+    reply = _run_command(run, arguments)
+    if isinstance(reply, Table) and reply.get(b"err") is not None:
+        raise LuaError(reply)
+    return [reply]
+
+
+def _redis_pcall(run: Run, arguments: Arguments) -> list[Value]:
+    return [_run_command(run, arguments)]
+
+
+def _run_command(run: Run, arguments: Arguments) -> Value:
+    run.spend(limits.SCRIPT_CALL_STEPS + limits.SCRIPT_ARGUMENT_STEPS * len(arguments))
+    if not arguments:
+        return _error_table(b"ERR Please specify at least one argument for this redis lib call")
+    words: list[bytes] = []
+    for argument in arguments:
+        if type(argument) is float:
+            words.append(run.dialect.number_to_argument(argument))
+        elif type(argument) is bytes:
+            words.append(argument)
+        else:
+            return _error_table(b"ERR Lua redis lib command arguments must be strings or integers")
+    return to_lua(run, run.call_redis(words))
+
+
+def _error_table(text: bytes) -> Table:
+    return table_of(err=text)
+
+
+def _error_reply(run: Run, arguments: Arguments) -> list[Value]:
+    """Return an error table for `CODE text` or `-CODE text`. A single word gets the code ERR."""
+    if len(arguments) != 1 or type(arguments[0]) is not bytes:
+        return [_error_table(b"ERR wrong number or type of arguments")]
+    code, space, text = arguments[0].removeprefix(b"-").partition(b" ")
+    reply = code + space + text if space else b"ERR " + code
+    run.charge_string(len(reply))
+    return [_error_table(reply)]
+
+
+def _status_reply(run: Run, arguments: Arguments) -> list[Value]:
+    if len(arguments) != 1 or type(arguments[0]) is not bytes:
+        return [_error_table(b"ERR wrong number or type of arguments")]
+    return [table_of(ok=arguments[0])]
+
+
+def _sha1hex(run: Run, arguments: Arguments) -> list[Value]:
+    if len(arguments) != 1:
+        raise LuaError(_error_table(b"ERR wrong number of arguments"))
+    text = to_text(arguments[0]) or b""
+    run.spend(1 + len(text) // limits.SCRIPT_BYTES_PER_STEP)
+    return _string_result(run, sha1(text, usedforsecurity=False).hexdigest().encode())
+
+
+def _replicate_commands(run: Run, arguments: Arguments) -> list[Value]:
+    """Do nothing and return true, as Redis does since 7.0."""
+    return [True]
+
+
+def _log(run: Run, arguments: Arguments) -> list[Value]:
+    """Validate the arguments of `redis.log` as Redis does, but log nothing.
+
+    The message would be repeated on every replica, and on every log replay.
+    """
+    if len(arguments) < 2:
+        raise LuaError(_error_table(b"ERR redis.log() requires two arguments or more."))
+    if type(arguments[0]) is not float:
+        raise LuaError(_error_table(b"ERR First argument must be a number (log level)."))
+    if not 0 <= to_integer(arguments[0]) <= _LOG_LEVEL_MAX:
+        raise LuaError(_error_table(b"ERR Invalid debug level."))
+    return []
+
+
+_LOG_LEVEL_MAX: Final = 3
+
+
+def _register_function(run: Run, arguments: Arguments) -> list[Value]:
+    """Register a function for FCALL. Error messages match Redis."""
+    if run.functions is None:
+        raise BuiltinError(b"redis.register_function is for FUNCTION LOAD only")
+    fields = _registration_fields(arguments)
+    name, callback = fields.pop(b"function_name", None), fields.pop(b"callback", None)
+    description, flags = fields.pop(b"description", None), fields.pop(b"flags", None)
+    if fields:
+        raise BuiltinError(b"unknown argument given to redis.register_function")
+    if type(name) is not bytes or not NAME.fullmatch(name):
+        raise BuiltinError(INVALID_NAME_ERROR.encode())
+    if type(callback) is not Function:
+        raise BuiltinError(b"second argument to redis.register_function must be a function")
+    if name in run.functions:
+        raise BuiltinError(b"Function already exists in the library")
+    if run.dialect.checks_flags and flags is not None and type(flags) is not Table:
+        raise BuiltinError(
+            b"flags argument to redis.register_function must be a table representing function flags"
+        )
+    words = flags.items if type(flags) is Table else []
+    known = tuple([flag for flag in FLAGS if flag.encode() in words])
+    if len(known) != len(words):
+        raise BuiltinError(b"unknown flag given")
+    run.functions[name] = RegisteredFunction(
+        callback, description if type(description) is bytes else None, known
+    )
+    return []
+
+
+def _registration_fields(arguments: Arguments) -> dict[Any, Value]:
+    """Convert the arguments of `redis.register_function`, (name, callback) or one table, to a dict."""
+    if len(arguments) == 2:
+        return {b"function_name": arguments[0], b"callback": arguments[1]}
+    if len(arguments) != 1:
+        raise BuiltinError(b"wrong number of arguments to redis.register_function")
+    if type(arguments[0]) is not Table:
+        raise BuiltinError(
+            b"calling redis.register_function with a single argument is only applicable to Lua table "
+            b"(representing named arguments)."
+        )
+    return dict(arguments[0].hash_part)
+
+
+# --- basic functions -----------------------------------------------------------------------------
+
+
+def _type(run: Run, arguments: Arguments) -> list[Value]:
+    return [type_name(_required_argument(arguments, "type")).encode()]
+
+
+def _tostring(run: Run, arguments: Arguments) -> list[Value]:
+    return _string_result(run, to_display_string(_required_argument(arguments, "tostring")))
+
+
+def _tonumber(run: Run, arguments: Arguments) -> list[Value]:
+    base = _integer_argument(arguments, 1, "tonumber", 10.0)
+    if base == 10:
+        return [to_number(_required_argument(arguments, "tonumber"))]
+    digits = _string_argument(arguments, 0, "tonumber")
+    if not 2 <= base <= 36:
+        raise _argument_error(1, "tonumber", "base out of range")
+    return [to_number_in_base(digits, base)]
+
+
+def _ipairs(run: Run, arguments: Arguments) -> list[Value]:
+    return [_IPAIRS_NEXT, _table_argument(arguments, "ipairs"), 0.0]
+
+
+def _ipairs_next(run: Run, arguments: Arguments) -> list[Value]:
+    index = _number_argument(arguments, 1, "ipairs") + 1
+    value = _table_argument(arguments, "ipairs").get(index)
+    return [None] if value is None else [index, value]
+
+
+_IPAIRS_NEXT: Final = Function("ipairs", _ipairs_next)
+
+
+def _pairs(run: Run, arguments: Arguments) -> list[Value]:
+    """Iterate over a snapshot of the table's keys, skipping keys that are deleted during the iteration."""
+    table = _table_argument(arguments, "pairs")
+    entries = table.pairs()
+    run.spend(len(entries))
+    run.charge_memory(_PAIR_BYTES * len(entries))
+    remaining = iter(entries)
+
+    def following(run: Run, arguments: Arguments) -> list[Value]:
+        for key, _ in remaining:
+            value = table.get(key)
+            if value is not None:
+                return [key, value]
+        return [None]
+
+    return [Function("pairs", following), table, None]
+
+
+_PAIR_BYTES = 80
+
+
+def _next(run: Run, arguments: Arguments) -> list[Value]:
+    entries = _table_argument(arguments, "next").pairs()
+    run.spend(len(entries))
+    previous_key = _argument(arguments, 1)
+    if previous_key is None:
+        return list(entries[0]) if entries else [None]
+    for index, (key, _) in enumerate(entries, 1):
+        if type(key) is type(previous_key) and key == previous_key:
+            return list(entries[index]) if index < len(entries) else [None]
+    raise LuaError(b"invalid key to 'next'")
+
+
+def _unpack(run: Run, arguments: Arguments) -> list[Value]:
+    table = _table_argument(arguments, "unpack")
+    first = _integer_argument(arguments, 1, "unpack", 1.0)
+    last = _integer_argument(arguments, 2, "unpack", float(len(table.items)))
+    count = last - first + 1
+    if count > limits.SCRIPT_VALUES_MAX:
+        raise BuiltinError(b"too many results to unpack")
+    run.spend(max(count, 0))
+    return [table.get(float(index)) for index in range(first, last + 1)]
+
+
+def _select(run: Run, arguments: Arguments) -> list[Value]:
+    if _argument(arguments, 0) == b"#":
+        return [float(len(arguments) - 1)]
+    index = _integer_argument(arguments, 0, "select")
+    if index < 0:
+        index += len(arguments)
+    if index < 1:
+        raise _argument_error(0, "select", "index out of range")
+    return arguments[index:]
+
+
+def _lua_error(run: Run, arguments: Arguments) -> list[Value]:
+    value, level = _argument(arguments, 0), _integer_argument(arguments, 1, "error", 1.0)
+    text = to_text(value)
+    if text is not None and level > 0:
+        raise BuiltinError(text)
+    raise LuaError(value)
+
+
+def _assert(run: Run, arguments: Arguments) -> list[Value]:
+    if is_true(_required_argument(arguments, "assert")):
+        return arguments
+    if _argument(arguments, 1) is None:
+        raise BuiltinError(b"assertion failed!")
+    raise BuiltinError(_string_argument(arguments, 1, "assert"))
+
+
+def _pcall(run: Run, arguments: Arguments) -> list[Value]:
+    function = _required_argument(arguments, "pcall")
+    if type(function) is not Function:
+        return [False, f"attempt to call a {type_name(function)} value".encode()]
+    frames_left = run.frames_left
+    run.enter(_PCALL_FRAMES)
+    try:
+        values = function.call(run, arguments[1:])
+    except LuaError as error:
+        caught = _unwrap_error(error.value)
+    except BuiltinError as error:
+        caught = error.text
+    else:
+        run.leave(_PCALL_FRAMES)
+        return [True, *values]
+    depth = frames_left - run.frames_left  # Python unwinds every frame
+    run.frames_left = frames_left
+    run.spend(limits.SCRIPT_CATCH_STEPS + limits.SCRIPT_UNWIND_STEPS * depth)
+    return [False, caught]
+
+
+_PCALL_FRAMES = 2
+
+
+def _unwrap_error(error: Value) -> Value:
+    """Return the error value as Redis's `pcall` does: an error table is unwrapped to its `err` text."""
+    text = error.get(b"err") if type(error) is Table else None
+    return error if to_text(text) is None else text
+
+
+# --- table.* -------------------------------------------------------------------------------------
+
+
+def _writable_table(arguments: Arguments, name: str) -> Table:
+    table = _table_argument(arguments, name)
+    if table.frozen:
+        raise BuiltinError(b"Attempt to modify a readonly table")
+    return table
+
+
+def _insert(run: Run, arguments: Arguments) -> list[Value]:
+    table = _writable_table(arguments, "insert")
+    items = table.items
+    run.charge_memory(limits.SCRIPT_ELEMENT_BYTES)
+    run.track_reference(table, arguments[-1])
+    if len(arguments) == 2:
+        table.set(float(len(items) + 1), arguments[1])
+        return []
+    if len(arguments) != 3:
+        raise BuiltinError(b"wrong number of arguments to 'insert'")
+    index, value = _integer_argument(arguments, 1, "insert"), arguments[2]
+    if 1 <= index <= len(items):
+        run.spend(1 + len(items) // limits.SCRIPT_BYTES_PER_STEP)
+        table.insert(index, value)
+        return []
+    run.spend(max(len(items) + 1 - index, 0))
+    # The position is outside the array part, so shift the values one by one.
+    for to in range(len(items) + 1, index, -1):
+        table.set(float(to), table.get(float(to - 1)))
+    table.set(float(index), value)
+    return []
+
+
+def _remove(run: Run, arguments: Arguments) -> list[Value]:
+    table = _writable_table(arguments, "remove")
+    items = table.items
+    index = _integer_argument(arguments, 1, "remove", float(len(items)))
+    if not 1 <= index <= len(items):
+        return []
+    run.spend(1 + len(items) // limits.SCRIPT_BYTES_PER_STEP)
+    value = items[index - 1]
+    if index < len(items):
+        del items[index - 1]
+    else:
+        table.set(float(index), None)
+    return [value]
+
+
+def _concat(run: Run, arguments: Arguments) -> list[Value]:
+    table = _table_argument(arguments, "concat")
+    separator = b"" if _argument(arguments, 1) is None else _string_argument(arguments, 1, "concat")
+    first = _integer_argument(arguments, 2, "concat", 1.0)
+    last = _integer_argument(arguments, 3, "concat", float(len(table.items)))
+    run.spend(max(last - first + 1, 0))
+    pieces: list[bytes] = []
+    for index in range(first, last + 1):
+        value = table.get(float(index))
+        piece = to_text(value)
+        if piece is None:
+            text = f"invalid value ({type_name(value)}) at index {index} in table for 'concat'"
+            raise BuiltinError(text.encode())
+        pieces.append(piece)
+    run.charge_string(sum(map(len, pieces)) + len(separator) * max(len(pieces) - 1, 0))
+    return [separator.join(pieces)]
+
+
+# --- string.* ------------------------------------------------------------------------------------
+
+
+def _sub(run: Run, arguments: Arguments) -> list[Value]:
+    text = _string_argument(arguments, 0, "sub")
+    first, last = (
+        _integer_argument(arguments, 1, "sub"),
+        _integer_argument(arguments, 2, "sub", -1.0),
+    )
+    start, end = _span(text, first, last)
+    return _string_result(run, text[start:end])
+
+
+def _span(text: bytes, first: int, last: int) -> tuple[int, int]:
+    """Convert Lua's inclusive positions (1-based, or negative from the end) to a half-open range.
+
+    The end is clamped to the start, because Python would count a negative end from the end of the text.
+    """
+    start = (first if first > 0 else max(len(text) + first + 1, 1) if first else 1) - 1
+    end = last if last >= 0 else len(text) + last + 1
+    return start, max(end, start)
+
+
+def _len(run: Run, arguments: Arguments) -> list[Value]:
+    return [float(len(_string_argument(arguments, 0, "len")))]
+
+
+def _rep(run: Run, arguments: Arguments) -> list[Value]:
+    text, count = (
+        _string_argument(arguments, 0, "rep"),
+        max(_integer_argument(arguments, 1, "rep"), 0),
+    )
+    run.charge_string(len(text) * count)
+    return [text * count]
+
+
+def _string_function(name: str, change: Callable[[bytes], bytes]) -> Function:
+    return Function(
+        name,
+        lambda run, arguments: _string_result(run, change(_string_argument(arguments, 0, name))),
+    )
+
+
+def _byte(run: Run, arguments: Arguments) -> list[Value]:
+    text = _string_argument(arguments, 0, "byte")
+    first = _integer_argument(arguments, 1, "byte", 1.0)
+    start, end = _span(text, first, _integer_argument(arguments, 2, "byte", float(first)))
+    codes = text[start:end]
+    if len(codes) > limits.SCRIPT_VALUES_MAX:
+        raise BuiltinError(b"string slice too long")
+    run.spend(len(codes))
+    return [float(code) for code in codes]
+
+
+def _char(run: Run, arguments: Arguments) -> list[Value]:
+    run.spend(len(arguments))
+    codes = [_integer_argument(arguments, index, "char") for index in range(len(arguments))]
+    for index, code in enumerate(codes):
+        if not 0 <= code <= 255:
+            raise _argument_error(index, "char", "invalid value")
+    return _string_result(run, bytes(codes))
+
+
+# --- struct.* ------------------------------------------------------------------------------------
+
+_FORMAT_SIZES: Final = {"B": 1, "I": 4}
+
+
+def _format_size(formats: str, index: int, name: str) -> int:
+    """Return the size in bytes of the format option at `index`.
+
+    `B` is an unsigned byte, and `I` is an unsigned little-endian 32-bit integer. The result is 0 for `c0`, a
+    string whose length is the preceding number.
+    """
+    size = 0 if formats.startswith("c0", index) else _FORMAT_SIZES.get(formats[index])
+    if size is None:
+        raise _argument_error(0, name, f"invalid format option '{formats[index]}'")
+    return size
+
+
+def _struct_pack(run: Run, arguments: Arguments) -> list[Value]:
+    formats = _string_argument(arguments, 0, "pack").decode("latin-1")
+    run.spend(len(formats))
+    pieces: list[bytes] = []
+    index = 0
+    while index < len(formats):
+        size = _format_size(formats, index, "pack")
+        if size:
+            number = to_integer(_number_argument(arguments, len(pieces) + 1, "pack"))
+            pieces.append((number % 256**size).to_bytes(size, "little"))
+            index += 1
+        else:
+            pieces.append(_string_argument(arguments, len(pieces) + 1, "pack"))
+            index += 2
+    return _string_result(run, b"".join(pieces))
+
+
+def _struct_unpack(run: Run, arguments: Arguments) -> list[Value]:
+    """Implement `struct.unpack`: return the decoded values, followed by the next position to read."""
+    formats = _string_argument(arguments, 0, "unpack").decode("latin-1")
+    data = _string_argument(arguments, 1, "unpack")
+    start = _integer_argument(arguments, 2, "unpack", 1.0) - 1
+    if start < 0:
+        raise _argument_error(2, "unpack", "offset must be 1 or greater")
+    run.spend(len(formats))
+    values: list[Value] = []
+    index = 0
+    while index < len(formats):
+        size = _format_size(formats, index, "unpack")
+        is_text = size == 0
+        if is_text and start <= len(data):
+            length = to_number(values.pop()) if values else None
+            if length is None:
+                raise BuiltinError(b"format 'c0' needs a previous size")
+            size = to_integer(length)
+        if size < 0 or start + size > len(data):
+            raise _argument_error(1, "unpack", "data string too short")
+        if len(values) >= limits.SCRIPT_VALUES_MAX:
+            raise BuiltinError(b"too many results to unpack")
+        piece = data[start : start + size]
+        if is_text:
+            run.charge_string(size)
+        values.append(piece if is_text else float(int.from_bytes(piece, "little")))
+        index += 2 if is_text else 1
+        start += size
+    return [*values, float(start + 1)]
+
+
+# --- math.* --------------------------------------------------------------------------------------
+
+
+def _rounding_function(name: str, rounding: Callable[[float], int]) -> Function:
+    def body(run: Run, arguments: Arguments) -> list[Value]:
+        number = _number_argument(arguments, 0, name)
+        return [float(rounding(number)) if math.isfinite(number) else number]
+
+    return Function(name, body)
+
+
+def _min_max_function(name: str, is_better: Callable[[float, float], bool]) -> Function:
+    def body(run: Run, arguments: Arguments) -> list[Value]:
+        run.spend(len(arguments))
+        best = _number_argument(arguments, 0, name)
+        for index in range(1, len(arguments)):
+            number = _number_argument(arguments, index, name)
+            if is_better(number, best):
+                best = number
+        return [best]
+
+    return Function(name, body)
+
+
+def _abs(run: Run, arguments: Arguments) -> list[Value]:
+    return [abs(_number_argument(arguments, 0, "abs"))]
+
+
+# --- globals -------------------------------------------------------------------------------------
+
+
+def _frozen(**fields: Value) -> Table:
+    table = table_of(**fields)
+    table.frozen = True
+    return table
+
+
+STRING: Final = _frozen(
+    sub=Function("sub", _sub),
+    len=Function("len", _len),
+    rep=Function("rep", _rep),
+    lower=_string_function("lower", bytes.lower),
+    upper=_string_function("upper", bytes.upper),
+    reverse=_string_function("reverse", lambda text: text[::-1]),
+    byte=Function("byte", _byte),
+    char=Function("char", _char),
+)
+"""The string library, which also provides the methods of strings: `("text"):sub(1)`."""
+
+GLOBALS: Final[dict[str, Value]] = {
+    "redis": _frozen(
+        call=Function("call", _redis_call),
+        pcall=Function("pcall", _redis_pcall),
+        error_reply=Function("error_reply", _error_reply),
+        status_reply=Function("status_reply", _status_reply),
+        sha1hex=Function("sha1hex", _sha1hex),
+        replicate_commands=Function("replicate_commands", _replicate_commands),
+        log=Function("log", _log),
+        register_function=Function("register_function", _register_function),
+        LOG_DEBUG=0.0,
+        LOG_VERBOSE=1.0,
+        LOG_NOTICE=2.0,
+        LOG_WARNING=3.0,
+    ),
+    "string": STRING,
+    "table": _frozen(
+        insert=Function("insert", _insert),
+        remove=Function("remove", _remove),
+        concat=Function("concat", _concat),
+    ),
+    "struct": _frozen(
+        pack=Function("pack", _struct_pack),
+        unpack=Function("unpack", _struct_unpack),
+    ),
+    "math": _frozen(
+        floor=_rounding_function("floor", math.floor),
+        ceil=_rounding_function("ceil", math.ceil),
+        abs=Function("abs", _abs),
+        max=_min_max_function("max", lambda number, best: number > best),
+        min=_min_max_function("min", lambda number, best: number < best),
+        huge=math.inf,
+    ),
+    "type": Function("type", _type),
+    "tostring": Function("tostring", _tostring),
+    "tonumber": Function("tonumber", _tonumber),
+    "ipairs": Function("ipairs", _ipairs),
+    "pairs": Function("pairs", _pairs),
+    "next": Function("next", _next),
+    "unpack": Function("unpack", _unpack),
+    "select": Function("select", _select),
+    "error": Function("error", _lua_error),
+    "assert": Function("assert", _assert),
+    "pcall": Function("pcall", _pcall),
+    "KEYS": None,  # KEYS and ARGV are read from the `Run`
+    "ARGV": None,
+}
+"""The global variables. Scripts can neither change them nor add new ones."""
+
+_UNSUPPORTED_GLOBAL_NAMES = """
+    _G bit cjson cmsgpack collectgarbage coroutine debug dofile getfenv getmetatable load loadfile
+    loadstring module newproxy os package print rawequal rawget rawset require setfenv setmetatable
+    xpcall
+"""
+UNSUPPORTED_GLOBALS: Final = frozenset(_UNSUPPORTED_GLOBAL_NAMES.split())
+"""Unsupported Redis and Lua globals."""
+
+_UNSUPPORTED_BY_LIBRARY: Final = {
+    "redis": "setresp set_repl REPL_NONE REPL_AOF REPL_SLAVE REPL_REPLICA REPL_ALL breakpoint debug "
+    "acl_check_cmd REDIS_VERSION REDIS_VERSION_NUM",
+    "string": "dump find format gmatch gsub match",
+    "struct": "size",
+    "table": "foreach foreachi getn maxn setn sort",
+    "math": "acos asin atan atan2 cos cosh deg exp fmod frexp ldexp log log10 modf pi pow rad random "
+    "randomseed sin sinh sqrt tan tanh",
+}
+UNSUPPORTED_FIELDS: Final = frozenset(
+    f"{library}.{name}"
+    for library, names in _UNSUPPORTED_BY_LIBRARY.items()
+    for name in names.split()
+)
+"""Unsupported functions and constants of the built-in libraries, as "library.name"."""

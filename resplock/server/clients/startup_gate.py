@@ -1,0 +1,112 @@
+"""Restricts clients until a newly started node has the current ACL users.
+
+I/O layer, but does no I/O. Users may have changed while the node was down, so commands wait until the node
+has applied all entries that were committed when it started. That normally takes milliseconds. Without a
+leader it can take indefinitely, and operators need to diagnose the cause. The last known users may then
+authenticate and query the node's status, but nothing else, because their passwords may have been revoked.
+"""
+
+from __future__ import annotations
+
+import enum
+from collections.abc import Callable
+
+from resplock.errors import CommandError
+from resplock.node import Node
+from resplock.resp.commands import Command
+from resplock.server.clients.auth import Authenticator
+
+_USER_INDEPENDENT_COMMANDS = frozenset(
+    {"PING", "RAFT.HEALTH", "HELLO", "CLIENT SETINFO", "CLIENT SETNAME", "QUIT"}
+)
+"""The commands that do not depend on the client's user."""
+_STATUS_COMMANDS = _USER_INDEPENDENT_COMMANDS | {"AUTH", "RAFT.STATUS", "INFO"}
+"""The status commands that the last known users may run."""
+_RECOVERY_COMMANDS = frozenset({"RAFT.SKIP", "RAFT.COMPARE", "RAFT.UPGRADE"})
+"""Recovery commands, allowed on a node that cannot apply its log but has all of it, and so knows all
+users."""
+
+
+class _Stage(enum.Enum):
+    UNVERIFIED = enum.auto()
+    """This node knows of no users, but the cluster may have some by now. Clients authenticate with
+    `requirepass`, and must authenticate again if `default` has changed.
+    """
+    WAITING = enum.auto()
+    """Commands wait until the node has the current users."""
+    NO_LEADER = enum.auto()
+    """Clients may query the node's status; other commands are rejected."""
+    DONE = enum.auto()
+
+
+class StartupGate:
+    """Tracks the startup phase in which the current users are unknown. Truthy while commands are
+    restricted."""
+
+    def __init__(self, node: Node, auth: Authenticator, on_change: Callable[[], None]) -> None:
+        """changed: called when delayed commands can be resumed or rejected."""
+        self._node = node
+        self._auth = auth
+        self._on_change = on_change
+        self._stage = _Stage.DONE
+
+    def __bool__(self) -> bool:
+        return self._stage in (_Stage.WAITING, _Stage.NO_LEADER)
+
+    @property
+    def is_unverified(self) -> bool:
+        """Whether clients may have authenticated with an outdated definition of `default`."""
+        return self._stage is _Stage.UNVERIFIED
+
+    def start(self, *, has_users: bool = True) -> None:
+        """Enter the startup phase, because users may have changed while this node was down.
+
+        has_users: whether this node knows that the cluster has users.
+        """
+        self._stage = _Stage.WAITING if has_users else _Stage.UNVERIFIED
+
+    def poll(self) -> bool:
+        """Poll the node's progress; call this on every tick. Return True when the restrictions have just
+        ended.
+        """
+        if self._stage is _Stage.DONE:
+            return False
+        if self._stage is _Stage.UNVERIFIED:
+            if self._node.is_caught_up:
+                self._stage = _Stage.DONE
+            return False
+        if self._node.is_caught_up:
+            self._enter(_Stage.DONE)
+            return True
+        if self._node.has_no_leader and self._stage is _Stage.WAITING:
+            self._auth.last_known = self._node.latest_users()
+            self._enter(_Stage.NO_LEADER)
+        return False
+
+    def _enter(self, stage: _Stage) -> None:
+        self._stage = stage
+        if stage is _Stage.DONE:
+            self._auth.use_current_users()
+        self._auth.refresh()
+        self._on_change()
+
+    def delays(self, command: Command, argv: list[bytes]) -> bool:
+        """Return whether a command must wait for the current users."""
+        return self._stage is _Stage.WAITING and (
+            command.name not in _USER_INDEPENDENT_COMMANDS or _has_auth(argv)
+        )
+
+    def check(self, command: Command) -> None:
+        """Raise CLUSTERDOWN if a command may not run on the basis of the last known users."""
+        if self._stage is not _Stage.NO_LEADER or command.name in _STATUS_COMMANDS:
+            return
+        if not (command.name in _RECOVERY_COMMANDS and self._node.is_log_caught_up):
+            raise CommandError(
+                "this node has just started and has no leader, so its ACL users may be outdated: only "
+                "RAFT.HEALTH, RAFT.STATUS and INFO are available until it catches up",
+                "CLUSTERDOWN",
+            )
+
+
+def _has_auth(argv: list[bytes]) -> bool:
+    return any(word.upper() == b"AUTH" for word in argv)

@@ -1,0 +1,153 @@
+"""Handlers of CLIENT INFO, and of CLIENT LIST, CLIENT KILL and CLIENT UNBLOCK, which cover all nodes."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from typing import Any, Final
+
+from resplock.errors import CommandError
+from resplock.operations import Cancelled, ClientId, Result, Unblock
+from resplock.resp.binder import LocalCall
+from resplock.resp.quoting import verbatim
+from resplock.resp.values import VerbatimString
+from resplock.server.clients.connection import Connection
+from resplock.server.clients.dispatch import NO_REPLY, REPLIES_LATER
+from resplock.server.clients.listing import client_line
+from resplock.server.handlers.context import OK, Handler, ServerContext
+from resplock.server.handlers.fanout import FanoutCommand
+from resplock.types import NodeId
+
+
+def client_info(context: ServerContext, connection: Connection, _: LocalCall) -> Any:
+    return VerbatimString(client_line(context.clients, connection))
+
+
+def local_client_lines(context: ServerContext, call: LocalCall) -> str:
+    """Return the CLIENT LIST lines of this node's matching connections."""
+    ids = frozenset(call.values["ids"] or ())
+    return "".join(
+        client_line(context.clients, connection)
+        for connection in context.clients
+        if (not ids or connection.id in ids) and not connection.is_closed
+        if _is_type(connection, call.values["type"])
+    )
+
+
+def client_list(
+    context: ServerContext, _: Connection, call: LocalCall, others: Sequence[str] = ()
+) -> Any:
+    """Handle CLIENT LIST: join this node's lines with the lines from the other nodes."""
+    return VerbatimString("".join([local_client_lines(context, call), *others]))
+
+
+# --- CLIENT KILL ---------------------------------------------------------------------------------
+
+
+def kill_for_peer(context: ServerContext, call: LocalCall) -> int:
+    """Run CLIENT KILL for another node: close this node's matching connections, and return their number."""
+    victims = list(_matching(context, None, call.values))
+    for victim in victims:
+        victim.abort()
+    return len(victims)
+
+
+def client_kill(
+    context: ServerContext, caller: Connection, call: LocalCall, others: Sequence[int] = ()
+) -> Any:
+    """Handle CLIENT KILL. If the caller's own connection matches, it gets the reply before it is closed."""
+    user = call.values["user"]
+    if user is not None and context.clients.auth.get(user) is None:
+        raise CommandError(f"No such user '{verbatim(user)}'")
+    victims = list(_matching(context, caller, call.values))
+    count = len(victims) + sum(others)
+    reply: object = count
+    if call.values["address"] is not None:  # the legacy form, without filters
+        if not count:
+            raise CommandError("No such client")
+        reply = OK
+    for victim in victims:
+        if victim is not caller:
+            victim.abort()
+    if caller not in victims:
+        return reply
+    caller.output.reply(reply)
+    caller.close()
+    return NO_REPLY
+
+
+def _matching(
+    context: ServerContext, caller: Connection | None, filters: dict[str, Any]
+) -> Iterator[Connection]:
+    """Yield the connections that match all filters. `caller` is None for a request from another node."""
+    address = filters["address"] or filters["addr"]
+    for other in context.clients:
+        if other is caller and filters["address"] is None and filters["skipme"] != "NO":
+            continue
+        if filters["id"] is not None and other.id != filters["id"]:
+            continue
+        if address is not None and other.address.encode() != address:
+            continue
+        if filters["laddr"] is not None and other.local_address.encode() != filters["laddr"]:
+            continue
+        if filters["user"] not in (None, other.access.user.name):
+            continue
+        if _is_type(other, filters["type"]):
+            yield other
+
+
+def _is_type(connection: Connection, client_type: str | None) -> bool:
+    return client_type in (None, "PUBSUB" if connection.subscriptions else "NORMAL")
+
+
+# --- CLIENT UNBLOCK ------------------------------------------------------------------------------
+
+
+def find_blocked(context: ServerContext, call: LocalCall) -> tuple[str, int, int] | None:
+    """Return the `ClientId` fields of CLIENT UNBLOCK's target, if it is blocked on this node."""
+    connection = context.clients.get(call.values["client_id"])
+    if connection is None or not connection.blocked or connection.attachment.client_id is None:
+        return None
+    id = connection.attachment.client_id
+    return id.node, id.incarnation, id.serial
+
+
+def client_unblock(
+    context: ServerContext,
+    caller: Connection,
+    call: LocalCall,
+    others: Sequence[tuple[str, int, int]] = (),
+) -> Any:
+    """Handle CLIENT UNBLOCK: reply 1 if the connection was unblocked, otherwise 0."""
+    found = find_blocked(context, call) or (others[0] if others else None)
+    if found is None:
+        return 0
+    node, incarnation, serial = found
+    is_error = call.values["unblock_type"] == "ERROR"
+    operation = Unblock(ClientId(NodeId(node), incarnation, serial), is_error)
+    caller.mark_outstanding()
+    context.engine.submit(_UnblockRequest(caller), [operation])
+    return REPLIES_LATER
+
+
+class _UnblockRequest:
+    """The engine client for an `Unblock`. Converts the result to a count, and passes errors through."""
+
+    sender: Final = b""
+
+    def __init__(self, connection: Connection) -> None:
+        self.connection = connection
+
+    def deliver(self, results: Sequence[Result]) -> None:
+        result = results[0]
+        self.connection.deliver([result.count if isinstance(result, Cancelled) else result])
+
+    def abort(self) -> None:
+        self.connection.abort()
+
+
+HANDLERS: dict[str, Handler] = {"CLIENT INFO": client_info}
+FANOUT_COMMANDS: dict[str, FanoutCommand] = {
+    "CLIENT LIST": FanoutCommand(local_client_lines, client_list),
+    "CLIENT KILL": FanoutCommand(kill_for_peer, client_kill),
+    "CLIENT UNBLOCK": FanoutCommand(find_blocked, client_unblock),
+}

@@ -1,0 +1,185 @@
+"""The server state that the handlers of local commands can access."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Coroutine, Mapping
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import Any, Protocol, TypeAlias
+
+import msgspec
+
+from resplock.config import Settings
+from resplock.resp.binder import LocalCall
+from resplock.resp.values import SimpleString
+from resplock.server.clients.connection import Connection
+from resplock.server.clients.registry import Clients
+from resplock.server.clocks import now_ms, unix_ms
+from resplock.server.engine import Engine
+from resplock.server.health import DataPaths, Health, HealthTracker, assess
+from resplock.server.peers import Hello, Identity, LinkStatus
+from resplock.server.tls import TlsReloader
+from resplock.server.topology import ClusterView, Topology
+from resplock.types import NodeId
+
+_RATE_WINDOW_MS = 1_000
+
+
+class Transport(Protocol):
+    """The part of the peer transport that command handlers use."""
+
+    @property
+    def identity(self) -> Identity:
+        """The identity that this node presents to its peers."""
+
+    @property
+    def tls_ports(self) -> Mapping[NodeId, int]:
+        """The TLS client port of each peer, where known."""
+
+    def status(self, peer_id: NodeId) -> LinkStatus:
+        """Return the status of the link to a node."""
+
+    async def probe(self, host: str, port: int, id: str) -> Hello:
+        """Connect to the peer port of the node `id`, and return its handshake.
+
+        Raises Unreachable, with a message for operators.
+        """
+
+
+class NodeReport(msgspec.Struct, frozen=True):
+    """A node's status, as known to this node."""
+
+    is_up: bool
+    """Whether the node is up; also True if unknown."""
+    offset: int
+    """The last log index that the node is known to have; 0 if unknown."""
+
+
+class Rate:
+    """A counter's rate per second, sampled at irregular intervals.
+
+    The rate is averaged since a sample that is at least 1 s old, so interleaved callers do not interfere.
+    """
+
+    __slots__ = ("_earlier", "_last")
+
+    def __init__(self, timestamp_ms: int) -> None:
+        self._earlier = self._last = (timestamp_ms, 0)
+
+    def per_second(self, timestamp_ms: int, count: int) -> int:
+        """Record the counter's value at `timestamp_ms`, and return its rate per second."""
+        if timestamp_ms - self._last[0] >= _RATE_WINDOW_MS:
+            self._earlier, self._last = self._last, (timestamp_ms, count)
+        since_ms, before = self._earlier
+        return max(count - before, 0) * 1000 // max(timestamp_ms - since_ms, 1)
+
+
+@dataclass
+class ServerContext:
+    """The components and state of one server, passed to every local command handler."""
+
+    settings: Settings
+    clients: Clients
+    engine: Engine
+    shut_down: Callable[[], None]
+    """Starts a graceful shutdown."""
+    run_id: str
+    """40 hex digits, regenerated at every start, as in Redis."""
+    port: int = 0
+    """The bound client port, which differs from `settings.port` if that is 0. On a TLS-only node, the TLS
+    port.
+    """
+    tls: TlsReloader | None = None
+    started_ms: int = field(default_factory=now_ms)
+    started_unix_ms: int = field(default_factory=unix_ms)
+    """The wall-clock start time. It is read only once, because monitoring systems treat a change as a
+    restart.
+    """
+    startup_memory_bytes: int = 0
+    """The process's resident memory at the end of startup, including the loaded state."""
+    peers: Transport | None = None
+    paths: DataPaths = field(default_factory=lambda: DataPaths(Path()))
+    rate: Rate = field(init=False)
+    """The command rate of this node's clients."""
+    topology: Topology = field(init=False)
+    condition: HealthTracker = field(init=False)
+    info_totals: dict[object, tuple[int, dict[str, object]]] = field(default_factory=dict)
+    """Cached INFO fields that are sums over all connections, each group with the time of its computation."""
+    _tasks: set[asyncio.Task[None]] = field(default_factory=set, init=False)
+
+    def __post_init__(self) -> None:
+        self.topology = Topology(self.settings)
+        self._tls_topology = Topology(self.settings)
+        self.condition = HealthTracker(self._assess_health)
+        self.rate = Rate(self.started_ms)
+
+    def _assess_health(self) -> Health:
+        node = self.engine.node
+        awaits_users = bool(self.clients.startup_gate) and not node.is_caught_up
+        return assess(node, self.view(), self.link, self.paths, awaits_users)
+
+    def run_in_background(self, work: Coroutine[Any, Any, None]) -> None:
+        """Run a handler's asynchronous part as a task. The task must reply through its connection."""
+        task = asyncio.get_running_loop().create_task(work)
+        self._tasks.add(task)
+        task.add_done_callback(self._tasks.discard)
+
+    def change_settings(self, values: Mapping[str, Any]) -> None:
+        """Override settings by field name, for all later operations."""
+        self.settings = msgspec.structs.replace(self.settings, **values)
+        self.clients.settings = msgspec.structs.replace(self.clients.settings, **values)
+
+    def view(self, connection: Connection | None = None) -> ClusterView:
+        """Return this node's view of the cluster, with addresses that `connection` can reach."""
+        local_address = connection.local_address if connection else ""
+        if connection and connection.is_tls:
+            return self.tls_view(local_address)
+        return self.topology.view(self.engine.node.core, self.port, local_address)
+
+    def tls_view(self, local_address: str = "") -> ClusterView:
+        """Return the cluster view with TLS ports. For `local_address`, see `Topology.host_for`."""
+        settings = self.settings
+        ports = dict(self.peers.tls_ports) if self.peers else {}
+        ports[NodeId(settings.node_id)] = settings.announce_tls_port or settings.tls_port
+        return self._tls_topology.view(self.engine.node.core, self.port, local_address, ports)
+
+    def tls_address(self, address: str) -> str:
+        """Map a node's client address to its TLS address."""
+        pairs = zip(self.view().nodes, self.tls_view().nodes, strict=True)
+        return next((tls.address for plain, tls in pairs if plain.address == address), address)
+
+    def link(self, id: NodeId) -> LinkStatus | None:
+        """Return the status of the link to a node; None if there is no peer transport."""
+        return self.peers.status(id) if self.peers else None
+
+    def reports(self, view: ClusterView) -> dict[NodeId, NodeReport]:
+        """Return each node's status. The leader tracks replication progress; followers only know their
+        links."""
+        core = self.engine.node.core
+        peers = {peer.id: peer for peer in core.status().peers}
+        found = {}
+        for node in view.nodes:
+            if node is view.me:
+                found[node.id] = NodeReport(True, core.applied_index)
+            elif (peer := peers.get(node.id)) is not None:
+                found[node.id] = NodeReport(peer.is_active, peer.match_index)
+            else:
+                link = self.link(node.id)
+                found[node.id] = NodeReport(link is None or link.connected, 0)
+        return found
+
+    @property
+    def uptime_ms(self) -> int:
+        return now_ms() - self.started_ms
+
+    @property
+    def last_save_s(self) -> int:
+        """The Unix time in seconds of this process's last snapshot, or of its start if it has taken none."""
+        return (self.engine.snapshots.last_unix_ms or self.started_unix_ms) // 1000
+
+
+Handler: TypeAlias = Callable[[ServerContext, Connection, LocalCall], Any]
+"""A command handler. Returns the reply value, NO_REPLY or REPLIES_LATER; raises CommandError."""
+
+OK = SimpleString("OK")

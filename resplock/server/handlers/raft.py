@@ -1,0 +1,259 @@
+"""Handlers of the RAFT.* commands, which operators use to inspect and administer a node and its cluster."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from resplock import __version__, build, levels
+from resplock.addresses import WILDCARD_HOSTS, Address, check_node_id, parse_address, split_host
+from resplock.errors import CommandError, ConfigError
+from resplock.node.admin_requests import (
+    AddServer,
+    AdminRequest,
+    CheckConsistency,
+    RaiseLevel,
+    RemoveServer,
+    SkipCommand,
+    TransferLeadership,
+)
+from resplock.node.admission import LEVEL_UNKNOWN
+from resplock.raft.entries import Member
+from resplock.raft.status import PeerStatus
+from resplock.resp.binder import LocalCall
+from resplock.server.clients.connection import Connection
+from resplock.server.clients.dispatch import REPLIES_LATER
+from resplock.server.clocks import now_ms
+from resplock.server.handlers.context import Handler, ServerContext
+from resplock.server.peers import Unreachable
+from resplock.server.topology import NodeView
+from resplock.types import NodeId, key_of
+
+
+def raft_status(context: ServerContext, connection: Connection, _: LocalCall) -> Any:
+    state = context.engine.node.core.status()
+    view = context.view(connection)
+    nodes = {node.id: node for node in view.nodes}
+    upgrade = context.engine.node.upgrade.status()
+    condition, duration_ms = context.condition.poll()
+    return {
+        "id": state.id,
+        "role": state.role,
+        "term": state.term,
+        "leader_id": state.leader_id,
+        "last_log_index": state.last_log_index,
+        "last_log_term": state.last_log_term,
+        "commit_index": state.commit_index,
+        "last_applied": state.last_applied,
+        "snapshot_index": state.snapshot_index,
+        "snapshot_term": state.snapshot_term,
+        "removed": int(state.removed),
+        "transferring_to": state.transferring_to,
+        "members": [
+            {
+                "id": node.id,
+                "address": node.address,
+                "is_voter": int(node.is_voter),
+                "peer_port": _own_peer_port(context) if node is view.me else node.peer_port,
+            }
+            for node in view.nodes
+        ],
+        "peers": [_peer_status(context, peer, nodes.get(peer.id)) for peer in state.peers],
+        "version": __version__,
+        "feature_level": context.engine.node.table.feature_level,
+        "newest_level": levels.NEWEST,
+        "upgrade": None if upgrade is None else str(upgrade),
+        "state": condition.state,
+        "state_ms": duration_ms,
+        "message": condition.message,
+        "advice": condition.advice,
+        "build": build.description(),
+        "tables": _consistency_status(context, connection),
+    }
+
+
+def _own_peer_port(context: ServerContext) -> int:
+    """Return this node's advertised peer port; 0 if it has none."""
+    return split_host(context.peers.identity.member.peer_address)[1] if context.peers else 0
+
+
+def _consistency_status(context: ServerContext, connection: Connection) -> dict[str, Any] | None:
+    """Return the result of the last replica consistency check, listing only keys that the user may read."""
+    checker = context.engine.node.consistency_checker
+    result = checker.last
+    if result is None:
+        return None
+    return {
+        "age_ms": now_ms() - checker.finished_ms,
+        "index": result.index,
+        "groups": [list(group) for group in result.groups],
+        "is_decided": int(result.is_conclusive),
+        "differing": list(result.diverged),
+        "keys": [
+            [name[0], key_of(name)] for name in result.keys if connection.may_see(key_of(name))
+        ],
+        "has_more": int(result.has_more_keys),
+        "others": list(result.other_parts),
+    }
+
+
+def _peer_status(context: ServerContext, peer: PeerStatus, node: NodeView | None) -> dict[str, Any]:
+    link = context.link(peer.id)
+    return {
+        "id": peer.id,
+        "address": node.address if node else "",
+        "is_voter": int(peer.is_voter),
+        "next_index": peer.next_index,
+        "match_index": peer.match_index,
+        "is_active": int(peer.is_active),
+        "last_active": peer.last_active * context.engine.node.settings.tick_ms,
+        "snapshot_in_progress": int(peer.snapshot_in_progress),
+        "replication_lag": peer.replication_lag,
+        "consecutive_failures": peer.consecutive_failures,
+        "connected": int(link is None or link.connected),
+        "last_error": link.last_error if link else "",
+        "pending_rpcs": peer.inflight_messages,
+        "tls": int(link is not None and link.is_tls),
+    }
+
+
+def raft_proposals(context: ServerContext, _: Connection, __: LocalCall) -> Any:
+    counts, latencies = context.engine.node.proposals, context.engine.latencies
+    return {
+        "total": counts.added - counts.returned,
+        "pending": context.engine.node.unresolved,
+        "successful": counts.successful,
+        "failed": counts.in_doubt,
+        "cancelled": counts.rejected,
+        "expired": counts.unavailable,
+        "average_latency_ms": latencies.average_ms,
+        "max_latency_ms": latencies.max_ms,
+    }
+
+
+# --- membership and leadership -------------------------------------------------------------------
+
+
+def raft_add(context: ServerContext, connection: Connection, call: LocalCall) -> Any:
+    try:
+        id = check_node_id(call.values["id"].decode(errors="replace"))
+        address = parse_address(call.values["address"].decode(errors="replace"))
+    except ConfigError as error:
+        raise CommandError(str(error)) from error
+    connection.mark_outstanding()
+    context.run_in_background(_add(context, connection, NodeId(id), address))
+    return REPLIES_LATER
+
+
+async def _add(
+    context: ServerContext, connection: Connection, id: NodeId, address: Address
+) -> None:
+    """Finish RAFT.ADD: fetch the UUID that identifies the new node's data directory, then add the node."""
+    try:
+        uuid = await _probe(context, id, address)
+    except CommandError as error:
+        connection.deliver([error])
+        return
+    member = Member(id, uuid, address.client_address, address.peer_address)
+    context.engine.submit_admin(connection, AddServer(member))
+
+
+async def _probe(context: ServerContext, id: NodeId, address: Address) -> str:
+    """Return the UUID of the node to add as `id`. Raises CommandError if the node cannot be added."""
+    peers = context.peers
+    assert peers is not None, "every server has a transport"
+    me = peers.identity.member
+    if split_host(me.client_address)[0] in WILDCARD_HOSTS:
+        raise CommandError(
+            f"{id} cannot reach {me.id} at the wildcard address {me.client_address}: restart {me.id} with "
+            "--announce-host set to a host that other nodes can reach"
+        )
+    try:
+        peer_hello = await peers.probe(address.host, address.peer_port, id)
+    except Unreachable as error:
+        raise CommandError(f"{id} cannot be reached at {address.peer_address}: {error}") from error
+    if peer_hello.server.id != id:
+        raise CommandError(f"the node at {address} has the ID {peer_hello.server.id}, not {id}")
+    cluster_id = peers.identity.cluster_id
+    if peer_hello.cluster_id not in ("", cluster_id):
+        raise CommandError(
+            f"{id} at {address} belongs to another cluster, {peer_hello.cluster_id}; "
+            f"this cluster is {cluster_id}"
+        )
+    node = context.engine.node
+    level = node.applied_configuration.level
+    if peer_hello.level < level:
+        raise CommandError(
+            f"{id} at {address} supports feature levels up to {peer_hello.level}, but this cluster is at "
+            f"level {level}: upgrade {id} to a newer release"
+        )
+    if peer_hello.level < levels.NEWEST and not node.is_caught_up:
+        raise CommandError(LEVEL_UNKNOWN.reason, "CLUSTERDOWN")
+    return peer_hello.server.uuid
+
+
+def raft_remove(context: ServerContext, connection: Connection, call: LocalCall) -> Any:
+    return _administer(context, connection, RemoveServer(_id(call)))
+
+
+def raft_transfer(context: ServerContext, connection: Connection, call: LocalCall) -> Any:
+    id = None if call.values["id"] is None else _id(call)
+    return _administer(context, connection, TransferLeadership(id))
+
+
+def raft_upgrade(context: ServerContext, connection: Connection, _: LocalCall) -> Any:
+    return _administer(context, connection, RaiseLevel())
+
+
+def raft_compare(context: ServerContext, connection: Connection, call: LocalCall) -> Any:
+    trusted = call.values["trust"]
+    id = None if trusted is None else NodeId(trusted.decode(errors="replace"))
+    return _administer(context, connection, CheckConsistency(id))
+
+
+def raft_skip(context: ServerContext, connection: Connection, call: LocalCall) -> Any:
+    return _administer(context, connection, SkipCommand(call.values["index"]))
+
+
+def _administer(context: ServerContext, connection: Connection, request: AdminRequest) -> Any:
+    connection.mark_outstanding()
+    context.engine.submit_admin(connection, request)
+    return REPLIES_LATER
+
+
+def _id(call: LocalCall) -> NodeId:
+    return NodeId(call.values["id"].decode(errors="replace"))
+
+
+# --- health --------------------------------------------------------------------------------------
+
+
+def raft_health(context: ServerContext, connection: Connection, _: LocalCall) -> Any:
+    node = context.engine.node
+    condition, duration_ms = context.condition.poll()
+    return {
+        "status": "SERVING" if condition.is_serving else "NOT_SERVING",
+        "message": condition.message,
+        "leader": node.core.leader_id,
+        "term": node.core.term,
+        "applied": node.core.applied_index,
+        "locks": sum(node.table.locks_by_db),
+        "waiters": len(node.table.queues),
+        "uptime_ms": context.uptime_ms,
+        "state": condition.state,
+        "state_ms": duration_ms,
+        "advice": condition.advice,
+        "differing": list(found.diverged) if (found := node.consistency_checker.last) else [],
+    }
+
+
+HANDLERS: dict[str, Handler] = {
+    "RAFT.ADD": raft_add,
+    "RAFT.REMOVE": raft_remove,
+    "RAFT.TRANSFER": raft_transfer,
+    "RAFT.UPGRADE": raft_upgrade,
+    "RAFT.COMPARE": raft_compare,
+    "RAFT.SKIP": raft_skip,
+    "RAFT.PROPOSALS": raft_proposals,
+    "RAFT.STATUS": raft_status,
+    "RAFT.HEALTH": raft_health,
+}

@@ -1,0 +1,76 @@
+"""Handlers of the server commands: COMMAND, HELP, INFO, TIME, ROLE, MODULE and SHUTDOWN."""
+
+from __future__ import annotations
+
+import time
+from typing import Any
+
+from resplock.errors import CommandError
+from resplock.resp import introspection
+from resplock.resp.binder import LocalCall
+from resplock.resp.values import VerbatimString
+from resplock.server.clients.connection import Connection
+from resplock.server.clients.dispatch import NO_REPLY
+from resplock.server.clocks import now_ns
+from resplock.server.handlers.context import Handler, ServerContext
+from resplock.server.handlers.info import info as info_text
+
+
+def introspect(_: ServerContext, __: Connection, call: LocalCall) -> Any:
+    """Handle COMMAND, its subcommands and every HELP, using the command table."""
+    return introspection.handle(call)
+
+
+def info(context: ServerContext, _: Connection, call: LocalCall) -> Any:
+    return VerbatimString(info_text(context, call.values["sections"]))
+
+
+def time_(context: ServerContext, _: Connection, __: LocalCall) -> Any:
+    """Handle TIME. Use the same clock as TIME in scripts, so that applications can compare the two."""
+    offset_ms = context.engine.node.script_time_offset_ms
+    now_us = time.time_ns() // 1000 if offset_ms is None else now_ns() // 1000 + 1000 * offset_ms
+    seconds, us = divmod(now_us, 1_000_000)
+    return [str(seconds), str(us)]
+
+
+def role(context: ServerContext, connection: Connection, _: LocalCall) -> Any:
+    view = context.view(connection)
+    reports = context.reports(view)
+    offset = context.engine.node.core.applied_index
+    if view.is_leader:
+        return [
+            "master",
+            offset,
+            [
+                [node.host, str(node.port), str(reports[node.id].offset)]
+                for node in view.replicas
+                if reports[node.id].is_up
+            ],
+        ]
+    owner = view.owner
+    state = "connected" if view.leader else "connect"
+    return ["slave", owner.host if owner else "", owner.port if owner else 0, state, offset]
+
+
+def module_list(_: ServerContext, __: Connection, ___: LocalCall) -> Any:
+    return []
+
+
+def shutdown(context: ServerContext, _: Connection, call: LocalCall) -> Any:
+    values = call.values
+    if values["abort"]:  # a shutdown in progress would have stopped reading commands
+        if values["save"] or values["now"] or values["force"]:
+            raise CommandError("syntax error")
+        raise CommandError("No shutdown in progress.")
+    context.shut_down()
+    return NO_REPLY
+
+
+HANDLERS: dict[str, Handler] = {
+    **dict.fromkeys(introspection.HANDLERS, introspect),
+    "INFO": info,
+    "TIME": time_,
+    "ROLE": role,
+    "MODULE LIST": module_list,
+    "SHUTDOWN": shutdown,
+}

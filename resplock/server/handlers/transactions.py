@@ -1,0 +1,28 @@
+"""Handlers of MULTI, DISCARD and UNWATCH, the transaction commands that need no log entry."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from resplock.resp.binder import LocalCall
+from resplock.server.clients import transaction_commands
+from resplock.server.clients.connection import Connection
+from resplock.server.handlers.context import OK, Handler, ServerContext
+
+
+def multi(context: ServerContext, connection: Connection, __: LocalCall) -> Any:
+    transaction_commands.start(connection, context.engine.node)
+    return OK
+
+
+def discard(_: ServerContext, connection: Connection, __: LocalCall) -> Any:
+    transaction_commands.discard(connection)
+    return OK
+
+
+def unwatch(_: ServerContext, connection: Connection, __: LocalCall) -> Any:
+    transaction_commands.unwatch(connection)
+    return OK
+
+
+HANDLERS: dict[str, Handler] = {"MULTI": multi, "DISCARD": discard, "UNWATCH": unwatch}

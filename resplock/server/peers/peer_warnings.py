@@ -1,0 +1,13 @@
+"""Rate-limited warnings about peers: at most one line per minute for each kind of problem and peer."""
+
+from __future__ import annotations
+
+from resplock.server.reporting.throttled_warnings import ThrottledWarnings
+
+
+class PeerWarnings(ThrottledWarnings):
+    """Logs rate-limited warnings about peers."""
+
+    def warn_peer(self, kind: str, peer: str, **fields: object) -> None:
+        """Log a problem with `peer`, which is a node ID or a host."""
+        self.warn(kind, peer, peer=peer, **fields)

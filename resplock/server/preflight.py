@@ -1,0 +1,153 @@
+"""`resplock serve --check`: find problems that would keep a node from starting or from joining its peers.
+
+I/O layer. The check leaves the node's data unchanged, and can run while the node is running. The settings
+themselves were already validated when they were read.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import os
+import random
+from collections.abc import Iterator
+
+import msgspec
+
+from resplock import limits
+from resplock.addresses import split_host
+from resplock.config import Settings
+from resplock.errors import ConfigError, DirectoryInUse, ResplockError
+from resplock.node.messages import decode, encode
+from resplock.raft.entries import Member
+from resplock.server import bootstrap
+from resplock.server.client_ports import bind_ports
+from resplock.server.disk.datadir import DataDirectory
+from resplock.server.peers import Hello, Identity, Peers, Unreachable
+from resplock.server.peers.handshake import ConnectionKind, clock_skew_ms, hello
+from resplock.server.tls import TlsReloader
+from resplock.types import NodeId
+
+
+class PreflightResult(msgspec.Struct, frozen=True):
+    """The result of one check."""
+
+    subject: str
+    text: str
+    is_problem: bool = False
+    """Whether the operator must act."""
+
+
+async def check(settings: Settings) -> list[PreflightResult]:
+    """Run all checks for a node with these settings."""
+    found = [PreflightResult("settings", "valid")]
+    try:
+        tls = TlsReloader(settings)
+    except ConfigError as error:
+        return [*found, PreflightResult("certificate", str(error), is_problem=True)]
+    if settings.uses_tls:
+        found.append(_check_certificate(tls))
+    directory, is_running = _check_data_directory(settings)
+    found.append(directory)
+    if not is_running:
+        found.append(await _check_ports(settings, tls))
+    return [*found, *await _check_peers(settings, tls)]
+
+
+def _check_certificate(tls: TlsReloader) -> PreflightResult:
+    if warning := tls.warning:
+        return PreflightResult("certificate", warning, is_problem=True)
+    names = ", ".join(tls.current.names)
+    return PreflightResult("certificate", f"names {names}; {tls.days_left} days left")
+
+
+def _check_data_directory(settings: Settings) -> tuple[PreflightResult, bool]:
+    """Check the data directory. Also return whether a running node is using it."""
+    subject, path = "data directory", settings.data_dir.absolute()
+    try:
+        if not (path / "identity").exists():
+            existing = next(each for each in (path, *path.parents) if each.exists())
+            if not os.access(existing, os.W_OK | os.X_OK):
+                return PreflightResult(
+                    subject, f"{existing}: not writable by this user", True
+                ), False
+            return PreflightResult(subject, f"{path}: new"), False
+        DataDirectory.open(path, NodeId(settings.node_id)).close()
+        cluster = bootstrap.read_cluster(path)
+    except DirectoryInUse:
+        return PreflightResult(subject, f"{path}: used by a running node"), True
+    except (ResplockError, OSError) as error:
+        return PreflightResult(subject, str(error), is_problem=True), False
+    member = f" of cluster {cluster.cluster_id}" if cluster else ""
+    return PreflightResult(subject, f"{path}: has the data of {settings.node_id}{member}"), False
+
+
+async def _check_ports(settings: Settings, tls: TlsReloader) -> PreflightResult:
+    """Check that the ports are free by binding them briefly."""
+    peers = _peers(settings, tls)
+    try:
+        ports = await bind_ports(settings, tls)
+        ports.close()
+        await peers.listen(settings.host, settings.peer_port_for(settings.port))
+    except ConfigError as error:
+        return PreflightResult("ports", str(error), is_problem=True)
+    finally:
+        peers.close()
+    return PreflightResult("ports", "free")
+
+
+async def _check_peers(settings: Settings, tls: TlsReloader) -> list[PreflightResult]:
+    """Probe the nodes named in the settings and the data directory, and the members that they report."""
+    peers = _peers(settings, tls)
+    found: list[PreflightResult] = []
+    probed = {settings.node_id}
+    waiting = dict(_known_nodes(settings))
+    try:
+        while waiting:
+            replies = await asyncio.gather(
+                *[_probe(peers, id, address) for id, address in waiting.items()]
+            )
+            probed |= waiting.keys()
+            found += [result for result, _ in replies]
+            members = [member for _, reply in replies if reply for member in reply.members]
+            waiting = {each.id: each.peer_address for each in members if each.id not in probed}
+    finally:
+        peers.close()
+    return found
+
+
+def _known_nodes(settings: Settings) -> Iterator[tuple[str, str]]:
+    """Yield the ID and peer address of each locally known peer. The --join seed has its address as ID."""
+    if settings.join is not None:
+        yield settings.join.peer_address, settings.join.peer_address
+    for node in settings.cluster:
+        if node.id != settings.node_id:
+            yield node.id, node.address.peer_address
+    try:
+        cluster = bootstrap.read_cluster(settings.data_dir)
+    except ResplockError:
+        return  # already reported by `_check_data_directory`
+    for member in cluster.initial if cluster else ():
+        if member.id != settings.node_id:
+            yield member.id, member.peer_address
+
+
+async def _probe(peers: Peers, id: str, address: str) -> tuple[PreflightResult, Hello | None]:
+    """Probe a node, and compare its clock with this machine's."""
+    subject = id if id == address else f"{id} at {address}"
+    host, port = split_host(address)
+    own_hello = hello(peers.identity, ConnectionKind.PROBE)
+    try:
+        reply = await peers.probe(host, port, None if id == address else id)
+    except Unreachable as error:
+        return PreflightResult(subject, f"unreachable: {error}"), None
+    ahead_ms = clock_skew_ms(own_hello, reply)
+    if abs(ahead_ms) < limits.CLOCK_SKEW_WARNING_MS:
+        return PreflightResult(subject, "reachable"), reply
+    direction = "ahead of" if ahead_ms > 0 else "behind"
+    text = f"reachable, but its clock is {abs(ahead_ms) / 1000:.1f} s {direction} this machine's"
+    return PreflightResult(subject, text, is_problem=True), reply
+
+
+def _peers(settings: Settings, tls: TlsReloader) -> Peers:
+    me = Member(NodeId(settings.node_id), "check", "", "")
+    return Peers(Identity(me, 1), encode, decode, random.Random(), (settings.tls_cluster, tls))

@@ -1,0 +1,115 @@
+"""Rebuild the state machine from local data after an apply error has left it partially updated.
+
+I/O layer for `resplock.node.recovery.replay`. A thread loads the snapshot, and the event loop replays the
+later entries in slices. The node does not restart, and continues to vote.
+
+    <data directory>/unapplied     the first index of a failed entry that this node has never applied
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import time
+from collections.abc import Callable
+from pathlib import Path
+
+import structlog
+
+from resplock import limits
+from resplock.errors import StorageError
+from resplock.node import Node
+from resplock.raft.entries import SnapshotMeta
+from resplock.server.disk import snapshot_files
+from resplock.server.disk.files import replace_file, storage_errors
+from resplock.server.disk.log import Log
+from resplock.server.peers.tasks import in_thread, raise_task_error
+from resplock.state.snapshots import restore
+from resplock.state.table import LockTable
+
+logger = structlog.get_logger()
+
+_FILE = "unapplied"
+_PAUSE_S = 0.001
+_RETRY_DELAY_S = 10
+
+
+class RebuildJob:
+    """Rebuilds the node's state machine when needed, and maintains the `unapplied` file."""
+
+    def __init__(
+        self,
+        node: Node,
+        log: Log,
+        schedule: Callable[[], None],
+        fatal: Callable[[Exception], None],
+    ) -> None:
+        """schedule: schedules a turn of the engine.
+        fatal: exits the process after a failed write, unless the data directory was deleted.
+        """
+        self._fatal = fatal
+        self._node = node
+        self._log = log
+        self._schedule = schedule
+        self._task: asyncio.Task[None] | None = None
+        self._path: Path | None = None
+        self._persisted = 0
+
+    def load(self, data_directory: Path) -> None:
+        """Load `StateHealth.unapplied_from` from the previous run. Raises StorageError."""
+        self._path = data_directory / _FILE
+        with storage_errors(self._path, "read it"), contextlib.suppress(FileNotFoundError):
+            text = self._path.read_text()
+            self._persisted = int(text) if text.strip().isdecimal() else 0
+        self._node.state_health.load_unapplied_from(self._persisted)
+
+    def persist(self) -> None:
+        """Persist `StateHealth.unapplied_from`. Call this in each turn, before any reply is sent."""
+        unapplied_from = self._node.state_health.unapplied_from
+        if unapplied_from != self._persisted and self._path is not None:
+            self._persisted = unapplied_from
+            try:
+                with storage_errors(self._path, "write it"):
+                    replace_file(self._path, b"%d\n" % unapplied_from)
+            except StorageError as error:
+                self._fatal(error)
+
+    def poll(self) -> None:
+        """Start a rebuild if the node needs one and none is running."""
+        if self._node.needs_rebuild and (self._task is None or self._task.done()):
+            self._task = asyncio.get_running_loop().create_task(self._rebuild())
+            self._task.add_done_callback(raise_task_error)
+
+    async def _rebuild(self) -> None:
+        """Rebuild the state machine. After a failure, retry later; the leader may resync the node first."""
+        meta = self._log.snapshot
+        started_s = time.monotonic()
+        try:
+            table = await in_thread(_load, self._log.snapshot_directory, meta)
+            state_rebuild = self._node.start_rebuild(table, meta.index)
+            is_complete = False
+            while not is_complete:
+                await asyncio.sleep(_PAUSE_S)
+                is_complete = state_rebuild.work(_deadline_check(limits.REBUILD_SLICE_MS))
+        except Exception:
+            logger.exception("failed to rebuild the state")
+            await asyncio.sleep(_RETRY_DELAY_S)
+            self._node.abort_rebuild()
+            return
+        if self._node.finish_rebuild(state_rebuild):
+            logger.info(
+                "state rebuilt",
+                index=self._node.core.applied_index,
+                duration_ms=round(1000 * (time.monotonic() - started_s)),
+            )
+            self._schedule()
+
+
+def _load(directory: Path, meta: SnapshotMeta) -> LockTable:
+    return restore(snapshot_files.read(directory, meta)) if meta.index else LockTable()
+
+
+def _deadline_check(duration_ms: int) -> Callable[[], bool]:
+    """Return a function that reports whether `duration_ms` has elapsed."""
+    end_ns = time.monotonic_ns() + duration_ms * 1_000_000
+    return lambda: time.monotonic_ns() >= end_ns

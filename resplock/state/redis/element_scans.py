@@ -1,0 +1,59 @@
+"""HSCAN, SSCAN and ZSCAN.
+
+Pure and deterministic. A collection's elements are ordered by version, and a cursor is the version of the
+next element. An element that exists throughout a scan is therefore returned exactly once, regardless of which
+node serves each page, or when.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Any, Final
+
+from resplock import glob, limits
+from resplock.operations import Answer, ElementPage, ScanElements, WrongType
+from resplock.script.values import format_shortest
+from resplock.state.records import Mode
+from resplock.state.redis import elements
+from resplock.state.store import Store
+
+_SINGLE_PAGE_MAX: Final = 128
+"""As in Redis, COUNT is ignored for a collection with at most this many elements."""
+
+
+def _scan_elements(store: Store, query: ScanElements) -> Answer:
+    """Return the next page. It ends after COUNT elements, or when pattern matching hits its step limit."""
+    collection = elements.lookup_read(store, query.name, query.kind)
+    if isinstance(collection, WrongType):
+        return collection
+    if collection is None:
+        return _EMPTY_PAGE
+    names = collection.names()
+    start = collection.position_of(query.cursor)
+    end = len(names) if len(names) <= _SINGLE_PAGE_MAX else min(start + query.count, len(names))
+    matches = glob.compile(query.pattern) if query.pattern else b"".__eq__
+    per_byte = glob.steps_per_byte(query.pattern)
+    words: list[bytes] = []
+    steps = 0
+    for name in names[start:end]:
+        element = collection.elements[name]
+        if steps >= limits.LIST_STEPS_MAX:
+            return ElementPage(element.version, tuple(words))
+        steps += per_byte * len(name)
+        if matches(name):
+            words.append(name)
+            if isinstance(element.value, float):
+                words.append(format_shortest(element.value))
+            elif collection.mode is Mode.HASH:
+                words.append(element.value)
+    return ElementPage(
+        collection.elements[names[end]].version if end < len(names) else 0, tuple(words)
+    )
+
+
+_EMPTY_PAGE: Final = ElementPage(0, ())
+
+QUERY_HANDLERS: Final[dict[type[Any], Callable[[Store, Any], Answer]]] = {
+    ScanElements: _scan_elements
+}
+"""Handlers by query type: (store, query) -> answer."""

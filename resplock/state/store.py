@@ -1,0 +1,597 @@
+"""The data of the state machine, and the mutations that keep its indexes consistent.
+
+Pure and deterministic. `table.LockTable` extends `Store` with the operations. The longer rules are in
+`grants`, `acquire`, `handover`, `releases`, `disconnects` and `deadlocks`, which modify the store only
+through the methods below.
+
+Invariants (verified by `check`, which tests and the simulator call):
+
+- a stored lock has a hold, a waiter, a cooldown hold or a lock-delay; free locks use no memory;
+- a lock's holds are compatible: one exclusive hold, only shared holds, or semaphore holds within the limit;
+- semaphore slots are unique among a lock's holds, including cooldown holds;
+- an owner has at most one hold on a lock, and never both holds it and waits for it;
+- the head of a queue is never grantable: the log entry that frees a lock also grants it to the next waiter;
+- each fencing token is greater than all earlier tokens, across all locks;
+- the timers, queues, counts and indexes by owner and client agree with the records.
+"""
+
+from __future__ import annotations
+
+from bisect import bisect_left
+from collections import OrderedDict
+from collections.abc import Iterable, Sequence
+
+from resplock import levels, limits
+from resplock.operations import (
+    Answer,
+    ClientId,
+    ItemOffered,
+    LockEvent,
+    PublishedMessage,
+    WaitEnded,
+)
+from resplock.state.backoff import MeanHoldTimes
+from resplock.state.blocked_pops import BlockedPops
+from resplock.state.collections import Collections
+from resplock.state.hold_index import HoldIndex, earliest_end_ms, without_shared_blocks
+from resplock.state.interning import Interner
+from resplock.state.libraries import Libraries
+from resplock.state.multimap import ClientMultiMap, HoldKey, MultiMap
+from resplock.state.queues import WaitQueues, sort_key
+from resplock.state.rates import Rates
+from resplock.state.records import (
+    FREE_LOCK,
+    NO_EXTRA,
+    CooldownHold,
+    EntryTime,
+    Hold,
+    Lock,
+    LockExtra,
+    Mode,
+    QueueEntry,
+    SnapshotHeader,
+    Totals,
+    earlier_deadline,
+    with_indexes,
+    with_replaced_hold,
+    with_waiters_flag,
+    without_holds,
+    without_repeatable_release,
+)
+from resplock.state.reply_cache import ReplyCache
+from resplock.state.script_cache import ScriptCache
+from resplock.state.script_clock import ScriptClock
+from resplock.state.slotmap import SlotMap
+from resplock.state.sorted_slots import ListSorts, ScanSorts
+from resplock.state.timers import Timers
+from resplock.state.undo import Savepoint, UndoLog, create_savepoint
+from resplock.state.users import Users
+from resplock.types import LockName, TimestampMs
+
+_WAITER_EVENTS = ("queued", "cancelled")
+"""The kinds of events that concern a waiter instead of a hold."""
+_HOLD_END_EVENTS = ("released", "expired", "broken", "deleted")
+"""The kinds of events that report the end of a hold."""
+
+Slot = dict[LockName, Lock]
+"""The locks of one hash slot."""
+
+
+def clamp_deadline(time_ms: int) -> int:
+    """Clamp a time, which may be in the past, to a valid deadline: at least 1 (0 means never), in 64 bits."""
+    return min(max(time_ms, 1), limits.INTEGER_MAX)
+
+
+class Store:
+    """All locks, keys and waiters, and the indexes derived from them."""
+
+    def __init__(self) -> None:
+        self.locks: SlotMap[Lock] = SlotMap()
+        self.collections = Collections()
+        """The elements of all hashes, sets, sorted sets and lists."""
+        self.blocked_pops = BlockedPops()
+        self.queues = WaitQueues()
+        self.reply_cache = ReplyCache()
+        self.scripts = ScriptCache()
+        self.libraries = Libraries()
+        self.users = Users()
+        self.script_steps_left = 0
+        """The current entry's remaining budget of script steps."""
+        self.keys_left = 0
+        """The current entry's remaining budget of keys for multi-key commands."""
+        self.reply_bytes_left = 0
+        """The current entry's remaining budget of value bytes in replies."""
+        self.watched: OrderedDict[LockName, int] = OrderedDict()
+        """The latest change number of each recently watched key; see `redis.transactions`."""
+        self.last_change_number = 0
+        """The highest change number in `watched`."""
+        self.transaction_steps_left = 0
+        """The current entry's remaining budget of transaction steps."""
+        self.totals = Totals()
+        self.hold_times = MeanHoldTimes(self.totals)
+        self.rates = Rates(self.totals)
+        self.interner = Interner()
+        """Interns the integers and owners of recently granted locks."""
+        self.owners: MultiMap[bytes, LockName] = MultiMap()
+        """The locks that each owner holds."""
+        self.on_close_holds: ClientMultiMap[HoldKey] = ClientMultiMap()
+        """Each client's ONCLOSE RELEASE holds, which end when its connection closes."""
+        self.disconnected: dict[ClientId, None] = {}
+        """Disconnected clients that still have waiters or holds, in order of disconnection."""
+        self.disconnected_waiters: list[int] = []
+        """The `sort_key` of each waiter of a `disconnected` client, ascending and unique. It may include
+        stale keys, of waiters that have ended or that now belong to another client.
+        """
+        self.skipped: set[int] = set()
+        """The indexes of skipped commands whose SKIP entries have not been applied yet. The node maintains
+        this set (`resplock.node.recovery.taint`). No command depends on it, and digests ignore it.
+        """
+        self.applying_index = 0
+        """The log index of the current or most recent command; 0 before an entry's first command."""
+        self.expiries_left = 0
+        """The current entry's remaining budget for ending holds and waits (limits.ENDS_PER_ENTRY)."""
+        self.timers: Timers[LockName] = Timers(self.deadline_of)
+        self.locks_by_db = [0] * limits.DATABASES
+        """The number of held locks in each database."""
+        self.persistent_by_db = [0] * limits.DATABASES
+        """The number of held locks without an expiry, by database. They are rare, so this is cheap."""
+        self.clock_ms = TimestampMs(0)
+        self.unix_offset_ms = 0
+        self.now = EntryTime(0, 0)
+        """The current entry's time: `clock_ms` and the corresponding Unix time."""
+        self.sender = b""
+        """The client whose command is being applied; see `operations.senders`."""
+        self.script_clock: ScriptClock | None = None
+        """The clock for TIME in scripts. None while TIME is Unix time, as it always is below RELEASE_0_3."""
+        self.last_version = 0
+        self.feature_level = levels.FIRST
+        """The feature level, which selects the rules that `apply` follows; see `levels`."""
+        self.collects_events = False
+        """Whether `events` are collected. Local to this node."""
+        self.list_sorts = ListSorts()
+        """The sorted names that LOCK.LIST caches between pages. Local to this node."""
+        self.scan_sorts = ScanSorts()
+        """The sorted names that SCAN caches between pages. Local to this node; see `reset_scan_caches`."""
+        self.local_random_count = 0
+        """Counts this node's random draws for queries, and seeds the next one. Local to this node."""
+        self.entry_random_count = 0
+        """Counts the random draws by logged commands in the current entry, to give each its own seed."""
+        self.uncharged_steps = 0
+        """Steps for element changes that have not yet been charged to the script or transaction."""
+        self.undo: UndoLog | None = None
+        """The undo log of the running script or transaction; None for all other commands."""
+        self.events: list[LockEvent | PublishedMessage] = []
+        self.pending_end_events = 0
+        """The number of holds that ended together and whose events have not been emitted yet."""
+        self.ended_waits: list[WaitEnded | ItemOffered] = []
+
+    def count_keys(self, db: int) -> int:
+        """Return the number of keys in a database, for DBSIZE in a script."""
+        return self.locks_by_db[db]
+
+    # --- mutations --------------------------------------------------------------------------------
+
+    def savepoint(self) -> Savepoint | None:
+        """Start recording changes, so that a script or transaction can be rolled back; see `undo`.
+
+        Return None below feature level RELEASE_0_3, which introduced rollback.
+        """
+        return create_savepoint(self) if self.feature_level >= levels.RELEASE_0_3 else None
+
+    def set_clock(self, timestamp_ms: int) -> None:
+        """Set the replicated clock to `timestamp_ms`, and recompute `now` with the current
+        `unix_offset_ms`.
+        """
+        self.clock_ms = TimestampMs(timestamp_ms)
+        self.now = EntryTime(timestamp_ms, timestamp_ms + self.unix_offset_ms)
+
+    def adjust_unix_time(self, offset_ms: int) -> None:
+        """Set the offset of Unix time from the replicated clock."""
+        if self.script_clock is not None:
+            time_offset_ms = min(self.time_offset_ms, offset_ms)
+            has_keys = any(self.locks_by_db)
+            self.script_clock = ScriptClock(time_offset_ms, self.clock_ms) if has_keys else None
+        self.unix_offset_ms = offset_ms
+        self.now = EntryTime(self.clock_ms, self.clock_ms + offset_ms)
+
+    @property
+    def time_offset_ms(self) -> int:
+        """The offset of TIME in scripts from the replicated clock."""
+        if self.script_clock is None:
+            return self.unix_offset_ms
+        return self.script_clock.offset_at(self.clock_ms, self.unix_offset_ms)
+
+    def raise_level(self, level: int) -> None:
+        """Raise the feature level, effective from the next entry."""
+        assert self.feature_level <= level, "feature level must not decrease"
+        assert level in levels.KNOWN, levels.unsupported_reason(level)
+        self.feature_level = level
+
+    def deadline_after(self, ttl_ms: int) -> int:
+        """Return the deadline for a TTL that starts now; 0 (no expiry) if the TTL is 0."""
+        return clamp_deadline(self.clock_ms + ttl_ms) if ttl_ms else 0
+
+    def expiry_ms(self, hold: Hold) -> int:
+        """Return the expiry time that commands report and act on, on the replicated clock; 0 for never.
+
+        An unclaimed grant ends at its claim deadline if that comes before the end of its TTL. Below feature
+        level RELEASE_0_5, commands see only the TTL.
+        """
+        if hold.terms is None or self.feature_level < levels.RELEASE_0_5:
+            return hold.deadline_ms
+        return hold.ends_ms
+
+    def remaining_ms(self, hold: Hold, now_ms: int) -> int:
+        """Return the time from `now_ms` until `expiry_ms`, at least 1; 0 if the hold never expires."""
+        expiry_ms = hold.deadline_ms if hold.terms is None else self.expiry_ms(hold)
+        return max(expiry_ms - now_ms, 1) if expiry_ms else 0
+
+    def next_version(self, index: int) -> int:
+        """Allocate a fencing token that exceeds all earlier tokens and is at least the log index."""
+        version = self.last_version + 1
+        if version < index:
+            version = index
+        self.last_version = version
+        return version
+
+    def put(self, name: LockName, before: Lock | None, after: Lock) -> None:
+        """Replace a lock's record, and update its timer and the counts. A free lock is deleted."""
+        slot = self.locks.writable(name)
+        after_ms = after.next_deadline_ms
+        before_ms = before.next_deadline_ms if before is not None else 0
+        if after.holds or after.extra != NO_EXTRA:
+            slot[name] = after
+        elif before is not None:
+            del slot[name]
+        is_held, was_held = bool(after.holds), before is not None and bool(before.holds)
+        self.locks_by_db[name[0]] += is_held - was_held
+        if not before_ms or not after_ms:
+            self.persistent_by_db[name[0]] += (is_held and not after_ms) - (
+                was_held and not before_ms
+            )
+        if before_ms == after_ms:
+            return
+        if before_ms:
+            self.timers.remove(name, before_ms)
+        if after_ms:
+            self.timers.add(name, after_ms)
+
+    def put_hold(self, name: LockName, lock: Lock, old: Hold, new: Hold) -> None:
+        """Replace hold `old` with `new`, which must have the same owner and permits."""
+        if old.terms != new.terms:
+            self._unindex_on_close(name, old)
+            self._index_on_close(name, new)
+        self.put(name, lock, with_replaced_hold(lock, old, new))
+
+    def add_hold(self, name: LockName, before: Lock | None, after: Lock, hold: Hold) -> None:
+        """Store `after`, which is `before` plus `hold`. Update the indexes and emit the `acquired` event."""
+        extra = after.extra
+        if extra is not None and extra.cooldowns and self.feature_level >= levels.RELEASE_0_5:
+            after = without_repeatable_release(after, hold.owner)
+        self.put(name, before, after)
+        self.owners.add(hold.owner, name)
+        self._index_on_close(name, hold)
+        self.totals.acquisitions += 1
+        self.add_event("acquired", name, hold.owner, hold.version)
+
+    def remove_holds(
+        self,
+        name: LockName,
+        lock: Lock,
+        removed: list[Hold],
+        cooldowns: Sequence[CooldownHold] = (),
+    ) -> Lock:
+        """Remove holds from a lock, and return the updated lock. The caller emits an event for each hold.
+
+        cooldowns: the cooldown holds that the removed holds leave behind.
+        """
+        if lock.mode >= Mode.HASH:
+            self.collections.remove(name)
+        for hold in removed:
+            if lock.mode < Mode.HASH:  # collections are not in the owner index
+                self.owners.remove(hold.owner, name)
+            self._unindex_on_close(name, hold)
+        if self.collects_events:
+            self.pending_end_events = len(removed)
+        after = without_holds(lock, removed, cooldowns)
+        self.put(name, lock, after)
+        return after
+
+    def roll_back_lock(self, name: LockName, before: Lock | None) -> None:
+        """Roll a lock back to an earlier record, and update all derived indexes."""
+        lock = self.locks.get(name)
+        if lock is before:
+            return
+        if lock is not None:
+            for hold in without_shared_blocks(lock.holds, (before or FREE_LOCK).holds):
+                if lock.mode < Mode.HASH:
+                    self.owners.remove(hold.owner, name)
+                self._unindex_on_close(name, hold)
+        self.put(name, lock, before or FREE_LOCK)
+        if before is not None:
+            for hold in without_shared_blocks(before.holds, (lock or FREE_LOCK).holds):
+                if before.mode < Mode.HASH:
+                    self.owners.add(hold.owner, name)
+                self._index_on_close(name, hold)
+
+    def add_plain(self, slot: Slot, name: LockName, lock: Lock) -> None:
+        """Add a lock that has one hold and no options. The name must not be in use.
+
+        The lock is either plain (`Lock.extra` is None) or a collection key, which is not indexed by owner.
+        """
+        slot[name] = lock
+        if lock.next_deadline_ms:
+            self.timers.add(name, lock.next_deadline_ms)
+        else:
+            self.persistent_by_db[name[0]] += 1
+        if lock.extra is None:
+            self.owners.add(lock.holds[0].owner, name)
+        self.locks_by_db[name[0]] += 1
+
+    def remove_plain(self, slot: Slot, name: LockName, lock: Lock) -> None:
+        """Remove a lock that `add_plain` could have added."""
+        if lock.next_deadline_ms:
+            self.timers.remove(name, lock.next_deadline_ms)
+        else:
+            self.persistent_by_db[name[0]] -= 1
+        if lock.extra is None:
+            self.owners.remove(lock.holds[0].owner, name)
+        del slot[name]
+        self.locks_by_db[name[0]] -= 1
+
+    def add_waiter(self, waiter: QueueEntry) -> None:
+        """Add a new waiter to the queues of its locks."""
+        for name in waiter.names:
+            if not self.queues.count(name):
+                lock = self.locks.get(name)
+                self.put(name, lock, with_waiters_flag(lock or FREE_LOCK, has_waiters=True))
+        self.queues.add(waiter)
+        if self.disconnected and waiter.client in self.disconnected:
+            self._index_disconnected_waiters([waiter])
+        if self.undo is not None:
+            self.undo.waiters.append((None, waiter))
+
+    def replace_waiter(self, old: QueueEntry, new: QueueEntry) -> None:
+        """Replace waiter `old` with `new`, which must have the same index, priority, locks and owner."""
+        self.queues.replace(old, new)
+        if self.disconnected and new.client in self.disconnected:
+            self._index_disconnected_waiters([new])
+        if self.undo is not None:
+            self.undo.waiters.append((old, new))
+
+    def remove_waiter(self, waiter: QueueEntry) -> None:
+        """Remove a waiter from the queues of its locks."""
+        self.queues.remove(waiter)
+        if self.undo is not None:
+            self.undo.waiters.append((waiter, None))
+        for name in waiter.names:
+            if not self.queues.count(name):
+                lock = self.locks.get(name)
+                assert lock is not None, "lock has a queue but is missing from the table"
+                self.put(name, lock, with_waiters_flag(lock, has_waiters=False))
+
+    def mark_disconnected(self, clients: Iterable[ClientId]) -> None:
+        """Mark clients as disconnected. Their waiters must already be in the queues."""
+        waiters: list[QueueEntry] = []
+        for client in clients:
+            if client not in self.disconnected:
+                self.disconnected[client] = None
+                indexes = self.queues.by_client.unordered_members(client)
+                waiters.extend([self.queues.entries[index] for index in indexes])
+        self._index_disconnected_waiters(waiters)
+
+    def _index_disconnected_waiters(self, waiters: list[QueueEntry]) -> None:
+        keys = self.disconnected_waiters
+        added: list[int] = []
+        for waiter in waiters:
+            key = sort_key(waiter.options.priority, waiter.index)
+            position = bisect_left(keys, key)
+            if position == len(keys) or keys[position] != key:
+                added.append(key)
+        if len(added) == 1:
+            keys.insert(bisect_left(keys, added[0]), added[0])
+        elif added:
+            keys.extend(added)
+            keys.sort()
+
+    def unblock_with(self, waiter: QueueEntry, outcome: Answer) -> None:
+        """Record the reply for the command that is blocked on a waiter, if there is one."""
+        if waiter.ticket:
+            self.ended_waits.append(
+                WaitEnded(
+                    waiter.ticket,
+                    waiter.options.client,
+                    outcome,
+                    waiter.names,
+                    waiter.owner,
+                    waiter.request,
+                )
+            )
+
+    def touch_watched(self, name: LockName) -> None:
+        """Assign a new change number to a key, if it is watched (WATCH)."""
+        if name in self.watched:
+            if self.undo is not None:
+                self.undo.change_numbers.append((name, self.watched[name]))
+            self.last_change_number += 1
+            self.watched[name] = self.last_change_number
+
+    def add_event(
+        self, kind: str, name: LockName, owner: bytes, version: int, reason: bytes = b""
+    ) -> None:
+        """Collect an event if `collects_events` is set, and mark a watched key as changed.
+
+        Hot paths call this method only if `collects_events` is set or `watched` is not empty.
+        """
+        if self.watched and kind not in _WAITER_EVENTS:
+            self.touch_watched(name)
+        if self.collects_events:
+            self.events.append(LockEvent(kind, name, owner, version, reason))
+            if kind in _HOLD_END_EVENTS:
+                self._emit_del_event(name, emits_del=kind != "expired" and reason != b"replaced")
+
+    def _emit_del_event(self, name: LockName, emits_del: bool) -> None:
+        """Emit a `del` event after the last of the holds that ended together, if no hold remains.
+
+        emits_del: whether the last hold ended in a way for which Redis emits `del`.
+        """
+        if self.pending_end_events > 1:
+            self.pending_end_events -= 1
+            return
+        self.pending_end_events = 0
+        lock = self.locks.get(name)
+        if emits_del and (lock is None or not lock.holds):
+            self.events.append(LockEvent("del", name, b"", 0))
+
+    def publish(self, message: PublishedMessage) -> None:
+        """Collect a Pub/Sub message if `collects_events` is set."""
+        if self.collects_events:
+            self.events.append(message)
+
+    def _index_on_close(self, name: LockName, hold: Hold) -> None:
+        if hold.terms is not None and hold.terms.client is not None:
+            self.on_close_holds.add(hold.terms.client, (name, hold.owner))
+
+    def _unindex_on_close(self, name: LockName, hold: Hold) -> None:
+        if hold.terms is not None and hold.terms.client is not None:
+            self.on_close_holds.remove(hold.terms.client, (name, hold.owner))
+
+    def deadline_of(self, name: LockName) -> int:
+        lock = self.locks.get(name)
+        return lock.next_deadline_ms if lock else 0
+
+    # --- snapshot restore and invariant checks ----------------------------------------------------
+
+    def restore_header(self, header: SnapshotHeader) -> None:
+        """Restore the scalar fields from a snapshot's first chunk."""
+        self.unix_offset_ms = header.unix_offset_ms
+        self.set_clock(header.clock_ms)
+        self.last_version = header.last_version
+        self.feature_level = header.feature_level
+        self.totals = header.totals
+        self.hold_times = MeanHoldTimes(self.totals)
+        self.rates = Rates(self.totals)
+
+    def restore_lock(self, name: LockName, lock: Lock) -> None:
+        """Restore a lock from a snapshot, and add it to all derived indexes."""
+        if lock.extra is None:
+            self.add_plain(self.locks.writable(name), name, lock)
+            return
+        self.put(name, None, with_indexes(lock))
+        for hold in lock.holds:
+            if lock.mode < Mode.HASH:
+                self.owners.add(hold.owner, name)
+            self._index_on_close(name, hold)
+
+    def check(self) -> None:
+        """Assert the invariants by recomputing all derived state. Slow; for tests only."""
+        assert len(self.watched) <= limits.WATCHED_MAX, "too many keys are watched"
+        assert self.last_change_number == max(self.watched.values(), default=0), (
+            "WATCH change number exceeds the change counter"
+        )
+        owned: dict[bytes, list[LockName]] = {}
+        tied: dict[ClientId, list[HoldKey]] = {}
+        by_db, persistent = [0] * limits.DATABASES, [0] * limits.DATABASES
+        granted: dict[int, bytes] = {}
+        for name, lock in self.locks:
+            self._check_lock(name, lock)
+            by_db[name[0]] += bool(lock.holds)
+            persistent[name[0]] += bool(lock.holds) and not lock.next_deadline_ms
+            for hold in lock.holds:
+                if lock.mode < Mode.HASH:
+                    owned.setdefault(hold.owner, []).append(name)
+                if hold.terms is not None and hold.terms.client is not None:
+                    tied.setdefault(hold.terms.client, []).append((name, hold.owner))
+                assert hold.version <= self.last_version, (
+                    "fencing token exceeds the last one issued"
+                )
+                same = granted.setdefault(hold.version, hold.owner)
+                assert same == hold.owner, "two owners share a fencing token"
+        collection_keys = {name for name, lock in self.locks if lock.mode >= Mode.HASH}
+        assert collection_keys == self.collections.names(), "collections do not match their keys"
+        assert by_db == self.locks_by_db, "per-database key counts are incorrect"
+        assert persistent == self.persistent_by_db, "counts of keys without expiry are incorrect"
+        assert owned.keys() == self.owners.keys, "owner index has extra or missing owners"
+        for owner, names in owned.items():
+            assert self.owners.sorted_members(owner) == sorted(names), "owner index is incorrect"
+        assert tied.keys() == self.on_close_holds.keys, "ONCLOSE index has extra or missing clients"
+        for client, holdings in tied.items():
+            assert self.on_close_holds.sorted_members(client) == sorted(holdings), (
+                "ONCLOSE index is incorrect"
+            )
+        self.queues.check()
+        disconnected = set(self.disconnected_waiters)
+        assert self.disconnected_waiters == sorted(disconnected), (
+            "disconnected waiters are out of order"
+        )
+        for waiter in self.queues.entries.values():
+            if waiter.client in self.disconnected:
+                key = sort_key(waiter.options.priority, waiter.index)
+                assert key in disconnected, "disconnected waiter is not indexed"
+            for name in waiter.names:
+                waited_for = self.locks.get(name)
+                assert waited_for is not None, "lock has a queue but is missing from the table"
+                assert waited_for.has_waiters, "lock has a queue but is not marked as queued"
+
+    def _check_collection(self, name: LockName, lock: Lock) -> None:
+        collection = self.collections.get(name)
+        assert collection is not None, "key is missing its collection"
+        collection.check()
+        assert collection.mode is lock.mode, "collection type does not match its key"
+        [hold] = lock.holds
+        for element, each in collection.elements.items():
+            assert (element, each.version) == (hold.owner, hold.version), (
+                "hold does not match the oldest element"
+            )
+            break
+        versions = [each.version for each in collection.elements.values()]
+        assert versions == sorted(set(versions)), "element versions are not strictly increasing"
+        assert max(versions, default=0) <= self.last_version, (
+            "fencing token exceeds the last one issued"
+        )
+
+    def _check_semaphore_slots(self, lock: Lock, extra: LockExtra) -> None:
+        assert all(each.ends_ms for each in extra.cooldowns), "cooldown hold has no deadline"
+        numbers = [hold.semaphore_slot for hold in lock.holds] + [
+            each.semaphore_slot for each in extra.cooldowns
+        ]
+        if lock.mode is Mode.SEMAPHORE and lock.holds:
+            wants_slot = sum(hold.semaphore_slot is not None for hold in lock.holds)
+            assert wants_slot in (0, len(lock.holds)), "only some holds have a semaphore slot"
+        known = sorted([each for each in numbers if each is not None] + [*extra.free_slots])
+        assert known == list(range(extra.assigned_slots)), "semaphore slot is duplicated or lost"
+
+    def _check_lock(self, name: LockName, lock: Lock) -> None:
+        extra, holds = lock.extra or NO_EXTRA, lock.holds
+        for sequence in (holds, extra.cooldowns):
+            if isinstance(sequence, HoldIndex):
+                sequence.check()
+        versions = [hold.version for hold in holds]
+        assert versions == sorted(set(versions)), "holds are not ordered by fencing token"
+        assert holds or extra.has_waiters or extra.cooldown_ends_ms, "free lock was not deleted"
+        assert extra.has_waiters == bool(self.queues.count(name)), (
+            "lock's queue flag does not match its queue"
+        )
+        assert (
+            earlier_deadline(earliest_end_ms(holds), extra.cooldown_ends_ms)
+            == lock.next_deadline_ms
+        ), "lock's earliest expiry is incorrect"
+        self._check_semaphore_slots(lock, extra)
+        assert len({hold.owner for hold in holds}) == len(holds), "owner has two holds on one lock"
+        if lock.mode >= Mode.HASH:
+            self._check_collection(name, lock)
+        if lock.mode is Mode.EXCLUSIVE:
+            assert len(holds) <= 1, "exclusive lock has multiple holders"
+        if lock.mode is Mode.SEMAPHORE:
+            used = sum(hold.permits for hold in holds)
+            assert used == extra.used_permits <= extra.limit, "held permits exceed the limit"
+        else:
+            assert extra.used_permits == extra.limit == 0, "lock has permits but is not a semaphore"
+        if extra == NO_EXTRA and len(holds) == 1 and lock.mode is Mode.EXCLUSIVE:
+            assert (lock.extra is None) == (holds[0].terms is None), (
+                "plain lock is not in its compact form"
+            )
+        for hold in holds:
+            assert self.queues.find_waiter((name,), hold.owner) is None, (
+                "holder is also in the lock's queue"
+            )

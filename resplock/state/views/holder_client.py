@@ -1,0 +1,32 @@
+"""The client details of a hold, as reported by LOCK.GET and LOCK.LIST.
+
+Pure.
+"""
+
+from __future__ import annotations
+
+from typing import Final, NamedTuple
+
+from resplock.operations import unpack_sender
+
+
+class ClientDetails(NamedTuple):
+    """The reported details of a client. A field is None if it is unknown or hidden."""
+
+    user: bytes | None = None
+    client_name: bytes | None = None
+    address: bytes | None = None
+
+
+NO_CLIENT: Final = ClientDetails(b"", b"", b"")
+"""Omits the client fields from the reply, for a lock without a single owner or with an unknown client."""
+
+
+def client_details(by: bytes, *, hides_addresses: bool) -> ClientDetails:
+    """Return the reported details of a hold's client. sender: the packed sender, as in `Hold.sender`."""
+    sender = unpack_sender(by)
+    if sender is None:
+        return ClientDetails()
+    return ClientDetails(
+        sender.user, sender.name or None, None if hides_addresses else sender.address
+    )

@@ -1,0 +1,68 @@
+"""How much of the log a leader keeps for members that are behind."""
+
+from __future__ import annotations
+
+import pytest
+
+from resplock import limits
+from resplock.raft.entries import SnapshotMeta
+from resplock.raft.progress import PeerState
+from resplock.state.snapshots import restore
+from resplock.types import Index, NodeId
+from tests.node.servers import Server, Trio, acquire, led_by_n1
+
+N3 = NodeId("n3")
+
+
+def move_on(trio: Trio, snapshots: int) -> None:
+    """Take snapshots, with some commands before each."""
+    leader = trio["n1"]
+    for _ in range(snapshots):
+        leader.do(*(acquire(f"{each}") for each in range(20)))
+        trio.pass_time(100)
+        leader.snapshot()
+
+
+def begin_to_send() -> tuple[Trio, SnapshotMeta, list[bytes]]:
+    """Return a cluster in which n3 was away for long, and is being sent a snapshot."""
+    trio = led_by_n1(tail_bytes_max=1)
+    leader = trio["n1"]
+    trio.isolated = {"n3"}
+    trio.pass_time(leader.settings.election_timeout_ms)
+    move_on(trio, snapshots=2)
+    assert leader.log.first_index > trio["n3"].log.last_index + 1, "nobody waits for who is away"
+    trio.isolated = set()
+    trio.pass_time(500)
+    assert leader.node.core.progress[N3].state is PeerState.SNAPSHOT
+    return trio, leader.node.start_snapshot_send(N3), leader.chunks
+
+
+def arrive(server: Server, leader: Server, meta: SnapshotMeta, chunks: list[bytes]) -> None:
+    server.chunks = chunks
+    assert server.node.snapshot_received(meta, restore(iter(chunks)))
+    leader.node.snapshot_sent(server.id, Index(meta.index), ok=True)
+
+
+def test_who_gets_a_snapshot_then_gets_what_came_after_it() -> None:
+    """It needs no other one, however many were taken meanwhile."""
+    trio, meta, chunks = begin_to_send()
+    leader = trio["n1"]
+    move_on(trio, snapshots=3)
+    arrive(trio["n3"], leader, meta, chunks)
+    trio.pass_time(500)
+    assert trio["n3"].node.core.applied_index == leader.node.core.applied_index
+    assert leader.node.core.progress[N3].state is PeerState.REPLICATE
+    move_on(trio, snapshots=2)
+    assert leader.log.first_index > meta.index, "nobody needs it any more"
+
+
+def test_the_log_that_is_kept_is_bounded(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(limits, "SNAPSHOT_LOG_BYTES_MIN", 1)
+    trio, meta, chunks = begin_to_send()
+    leader = trio["n1"]
+    while leader.log.first_index <= meta.index:
+        move_on(trio, snapshots=1)
+        assert len(leader.log.kept) < 500
+    arrive(trio["n3"], leader, meta, chunks)
+    trio.pass_time(500)
+    assert leader.node.core.progress[N3].state is PeerState.SNAPSHOT, "it needs another one"

@@ -1,0 +1,284 @@
+"""An unexpected error in a command: who can apply it leads, and if nobody can, it is skipped."""
+
+from __future__ import annotations
+
+from typing import Any
+
+import pytest
+
+from resplock import levels
+from resplock.errors import CommandError
+from resplock.node.admin_requests import RaiseLevel, SkipCommand
+from resplock.operations import Done, GetString, Granted, NoLeader, SetString
+from resplock.raft.entries import EntryKind
+from resplock.state.table import LockTable
+from tests.node.servers import Caller, Server, Trio, acquire, image, name
+from tests.node.test_consistency_check import pass_until
+
+ALL = {"n1", "n2", "n3"}
+POISON = SetString(name("poison"), b"x")
+WORSE = SetString(name("worse"), b"x")
+"""One that no node can apply, whoever can apply the other."""
+
+
+class Bug:
+    """SetString of one key changes a half, and raises an error, on some nodes."""
+
+    def __init__(self, patch: pytest.MonkeyPatch) -> None:
+        self.strikes = set(ALL)
+        self.servers: dict[str, Server] = {}
+        real = LockTable.set_string
+
+        def set_string(table: LockTable, operation: SetString, index: int) -> Any:
+            if operation.name == WORSE.name or (
+                operation.name == POISON.name and self._strikes(table)
+            ):
+                real(table, SetString(name("half"), b"changed"), index)
+                raise KeyError("a fault")
+            return real(table, operation, index)
+
+        patch.setattr(LockTable, "set_string", set_string)
+
+    def _strikes(self, table: LockTable) -> bool:
+        for id, server in self.servers.items():
+            if server.node.table is table:
+                return id in self.strikes
+        return False
+
+
+@pytest.fixture
+def bug(monkeypatch: pytest.MonkeyPatch) -> Bug:
+    return Bug(monkeypatch)
+
+
+def trio_with(bug: Bug, **config: Any) -> Trio:
+    trio = Trio(level=config.pop("level", levels.NEWEST), takes_snapshots=True, **config)
+    bug.servers = trio.servers
+    trio.elect("n1")
+    trio["n1"].do(acquire("lock"))
+    trio.pass_time(100)
+    return trio
+
+
+def are_well(trio: Trio) -> bool:
+    return not any(server.node.core.is_degraded for server in trio.servers.values())
+
+
+def leader_of(trio: Trio) -> Server:
+    [leader] = [server for server in trio.servers.values() if server.node.core.is_leader]
+    return leader
+
+
+def check(trio: Trio) -> None:
+    """The cluster goes on, all nodes hold the same, and nothing is left of the failed command."""
+    caller = Caller()
+    trio["n2"].node.submit(caller, [SetString(name("b"), b"new")])
+    trio.pass_time(500)
+    assert caller.take() == [Done()]
+    assert len({tuple(image(server.node.table)) for server in trio.servers.values()}) == 1
+    assert trio["n1"].node.table.locks.get(name("half")) is None
+
+
+def skips(trio: Trio) -> int:
+    return trio["n1"].kinds().count(EntryKind.SKIP)
+
+
+def test_it_is_skipped_if_no_node_can_apply_it(bug: Bug) -> None:
+    trio = trio_with(bug)
+    one, other, third = Caller(), Caller(), Caller()
+    trio["n1"].node.submit(one, [SetString(name("a"), b"1"), POISON, GetFrom("a")])
+    trio["n1"].node.submit(other, [acquire("second")])
+    trio["n2"].node.submit(third, [acquire("third")])
+    pass_until(trio, lambda: bool(one.results and other.results and third.results))
+    _, error, value = one.take()
+    assert isinstance(error, CommandError)
+    assert error.text.startswith("the command had no effect: it caused an internal error on every")
+    assert value is not None
+    assert isinstance(other.take()[0], Granted)
+    assert isinstance(third.take()[0], Granted)
+    pass_until(trio, lambda: are_well(trio))
+    assert skips(trio) == 1
+    assert trio["n1"].node.table.locks.get(POISON.name) is None
+    check(trio)
+
+
+def GetFrom(key: str) -> SetString:  # noqa: N802 - reads like an operation
+    """A command that shows what is under a key."""
+    return SetString(name(key), b"2", returns_old_value=True)
+
+
+def test_nodes_that_stop_at_two_commands_of_an_entry_go_on(bug: Bug) -> None:
+    """n3 can apply the first one, and tries again once that is skipped."""
+    trio = trio_with(bug)
+    bug.strikes = {"n1", "n2"}
+    caller = Caller()
+    trio["n1"].node.submit(caller, [POISON, acquire("a"), WORSE])
+    pass_until(trio, lambda: bool(caller.results) and are_well(trio))
+    first, granted, last = caller.take()
+    assert (type(first), type(granted), type(last)) == (CommandError, Granted, CommandError)
+    check(trio)
+
+
+@pytest.mark.parametrize("able", ["n1", "n3"])
+def test_who_can_apply_it_leads_and_gives_its_table(bug: Bug, able: str) -> None:
+    trio = trio_with(bug)
+    bug.strikes.discard(able)
+    caller = Caller()
+    trio["n1"].node.submit(caller, [POISON])
+    pass_until(trio, lambda: bool(caller.results) and are_well(trio))
+    assert trio[able].node.core.is_leader
+    assert skips(trio) == 0
+    assert trio["n2"].node.table.locks.get(POISON.name) is not None
+    check(trio)
+
+
+def test_it_is_skipped_after_a_restart_too(bug: Bug) -> None:
+    trio = trio_with(bug)
+    trio["n1"].do(SetString(name("a"), b"1"))
+    trio["n1"].node.submit(Caller(), [POISON])
+    pass_until(trio, lambda: skips(trio) == 1 and are_well(trio))
+    bug.strikes = set()  # the fault is mended, and the command could be applied now
+    trio.update("n2", levels.NEWEST)
+    pass_until(
+        trio, lambda: trio["n2"].node.core.applied_index >= trio["n1"].node.core.commit_index
+    )
+    check(trio)
+    assert trio["n2"].node.table.locks.get(POISON.name) is None
+
+
+def stuck(bug: Bug, **config: Any) -> Trio:
+    """n3 is away, and the others cannot apply a command."""
+    trio = trio_with(bug, **config)
+    trio.unlink(trio["n3"])
+    trio.isolated = {"n3"}
+    trio["n1"].node.submit(Caller(), [POISON])
+    trio.pass_time(3_000)
+    assert not are_well(trio)
+    assert skips(trio) == 0
+    return trio
+
+
+def skip(trio: Trio, index: int) -> object:
+    """An operator asks for it, at the other node."""
+    operator = Caller()
+    trio["n2"].node.submit_admin(operator, SkipCommand(index))
+    pass_until(trio, lambda: bool(operator.results))
+    return operator.take()[0]
+
+
+def failed_index(trio: Trio) -> int:
+    failure = leader_of(trio).node.state_health.failure
+    assert failure is not None
+    assert failure.skipped is not None
+    return failure.skipped[0]
+
+
+def test_with_a_voter_missing_an_operator_decides(bug: Bug) -> None:
+    trio = stuck(bug)
+    leader = leader_of(trio).node
+    assert (
+        leader.skipper.blocked_reason() == "there is no connection to n3, which may have applied it"
+    )
+    assert leader.query_stale(GetString(name("a"))) == NoLeader(leader.state_health.reason)
+    index = failed_index(trio)
+    refused = skip(trio, index + 1)
+    assert isinstance(refused, CommandError)
+    assert refused.text == (
+        f"not skipped: it cannot apply the command at log index {index}: KeyError: 'a fault'"
+    )
+    assert skip(trio, index) == Done()
+    bug.strikes = {"n1", "n2"}  # the missing one can apply it
+    trio.isolated = set()
+    trio.link(trio["n3"])
+    pass_until(trio, lambda: are_well(trio))
+    check(trio)
+    assert trio["n3"].node.table.locks.get(POISON.name) is None
+
+
+def test_a_missing_voter_that_can_apply_it_gives_its_table(bug: Bug) -> None:
+    trio = stuck(bug)
+    bug.strikes = {"n1", "n2"}
+    trio.isolated = set()
+    trio.link(trio["n3"])
+    pass_until(trio, lambda: are_well(trio))
+    assert skips(trio) == 0
+    assert trio["n1"].node.table.locks.get(POISON.name) is not None
+    check(trio)
+
+
+def test_one_that_has_applied_it_before_the_others_decided_begins_anew(bug: Bug) -> None:
+    """It hears of the command, but not of the decision, which an operator has made without it."""
+    trio = trio_with(bug)
+    bug.strikes = {"n1", "n2"}
+    trio["n1"].node.submit(Caller(), [POISON])
+    pass_until(trio, lambda: trio["n3"].node.table.locks.get(POISON.name) is not None)
+    trio.unlink(trio["n3"])
+    trio.isolated = {"n3"}
+    trio.pass_time(5_000)
+    assert skip(trio, failed_index(trio)) == Done()
+    trio.isolated = set()
+    trio.link(trio["n3"])
+    pass_until(trio, lambda: are_well(trio) and trio["n3"].node.core.leader_id is not None)
+    trio.pass_time(1_000)
+    check(trio)
+    assert trio["n3"].node.table.locks.get(POISON.name) is None
+
+
+def test_what_was_acknowledged_before_a_restart_is_not_skipped(bug: Bug) -> None:
+    trio = trio_with(bug)
+    bug.strikes = set()
+    trio["n1"].node.submit(Caller(), [POISON])
+    trio.pass_time(500)
+    bug.strikes = set(ALL)
+    for id in ("n1", "n2", "n3"):
+        trio.update(id, levels.NEWEST)
+    trio.pass_time(10_000)
+    assert skips(trio) == 0
+    leader = leader_of(trio).node
+    assert leader.skipper.blocked_reason() == "it may have been applied before a restart"
+    assert skip(trio, failed_index(trio)) == Done()
+    pass_until(trio, lambda: are_well(trio))
+    check(trio)
+
+
+def test_all_are_restarted_before_it_is_skipped(bug: Bug) -> None:
+    """They remember that they have never applied it."""
+    trio = stuck(bug)
+    trio["n3"].node.core.log  # noqa: B018 - it has the command from the next leader
+    for id in ("n1", "n2"):
+        trio.update(id, levels.NEWEST)
+    trio.unlink(trio["n3"])
+    trio.pass_time(3_000)
+    assert skips(trio) == 0
+    trio.isolated = set()
+    trio.link(trio["n3"])
+    pass_until(trio, lambda: skips(trio) == 1 and are_well(trio))
+    check(trio)
+
+
+def test_below_its_level_nothing_is_written(bug: Bug) -> None:
+    trio = trio_with(bug, level=levels.RELEASE_0_3)
+    trio["n1"].node.submit(Caller(), [POISON])
+    trio.pass_time(5_000)
+    assert skips(trio) == 0
+    leader = leader_of(trio).node
+    assert leader.skipper.blocked_reason().startswith("skipping a command needs feature level 14: ")
+    operator = Caller()
+    trio["n2"].node.submit_admin(operator, RaiseLevel())
+    pass_until(trio, lambda: skips(trio) == 1 and are_well(trio))
+    assert operator.take() == [Done()]
+    check(trio)
+
+
+def test_a_single_node_goes_on(bug: Bug) -> None:
+    server = Server(level=levels.NEWEST)
+    bug.servers = {"n1": server}
+    server.lead()
+    caller = Caller()
+    server.node.submit(caller, [acquire("a"), POISON])
+    for _ in range(100):
+        server.pass_time(10)
+    granted, error = caller.take()
+    assert isinstance(granted, Granted)
+    assert isinstance(error, CommandError)
+    assert not server.node.core.is_degraded

@@ -1,0 +1,273 @@
+"""A node whose table differs from the majority's gets the leader's, and keeps its log and its vote."""
+
+from __future__ import annotations
+
+import pytest
+
+from resplock import limits
+from resplock.errors import CommandError
+from resplock.node.admin_requests import CheckConsistency, TransferLeadership
+from resplock.operations import (
+    AcquireOptions,
+    Bulk,
+    GetString,
+    Granted,
+    InDoubt,
+    NoLeader,
+    SetString,
+)
+from resplock.types import NodeId
+from tests.node.servers import Caller, Server, Trio, acquire, image, name
+from tests.node.test_consistency_check import change, pass_until
+
+EVERY_MS = 20_000
+
+
+def trio_of(every_ms: int = EVERY_MS) -> Trio:
+    trio = Trio(compare_every_ms=every_ms, takes_snapshots=True)
+    trio.elect("n1")
+    trio["n1"].do(acquire("lock"), SetString(name("a"), b"right"))
+    trio.pass_time(100)
+    return trio
+
+
+def values(trio: Trio) -> dict[str, bytes]:
+    """What each node has under a key."""
+    found = {}
+    for id, server in trio.servers.items():
+        lock = server.node.table.locks.get(name("a"))
+        assert lock is not None
+        found[id] = lock.holds[0].owner
+    return found
+
+
+def is_degraded(server: Server) -> bool:
+    return server.node.core.is_degraded
+
+
+def check_equal(trio: Trio) -> None:
+    """All apply on from there, and stay the same."""
+    caller = Caller()
+    trio["n2"].node.submit(caller, [SetString(name("b"), b"new")])
+    trio.pass_time(500)
+    assert len(caller.take()) == 1
+    assert len({tuple(image(server.node.table)) for server in trio.servers.values()}) == 1
+
+
+def test_a_follower_gets_the_table_while_commands_go_on() -> None:
+    trio = trio_of()
+    change(trio["n3"], "a", b"wrong")
+    pass_until(trio, lambda: is_degraded(trio["n3"]))
+    vote = trio["n3"].log.hard_state
+    for number in range(8):
+        trio["n1"].do(SetString(name("b"), b"%d" % number))
+        trio.pass_time(200)
+    pass_until(trio, lambda: not is_degraded(trio["n3"]))
+    assert values(trio) == {"n1": b"right", "n2": b"right", "n3": b"right"}
+    assert trio["n3"].log.hard_state == vote
+    check_equal(trio)
+
+
+def test_a_leader_hands_over_first() -> None:
+    trio = trio_of()
+    change(trio["n1"], "a", b"wrong")
+    pass_until(trio, lambda: not trio["n1"].node.core.is_leader)
+    assert is_degraded(trio["n1"])
+    pass_until(trio, lambda: not is_degraded(trio["n1"]))
+    assert values(trio) == {"n1": b"right", "n2": b"right", "n3": b"right"}
+    check_equal(trio)
+
+
+def differing(trio: Trio) -> None:
+    """No majority agrees, and everybody knows."""
+    change(trio["n2"], "a", b"second")
+    change(trio["n3"], "a", b"third")
+    trio.pass_time(2 * EVERY_MS)
+    found = trio["n1"].node.consistency_checker.last
+    assert found is not None
+    assert found.diverged == ("n1", "n2", "n3")
+
+
+def test_without_a_majority_nothing_is_replaced() -> None:
+    trio = trio_of()
+    differing(trio)
+    assert values(trio) == {"n1": b"right", "n2": b"second", "n3": b"third"}
+    assert not any(map(is_degraded, trio.servers.values()))
+
+
+@pytest.mark.parametrize(("trusted", "value"), [("n1", b"right"), ("n3", b"third")])
+def test_an_operator_chooses_then(trusted: str, value: bytes) -> None:
+    trio = trio_of()
+    differing(trio)
+    operator = Caller()
+    trio["n2"].node.submit_admin(operator, CheckConsistency(NodeId(trusted)))
+    trio.pass_time(5_000)
+    [answer] = operator.take()
+    assert isinstance(answer, Bulk)
+    assert answer.value is not None
+    assert answer.value.endswith(f"have diverged from {trusted}".encode())
+    pass_until(trio, lambda: set(values(trio).values()) == {value})
+    check_equal(trio)
+
+
+def test_an_operator_knows_better_than_the_majority() -> None:
+    trio = trio_of()
+    trio["n3"].node.state_health.resynced_ms = trio["n3"].now_ms  # so that it is only reported
+    change(trio["n3"], "a", b"best")
+    pass_until(trio, lambda: is_degraded(trio["n3"]))
+    operator = Caller()
+    trio["n1"].node.submit_admin(operator, CheckConsistency(NodeId("n3")))
+    pass_until(trio, lambda: set(values(trio).values()) == {b"best"})
+    assert operator.take() == [Bulk(b"n1 and n2 have diverged from n3")]
+
+
+def test_a_node_that_was_not_trusted_can_be_chosen_when_the_right_one_is_gone() -> None:
+    trio = trio_of(every_ms=0)
+    change(trio["n3"], "a", b"best")
+    operator = Caller()
+    trio["n1"].node.submit_admin(operator, CheckConsistency(NodeId("n3")))
+    pass_until(trio, lambda: is_degraded(trio["n1"]) and is_degraded(trio["n2"]))
+    trio.unlink(trio["n3"])
+    trio.isolated = {"n3"}
+    pass_until(trio, lambda: trio["n1"].node.core.is_leader or trio["n2"].node.core.is_leader)
+    operator.take()
+    leader = next(trio[id] for id in ("n1", "n2") if trio[id].node.core.is_leader)
+    leader.node.submit_admin(operator, CheckConsistency())
+    pass_until(trio, lambda: bool(operator.results))
+    [answer] = operator.take()
+    assert isinstance(answer, CommandError)
+    assert answer.text == f"not compared: {leader.node.state_health.reason}"
+    leader.node.submit_admin(operator, CheckConsistency(leader.id))
+    trio.pass_time(5_000)
+    assert operator.take() == [Bulk(b"n1 and n2 are consistent")]
+    assert not any(is_degraded(trio[id]) for id in ("n1", "n2"))
+    leader.node.submit(operator, [acquire("new")])
+    trio.pass_time(200)
+    assert isinstance(operator.take()[0], Granted)
+
+
+def test_only_a_voter_can_be_chosen() -> None:
+    trio = trio_of()
+    operator = Caller()
+    trio["n1"].node.submit_admin(operator, CheckConsistency(NodeId("n9")))
+    trio.pass_time(200)
+    [answer] = operator.take()
+    assert isinstance(answer, CommandError)
+    assert (
+        answer.text
+        == "not compared: n9 must become the leader first, but only a voter can become the leader"
+    )
+
+
+def test_one_that_differs_again_within_a_day_is_only_reported() -> None:
+    trio = trio_of()
+    for value in (b"once", b"twice"):
+        change(trio["n3"], "a", value)
+        pass_until(trio, lambda: is_degraded(trio["n3"]))
+        trio.pass_time(2 * EVERY_MS)
+    assert values(trio) == {"n1": b"right", "n2": b"right", "n3": b"twice"}
+    assert is_degraded(trio["n3"])
+    found = trio["n1"].node.consistency_checker.last
+    assert found is not None
+    assert (found.diverged, found.recently_resynced) == (("n3",), ("n3",))
+    trio["n3"].node.state_health.resynced_ms -= limits.RESYNC_COOLDOWN_MS
+    pass_until(trio, lambda: not is_degraded(trio["n3"]))
+    assert values(trio)["n3"] == b"right"
+
+
+def test_a_wrong_table_that_was_sent_to_others_is_no_majority() -> None:
+    """The leader's table was wrong before it sent n2 a snapshot, so only n3 has the right one."""
+    trio = trio_of()
+    trio.isolated = {"n2"}
+    change(trio["n1"], "a", b"wrong")
+    trio["n1"].do(SetString(name("b"), b"new"))
+    trio.pass_time(100)
+    trio["n1"].snapshot()
+    trio.isolated = set()
+    trio.send_snapshot(trio["n1"], trio["n2"])
+    trio.pass_time(2 * EVERY_MS)
+    assert values(trio) == {"n1": b"wrong", "n2": b"wrong", "n3": b"right"}
+    found = trio["n1"].node.consistency_checker.last
+    assert found is not None
+    assert found.diverged == ("n1", "n2", "n3")
+    assert trio["n2"].node.state_health.is_unverified_copy
+    trio["n1"].node.submit_admin(Caller(), CheckConsistency(NodeId("n3")))
+    pass_until(trio, lambda: set(values(trio).values()) == {b"right"})
+    pass_until(trio, lambda: not trio["n2"].node.state_health.is_unverified_copy)
+
+
+# --- meanwhile -----------------------------------------------------------------------------------
+
+
+def with_unfit_n3() -> Trio:
+    """n3 differs, and is only reported."""
+    trio = trio_of()
+    trio["n3"].node.state_health.resynced_ms = trio["n3"].now_ms
+    change(trio["n3"], "a", b"wrong")
+    pass_until(trio, lambda: is_degraded(trio["n3"]))
+    return trio
+
+
+def test_nothing_is_answered_from_its_table() -> None:
+    trio = with_unfit_n3()
+    node = trio["n3"].node
+    assert node.query_stale(GetString(name("a"))) == NoLeader(node.state_health.reason)
+    caller = Caller()
+    node.submit_query(caller, GetString(name("a")))
+    node.submit(caller, [acquire("new")])
+    trio.pass_time(200)
+    granted, value = caller.take()
+    assert isinstance(granted, Granted)
+    assert value == Bulk(b"right")
+
+
+def test_nobody_waits_there() -> None:
+    trio = trio_of()
+    node, early, late = trio["n3"].node, Caller(), Caller()
+    node.submit_waiting(early, waiting(trio["n3"], 1))
+    trio.pass_time(200)
+    assert early.take() == []
+    trio["n3"].node.state_health.resynced_ms = trio["n3"].now_ms
+    change(trio["n3"], "a", b"wrong")
+    pass_until(trio, lambda: is_degraded(trio["n3"]))
+    assert early.take() == [InDoubt()]
+    node.submit_waiting(late, waiting(trio["n3"], 2))
+    trio.pass_time(200)
+    assert late.take() == [InDoubt()]
+
+
+def waiting(server: Server, serial: int) -> object:
+    client = server.node.client_id(serial)
+    return acquire("lock", f"you{serial}", options=AcquireOptions(wait_ms=600_000, client=client))
+
+
+def test_it_votes_and_does_not_lead() -> None:
+    trio = with_unfit_n3()
+    trio.unlink(trio["n1"])
+    trio.isolated = {"n1"}
+    pass_until(trio, lambda: trio["n2"].node.core.is_leader)
+    assert trio["n3"].log.hard_state.vote == "n2"
+
+
+def test_it_leads_if_the_others_lack_entries_and_hands_over() -> None:
+    trio = with_unfit_n3()
+    trio.isolated = {"n2"}
+    trio["n1"].node.submit(Caller(), [SetString(name("a"), b"last")])
+    pass_until(trio, lambda: values(trio)["n3"] == b"last")
+    trio.unlink(trio["n1"])
+    trio.isolated = {"n1"}
+    pass_until(trio, lambda: trio["n2"].node.core.is_leader)
+    assert values(trio)["n2"] == b"last"
+    assert trio["n3"].node.core.stepped_down_at > 0
+
+
+def test_the_next_leader_goes_on_with_the_repair() -> None:
+    trio = trio_of()
+    change(trio["n3"], "a", b"wrong")
+    pass_until(trio, lambda: trio["n3"].node.core.is_suspended)
+    trio["n1"].recipients.clear()
+    trio["n1"].node.submit_admin(Caller(), TransferLeadership(NodeId("n2")))
+    pass_until(trio, lambda: trio["n2"].node.core.is_leader)
+    assert is_degraded(trio["n3"])
+    pass_until(trio, lambda: not is_degraded(trio["n3"]))
+    assert values(trio)["n3"] == b"right"

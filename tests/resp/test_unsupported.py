@@ -1,0 +1,96 @@
+"""Commands of Redis that will not be there: each says why, and where to look."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import pytest
+
+from resplock import levels
+from resplock.errors import CommandError
+from resplock.redis.unsupported import REFERENCE_PATH, UNSUPPORTED_GROUPS, WHY, script_rejection
+from resplock.resp.commands import COMMANDS, find
+from tests.resp.real_redis import RealRedis
+
+GROUPS = {
+    *("list", "hash", "set", "sorted-set", "stream", "bitmap", "hyperloglog", "geo"),
+    *("string", "generic", "pubsub", "scripting"),
+}
+"""Redis's, of which each command is there or refused."""
+
+
+def is_there(name: str) -> bool:
+    command = COMMANDS.get(name.split()[0].encode())
+    return command is not None and (" " not in name or name.split()[1].encode() in command.children)
+
+
+NO_STREAMS = "(resplock has no streams, see docs/reference.md)"
+ONE_SHARD = (
+    "(resplock has a single shard, whose membership is managed with RAFT.ADD and RAFT.REMOVE, see "
+    "docs/reference.md)"
+)
+
+
+@pytest.mark.parametrize(
+    ("call", "error"),
+    [
+        ("XADD k v", f"unknown command 'XADD', with args beginning with: 'k' 'v' {NO_STREAMS}"),
+        ("xadd", f"unknown command 'xadd', with args beginning with: {NO_STREAMS}"),
+        ("Cluster Meet ::1 1", f"unknown subcommand 'Meet'. Try CLUSTER HELP. {ONE_SHARD}"),
+        ("CLUSTER NONSENSE", "unknown subcommand 'NONSENSE'. Try CLUSTER HELP."),
+        ("NONSENSE a", "unknown command 'NONSENSE', with args beginning with: 'a' "),
+        ("CLUSTER\\x20MEET", "unknown command 'CLUSTER MEET', with args beginning with: "),
+    ],
+)
+def test_who_calls_one_is_told_why(call: str, error: str) -> None:
+    with pytest.raises(CommandError) as caught:
+        find([word.replace("\\x20", " ").encode() for word in call.split()])
+    assert (caught.value.code, caught.value.text) == ("ERR", error)
+
+
+def test_libraries_find_the_words_that_they_look_for(real_redis: RealRedis) -> None:
+    """Redisson, lettuce, ioredis and Jedis go on without a command after these words alone."""
+    for name in WHY:
+        words = [*name.split(), b"a", b"b"]
+        with pytest.raises(CommandError) as caught:
+            find(words)
+        last = len(name.split()) - 1
+        words[last] += b"?"  # nobody has that
+        theirs = str(real_redis.ask(*words)).replace("?'", "'", 1)
+        assert f"ERR {caught.value.text}".startswith(theirs)
+
+
+def test_scripts_are_told_what_release_0_1_0_told_them() -> None:
+    """The text is part of what every node computes of the log."""
+    before = script_rejection(b"lpush", levels.FIRST)
+    assert before == "resplock has no lists: no LPUSH, see docs/reference.md"
+    assert script_rejection(b"WAITAOF") == (
+        "resplock replicates through Raft, see RAFT.ADD and RAFT.TRANSFER: no WAITAOF, see "
+        "docs/reference.md"
+    )
+    assert script_rejection(b"NONSENSE") is script_rejection(b"MODULE LOAD") is None
+
+
+def test_none_of_them_is_there() -> None:
+    names = [name for kind in UNSUPPORTED_GROUPS for name in kind.names]
+    assert len(set(names)) == len(names) == len(WHY)
+    assert [name for name in names if is_there(name)] == []
+    assert {name.split()[0] for name in names if " " in name} <= {
+        top.decode() for top, command in COMMANDS.items() if command.subcommands
+    }
+
+
+def test_what_redis_has_is_there_or_refused(real_redis: RealRedis) -> None:
+    documented = real_redis.ask("COMMAND", "DOCS", protocol=3)
+    theirs = {
+        name.decode().upper()
+        for name, docs in documented.items()
+        if docs[b"group"].decode() in GROUPS
+    }
+    assert {name for name in theirs if not is_there(name) and name.encode() not in WHY} == set()
+
+
+def test_they_are_in_the_reference() -> None:
+    page = (Path(__file__).parents[2] / REFERENCE_PATH).read_text()
+    section = page.partition("\n## Unsupported Redis commands\n")[2]
+    assert all(name.decode() in section for name in WHY)

@@ -1,0 +1,125 @@
+"""What clients may do at a node that has just started and does not know the present users."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Any
+
+import pytest
+from structlog.testing import capture_logs
+
+from resplock import levels
+from resplock.operations import User
+from resplock.state.users import Users
+from tests.server.fakes import FakeServer, array, call
+
+
+@pytest.fixture(autouse=True)
+def log() -> Iterator[None]:
+    with capture_logs():
+        yield
+
+
+def user_with(password: str) -> User:
+    """A user who may do everything, as ACL SETUSER makes it."""
+    return user_of(f"u on >{password} ~* &* +@all")
+
+
+def user_of(rules: str) -> User:
+    server = FakeServer()
+    server.engine.raise_level(levels.NEWEST)
+    assert call(server, server.connect(), f"ACL SETUSER {rules}") == b"OK"
+    found = server.engine.table.users.get(rules.split()[0].encode())
+    assert found is not None
+    return found
+
+
+@pytest.fixture
+def starting() -> FakeServer:
+    """A node that is waiting for the leader."""
+    server = FakeServer()
+    server.engine.node.is_caught_up = False
+    server.clients.startup_gate.start()
+    return server
+
+
+def look(server: FakeServer) -> None:
+    """Have a tick, as the server has."""
+    if server.clients.startup_gate.poll():
+        server.engine.on_users_changed()
+    server.loop.run()
+
+
+def test_commands_wait_for_the_present_users(starting: FakeServer) -> None:
+    client, other = starting.connect(), starting.connect()
+    client.send(array(b"AUTH", b"u", b"new") + array(b"INFO", b"server") + array(b"GET", b"k"))
+    assert call(starting, other, "PING") == b"PONG"
+    assert "NOT_SERVING" in str(call(starting, other, "RAFT.HEALTH"))
+    other.send(array(b"HELLO", b"2", b"AUTH", b"u", b"new"))
+    look(starting)
+    assert client.take() == other.take() == []
+    starting.engine.table.users.put(user_with("new"), 5)
+    starting.engine.node.is_caught_up = True
+    look(starting)
+    starting.settle()
+    ok, info, value = client.take()
+    assert (ok, value) == (b"OK", None)
+    assert b"redis_version" in info
+    assert b"server" in other.take()[0]
+
+
+def test_without_a_leader_the_users_last_known_may_ask_for_the_condition(
+    starting: FakeServer,
+) -> None:
+    known = Users()
+    known.put(user_with("old"), 3)
+    node: Any = starting.engine.node
+    node.latest_users = lambda: known
+    client, stranger = starting.connect(), starting.connect()
+    client.send(array(b"AUTH", b"u", b"old"))
+    node.has_no_leader = True
+    look(starting)
+    assert client.take() == [b"OK"]
+    assert b"redis_version" in call(starting, client, "INFO server")
+    assert "NOT_SERVING" in str(call(starting, client, "RAFT.HEALTH"))
+    for refused in ("GET k", "SET k v", "ACL LIST", "CONFIG GET *", "FUNCTION DUMP"):
+        assert str(call(starting, client, refused)).startswith("CLUSTERDOWN this node has just")
+    assert str(call(starting, stranger, "AUTH u new")).startswith("WRONGPASS")
+    starting.engine.table.users.put(user_with("new"), 9)
+    node.is_caught_up = True
+    look(starting)
+    assert not client.open, "its password may have been revoked"
+    assert call(starting, stranger, "AUTH u new") == b"OK"
+
+
+def test_who_has_connected_meanwhile_needs_the_present_password(starting: FakeServer) -> None:
+    client = starting.connect()
+    starting.engine.table.users.put(user_of("default resetpass >secret"), 5)
+    starting.engine.node.is_caught_up = True
+    look(starting)
+    assert str(call(starting, client, "GET k")).startswith("NOAUTH")
+
+
+def test_a_node_that_has_never_heard_of_users(server: FakeServer) -> None:
+    """A new one, or one that was away when they were made. `requirepass` may not be valid any more."""
+    server.engine.node.is_caught_up = False
+    server.clients.startup_gate.start(has_users=False)
+    client = server.connect()
+    assert call(server, client, "ACL WHOAMI") == b"default", "nothing waits"
+    server.engine.table.users.put(user_of("default off"), 5)
+    server.engine.on_users_changed()
+    server.loop.run()
+    assert not client.open
+    server.engine.node.is_caught_up = True
+    look(server)
+    later = server.connect()
+    assert str(call(server, later, "ACL WHOAMI")).startswith("NOAUTH")
+
+
+def test_who_has_logged_in_stays_when_the_first_user_is_made(server: FakeServer) -> None:
+    server.clients.startup_gate.start(has_users=False)
+    client = server.connect()
+    look(server)
+    server.engine.table.users.put(user_of("default off"), 5)
+    server.engine.on_users_changed()
+    assert call(server, client, "ACL WHOAMI") == b"default"

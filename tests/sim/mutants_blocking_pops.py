@@ -1,0 +1,128 @@
+"""Mutants of blocking pops on lists and sorted sets."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Any
+
+from resplock.node.disconnects import Disconnects
+from resplock.node.item_reports import ItemReports
+from resplock.node.waiters import Waiters
+from resplock.operations import ReportDeliveries, WaitEnded
+from resplock.state import undo
+from resplock.state.blocked_pops import BlockedPops
+from resplock.state.collections import Collection
+from resplock.state.redis import blocking_pops
+from resplock.state.table import LockTable
+from tests.sim.mutation import OVERRUNS, WORKERS, Patch, mutant_with, mutate_restored
+
+
+@mutant_with(**WORKERS)
+def the_last_to_wait_for_a_list_is_served_first(patch: Patch) -> None:
+    """Later clients overtake earlier ones."""
+
+    def front(self: BlockedPops, kind: Any, name: Any) -> Any:
+        queue = self._queues.get((kind, name))
+        return self.waits[next(reversed(queue))] if queue is not None else None
+
+    patch.setattr(BlockedPops, "front", front)
+
+
+@mutant_with(**WORKERS)
+def an_item_for_a_client_that_has_gone_is_lost(patch: Patch) -> None:
+    """An item for a disconnected client is not returned to its list."""
+
+    def give_back(store: Any, ticket: int, index: int) -> None:
+        store.blocked_pops.pop_delivery(ticket)
+
+    patch.setattr(blocking_pops, "_return_to_key", give_back)
+
+
+@mutant_with(**WORKERS)
+def only_the_first_of_several_items_returns(patch: Patch) -> None:
+    """Only the first of a disconnected client's items is returned, and the others are lost."""
+    real = blocking_pops._return_items
+
+    def return_items(found: Any, items: Sequence[bytes], *, to_front: bool) -> None:
+        real(found, items[:1], to_front=to_front)
+
+    patch.setattr(blocking_pops, "_return_items", return_items)
+
+
+@mutant_with(**WORKERS)
+def members_for_a_client_that_has_gone_are_lost(patch: Patch) -> None:
+    """Members for a disconnected client are not returned to their sorted set."""
+    patch.setattr(blocking_pops, "_return_members", lambda *_: None)
+
+
+@mutant_with(**WORKERS)
+def items_return_that_a_lost_node_may_have_delivered(patch: Patch) -> None:
+    """Two clients get the same item."""
+
+    def forget_claimed(store: Any, clients: Any) -> None:
+        deliveries = store.blocked_pops.deliveries
+        for client in clients:
+            for ticket in store.blocked_pops.by_client.sorted_members(client):
+                if ticket in deliveries and deliveries[ticket].is_claimed:
+                    blocking_pops._return_to_key(store, ticket, 0)
+
+    patch.setattr(blocking_pops, "discard_claimed", forget_claimed)
+
+
+@mutant_with(**WORKERS)
+def an_item_is_handed_over_when_it_is_offered(patch: Patch) -> None:
+    """If its node is presumed dead, an offered item is also delivered to another client."""
+    real = Waiters.on_waits_ended
+
+    def ended(self: Waiters, ends: Sequence[Any], asked: int) -> bool:
+        offered = {each.ticket for each in ends if not isinstance(each, WaitEnded)}
+        early = [
+            each
+            for each in blocking_pops.pending_notifications(self.table)
+            if each.ticket in offered and each.client is not None
+        ]
+        for each in early:
+            delivery = self.table.blocked_pops.deliveries[each.ticket]
+            ends = [*ends, blocking_pops.delivery_notification(delivery)]
+        return real(self, ends, asked)
+
+    patch.setattr(Waiters, "on_waits_ended", ended)
+
+
+@mutant_with(**WORKERS, snapshot_entries=20)
+def a_snapshot_forgets_items_on_their_way(patch: Patch) -> None:
+    """Pitfall 23: an offered item is lost."""
+
+    def forget(table: LockTable) -> None:
+        for ticket in list(table.blocked_pops.deliveries):
+            table.blocked_pops.pop_delivery(ticket)
+
+    mutate_restored(patch, forget)
+
+
+@mutant_with(**WORKERS)
+def a_claim_that_was_lost_is_not_repeated(patch: Patch) -> None:
+    """An item stays in transit forever."""
+
+    def resolve(self: ItemReports, report: ReportDeliveries, *, is_applied: bool) -> None:
+        self._submitted = {}
+
+    patch.setattr(ItemReports, "resolve", resolve)
+
+
+@mutant_with(**OVERRUNS)
+def a_script_that_reaches_a_limit_stops_halfway(patch: Patch) -> None:
+    """I14: the item that the script popped is lost."""
+    patch.setattr(undo, "roll_back", lambda store, savepoint: None)
+
+
+@mutant_with(**OVERRUNS)
+def what_a_script_took_from_a_list_does_not_return(patch: Patch) -> None:
+    """I14: a rollback restores only the keys that the script created or deleted."""
+    patch.setattr(Collection, "undo_items", lambda *_: None)
+
+
+@mutant_with(**WORKERS)
+def an_item_that_came_too_late_is_forgotten(patch: Patch) -> None:
+    """An item that arrives too late is not returned by its node, the only one that could return it."""
+    patch.setattr(Disconnects, "return_item", lambda self, ticket: self.items.deliver(ticket))

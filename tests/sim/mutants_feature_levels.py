@@ -1,0 +1,108 @@
+"""Mutants of feature levels, which are detectable during rolling upgrades."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Any
+
+from msgspec.structs import replace
+
+from resplock import levels
+from resplock.node.admission import Admission
+from resplock.node.node import Node
+from resplock.node.upgrade import Upgrade
+from resplock.raft import configurations
+from resplock.raft.entries import Configuration
+from resplock.state.table import LockTable
+from resplock.types import NodeId
+from tests.sim.mutation import Patch, mutant_with, mutate_restored
+from tests.sim.world import MS, S
+
+UPGRADES = {"servers": 3, "is_old": True, "faults": {"update": 2 * S}}
+
+
+@mutant_with(**UPGRADES)
+def the_level_rises_when_a_majority_knows_it(patch: Patch) -> None:
+    """A member with an older release cannot decode the later log entries."""
+
+    def agreed(self: Upgrade) -> int:
+        known = sorted([self.newest, *(self.peer_levels.get(id, 0) for id in self.peers())])
+        return known[(len(known) - 1) // 2]
+
+    patch.setattr(Upgrade, "common_level", property(agreed))
+
+
+@mutant_with(**UPGRADES)
+def who_is_not_linked_is_believed_to_have_stayed_as_it_was(patch: Patch) -> None:
+    """A disconnected member is assumed to keep its release, although it may have been rolled back."""
+    patch.setattr(Upgrade, "on_link_down", lambda self, peer: None)
+
+
+@mutant_with(**UPGRADES)
+def the_new_rules_count_as_soon_as_they_are_appended(patch: Patch) -> None:
+    """Replicas apply earlier entries under different rules, and the change may still be truncated."""
+    real = Node.start_turn
+
+    def gather(self: Node, now_ms: int, unix_ms: int) -> None:
+        real(self, now_ms, unix_ms)
+        if self.core.configuration.level > self.table.feature_level:
+            self.table.raise_level(self.core.configuration.level)
+
+    patch.setattr(Node, "start_turn", gather)
+
+
+@mutant_with(**UPGRADES, pioneers=2)
+def new_commands_are_proposed_while_old_servers_are_there(patch: Patch) -> None:
+    """Old servers cannot decode the new commands, and exit."""
+    patch.setattr(Admission, "check_proposal", lambda self, operations: {})
+
+
+@mutant_with(servers=3, is_former=True, pioneers=2, faults={"update": 2 * S})
+def tokens_are_counted_while_0_3_0_is_there(patch: Patch) -> None:
+    """The compiled build of 0.3.0 crashes on some Redisson token keys."""
+    patch.setattr(Upgrade, "legacy_members", lambda self: ())
+
+
+@mutant_with(servers=3, is_former=True, pioneers=2, faults={"update": 2 * S})
+def who_was_heard_once_is_believed_to_run_the_same_release(patch: Patch) -> None:
+    """Servers that have not reported their release yet are ignored."""
+
+    def former_releases(self: Upgrade) -> tuple[NodeId, ...]:
+        return tuple([id for id, release in self.releases.items() if not release])
+
+    patch.setattr(Upgrade, "legacy_members", former_releases)
+
+
+@mutant_with(**UPGRADES, snapshot_entries=20)
+def a_snapshot_forgets_the_level(patch: Patch) -> None:
+    """A node reverts to the old feature level after a restart."""
+
+    def forget(table: LockTable) -> None:
+        table.feature_level = levels.FIRST
+
+    mutate_restored(patch, forget)
+
+
+@mutant_with(servers=4, is_old=True, faults={"update": 2 * S, "membership": 1500 * MS})
+def a_removal_takes_the_level_back(patch: Patch) -> None:
+    """Removing a member drops the feature level from the configuration."""
+    real = configurations.without_member
+
+    def without(configuration: Configuration, id: NodeId) -> Configuration:
+        return replace(real(configuration, id), level=levels.FIRST)
+
+    patch.setattr(configurations, "without_member", without)
+
+
+@mutant_with(**UPGRADES)
+def the_level_rises_and_nobody_is_told(patch: Patch) -> None:
+    """The leader raises its feature level without a log entry."""
+    real = Node.apply
+
+    def apply(self: Node, entry: Any, is_late: Callable[[], bool]) -> bool:
+        is_whole = real(self, entry, is_late)
+        if self.core.is_leader and self.upgrade.common_level > self.table.feature_level:
+            self.table.raise_level(self.upgrade.common_level)
+        return is_whole
+
+    patch.setattr(Node, "apply", apply)
