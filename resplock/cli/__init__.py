@@ -9,7 +9,8 @@
     restart.py        resplock restart
     console.py        resplock console
     certs.py          resplock certs, with dev_certificates.py
-    run.py            resplock run, with runner.py, process_tree.py and once_marker.py
+    run.py            resplock run, with runner.py, once_marker.py, process_tree.py, launch.py, procfs.py,
+                      signals.py, signal_forwarder.py and group_monitor.py
 
 Shared modules:
 
@@ -25,7 +26,7 @@ Shared modules:
     text_files.py     detecting the encoding of a text file
     sources.py        where a setting's value came from, for error messages
     messages.py       best-effort progress messages
-    prctl.py          Linux prctl(2) calls that handle the death of a parent process
+    prctl.py          Linux prctl(2) calls
 """
 
 from __future__ import annotations

@@ -8,7 +8,6 @@ from __future__ import annotations
 
 from typing import Any
 
-from resplock.client.effects import Args
 from resplock.client.lock_base import DEFAULT_DEPENDENCIES
 from resplock.client.retries import send_with_retries
 from resplock.client.sync_runtime import SyncRuntime
@@ -20,13 +19,13 @@ class OnceMarker:
     def __init__(
         self, clients: Any, lock: str, job_id: str, ttl_s: float, retry_timeout_s: float
     ) -> None:
-        """Create a handle for the marker of the job ID `job_id`.
+        """Create a handle for the marker, without contacting a server.
 
         clients: the same as for a `Lock`.
         ttl_s: the marker's TTL.
         retry_timeout_s: how long to retry while no server replies.
         """
-        self._threads = SyncRuntime(clients)
+        self._runtime = SyncRuntime(clients)
         self._key = f"{lock}:once:{job_id}"
         self._ttl_ms = max(round(ttl_s * 1000), 1)
         self._retry_timeout_s = retry_timeout_s
@@ -39,8 +38,7 @@ class OnceMarker:
         """Record the job's success, with the lock's fencing token as the value. Raises redis-py's errors."""
         self._execute("SET", self._key, version or 0, "PX", self._ttl_ms)
 
-    def _execute(self, *words: Any) -> Any:
-        command: Args = words
-        return self._threads.run(
-            send_with_retries(command, DEFAULT_DEPENDENCIES, self._retry_timeout_s)
+    def _execute(self, *args: Any) -> Any:
+        return self._runtime.run(
+            send_with_retries(args, DEFAULT_DEPENDENCIES, self._retry_timeout_s)
         )

@@ -1,4 +1,4 @@
-"""Linux prctl(2) calls that handle the death of a parent process. They are no-ops on other systems."""
+"""Linux prctl(2) calls. They are no-ops on other systems."""
 
 from __future__ import annotations
 
@@ -7,6 +7,7 @@ import signal
 import sys
 
 _PR_SET_PDEATHSIG = 1
+_PR_SET_NAME = 15
 _PR_SET_CHILD_SUBREAPER = 36
 _LIBC = ctypes.CDLL(None) if sys.platform == "linux" else None
 
@@ -21,3 +22,9 @@ def become_subreaper() -> None:
     """Become a child subreaper, so that orphaned descendants are reparented to this process."""
     if _LIBC is not None:
         _LIBC.prctl(_PR_SET_CHILD_SUBREAPER, 1)
+
+
+def set_process_name(name: bytes) -> None:
+    """Set the name that ps(1) and pkill(1) see, of up to 15 bytes."""
+    if _LIBC is not None:
+        _LIBC.prctl(_PR_SET_NAME, name)

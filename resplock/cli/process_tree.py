@@ -1,89 +1,126 @@
-"""Signal a command and all its descendants, and wait for them to exit.
+"""Start a command, signal it and its descendants, and track their exits.
 
-On Linux, this process is a child subreaper (prctl(2)), so orphaned descendants become its children. None can
-escape, and when this process has no children left, all have exited. On other systems, only the command itself
-is signaled and waited for. Processes that a service starts on the command's behalf (systemd-run, at, a
-container daemon) are not descendants and are not covered.
+On Linux, this process is a child subreaper (prctl(2)), so orphaned descendants become its children, and none
+can escape. On other systems, only the command itself is signaled and waited for. Processes that a service
+starts on the command's behalf (systemd-run, at, a container daemon) are not descendants and are not covered.
 
-Invariant: only this module waits for children, on the main thread, and every child is the command or one of
-its descendants.
+Invariant: only this module waits for children, on the main thread.
 """
 
 from __future__ import annotations
 
+import fcntl
 import os
-import select
 import signal
-import subprocess
 import time
-from collections import defaultdict
-from collections.abc import Callable, Iterator, Mapping, Sequence
-from contextlib import contextmanager
-from pathlib import Path
-from typing import NamedTuple
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import contextmanager, suppress
+from typing import NoReturn
 
+from resplock.cli import launch, procfs
+from resplock.cli.group_monitor import GroupMonitor
 from resplock.cli.prctl import become_subreaper, set_parent_death_signal
+from resplock.cli.signals import BlockedSignals
 
-_POLL_INTERVAL_S = 0.05
-_CALLBACK_INTERVAL_S = 0.2
-
-
-class Process(NamedTuple):
-    """A descendant of this process; `group` is its process group."""
-
-    pid: int
-    parent: int
-    group: int
-
-
-def descendants() -> list[Process]:
-    """Return all descendants of this process, parents first. The list is empty without Linux's /proc."""
-    children = defaultdict(list)
-    try:
-        stats = list(Path("/proc").glob("[0-9]*/stat"))
-    except OSError:
-        stats = []  # too many open files; the command itself is still signaled
-    for stat in stats:
-        try:
-            # The format is `pid (name) state ppid pgrp ...`, where the name is arbitrary: proc_pid_stat(5).
-            _, parent, group, *_ = stat.read_bytes().rpartition(b")")[2].split()
-        except OSError:
-            continue  # the process has exited
-        children[int(parent)].append(Process(int(stat.parent.name), int(parent), int(group)))
-    found = children[os.getpid()]
-    for process in found:  # breadth first: the list grows during the loop
-        found += children[process.pid]
-    return found
+_FIRST_PRIVATE_DESCRIPTOR = 10
+"""Shell scripts use descriptors 0 to 9 for their own redirections."""
+_STOP_WAIT_S = 0.5
+"""How long descendants may take to handle a stop signal, for example to restore the terminal's settings."""
+_STOP_POLL_INTERVAL_S = 0.01
+_STOP_ROUNDS_MAX = 10
 
 
 class ProcessTree:
     """The command and all its descendants."""
 
     def __init__(
-        self, command: Sequence[str], environment: Mapping[str, str], track_background: bool
+        self,
+        command: Sequence[str],
+        environment: Mapping[bytes, bytes],
+        signals: BlockedSignals,
+        track_background: bool,
     ) -> None:
-        """Start the command. Raises OSError if it cannot be run.
+        """Start the command. Raises OSError if no process can be created.
 
         track_background: give the command a pipe that its children inherit; see `has_background_processes`.
         """
-        become_subreaper()
-        self._background_pipe, write_end = os.pipe()
-        try:
-            os.set_inheritable(write_end, track_background)
-            self._command = subprocess.Popen(
-                command,
-                env=environment,
-                close_fds=False,  # pass on inherited descriptors, such as pipes from make or a shell
-                preexec_fn=set_parent_death_signal,  # noqa: PLW1509 - one call into libc, which takes no lock
-            )
-        finally:
-            os.close(write_end)
+        self.returncode: int | None = None
+        """The command's exit status, or -N if signal N killed it."""
+        self.stop_signal: int | None = None
+        """The signal that stopped the command, while it is stopped."""
+        self._pid = 0
         self._signaled: set[int] = set()
+        self._unrelated: set[int] = set()
+        """Children that are not the command's: the monitor, and any that the caller started before exec."""
+        if self.reap():
+            children = (each for each in procfs.descendants() if each.parent == os.getpid())
+            self._unrelated.update(child.pid for child in children)
+        become_subreaper()
+        self._background_pipe, background_end = os.pipe()
+        os.set_blocking(self._background_pipe, False)
+        gate, gate_opener = os.pipe()
+        self._pid = launch.fork()
+        if not self._pid:
+            os.close(gate_opener)
+            _start(
+                command, environment, signals, gate, background_end if track_background else None
+            )
+        # The monitor starts after the fork, so that the command gets every group signal that the monitor
+        # gets, and before the exec, so that the reverse holds from the command's first instruction.
+        self.monitor = GroupMonitor(self._pid)
+        if self.monitor.pid:
+            self._unrelated.add(self.monitor.pid)
+        os.write(gate_opener, b"\1")
+        for descriptor in (gate, gate_opener, background_end):
+            os.close(descriptor)
+        with suppress(OSError):  # the command is running, so nothing may fail from here on
+            launch.close_inherited_descriptors()
+
+    # --- exits ------------------------------------------------------------------------------------
+
+    def reap(self) -> bool:
+        """Collect the status changes of all children. Return whether any child remains."""
+        while True:
+            try:
+                pid, status = os.waitpid(-1, os.WNOHANG | os.WUNTRACED | os.WCONTINUED)
+            except ChildProcessError:
+                return False
+            if not pid:
+                return True
+            has_exited = os.WIFEXITED(status) or os.WIFSIGNALED(status)
+            if has_exited:
+                self._unrelated.discard(pid)
+            if pid == self._pid and self.returncode is None:
+                self.stop_signal = os.WSTOPSIG(status) if os.WIFSTOPPED(status) else None
+                if has_exited:
+                    self.returncode = os.waitstatus_to_exitcode(status)
+
+    def has_background_processes(self) -> bool:
+        """Return whether any process still has the pipe open that the command inherited."""
+        try:
+            return bool(os.read(self._background_pipe, 4096))
+        except BlockingIOError:
+            return True
+
+    def has_descendants(self) -> bool:
+        """Return whether any process of the tree remains."""
+        return self.reap() and (not self._unrelated or bool(self._descendants()))
+
+    def stop_monitor(self) -> None:
+        """Kill and reap the monitor. Afterwards, `has_descendants` does not depend on /proc."""
+        self.monitor.disconnect()
+        pid = self.monitor.pid
+        if pid is not None and pid in self._unrelated:
+            self._unrelated.remove(pid)
+            _signal(pid, signal.SIGKILL)
+            os.waitpid(pid, 0)
+
+    # --- signals ----------------------------------------------------------------------------------
 
     def signal_command(self, number: int) -> None:
         """Signal the command, but not its descendants."""
-        if self._command.returncode is None:
-            _signal(self._command.pid, number)
+        if self.returncode is None:
+            _signal(self._pid, number)
 
     def signal_all(self, number: int) -> None:
         """Signal the command and all its descendants.
@@ -93,87 +130,91 @@ class ProcessTree:
         self.signal_command(number)
         self.signal_descendants(number)
 
-    def signal_descendants(self, number: int) -> None:
-        """Signal the command's descendants, parents first."""
-        found = [process.pid for process in descendants()]
-        self._signaled.update(found)
-        for pid in found:
-            if pid != self._command.pid:
-                _signal(pid, number)
+    def signal_descendants(self, number: int, skipped_groups: Sequence[int] = ()) -> None:
+        """Signal the command's descendants, parents first, except those in `skipped_groups`."""
+        found = self._descendants()
+        self._signaled.update(process.pid for process in found)
+        for process in found:
+            if process.pid != self._pid and process.group not in skipped_groups:
+                _signal(process.pid, number)
 
-    def note_terminal_signal(self) -> None:
-        """Record that the terminal has already signaled every descendant in this process group."""
-        group = os.getpgrp()
-        self._signaled.update(process.pid for process in descendants() if process.group == group)
+    def relay_group_signal(self, number: int) -> list[int]:
+        """Relay a signal that this process's group got, if the command has left the group.
 
-    def wait(self, on_poll: Callable[[], object] = lambda: None) -> int:
-        """Wait for the command itself to exit. Return its exit status, or -N if signal N killed it.
-
-        on_poll: called several times per second while waiting.
+        timeout(1), for example, creates its own group. Started from an interactive shell, it would be the
+        leader of the job's group instead. Returns the groups that now have the signal.
         """
-        with _signal_wakeup_fd() as read_end:
-            while self._command.returncode is None:
-                pid, status = os.waitpid(-1, os.WNOHANG)
-                if pid == self._command.pid:
-                    self._command.returncode = os.waitstatus_to_exitcode(status)
-                elif not pid:
-                    if select.select([read_end], [], [], _CALLBACK_INTERVAL_S)[0]:
-                        os.read(read_end, 4096)
-                    on_poll()
-        return self._command.returncode
+        groups = [os.getpgrp()]
+        with suppress(OSError):
+            if self.returncode is None and (group := os.getpgid(self._pid)) not in groups:
+                if group == self._pid:
+                    groups.append(group)
+                _signal(-group if group == self._pid else self._pid, number)
+        return groups
 
-    def has_background_processes(self, seconds: float) -> bool:
-        """Wait up to `seconds` for the inherited pipe to close. Return whether a process still has it
-        open."""
-        readable, _, _ = select.select([self._background_pipe], [], [], seconds)
-        return not readable or bool(os.read(self._background_pipe, 4096))
+    def mark_signaled(self, groups: Sequence[int]) -> None:
+        """Record that the latest request to exit reached only these groups. See `terminate_orphans`."""
+        found = self._descendants() if groups else []
+        self._signaled = {process.pid for process in found if process.group in groups}
 
-    def terminate_descendants(self, grace_s: float) -> None:
-        """Wait for the descendants of a terminated command to exit, and kill any that outlast `grace_s`.
+    def terminate_orphans(self) -> None:
+        """Send SIGTERM to the orphaned descendants that have not been asked to exit yet.
 
-        A descendant may not have been signaled yet, for example if it started while the others were being
-        signaled. It gets SIGTERM only once it is orphaned, because its parent may need it for cleanup.
+        Other descendants are spared until they are orphaned, because their parents may need them for cleanup.
         """
-        kill_at = time.monotonic() + grace_s
-        while _has_children():
-            if time.monotonic() >= kill_at:
-                self.signal_all(signal.SIGKILL)
-            else:
-                for process in descendants():
-                    if process.parent == os.getpid() and process.pid not in self._signaled:
-                        self._signaled.add(process.pid)
-                        _signal(process.pid, signal.SIGTERM)
-            time.sleep(_POLL_INTERVAL_S)
+        for process in self._descendants():
+            if process.parent == os.getpid() and process.pid not in self._signaled:
+                self._signaled.add(process.pid)
+                _signal(process.pid, signal.SIGTERM)
+
+    @contextmanager
+    def frozen(self) -> Iterator[None]:
+        """Stop all descendants that are still running, and continue them at the end of the block."""
+        deadline = time.monotonic() + _STOP_WAIT_S
+        while self._running() and time.monotonic() < deadline:
+            time.sleep(_STOP_POLL_INTERVAL_S)
+        stopped: set[int] = set()
+        for _ in range(_STOP_ROUNDS_MAX):  # a process may fork just before it is stopped
+            found = self._running() - stopped
+            if not found:
+                break
+            stopped |= found
+            for pid in found:
+                _signal(pid, signal.SIGSTOP)
+        try:
+            yield
+        finally:
+            for process in self._descendants():
+                if process.pid in stopped:
+                    _signal(process.pid, signal.SIGCONT)
+
+    def _running(self) -> set[int]:
+        return {process.pid for process in self._descendants() if process.is_running}
+
+    def _descendants(self) -> list[procfs.Process]:
+        return procfs.descendants(excluded=self._unrelated)
 
 
-@contextmanager
-def _signal_wakeup_fd() -> Iterator[int]:
-    """Yield a descriptor that becomes readable when a signal arrives, including SIGCHLD.
-
-    This avoids a race: a signal that arrives just before a blocking call does not interrupt the call, so
-    Python would run the handler only after it returns.
-    """
-    read_end, write_end = os.pipe()
-    os.set_blocking(write_end, False)
-    fd_before = signal.set_wakeup_fd(write_end, warn_on_full_buffer=False)
-    handler_before = signal.signal(signal.SIGCHLD, lambda *_: None)
+def _start(
+    command: Sequence[str],
+    environment: Mapping[bytes, bytes],
+    signals: BlockedSignals,
+    gate: int,
+    background_end: int | None,
+) -> NoReturn:
+    """In the forked child, wait for a byte on `gate`, and execute the command."""
     try:
-        yield read_end
+        set_parent_death_signal()
+        if background_end is not None:
+            try:
+                fcntl.fcntl(background_end, fcntl.F_DUPFD, _FIRST_PRIVATE_DESCRIPTOR)
+            except OSError:  # the descriptor limit is too low
+                os.set_inheritable(background_end, True)
+        if os.read(gate, 1):  # end of file means that the parent has died
+            signals.restore_inherited()
+            launch.execute(command, environment)
     finally:
-        signal.signal(signal.SIGCHLD, handler_before)
-        signal.set_wakeup_fd(fd_before)
-        os.close(read_end)
-        os.close(write_end)
-
-
-def _has_children() -> bool:
-    """Reap exited children, and return whether any child is still running."""
-    try:
-        while os.waitpid(-1, os.WNOHANG)[0]:
-            pass
-    except ChildProcessError:
-        return False
-    return True
+        os._exit(launch.CANNOT_EXECUTE)
 
 
 def _signal(pid: int, number: int) -> None:

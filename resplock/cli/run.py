@@ -13,7 +13,7 @@ import click
 from resplock import limits
 from resplock.cli import node_urls, parameters
 from resplock.cli.messages import open_streams
-from resplock.cli.runner import Runner, RunOptions
+from resplock.cli.signals import BlockedSignals
 
 _RETRY_TIMEOUT_S = 5.0
 """How long to retry while there is no reachable server or no leader."""
@@ -24,15 +24,18 @@ _CLOCK_DRIFT_MAX = 0.02
 _DELAY_MAX_S = 86_400.0
 """The longest DELAY that LOCK.ACQUIRE accepts."""
 _WEEK_S = 7 * 86_400.0
-
+_WAIT_WARNING = (
+    "warning: waiting for the lock, so the command will run again here after --at-least has elapsed; "
+    "use --wait 0 to skip it instead"
+)
 
 _EXIT_STATUSES = """\b
 Exit status:
-  that of the command, or 128 + N if signal N ended it
-  123  the lock was lost, and the command was ended
-  124  the lock was not acquired within --wait; see --conflict-exit-code
-  125  no server answered, or the server refused
-  126  the command cannot be run
+  the command's own status, or 128 + N if signal N killed it
+  123  the lock was lost, and the command was terminated
+  124  the lock was not acquired within --wait (see --conflict-exit-code)
+  125  no server replied, or the server rejected the request
+  126  the command could not be executed
   127  the command was not found
 """
 
@@ -46,8 +49,18 @@ class Seconds(click.FloatRange):
         """Return the number. Raises BadParameter."""
         seconds: float = super().convert(value, parameter, context)
         if math.isnan(seconds):
-            self.fail(f"{value} is not a number; 30 and 0.5 are.", parameter, context)
+            self.fail(f"{value} is not a number of seconds, such as 30 or 0.5.", parameter, context)
         return seconds
+
+
+def _check_job_id(
+    context: click.Context, parameter: click.Parameter, job_id: str | None
+) -> str | None:
+    """Reject a blank ID, which usually comes from an unset shell variable."""
+    if job_id is not None and not job_id.strip():
+        raise click.BadParameter("the ID is empty. Is a shell variable unset?")
+    node_urls.check_text(context, parameter, job_id)
+    return job_id
 
 
 @click.command(
@@ -71,8 +84,8 @@ class Seconds(click.FloatRange):
     show_default=True,
     type=Seconds(0, 86_400, min_open=True),
     metavar="SECONDS",
-    help="How long the lock is kept after this process has died, plus --grace. While this process runs, it "
-    "renews the lock.",
+    help="TTL of the lock, which is renewed automatically. If this process dies, the lock becomes available "
+    "after the TTL plus --grace.",
 )
 @click.option(
     "--wait",
@@ -81,7 +94,7 @@ class Seconds(click.FloatRange):
     show_default="no limit",
     type=Seconds(0),
     metavar="SECONDS",
-    help="How long to wait in the queue for the lock; 0 tries only once.",
+    help="Maximum time to wait for the lock. 0 means try once.",
 )
 @click.option(
     "--grace",
@@ -90,8 +103,8 @@ class Seconds(click.FloatRange):
     show_default=True,
     type=Seconds(0, 86_400),
     metavar="SECONDS",
-    help="Time between SIGTERM and SIGKILL when the lock is lost, and for processes that are left when the "
-    "command was told to end. Nobody else gets a lost lock before this time is over.",
+    help="Time between SIGTERM and SIGKILL, for the command if the lock is lost, and for processes that a "
+    "terminated command leaves behind. No other client can acquire the lock in the meantime.",
 )
 @click.option(
     "--at-least",
@@ -99,22 +112,23 @@ class Seconds(click.FloatRange):
     default=0.0,
     type=Seconds(0, 86_400),
     metavar="SECONDS",
-    help="Keep the lock for so long after its grant, even if the command ends before. So a short job runs "
-    "once, although the clocks of its hosts differ: take more than that, and less than the job's period.",
+    help="Hold the lock for at least SECONDS, even if the command exits sooner. With --wait 0, this prevents "
+    "a short cron job from running twice on hosts with clock skew. Choose a value greater than the maximum "
+    "skew and less than the job's interval.",
 )
 @click.option(
     "--slots",
     type=click.IntRange(1, limits.HOLDERS_PER_LOCK),
     metavar="N",
-    help="Let up to N commands run at the same time, each with a number from 0 to N - 1 that no other one "
-    "has, in RESPLOCK_SLOT.",
+    help="Allow up to N commands to run concurrently. Each gets a unique number from 0 to N - 1 in "
+    "RESPLOCK_SLOT.",
 )
 @click.option(
     "--once",
     metavar="ID",
-    callback=node_urls.check_text,
-    help="Skip the command, with status 0, if it has succeeded before with this ID and this lock: the date "
-    "of a nightly job, the version of a migration. Others wait for the one that runs it.",
+    callback=_check_job_id,
+    help="Skip the command and exit with status 0 if it has already succeeded with this ID and lock. Use the "
+    "date of a nightly job, for example, or the version of a migration.",
 )
 @click.option(
     "--once-for",
@@ -123,7 +137,7 @@ class Seconds(click.FloatRange):
     show_default="7 days",
     type=Seconds(0, 366 * 86_400, min_open=True),
     metavar="SECONDS",
-    help="How long the servers remember that an ID has succeeded.",
+    help="How long the cluster remembers a success for --once.",
 )
 @click.option(
     "-E",
@@ -131,23 +145,23 @@ class Seconds(click.FloatRange):
     "conflict_status",
     type=click.IntRange(0, 255),
     metavar="N",
-    show_default="124, and a message",
-    help="Exit status when the lock is not acquired within --wait, without a message.",
+    show_default="124, with a message",
+    help="Exit silently with status N if the lock is not acquired within --wait.",
 )
 @click.option(
     "--signal-all",
     "signal_all",
     is_flag=True,
-    help="Pass SIGTERM, SIGHUP, SIGINT and SIGQUIT on to all processes that the command has started, too. "
-    "Scripts that wait for a program need that to end before it does.",
+    help="Also forward SIGTERM, SIGHUP, SIGINT and SIGQUIT to the command's descendants. Use this for a "
+    "shell script that waits for a child process.",
 )
 @click.option(
     "-o",
     "--close",
     "close",
     is_flag=True,
-    help="Release the lock when the command ends, even if it has left processes in the background, "
-    "as with flock --close.",
+    help="Release the lock when the command exits, even if it leaves background processes, like "
+    "flock --close.",
 )
 @click.argument(
     "command",
@@ -174,34 +188,37 @@ def run(
 ) -> None:
     """Run a command while holding a lock.
 
-    For example, a job that must run on only one machine at a time:
+    For example, to run a job on only one host at a time:
 
         resplock run --lock nightly --wait 0 -- /opt/jobs/nightly --all
 
-    The environment of the command has RESPLOCK_VERSION, the fencing version of this hold. The command should
-    send it along with its writes, and the receiver should refuse a version lower than one it has seen.
-    RESPLOCK_LOCK and RESPLOCK_OWNER are set, too, and RESPLOCK_SLOT with --slots.
+    The command's environment contains RESPLOCK_FENCING_TOKEN, RESPLOCK_LOCK and RESPLOCK_OWNER. The command
+    should send the fencing token with its writes, and the receiver should reject a token lower than the
+    highest it has seen. RESPLOCK_VERSION is an older name for the token.
 
-    The lock is renewed until the command and its background processes have ended, and then released. If the
-    lock is lost (ended by LOCK.BREAK, or not renewed within its TTL because no server answers or this machine
-    was suspended), the command gets SIGTERM at once, the processes that it has started after half of --grace,
-    and all that are left SIGKILL after --grace. Signals are passed on to the command; what it leaves behind
-    when it ends gets SIGTERM then.
+    The lock is renewed until the command and its background processes have exited, and is then released.
+    Signals are forwarded to the command. If a signal terminates the command, any processes that it leaves
+    behind get SIGTERM.
 
-    Without --slots, two commands never run at the same time under one lock: a lost lock becomes free when the
-    command has ended, or --grace and a second later if no server can be reached. The exceptions are a machine
-    that was suspended, for a fifth of a second after it wakes; a lock that is broken while no server can be
-    reached; processes of another user (sudo); and a resplock run that is itself stopped or killed.
-    RESPLOCK_VERSION protects in these cases, too.
+    If the lock is lost (broken with LOCK.BREAK, or not renewed within its TTL), the command gets SIGTERM
+    immediately, and its descendants get SIGTERM halfway through --grace. Any remaining processes get SIGKILL
+    at the end of --grace.
+
+    Without --slots, two commands never run concurrently under one lock, except: briefly after a suspended
+    host or job resumes; if the lock is broken while no server is reachable; if the command runs as another
+    user (sudo); or if resplock run itself gets SIGSTOP or SIGKILL. The fencing token protects writes in these
+    cases too.
     """
+    signals = BlockedSignals()  # first, because threads inherit the signal mask
     open_streams()
     if slots and once:
-        raise click.UsageError("--once is for one command at a time, and --slots for several.")
+        raise click.UsageError("--once and --slots cannot be used together.")
     import redis  # expensive import that other commands do not need
     from redis.backoff import NoBackoff
     from redis.retry import Retry
 
     from resplock.cli.once_marker import OnceMarker
+    from resplock.cli.runner import Runner, RunOptions
     from resplock.client import Lock, Semaphore
 
     retry = Retry(NoBackoff(), 0)
@@ -220,10 +237,13 @@ def run(
         blocking_timeout=wait_s,
         delay=min(grace_s * (1 + _CLOCK_DRIFT_MAX) + _KILL_WAIT_S, _DELAY_MAX_S),
         at_least=at_least_s,
-        patience=_RETRY_TIMEOUT_S,
+        retry_timeout=_RETRY_TIMEOUT_S,
         thread_local=False,
         discover_nodes=True,
     )
-    options = RunOptions(grace_s, close, signal_all, conflict_status)
+    may_run_twice = at_least_s and wait_s is None and not once
+    options = RunOptions(
+        grace_s, close, signal_all, conflict_status, _WAIT_WARNING if may_run_twice else ""
+    )
     once_marker = OnceMarker(clients, name, once, once_for_s, _RETRY_TIMEOUT_S) if once else None
-    sys.exit(Runner(lock, command, options, once_marker).run())
+    sys.exit(Runner(lock, command, options, signals, once_marker).run())

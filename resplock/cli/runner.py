@@ -1,7 +1,7 @@
-"""Acquire a lock, run a command under it, and forward signals to the command.
+"""Acquire a lock, run a command under it, and release the lock.
 
-The main thread waits for the command and forwards signals. The client's threads renew the lock, and one of
-them terminates the command if the lock is lost.
+The main thread waits for the command and forwards signals (see `signal_forwarder`). The client's threads
+renew the lock, and one of them terminates the command if the lock is lost.
 
 Invariant: while this process runs, no other client is granted the lock until the work has stopped.
 
@@ -11,14 +11,12 @@ Invariant: while this process runs, no other client is granted the lock until th
   closes a descriptor inherited from the command. Daemons close inherited descriptors, so they do not count.
 - If the lock is broken or no server is reachable, the client considers the lock lost before the server frees
   it. The lock-delay (DELAY) then blocks other owners for as long as the command has to exit. That time counts
-  from the hold's deadline, and includes time during which the machine is suspended.
+  from the hold's deadline, and includes time during which the machine or this process is suspended.
 
 Not covered: processes that do not descend from the command (see `process_tree`); systems other than Linux,
 where only the command itself is terminated; other users' processes, which cannot be signaled; a lock that is
-broken while no server is reachable; and SIGKILL of this process. After SIGKILL, the lock is no longer
-renewed, and Linux sends SIGTERM to the command but not to its descendants.
-
-The command stays in this process group, so that it can read from the terminal and receive its signals.
+broken while no server is reachable; and SIGSTOP or SIGKILL of this process. After SIGKILL, the lock is no
+longer renewed, and Linux sends SIGTERM to the command but not to its descendants.
 """
 
 from __future__ import annotations
@@ -28,39 +26,40 @@ import os
 import signal
 import threading
 import time
-from collections.abc import Iterator, Sequence
-from contextlib import contextmanager
+from collections.abc import Callable, Sequence
 from enum import IntEnum
-from types import FrameType
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple, TypeVar
 
+from redis import AuthenticationError, RedisError
+from redis.exceptions import LockNotOwnedError
+
+from resplock.cli import launch
 from resplock.cli.messages import flush_streams, print_line
+from resplock.cli.once_marker import OnceMarker
 from resplock.cli.process_tree import ProcessTree
+from resplock.cli.signal_forwarder import SignalForwarder
+from resplock.cli.signals import BlockedSignals, Interrupted, take_default_action
+from resplock.client import Lock, Lost, Semaphore
+from resplock.client.effects import clock
+from resplock.client.retries import is_node_error
 
-if TYPE_CHECKING:
-    from resplock.cli.once_marker import OnceMarker
-    from resplock.client import Lock, Lost, Semaphore
+Result = TypeVar("Result")
 
-_TERMINATING = (signal.SIGTERM, signal.SIGHUP, signal.SIGINT, signal.SIGQUIT)
-"""Signals that ask the command to exit."""
-_FORWARDED = (*_TERMINATING, signal.SIGUSR1, signal.SIGUSR2)
-_KEYBOARD_SIGNALS = (signal.SIGINT, signal.SIGQUIT)
-"""Signals that a terminal also sends to the command, because it is in the same process group."""
+_SERVER_ERRORS = (RedisError, OSError)
 _WRONG_PASSWORD = "invalid username-password pair"
 """Part of Redis's error for a wrong password. The error for a missing password mentions HELLO instead."""
 _POLL_INTERVAL_S = 0.1
 _NOTICE_DELAY_S = 1.0
 """How long background processes may keep the lock before a message reports it."""
+_LOSS_HANDLER_WAIT_S = 1.0
 
 
 class ExitStatus(IntEnum):
-    """The exit statuses of `resplock run` itself, which commands should avoid. See --help."""
+    """The exit statuses of `resplock run` itself, besides those in `launch`. See --help."""
 
     LOST = 123
     TIMED_OUT = 124
     SERVER_ERROR = 125
-    CANNOT_EXECUTE = 126
-    NOT_FOUND = 127
 
 
 class RunOptions(NamedTuple):
@@ -70,203 +69,246 @@ class RunOptions(NamedTuple):
     close: release the lock when the command exits, even if background processes remain.
     signal_all: forward terminating signals to the descendants immediately.
     conflict_status: the exit status if the lock is not acquired in time; None means 124 and a message.
+    wait_warning: a message to print before waiting for the lock, if any.
     """
 
     grace_s: float
     close: bool = False
     signal_all: bool = False
     conflict_status: int | None = None
-
-
-class Interrupted(BaseException):
-    """A signal arrived before the command was started."""
-
-    def __init__(self, number: int) -> None:
-        super().__init__(number)
-        self.number = number
+    wait_warning: str = ""
 
 
 class Runner:
-    """Runs one command under a lock, and forwards signals to it."""
+    """Runs one command under a lock."""
 
     def __init__(
         self,
         lock: Lock | Semaphore,
         command: Sequence[str],
         options: RunOptions,
+        signals: BlockedSignals,
         once_marker: OnceMarker | None = None,
     ) -> None:
         """once_marker: with --once, the marker that keeps a command from running again after a success."""
         self._lock = lock
         self._command = command
         self._options = options
+        self._signals = signals
         self._once_marker = once_marker
         self._tree: ProcessTree | None = None
-        self._is_starting = False
-        self._early_signals: list[int] = []  # signals that arrived before the command was started
         self._has_started = threading.Event()
-        self._is_terminating = False
         self._has_exited = threading.Event()
         self._is_lost = False
-        self._is_loss_reported = threading.Event()
+        self._is_loss_handled = threading.Event()
+        """Set once the command has been signaled and the loss has been reported."""
         lock.on_lost(self._terminate_after_loss)
 
     def run(self) -> int:
-        """Acquire the lock, run the command, and return the exit status."""
+        """Acquire the lock, run the command, and return the exit status.
+
+        If SIGINT ended the wait or the command, this process dies of SIGINT instead. A shell aborts a loop or
+        a script after Ctrl-C only if its child died of the signal.
+        """
         try:
-            with self._signals():
-                return self._run_with_lock()
-        except Interrupted as interrupted:
-            return 128 + interrupted.number
+            status = self._run_with_lock()
         finally:
             flush_streams()
+        if status == -signal.SIGINT:
+            take_default_action(signal.SIGINT)
+        return 128 - status if status < 0 else status
 
     @property
     def _name(self) -> str:
         return repr(self._lock.name)
 
-    def _describe_holder(self) -> str:
-        """Return a message suffix that names the lock's holder, or "" if the holder is unknown."""
-        from redis import RedisError
-
-        try:
-            info = self._lock.info()
-        except (RedisError, OSError):
-            return ""
-        owner = info and info.get("owner")
-        return f": it is held by {owner.decode(errors='replace')!r}" if owner else ""
-
-    # --- running under the lock -------------------------------------------------------------------
-
     def _run_with_lock(self) -> int:
+        """Return the exit status, or -N if this process was interrupted by signal N."""
         try:
-            status = self._acquire()
-            return self._run_and_release() if status is None else status
-        except Interrupted:
-            if self._lock.version is not None:  # the signal came just after the grant
-                self._release()
-            raise
+            with self._signals.interruptible():
+                status = self._acquire()
+        except Interrupted as interrupted:
+            status = -interrupted.number
+        if status is not None:
+            if self._lock.version is not None:
+                self._release(reports_loss=False)
+            return status
+        status = ExitStatus.LOST
+        if not self._lock.lost:  # this process may have been suspended since the grant
+            status = self._run_command()  # if this raises, keep the lock: the command may still run
+        return ExitStatus.LOST if self._release(reports_loss=True) else status
+
+    # --- the lock ---------------------------------------------------------------------------------
 
     def _acquire(self) -> int | None:
-        """Acquire the lock. Return None on success, or the exit status if the command must not run."""
-        from redis import AuthenticationError, RedisError
-
+        """Acquire the lock. Return None if the command should run, and otherwise the exit status."""
+        marker = self._once_marker
         try:
-            if self._once_marker is not None and self._once_marker.exists():
+            if marker is not None and marker.exists():
                 return 0
-            if self._lock.acquire():
-                return None
-        except (RedisError, OSError) as error:
-            reason = str(error)
-            if isinstance(error, AuthenticationError) and _WRONG_PASSWORD not in reason:
-                reason = "the server wants a password: --url redis://:PASSWORD@HOST:PORT"
-            _report(f"cannot acquire the lock {self._name}: {reason}")
+            if not self._wait_for_lock():
+                return self._report_conflict()
+        except _SERVER_ERRORS as error:
+            _report(f"cannot acquire the lock {self._name}: {_describe(error)}")
             return ExitStatus.SERVER_ERROR
+        try:
+            # A previous holder may have succeeded in the meantime.
+            return 0 if marker is not None and self._retry_while_held(marker.exists) else None
+        except _SERVER_ERRORS as error:
+            _report(
+                "cannot check whether the command has already succeeded, so it was not started: "
+                f"{_describe(error)}"
+            )
+            return ExitStatus.SERVER_ERROR
+
+    def _wait_for_lock(self) -> bool:
+        if self._options.wait_warning:
+            if self._lock.acquire(blocking=False):
+                return True
+            _report(self._options.wait_warning)
+        return self._lock.acquire()
+
+    def _report_conflict(self) -> int:
+        """Report that the lock was not acquired in time, and return the exit status."""
         if self._options.conflict_status is not None:
             return self._options.conflict_status
-        _report(f"could not acquire the lock {self._name} in time{self._describe_holder()}")
+        try:
+            info = self._lock.info()
+        except _SERVER_ERRORS:
+            info = None
+        owner = info and info.get("owner")
+        holder = f": it is held by {owner.decode(errors='replace')!r}" if owner else ""
+        _report(f"could not acquire the lock {self._name} in time{holder}")
         return ExitStatus.TIMED_OUT
 
-    def _run_and_release(self) -> int:
-        status: int = ExitStatus.LOST
-        if self._has_succeeded_meanwhile():
-            status = 0
-        elif not self._lock.lost:  # this process may have been suspended since the grant
+    def _retry_while_held(self, request: Callable[[], Result]) -> Result:
+        """Repeat a request, which has its own backoff, until a server replies or the lock is lost."""
+        while True:
             try:
-                tree = self._start_command()
-            except FileNotFoundError:
-                _report(f"{self._command[0]}: not found")
-                status = ExitStatus.NOT_FOUND
-            except OSError as error:
-                _report(f"{self._command[0]}: {error.strerror}")
-                status = ExitStatus.CANNOT_EXECUTE
-            else:
-                # If this raises, the lock is not released: the command may still run.
-                status = self._wait_for_exit(tree)
-                if not status and not self._is_terminating and not self._lock.lost:
-                    self._record_success()
-        return ExitStatus.LOST if self._release() else status
+                return request()
+            except _SERVER_ERRORS as error:
+                if self._lock.lost or not is_node_error(error):
+                    raise
 
-    def _has_succeeded_meanwhile(self) -> bool:
-        """Return whether a previous holder has done the work. On an error, assume that none has."""
-        from redis import RedisError
-
-        try:
-            return self._once_marker is not None and self._once_marker.exists()
-        except (RedisError, OSError):
-            return False
-
-    def _record_success(self) -> None:
-        from redis import RedisError
-
-        try:
-            if self._once_marker is not None:
-                self._once_marker.write(self._lock.version)
-        except (RedisError, OSError) as error:
-            _report(f"could not note that the command has succeeded, so it may run again: {error}")
-
-    def _wait_for_exit(self, tree: ProcessTree) -> int:
-        """Wait for the command and all other work under the lock. Return the command's exit status."""
-        status = tree.wait(self._check_clock)
-        self._wait_for_background(tree)
-        if self._is_terminating:
-            tree.terminate_descendants(self._options.grace_s)
-        self._has_exited.set()
-        return 128 - status if status < 0 else status
-
-    def _start_command(self) -> ProcessTree:
-        self._is_starting = True
-        environment = {**os.environ, **self._variables()}
-        tree = self._tree = ProcessTree(
-            self._command, environment, track_background=not self._options.close
-        )
-        self._has_started.set()
-        for number in self._early_signals:
-            self._forward(number, None)
-        return tree
-
-    def _wait_for_background(self, tree: ProcessTree) -> None:
-        """Wait until the background processes have exited, or termination has been requested."""
-        silent_until = time.monotonic() + _NOTICE_DELAY_S
-        while not self._is_terminating and tree.has_background_processes(_POLL_INTERVAL_S):
-            self._check_clock()
-            if time.monotonic() >= silent_until:
-                silent_until = math.inf
-                _report(
-                    f"the command has ended; processes that it left running keep the lock {self._name}"
-                )
-
-    def _check_clock(self) -> None:
-        """Poll `lost` to detect expiry during a system suspend, which the client's timers do not count."""
-        bool(self._lock.lost)
-
-    def _variables(self) -> dict[str, str]:
-        token, slot = self._lock.token or b"", self._lock.slot
-        return {
-            "RESPLOCK_VERSION": str(self._lock.version),
-            "RESPLOCK_LOCK": str(self._lock.name),
-            "RESPLOCK_OWNER": token.decode(),
-            **({} if slot is None else {"RESPLOCK_SLOT": str(slot)}),
-        }
-
-    def _release(self) -> bool:
+    def _release(self, reports_loss: bool) -> bool:
         """Release the lock. Return whether it was lost."""
-        from redis import RedisError
-        from redis.exceptions import LockNotOwnedError
-
         try:
             self._lock.release()
         except LockNotOwnedError as error:
             if self._is_lost:
-                self._is_loss_reported.wait(_NOTICE_DELAY_S)
-            else:
+                self._is_loss_handled.wait(_LOSS_HANDLER_WAIT_S)
+            elif reports_loss:
                 _report(f"the lock {self._name} was lost: {error}")
             return True
-        except (RedisError, OSError) as error:
+        except _SERVER_ERRORS as error:
             _report(
-                f"could not release the lock {self._name}, which ends --grace after its TTL: {error}"
+                f"could not release the lock {self._name}; it will expire after --ttl plus --grace: {error}"
             )
         return False
+
+    # --- the command ------------------------------------------------------------------------------
+
+    def _run_command(self) -> int:
+        """Run the command and all other work under the lock. Return a status as `_run_with_lock` does."""
+        options = self._options
+        try:
+            tree = ProcessTree(self._command, self._environment(), self._signals, not options.close)
+        except OSError as error:
+            _report(f"{self._command[0]}: {error.strerror}")
+            return launch.CANNOT_EXECUTE
+        self._tree = tree
+        self._has_started.set()
+        forwarder = SignalForwarder(tree, self._signals, options.signal_all, self._check_for_loss)
+        while (status := tree.returncode) is None:
+            self._poll(forwarder)
+        if not status:
+            forwarder.received.discard(signal.SIGHUP)  # the command survived it, as after a reload
+        self._wait_for_background(tree, forwarder)
+        tree.stop_monitor()
+        if self._is_terminating(forwarder):
+            self._terminate_descendants(tree, forwarder)
+        self._has_exited.set()
+        if not status and self._once_marker is not None:
+            self._record_success(self._once_marker, forwarder.received)
+        if status < 0 and not (status == -signal.SIGINT and signal.SIGINT in forwarder.received):
+            return 128 - status
+        return status
+
+    def _environment(self) -> dict[bytes, bytes]:
+        lock = self._lock
+        variables = {
+            b"RESPLOCK_FENCING_TOKEN": lock.version,
+            b"RESPLOCK_VERSION": lock.version,  # the name in 0.4.0 and earlier
+            b"RESPLOCK_LOCK": lock.name,
+            b"RESPLOCK_OWNER": (lock.token or b"").decode(),
+            b"RESPLOCK_SLOT": lock.slot,
+        }
+        own = {name: os.fsencode(str(it)) for name, it in variables.items() if it is not None}
+        return launch.caller_environment() | own
+
+    def _poll(self, forwarder: SignalForwarder) -> None:
+        forwarder.poll()
+        self._check_for_loss()
+
+    def _check_for_loss(self) -> None:
+        """Detect expiry during a suspend, which the client's timers miss, and let the loss handler act."""
+        if self._lock.lost:
+            self._is_loss_handled.wait(_LOSS_HANDLER_WAIT_S)
+
+    def _is_terminating(self, forwarder: SignalForwarder) -> bool:
+        return self._is_lost or bool(forwarder.received - self._signals.inherited_ignored)
+
+    def _wait_for_background(self, tree: ProcessTree, forwarder: SignalForwarder) -> None:
+        """Wait until the background processes have exited, or termination has been requested."""
+        notice_at = time.monotonic() + _NOTICE_DELAY_S
+        while not self._is_terminating(forwarder) and tree.has_background_processes():
+            self._poll(forwarder)
+            if time.monotonic() >= notice_at:
+                notice_at = math.inf
+                _report(
+                    f"the command has exited, but its background processes still hold the lock {self._name}"
+                )
+
+    def _terminate_descendants(self, tree: ProcessTree, forwarder: SignalForwarder) -> None:
+        """Wait for the descendants of a terminated command, and kill any that outlast the grace period."""
+        kill_at = time.monotonic() + self._options.grace_s
+        while tree.has_descendants():
+            if time.monotonic() >= kill_at:
+                tree.signal_all(signal.SIGKILL)
+            else:
+                tree.terminate_orphans()
+            self._poll(forwarder)
+
+    def _record_success(self, marker: OnceMarker, received: set[int]) -> None:
+        """Write the --once marker, unless the command may have been cut short despite its exit status."""
+        if self._lock.lost:
+            reason = "the lock was lost"
+        elif received:
+            reason = f"it received {signal.Signals(max(received)).name} and may not have finished"
+        else:
+            reason = self._write_marker(marker)
+        if reason:
+            _report(
+                f"the command exited with status 0, but is not recorded as done and may run again: {reason}"
+            )
+
+    def _write_marker(self, marker: OnceMarker) -> str:
+        """Write the marker. Return the reason for a failure, or "". A signal cancels only the retries."""
+        try:
+            try:
+                marker.write(self._lock.version)
+            except _SERVER_ERRORS as error:
+                if self._lock.lost or not is_node_error(error):
+                    raise
+                with self._signals.interruptible():
+                    self._retry_while_held(lambda: marker.write(self._lock.version))
+        except _SERVER_ERRORS as error:
+            return _describe(error)
+        except Interrupted:
+            return "interrupted while waiting for a server"
+        return ""
+
+    # --- loss of the lock -------------------------------------------------------------------------
 
     def _terminate_after_loss(self, lost: Lost) -> None:
         """Terminate the command after the lock is lost, and report the loss. Runs on a client thread.
@@ -276,80 +318,35 @@ class Runner:
         """
         self._has_started.wait()
         assert self._tree is not None
-        self._is_lost = self._is_terminating = True
-        grace_s, passed_s = self._options.grace_s, lost.overdue_s
-        if passed_s < grace_s:
+        self._is_lost = True
+        grace_s = self._options.grace_s
+        kill_at = clock() + grace_s - lost.overdue_s
+        if clock() < kill_at:
             self._tree.signal_command(signal.SIGTERM)
-        _report(f"the lock {self._name} was lost, ending the command: {lost.reason}")
-        self._is_loss_reported.set()
-        until = _clock() + grace_s - passed_s
-        if not self._exits_before(until - grace_s / 2) and _clock() < until:
+        elif not self._has_exited.is_set():  # after that, only daemons remain
+            self._tree.signal_all(signal.SIGKILL)
+        _report(f"the lock {self._name} was lost, terminating the command: {lost.reason}")
+        self._is_loss_handled.set()
+        if not self._exits_before(kill_at - grace_s / 2) and clock() < kill_at:
             self._tree.signal_descendants(signal.SIGTERM)
-        has_exited = self._exits_before(until)
+        has_exited = self._exits_before(kill_at)
         while not has_exited:
             self._tree.signal_all(signal.SIGKILL)
             has_exited = self._has_exited.wait(_POLL_INTERVAL_S)
 
     def _exits_before(self, deadline: float) -> bool:
         """Return whether all work stops before the deadline. Time in system suspend counts."""
-        while (left_s := deadline - _clock()) > 0:
+        while (left_s := deadline - clock()) > 0:
             if self._has_exited.wait(min(left_s, _POLL_INTERVAL_S)):
                 return True
         return self._has_exited.is_set()
 
-    # --- signals ----------------------------------------------------------------------------------
 
-    @contextmanager
-    def _signals(self) -> Iterator[None]:
-        """Forward signals to the command. Before the command starts, a signal aborts the wait for the
-        lock."""
-        numbers = set(_FORWARDED)
-        if signal.getsignal(signal.SIGHUP) is signal.SIG_IGN:
-            numbers.remove(signal.SIGHUP)  # ignored by nohup(1); the command inherits that
-        before = {number: signal.signal(number, self._forward) for number in numbers}
-        try:
-            yield
-        finally:
-            for number, handler in before.items():
-                signal.signal(number, handler)
-
-    def _forward(self, number: int, _: FrameType | None) -> None:
-        tree = self._tree
-        if tree is None:
-            self._early_signals.append(number)
-            if not self._is_starting and len(self._early_signals) == 1:
-                raise Interrupted(number)  # only once, so the release is not interrupted
-        elif number not in _TERMINATING:
-            tree.signal_command(number)
-        else:
-            self._is_terminating = True
-            if number in _KEYBOARD_SIGNALS and _is_in_foreground():
-                tree.note_terminal_signal()
-            elif self._options.signal_all:
-                tree.signal_all(number)
-            else:
-                tree.signal_command(number)
-
-
-def _clock() -> float:
-    """Return the client's lock clock, in seconds."""
-    from resplock.client.effects import clock
-
-    return clock()
-
-
-def _is_in_foreground() -> bool:
-    """Return whether this process, and thus the command, is in the terminal's foreground process group."""
-    try:
-        terminal = os.open("/dev/tty", os.O_RDONLY | os.O_NOCTTY)
-    except OSError:
-        return False
-    try:
-        return os.tcgetpgrp(terminal) == os.getpgrp()
-    except OSError:
-        return False
-    finally:
-        os.close(terminal)
+def _describe(error: Exception) -> str:
+    """Return the reason for a failed request, with advice where the server's message has none."""
+    if isinstance(error, AuthenticationError) and _WRONG_PASSWORD not in str(error):
+        return "the server requires a password; use --url redis://:PASSWORD@HOST:PORT or --requirepass-file"
+    return str(error)
 
 
 def _report(text: str) -> None:

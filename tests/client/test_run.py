@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 import os
 import signal
 import subprocess
@@ -12,11 +13,8 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-import redis
 
-from resplock.cli.runner import Runner, RunOptions
-from resplock.client import Lock
-from tests.client.programs import suspend
+from tests.client.proxy import hide_other_nodes, proxy
 from tests.e2e.cluster import Cluster
 from tests.e2e.conftest import MakeCluster, MakeServer
 from tests.e2e.ports import Ports
@@ -57,41 +55,38 @@ while True:
     time.sleep(0.05)
 """
 """Cleans up after a signal by reading a FIFO, and ends when the test has written to that."""
-SIGNALLED_WITHOUT_INTERRUPTION = """
-import _thread, signal, threading
-from resplock.cli.run import run
-def tell():
-    signal.sigwait([signal.SIGUSR1])
-    _thread.interrupt_main(signal.SIGTERM)
-signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGUSR1])
-threading.Thread(target=tell, daemon=True).start()
-run()
-"""
-"""A `resplock run` that gets a SIGTERM, after SIGUSR1, which does not interrupt its main thread."""
-SUSPENDED = """
-import signal, threading, time
-from resplock.cli.run import run
-def sleep():
-    signal.sigwait([signal.SIGUSR1])
-    before = time.clock_gettime
-    time.clock_gettime = lambda clock: before(clock) + 1000
-signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGUSR1])
-threading.Thread(target=sleep, daemon=True).start()
-run()
-"""
-"""A `resplock run` whose machine seems to have been suspended for 1000 seconds at SIGUSR1."""
-SUSPENDED_AT_THE_END = """
-import time
+PATCHED = """
+import signal, sys, threading, time
 from resplock.cli.process_tree import ProcessTree
 from resplock.cli.run import run
-has_background_processes, clock_gettime = ProcessTree.has_background_processes, time.clock_gettime
-def sleep(*arguments):
+from resplock.client import Lock
+def suspend():
+    clock_gettime = time.clock_gettime
     time.clock_gettime = lambda clock: clock_gettime(clock) + 1000
-    return has_background_processes(*arguments)
-ProcessTree.has_background_processes = sleep
+def after(cls, name, action):
+    method = getattr(cls, name)
+    def patched(*arguments, **keywords):
+        result = method(*arguments, **keywords)
+        action()
+        return result
+    setattr(cls, name, patched)
+def on_input(action):
+    stdin = open("/dev/stdin")
+    def wait():
+        stdin.readline()
+        action()
+    after(Lock, "acquire", threading.Thread(target=wait, daemon=True).start)
+exec(sys.argv.pop(1))
 run()
 """
-"""A `resplock run` whose machine seems to have been suspended for 1000 seconds when the command has ended."""
+"""A `resplock run` that first executes its first argument. `suspend` simulates 1000 s of system suspend."""
+SUSPENDED = (*SAY, PATCHED, "on_input(suspend)")
+SUSPENDED_AT_THE_END = (*SAY, PATCHED, "after(ProcessTree, 'has_background_processes', suspend)")
+IMPATIENT = (*SAY, PATCHED, "sys.modules[run.callback.__module__]._RETRY_TIMEOUT_S = 0")
+CLUSTERDOWN = b"-CLUSTERDOWN no leader\r\n"
+NOT_RECORDED = (
+    "resplock: the command exited with status 0, but is not recorded as done and may run again: "
+)
 NEEDS_A_HELPER = """
 import signal, subprocess, sys, time
 helper = subprocess.Popen(["cat"], stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
@@ -168,9 +163,12 @@ def start() -> Iterator[Start]:
         made.append(Running(*words, **options))
         return made[-1]
 
-    before = signal.signal(signal.SIGHUP, signal.SIG_DFL)  # the tests may be run by nohup
+    # The tests may run under nohup or in the background, which would pass on ignored signals.
+    numbers = (signal.SIGHUP, signal.SIGINT, signal.SIGQUIT)
+    before = {number: signal.signal(number, signal.SIG_DFL) for number in numbers}
     yield begin
-    signal.signal(signal.SIGHUP, before)
+    for number, handler in before.items():
+        signal.signal(number, handler)
     for each in made:
         if each.process.poll() is None:
             each.process.kill()
@@ -200,7 +198,7 @@ class TestCommand:
             "import os, redis; "
             f"r = redis.Redis(port={server.port}, protocol=3, decode_responses=True); "
             "info = r.execute_command('LOCK.GET', os.environ['RESPLOCK_LOCK']); "
-            "print(info['version'] == int(os.environ['RESPLOCK_VERSION']), "
+            "print(info['version'] == int(os.environ['RESPLOCK_FENCING_TOKEN']), "
             "info['owner'] == os.environ['RESPLOCK_OWNER'])"
         )
         done = run_to_its_end(*words(server, name, "--", *SAY, code))
@@ -236,7 +234,7 @@ class TestCommand:
 
     def test_one_that_is_not_there(self, server: ServerProcess, name: str) -> None:
         done = run_to_its_end(*words(server, name, "--", "no-such-command"))
-        assert (done.status, done.errors) == (127, "resplock: no-such-command: not found\n")
+        assert (done.status, done.errors) == (127, "resplock: no-such-command: command not found\n")
         assert holder(server, name) is None
 
     def test_one_that_cannot_be_run(self, server: ServerProcess, name: str, tmp_path: Path) -> None:
@@ -300,8 +298,70 @@ class TestOnce:
     ) -> None:
         """Somebody else has had the lock for long, and may be doing it again."""
         run = ("--url", url(server.port), "--lock", name, "--ttl", "300", "--once", "v7", "true")
-        assert run_to_its_end(*SAY, SUSPENDED_AT_THE_END, *run).status == 123
+        done = run_to_its_end(*SUSPENDED_AT_THE_END, *run)
+        assert (done.status, f"{NOT_RECORDED}the lock was lost\n" in done.errors) == (123, True)
         assert server.call("EXISTS", f"{name}:once:v7") == 0
+
+    @pytest.mark.parametrize("signal_name", ["HUP", "USR1", "TERM", "INT", "QUIT"])
+    def test_status_0_after_a_signal(
+        self, server: ServerProcess, name: str, start: Start, signal_name: str
+    ) -> None:
+        """SIGHUP often means "reload", but after the other terminating signals the work may be unfinished."""
+        script = f"trap 'exit 0' {signal_name}; echo started; while :; do sleep 0.05; done"
+        running = start(*words(server, name, "--once", "v7", "--", "sh", "-c", script))
+        running.says("started")
+        running.signal(signal.Signals[f"SIG{signal_name}"])
+        status, _, errors = running.end()
+        is_recorded = signal_name in ("HUP", "USR1")
+        assert (status, server.call("EXISTS", f"{name}:once:v7")) == (0, is_recorded)
+        message = f"{NOT_RECORDED}it received SIG{signal_name} and may not have finished\n"
+        assert errors == ("" if is_recorded else message)
+
+    @pytest.mark.parametrize(
+        ("reply", "failures", "expected_status"),
+        [(CLUSTERDOWN, 3, 0), (CLUSTERDOWN, math.inf, 125), (b"-NOPERM no\r\n", 1, 125)],
+        ids=["outage", "until the lock is lost", "rejected"],
+    )
+    def test_the_command_does_not_run_if_the_check_after_the_grant_fails(
+        self, server: ServerProcess, name: str, reply: bytes, failures: float, expected_status: int
+    ) -> None:
+        """Each failure stands for a whole retry timeout."""
+        failed = 0
+
+        def intercept(request: bytes) -> bytes | None:
+            nonlocal failed
+            if b"LOCK.ACQUIRE" in request:  # the previous holder succeeds
+                server.call("SET", f"{name}:once:v7", 1)
+            elif b"EXISTS" in request and holder(server, name) and failed < failures:
+                failed += 1
+                if failures == math.inf and failed == 3:
+                    server.call("LOCK.BREAK", name)
+                return reply
+            elif failures == math.inf and failed and b"EXISTS" in request:
+                return reply
+            return None
+
+        with proxy(server.port, intercept) as port:
+            run = ("--url", url(port), "--lock", name, "--once", "v7", "echo", "ran")
+            done = run_to_its_end(*IMPATIENT, *run)
+        assert (done.status, done.output, failed > 0) == (expected_status, "", True)
+        assert ("so it was not started" in done.errors) == (expected_status == 125)
+        assert holder(server, name) is None
+
+    def test_the_success_is_recorded_after_an_outage(
+        self, server: ServerProcess, name: str
+    ) -> None:
+        replies = [CLUSTERDOWN] * 3
+
+        def intercept(request: bytes) -> bytes | None:
+            return replies.pop() if replies and b"\nSET\r" in request else None
+
+        with proxy(server.port, intercept) as port:
+            done = run_to_its_end(
+                *IMPATIENT, "--url", url(port), "--lock", name, "--once", "v7", "true"
+            )
+        assert (done.status, done.errors, replies) == (0, "", [])
+        assert server.call("EXISTS", f"{name}:once:v7") == 1
 
     def test_it_is_forgotten_in_time(self, server: ServerProcess, name: str) -> None:
         once = words(server, name, "--once", "v7", "--once-for", "0.2", "--", "echo", "done")
@@ -314,6 +374,19 @@ class TestLock:
     def test_it_is_kept_at_least_so_long(self, server: ServerProcess, name: str) -> None:
         job = words(server, name, "--wait", "0", "--at-least", "600", "true")
         assert [run_to_its_end(*job).status for _ in range(2)] == [0, 124]
+
+    def test_at_least_warns_before_an_implicit_wait(
+        self, server: ServerProcess, name: str, start: Start
+    ) -> None:
+        job = ("--at-least", "600", "true")
+        first = run_to_its_end(*words(server, name, *job))
+        assert (first.status, first.errors) == (0, "")
+        explicit = run_to_its_end(*words(server, name, "--wait", "0.1", *job))
+        assert (explicit.status, "warning" in explicit.errors) == (124, False)
+        waiting = start(*words(server, name, *job))
+        assert waiting.process.stderr is not None
+        assert "use --wait 0" in waiting.process.stderr.readline()
+        assert by_field(eventually(lambda: server.call("LOCK.GET", name)))["waiter_count"] == 1
 
     def test_it_is_free_as_soon_as_the_work_of_a_lost_one_has_ended(
         self, server: ServerProcess, name: str, start: Start
@@ -356,34 +429,33 @@ class TestLock:
         server.call("LOCK.RELEASE", name, "somebody")
         running.says("started")
 
-    def test_a_signal_while_it_waits_gives_the_place_up(
-        self, server: ServerProcess, name: str, start: Start
+    @pytest.mark.parametrize(
+        ("number", "status"),
+        [(signal.SIGTERM, 143), (signal.SIGALRM, 142), (signal.SIGINT, -signal.SIGINT)],
+    )
+    def test_a_signal_ends_the_wait_and_leaves_the_queue(
+        self, server: ServerProcess, name: str, start: Start, number: int, status: int
     ) -> None:
         server.call("LOCK.ACQUIRE", name, "somebody", "TTL", 0)
-        running = start(*words(server, name, "--", *SAY, FOR_EVER))
+        running = start("nohup", *words(server, name, "--", *SAY, FOR_EVER))
         eventually(lambda: by_field(server.call("LOCK.GET", name))["waiter_count"] == 1)
-        running.signal(signal.SIGTERM)
-        assert running.end() == (128 + signal.SIGTERM, "", "")
+        for each in (signal.SIGHUP, signal.SIGWINCH, number):  # the first two are ignored
+            running.signal(each)
+        assert running.end() == (status, "", "")
         assert by_field(server.call("LOCK.GET", name))["waiter_count"] == 0
 
     def test_a_signal_just_after_the_grant_gives_it_back(
         self, server: ServerProcess, name: str
     ) -> None:
         """Those that follow do not cut that short."""
-
-        class SignalledLock(Lock):
-            def acquire(self, *arguments: Any) -> bool:
-                assert super().acquire(*arguments)
-                signal.raise_signal(signal.SIGTERM)
-                raise AssertionError("the signal ends the run")
-
-            def release(self) -> None:
-                signal.raise_signal(signal.SIGHUP)
-                super().release()
-
-        with redis.Redis(port=server.port) as client:
-            runner = Runner(SignalledLock(client, name), ["true"], RunOptions(grace_s=5.0))
-            assert runner.run() == 128 + signal.SIGTERM
+        patch = (
+            "after(Lock, 'acquire', lambda: signal.raise_signal(signal.SIGTERM)); "
+            "release = Lock.release; "
+            "Lock.release = lambda it: [signal.raise_signal(signal.SIGHUP), time.sleep(0.3), release(it)]"
+        )
+        run = ("--url", url(server.port), "--lock", name, "echo", "started")
+        done = run_to_its_end(*SAY, PATCHED, patch, *run)
+        assert (done.status, done.output, done.errors) == (128 + signal.SIGTERM, "", "")
         assert holder(server, name) is None
 
     def test_it_is_renewed_for_longer_than_its_ttl(
@@ -407,7 +479,7 @@ class TestLock:
         status, _, errors = running.end()
         assert status == 123
         assert errors.startswith(
-            f"resplock: the lock {name!r} was lost, ending the command: {name!r} was "
+            f"resplock: the lock {name!r} was lost, terminating the command: {name!r} was "
         )
         assert errors.count("\n") == 1
 
@@ -468,9 +540,9 @@ class TestLock:
     ) -> None:
         """No timer of the client is due for 100 seconds."""
         run = ("--url", url(server.port), "--lock", name, "--ttl", "300", "--", *SAY, FOR_EVER)
-        running = start(*SAY, SUSPENDED, *run)
+        running = start(*SUSPENDED, *run, stdin=subprocess.PIPE)
         running.says("started")
-        running.signal(signal.SIGUSR1)
+        running.type("\n")
         assert running.end()[0] == 123
 
     def test_after_a_suspension_the_time_to_end_counts_from_the_deadline(
@@ -478,26 +550,17 @@ class TestLock:
     ) -> None:
         """Somebody else has had the lock for long, so nothing may go on."""
         run = ("--url", url(server.port), "--lock", name, "--ttl", "300", "--grace", "600", "--")
-        running = start(*SAY, SUSPENDED, *run, *SAY, STUBBORN)
+        running = start(*SUSPENDED, *run, *SAY, STUBBORN, stdin=subprocess.PIPE)
         running.says("started")
-        running.signal(signal.SIGUSR1)
+        running.type("\n")
         assert running.end()[0] == 123
 
     def test_a_lock_that_is_lost_before_the_command_starts(
-        self, server: ServerProcess, name: str, monkeypatch: pytest.MonkeyPatch
+        self, server: ServerProcess, name: str
     ) -> None:
-        """The command is not even looked for."""
-
-        class LateLock(Lock):
-            def acquire(self, *arguments: Any) -> bool:
-                is_acquired = super().acquire(*arguments)
-                suspend(monkeypatch, 1000.0)
-                return is_acquired
-
-        with redis.Redis(port=server.port) as client:
-            lock = LateLock(client, name, ttl=300.0, thread_local=False)
-            runner = Runner(lock, ["no-such-command"], RunOptions(grace_s=5.0))
-            assert runner.run() == 123
+        run = ("--url", url(server.port), "--lock", name, "--ttl", "300", "no-such-command")
+        done = run_to_its_end(*SAY, PATCHED, "after(Lock, 'acquire', suspend)", *run)
+        assert (done.status, "not found" in done.errors) == (123, False)
 
     @pytest.mark.parametrize("command", [STEPS, IN_BACKGROUND], ids=["steps", "background"])
     def test_a_command_that_is_cut_off_has_ended_before_somebody_else_has_the_lock(
@@ -506,19 +569,20 @@ class TestLock:
         """Also one that has to be killed. Its only node hangs, and the others grant the lock."""
         cut_off, other = [node for node in cluster if node is not cluster.leader()]
         code = f"import os; print(os.getpid(), flush=True); {STUBBORN}"
-        run = words(cut_off, name, "--ttl", "1", "--grace", "1", "--", *command, code)
-        running = start(*run)
-        assert running.process.stdout is not None
-        pid = int(running.process.stdout.readline())
-        running.says("started")
-        cut_off.signal(signal.SIGSTOP)
-        try:
-            granted = other.call("LOCK.ACQUIRE", name, "next", "WAIT", 20_000)
-            assert not _runs(pid)
-            assert by_field(granted)["status"] == b"granted"
-            assert running.end()[0] == 123
-        finally:
-            cut_off.signal(signal.SIGCONT)
+        with proxy(cut_off.port, hide_other_nodes) as port:
+            run = ("run", "--url", url(port), "--lock", name, "--ttl", "2", "--grace", "1")
+            running = start(*COMMAND, *run, "--", *command, code)
+            assert running.process.stdout is not None
+            pid = int(running.process.stdout.readline())
+            running.says("started")
+            cut_off.signal(signal.SIGSTOP)
+            try:
+                granted = other.call("LOCK.ACQUIRE", name, "next", "WAIT", 20_000)
+                assert not _runs(pid)
+                assert by_field(granted)["status"] == b"granted"
+                assert running.end()[0] == 123
+            finally:
+                cut_off.signal(signal.SIGCONT)
 
 
 @pytest.fixture(params=["full", "gone", "stuck"])
@@ -589,20 +653,6 @@ class TestSignals:
         assert running.end() == (7, "", "")
         assert holder(server, name) is None
 
-    def test_one_that_comes_just_before_the_wait_for_the_command_is_passed_on(
-        self, server: ServerProcess, name: str, start: Start
-    ) -> None:
-        """It does not interrupt that, and Python's handler runs only when the main thread goes on."""
-        running = start(
-            *SAY, SIGNALLED_WITHOUT_INTERRUPTION, "--url", url(server.port), "--lock", name, "cat",
-            stdin=subprocess.PIPE,
-        )  # fmt: skip
-        running.type("started\n")
-        running.says("started")
-        running.signal(signal.SIGUSR1)
-        running.process.wait(timeout=DEADLINE_S)
-        assert running.end() == (128 + signal.SIGTERM, "", "")
-
     def test_nohup_keeps_a_hangup_from_the_command(
         self, server: ServerProcess, name: str, start: Start
     ) -> None:
@@ -663,7 +713,7 @@ class TestDescendants:
         running.says(number.name)
         assert holder(server, name) is not None
         fifo.write_text("")
-        assert running.end() == (128 + number, "", "")
+        assert running.end() == (-number if number == signal.SIGINT else 128 + number, "", "")
         assert holder(server, name) is None
 
     def test_the_command_alone_gets_a_signal_and_may_use_them_to_clean_up(
@@ -752,7 +802,8 @@ class TestDescendants:
         running.says("started")
         assert running.process.stderr is not None
         assert running.process.stderr.readline() == (
-            f"resplock: the command has ended; processes that it left running keep the lock {name!r}\n"
+            f"resplock: the command has exited, but its background processes still hold the lock "
+            f"{name!r}\n"
         )
         assert holder(server, name) is not None
         running.signal(signal.SIGTERM)
@@ -791,8 +842,8 @@ class TestServers:
         done = run_to_its_end(*words(server, name, "--", *SAY, "print(1)"))
         assert done.status == 125
         assert done.errors == (
-            f"resplock: cannot acquire the lock {name!r}: the server wants a password: "
-            "--url redis://:PASSWORD@HOST:PORT\n"
+            f"resplock: cannot acquire the lock {name!r}: the server requires a password; "
+            "use --url redis://:PASSWORD@HOST:PORT or --requirepass-file\n"
         )
         wrong = f"redis://:wrong@127.0.0.1:{server.port}"
         done = run_to_its_end(*COMMAND, "run", "--url", wrong, "--lock", name, "--", "true")
@@ -802,6 +853,39 @@ class TestServers:
             *COMMAND, "run", "--url", with_it, "--lock", name, "--", *SAY, "print(1)"
         )
         assert (done.status, done.output) == (0, "1\n")
+
+    @pytest.mark.parametrize(
+        ("command", "status", "output", "prefix"),
+        [
+            (b"LOCK.ACQUIRE", 125, "", "resplock: cannot acquire the lock 'full': "),
+            (b"\nSET\r", 0, "ran\n", NOT_RECORDED),
+        ],
+        ids=["lock", "marker"],
+    )
+    def test_out_of_memory(
+        self, server: ServerProcess, command: bytes, status: int, output: str, prefix: str
+    ) -> None:
+        error = b"-OOM command not allowed when used memory > 'maxmemory'.\r\n"
+        with proxy(server.port, lambda request: error if command in request else None) as port:
+            run = ("--url", url(port), "--lock", "full", "--once", "v7", "echo", "ran")
+            done = run_to_its_end(*COMMAND, "run", *run)
+        assert (done.status, done.output) == (status, output)
+        assert done.errors.startswith(
+            f"{prefix}the server at 127.0.0.1:{port} has reached its memory limit"
+        )
+        assert done.errors.count("\n") == 1
+        assert holder(server, "full") is None
+
+    def test_one_url_is_enough(self, make_cluster: MakeCluster, name: str, start: Start) -> None:
+        """The only configured node dies. The success is recorded and the lock is released all the same."""
+        cluster = make_cluster(3).start()
+        configured, other = [node for node in cluster if node is not cluster.leader()]
+        running = start(*words(configured, name, "--once", "v7", "cat"), stdin=subprocess.PIPE)
+        running.type("started\n")
+        running.says("started")
+        configured.kill9()
+        assert running.end() == (0, "", "")
+        assert (other.call("EXISTS", f"{name}:once:v7"), holder(other, name)) == (1, None)
 
     def test_any_of_several(self, make_cluster: MakeCluster, name: str, start: Start) -> None:
         """The leader dies, and the lock stays."""
@@ -845,6 +929,9 @@ class TestServers:
             (("--url", "redis://a:99999", "--lock", "a", "true"), "a port is a number up to 65535"),
             (("--url", "redis://a?foo=bar", "--lock", "a", "true"), "'--url': what follows its ?"),
             (("--url", "redis://a?protocol=9", "--lock", "a", "true"), "'--url': protocol must be"),
+            (("--lock", "a", "--once", "", "true"), "'--once': the ID is empty"),
+            (("--lock", "a", "--once", " ", "true"), "'--once': the ID is empty"),
+            (("--lock", "a", "--once", "1", "--slots", "2", "true"), "cannot be used together"),
             (("--lock", "a"), "COMMAND"),
             (("--", "true"), "--lock"),
         ],
@@ -858,7 +945,7 @@ class TestServers:
     def test_help(self) -> None:
         done = run_to_its_end(*COMMAND, "run", "--help")
         assert done.status == 0
-        for said in ("RESPLOCK_VERSION", "123  the lock was lost", "-- COMMAND"):
+        for said in ("RESPLOCK_FENCING_TOKEN", "123  the lock was lost", "-- COMMAND"):
             assert said in done.output
         assert max(map(len, done.output.splitlines())) <= 100
 

@@ -100,7 +100,7 @@ def test_it_runs_without_the_server(
 
     url = f"redis://127.0.0.1:{server.port}"
     run = [bin / "resplock", "run", "--url", url, "--lock", f"a{series}", "--once", "1", "--"]
-    assert int(output(*run, "sh", "-c", "echo $RESPLOCK_VERSION")) > 0
+    assert int(output(*run, "sh", "-c", "echo $RESPLOCK_FENCING_TOKEN")) > 0
     assert output(*run, "echo", "again") == ""
     assert "Election" in output(bin / "python", "-c", PROGRAM, url)
 

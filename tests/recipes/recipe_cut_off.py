@@ -8,6 +8,7 @@ import sys
 from contextlib import suppress
 from pathlib import Path
 
+from tests.client.proxy import hide_other_nodes, proxy
 from tests.e2e.cluster import Cluster
 from tests.e2e.waiting import eventually
 from tests.recipes import relay
@@ -44,12 +45,13 @@ def network(site: Site, port: int, target: int) -> Host:
 def test_its_command_has_ended_before_another_begins(site: Site, nodes: Cluster, port: int) -> None:
     """Even if the command does not end when it is told to."""
     site.write("jobs.py", STUBBORN)
-    link = network(site, port, nodes.leader().port)
     command = quick(block("python jobs.py"))
-    lonely = site.host(command, RESPLOCK_URL=f"redis://127.0.0.1:{port}")
-    first = site.worker()
-    other = site.host(command)
-    link.suspend()
-    assert site.host_of(site.worker(after=first)) is other
-    assert lonely.ends() == LOST
+    with proxy(nodes.leader().port, hide_other_nodes) as node_port:
+        link = network(site, port, node_port)
+        lonely = site.host(command, RESPLOCK_URL=f"redis://127.0.0.1:{port}")
+        first = site.worker()
+        other = site.host(command)
+        link.suspend()
+        assert site.host_of(site.worker(after=first)) is other
+        assert lonely.ends() == LOST
     assert site.noted == [BEGUN, BEGUN]

@@ -22,7 +22,7 @@ def test_late_writes_are_refused(site: Site, port: int) -> None:
         (7, "last", 0),
     ):
         site.write("prices.json", body)
-        sender = site.host(f"export RESPLOCK_VERSION={version}; {send}")
+        sender = site.host(f"export RESPLOCK_FENCING_TOKEN={version}; {send}")
         assert sender.ends() == status, sender.printed()
     with sqlite3.connect(site.directory / "prices.db") as database:
         assert database.execute("SELECT version, body FROM prices").fetchall() == [(7, b"last")]

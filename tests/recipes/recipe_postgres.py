@@ -18,7 +18,7 @@ CREATE TABLE accounts (id int PRIMARY KEY, balance int);
 INSERT INTO accounts VALUES (1, 100);
 """
 RUN = quick("resplock run --lock accounts -- ")
-WRITE = f"{RUN} sh -c 'psql -v ON_ERROR_STOP=1 -v version=$RESPLOCK_VERSION -f write.sql'"
+WRITE = f"{RUN} sh -c 'psql -v ON_ERROR_STOP=1 -v version=$RESPLOCK_FENCING_TOKEN -f write.sql'"
 
 
 @pytest.fixture
@@ -50,7 +50,7 @@ def printed(host: Host) -> str:
 
 def test_a_late_write_is_refused(site: Site, database: postgres.Postgres) -> None:
     """A program that was granted the lock before others writes after them."""
-    earlier = printed(site.host(f"{RUN} printenv RESPLOCK_VERSION"))
+    earlier = printed(site.host(f"{RUN} printenv RESPLOCK_FENCING_TOKEN"))
     for _ in range(2):
         assert site.host(WRITE).ends() == 0
     assert balance(site) == 80
