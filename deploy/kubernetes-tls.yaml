@@ -1,10 +1,11 @@
 # Enables TLS for client and peer connections of the nodes in kubernetes.yaml. Apply this file before kubernetes.yaml.
 # The secret resplock-tls must contain the certificate, private key and CA certificate, under cert-manager's key names.
-# The certificate must cover the service name (resplock) and each node's host name in RESPLOCK_CLUSTER, because clients
-# can be redirected from one node to another.
-# To create the secret with test certificates, run:
-# resplock certs certs --host resplock --host resplock-0.resplock-nodes --host resplock-1.resplock-nodes \
-#     --host resplock-2.resplock-nodes
+# The certificate must cover the service's names and each node's host name in RESPLOCK_CLUSTER, because clients can be
+# redirected from one node to another.
+# To create the secret with test certificates, replace `default` with your namespace and run:
+# resplock certs certs --host resplock --host resplock.default --host resplock.default.svc \
+#     --host resplock-0.resplock-nodes.default.svc --host resplock-1.resplock-nodes.default.svc \
+#     --host resplock-2.resplock-nodes.default.svc
 # kubectl create secret generic resplock-tls --from-file=tls.crt=certs/server.crt \
 #     --from-file=tls.key=certs/server.key --from-file=ca.crt=certs/ca.crt
 apiVersion: v1

@@ -1,7 +1,8 @@
 # A three-node cluster, which tolerates the loss of one node. Before you apply this file, push the image built from
 # deploy/Containerfile, set `image` below, and create the password secret:
 # kubectl create secret generic resplock --from-literal=password=...
-# Clients inside the Kubernetes cluster connect to resplock:7379. For TLS, see kubernetes-tls.yaml.
+# Clients connect to resplock:7379, or to resplock.NAMESPACE:7379 from another namespace. For TLS, see
+# kubernetes-tls.yaml.
 apiVersion: v1
 kind: Service
 metadata:
@@ -86,9 +87,16 @@ spec:
               valueFrom: { fieldRef: { fieldPath: metadata.name } }
             - name: RESPLOCK_REQUIREPASS
               valueFrom: { secretKeyRef: { name: resplock, key: password } }
+            - name: POD_NAMESPACE
+              valueFrom: { fieldRef: { fieldPath: metadata.namespace } }
+            # Clients discover the nodes by these host names, so the names must also resolve in other namespaces.
+            # A node refuses to start if its name changes. For a cluster that was created with the manifest of
+            # 0.4.0 or earlier, set this value to resplock-nodes.
+            - name: NODES_DOMAIN
+              value: resplock-nodes.$(POD_NAMESPACE).svc
             - name: RESPLOCK_CLUSTER
               value: >-
-                resplock-0=resplock-0.resplock-nodes:7379,resplock-1=resplock-1.resplock-nodes:7379,resplock-2=resplock-2.resplock-nodes:7379
+                resplock-0=resplock-0.$(NODES_DOMAIN):7379,resplock-1=resplock-1.$(NODES_DOMAIN):7379,resplock-2=resplock-2.$(NODES_DOMAIN):7379
             - { name: RESPLOCK_METRICS_PORT, value: "9379" }
           envFrom:
             - configMapRef: { name: resplock-tls, optional: true }

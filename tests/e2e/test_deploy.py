@@ -155,10 +155,25 @@ def test_the_settings_for_tls_on_kubernetes(
     settings["RESPLOCK_TLS_PORT"] = str(port)
     make_server("--node-id=resplock-0", settings=settings, port=ports.take()).start()
     context = ssl.create_default_context(cafile=tls / "ca.crt")
-    hosts = re.findall(r"resplock-\d=([^:]+):", KUBERNETES.read_text())
-    assert len(hosts) == 3
-    for host in ("resplock", *hosts):
+    for host in ("resplock", "resplock.default", *node_hosts("default")):
         assert_answers(port, context, host)
+
+
+def node_hosts(namespace: str) -> list[str]:
+    """Return the hosts in RESPLOCK_CLUSTER. Like Kubernetes, expand only variables defined earlier."""
+    text = KUBERNETES.read_text()
+    variables: dict[str, str] = {}
+    for name, value in re.findall(r"- name: ([A-Z_]+)\n +value(?:From)?: (?:>-\s+)?(.+)", text):
+        if "fieldPath: metadata.namespace" in value:
+            variables[name] = namespace
+        else:
+            variables[name] = re.sub(r"\$\((\w+)\)", lambda match: variables[match[1]], value)
+    return re.findall(r"=([^:]+):", variables["RESPLOCK_CLUSTER"])
+
+
+def test_node_names_resolve_in_other_namespaces() -> None:
+    """https://kubernetes.io/docs/concepts/services-networking/dns-pod-service/#namespaces-of-services"""
+    assert node_hosts("locks") == [f"resplock-{n}.resplock-nodes.locks.svc" for n in range(3)]
 
 
 def assert_answers(port: int, context: ssl.SSLContext, host: str) -> None:

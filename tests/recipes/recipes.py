@@ -18,6 +18,12 @@ def block(part: str) -> str:
     return only.strip()
 
 
+def python_blocks(heading: str) -> str:
+    """Return all Python code in the section with this heading."""
+    section = _PAGE.split(f"\n## {heading}\n")[1].partition("\n## ")[0]
+    return "".join(re.findall(r"^```python\n(.*?)^```$", section, re.MULTILINE | re.DOTALL))
+
+
 def cron_command(part: str) -> str:
     """Return a crontab's command as cron would run it, with the crontab's PATH and RESPLOCK_URL."""
     *settings, line = block(part).splitlines()
