@@ -441,7 +441,7 @@ class TestStatus:
         urls = ",".join(f"redis://127.0.0.1:{cluster.port_of(id)}" for id in (dead, live))
         cluster.kill(dead)
 
-        def available() -> Ended | None:
+        def available() -> ProcessResult | None:
             done = run(*COMMAND, "status", "--json", settings={"RESPLOCK_URL": urls})
             return done if done.status == 0 else None
 
