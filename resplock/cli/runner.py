@@ -229,7 +229,8 @@ class Runner:
             self._terminate_descendants(tree, forwarder)
         self._has_exited.set()
         if not status and self._once_marker is not None:
-            self._record_success(self._once_marker, forwarder.received)
+            nohup = {signal.SIGHUP} & self._signals.inherited_ignored
+            self._record_success(self._once_marker, forwarder.received - nohup)
         if status < 0 and not (status == -signal.SIGINT and signal.SIGINT in forwarder.received):
             return 128 - status
         return status

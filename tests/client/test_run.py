@@ -348,6 +348,18 @@ class TestOnce:
         assert ("so it was not started" in done.errors) == (expected_status == 125)
         assert holder(server, name) is None
 
+    def test_a_hangup_under_nohup_does_not_affect_background_work(
+        self, server: ServerProcess, name: str, start: Start, fifo: Path
+    ) -> None:
+        job = words(server, name, "--once", "v7", "--", "sh", "-c", 'cat "$0" &', str(fifo))
+        running = start("nohup", *job)
+        assert running.process.stderr is not None
+        assert "background processes" in running.process.stderr.readline()
+        running.signal(signal.SIGHUP)
+        fifo.write_text("")
+        assert running.end() == (0, "", "")
+        assert server.call("EXISTS", f"{name}:once:v7") == 1
+
     def test_the_success_is_recorded_after_an_outage(
         self, server: ServerProcess, name: str
     ) -> None:
