@@ -23,24 +23,34 @@ turn (one iteration of its event loop):
     for event in node.take_events(): ...      if `node.keeps_events`
     node.core.take_early_campaign_ms()        the new delay, if any, until node.core.campaign_early()
     node.has_pending_work                     whether to run another turn immediately
-    node.take_resync_recipients()             members that need the newest snapshot for a resync
-    node.take_resynced_snapshot()             the snapshot from which this node has resynced
-    node.state_hasher.work(is_late)           in short slices between turns, while `is_working`
-    node.start_rebuild(table, index)          when `needs_rebuild`, with the newest snapshot's state
-    node.state_health.unapplied_from          persist before sending replies; pass to `recall` at startup
     node.take_query_errors()                  internal errors raised by queries, to be logged
+
+Between turns, it does the I/O and the slow work for `node.snapshots` and `node.recovery`:
+
+    snapshots.start(), then on_taken          write a snapshot, when `is_due` and `can_start`
+    snapshots.start_send(id), then on_sent    send one, if `recovery.may_send_snapshot`
+    snapshots.on_received(meta, table)        when a peer's snapshot that it `wants` is durable
+    recovery.take_resync_recipients()         members that need the newest snapshot for a resync
+    recovery.take_resynced_snapshot()         the snapshot from which this node has resynced
+    recovery.hasher.work(is_late)             in short slices, while `is_working`
+    recovery.start_rebuild(table, index)      when `needs_rebuild`; then node.finish_rebuild
+    recovery.health.unapplied_from            persist before sending replies; restore at startup
 
 Where possible, work is done once per turn rather than per command: one entry, one encoding, one sync, one
 pass over the results. A command goes through `Backlog` and `Leader.propose`, stays in the `Pipeline` until
-its entry is committed, and gets its result from `Node.apply`.
+its entry is committed, and gets its result from `Applier.apply`.
 
 Raft messages may be lost, duplicated and reordered. Between `link_up` and `link_down`, each `NodeMessage`
 arrives in order and at most once.
 
-    node.py                  Node: the turn, applying entries, snapshots
+    node.py                  Node: the turn; creates the other parts and switches their state machine
+    applier.py               applying committed entries, and routing their outcomes
+    replay.py                applying entries without clients; leaving out skipped commands
+    snapshots.py             when to take a snapshot; sending and receiving one
     leader.py                the leader's role: proposing batches
     forwarder.py             the follower's role: forwarding requests to the leader
     admission.py             rejecting commands that an older member could not apply
+    client_requests.py       the queues that hold requests until they are answered
     backlog.py               commands that are not yet proposed or forwarded
     batches.py               the commands of one log entry, with their clients
     pipeline.py              in-flight batches

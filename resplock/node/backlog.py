@@ -28,7 +28,7 @@ from resplock.node.idempotent_set import mark_repeatable
 from resplock.node.membership import PendingRequest
 from resplock.node.peers import RemoteBatch, RemoteClient
 from resplock.node.pipeline import Pipeline
-from resplock.node.recovery.replay import NO_OP
+from resplock.node.replay import NO_OP
 from resplock.operations import Busy, ClientId, Operation, Result
 from resplock.raft.core import RaftCore
 

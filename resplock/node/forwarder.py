@@ -20,14 +20,13 @@ from resplock.node.admin_requests import (
     with_leader,
 )
 from resplock.node.admission import LEVEL_UNKNOWN, Admission
-from resplock.node.backlog import Backlog
-from resplock.node.batches import Batch, Replies
+from resplock.node.batches import Batch
+from resplock.node.client_requests import ClientRequests
 from resplock.node.contended_fast_path import fast_path_ranges_of
-from resplock.node.disconnects import Disconnects
 from resplock.node.membership import PendingRequest
 from resplock.node.messages import ForwardAdminRequest, ForwardCommands, ForwardQueries
 from resplock.node.peers import PeerLink, PeerLinks, ReplyTimeout
-from resplock.node.reads import PendingQuery, Reads
+from resplock.node.reads import PendingQuery
 from resplock.node.senders import senders_of
 from resplock.node.settings import NodeSettings
 from resplock.operations import (
@@ -83,26 +82,23 @@ class Forwarder:
         table: LockTable,
         settings: NodeSettings,
         peers: PeerLinks,
-        backlog: Backlog,
-        reads: Reads,
+        requests: ClientRequests,
         admission: Admission,
-        disconnects: Disconnects,
-        replies: Replies,
     ) -> None:
         self.core = core
         self._admission = admission
         self.table = table
-        self.backlog = backlog
-        self.pipeline = backlog.pipeline
-        self.reads = reads
-        self.disconnects = disconnects
+        self.backlog = requests.backlog
+        self.pipeline = requests.pipeline
+        self.reads = requests.reads
+        self.disconnects = requests.disconnects
         self.queries: dict[int, list[PendingQuery]] = {}
         """The forwarded queries that await a reply, by message serial number, in order."""
         self.requests: dict[int, PendingRequest] = {}
         """The forwarded operator requests that await a reply, by message serial number."""
         self._settings = settings
         self._peers = peers
-        self.replies = replies
+        self.replies = requests.replies
         self._serial = 0
         self._view: tuple[NodeId | None, Term] = (None, core.term)
         """The leader and term that `queries` and `requests` were sent to."""
@@ -119,9 +115,9 @@ class Forwarder:
         """The log index of the user change that this node must apply before it forwards again."""
 
     @property
-    def last_serial(self) -> int:
-        """The serial number of the last message to a leader."""
-        return self._serial
+    def last_pending_serial(self) -> int:
+        """The serial number of the last message to the leader; 0 if no batch awaits a reply."""
+        return self._serial if self.pipeline.serial else 0
 
     @property
     def can_forward(self) -> bool:

@@ -11,8 +11,9 @@ from typing import assert_never, final
 from resplock import levels, limits
 from resplock.node.admin_requests import CheckConsistency, SkipCommand, with_leader
 from resplock.node.admission import Admission
-from resplock.node.backlog import Backlog, keep_local_commands
-from resplock.node.batches import Batch, Replies
+from resplock.node.backlog import keep_local_commands
+from resplock.node.batches import Batch
+from resplock.node.client_requests import ClientRequests
 from resplock.node.clock import ReplicatedClock
 from resplock.node.contended_fast_path import ContendedFastPath
 from resplock.node.failure_detector import FailureDetector
@@ -27,11 +28,7 @@ from resplock.node.messages import (
 )
 from resplock.node.peers import PeerLink, PeerLinks, RemoteBatch, RemoteClient, RemoteReads
 from resplock.node.pending_user_changes import changes_users, unapplied_changes
-from resplock.node.reads import Reads
-from resplock.node.recovery.apply_barriers import ApplyBarriers
-from resplock.node.recovery.consistency_check import ConsistencyChecker
-from resplock.node.recovery.poison_entries import PoisonEntrySkipper
-from resplock.node.recovery.resync import ResyncScheduler
+from resplock.node.recovery import Recovery
 from resplock.node.senders import senders_of
 from resplock.node.upgrade import Upgrade
 from resplock.operations import AddRejections, Busy, SetUnixOffset, encode_batch
@@ -46,20 +43,17 @@ class Leader:
 
     __slots__ = (
         "_admission",
-        "_barriers",
         "_clock_is_proposed",
         "_fast_path",
         "_peers",
         "_proposed_ms",
         "_reads",
-        "_resync_scheduler",
+        "_recovery",
         "_scanned_index",
-        "_skipper",
         "_slow_commits",
         "announced_index",
         "backlog",
         "clock",
-        "consistency_checker",
         "core",
         "failure_detector",
         "membership_manager",
@@ -73,33 +67,24 @@ class Leader:
         core: RaftCore,
         table: LockTable,
         peers: PeerLinks,
-        backlog: Backlog,
-        reads: Reads,
+        requests: ClientRequests,
         admission: Admission,
         upgrade: Upgrade,
-        failure_detector: FailureDetector,
-        consistency_checker: ConsistencyChecker,
-        resync_scheduler: ResyncScheduler,
-        skipper: PoisonEntrySkipper,
-        barriers: ApplyBarriers,
-        replies: Replies,
+        recovery: Recovery,
     ) -> None:
         self.core = core
         self.table = table
-        self.backlog = backlog
-        self.clock = ReplicatedClock()
-        self.membership_manager = MembershipManager(core, upgrade, replies)
-        self.upgrade = upgrade
-        self._admission = admission
-        self.failure_detector = failure_detector
-        self.consistency_checker = consistency_checker
-        self._resync_scheduler = resync_scheduler
-        self._skipper = skipper
-        self._barriers = barriers
         self._peers = peers
-        self.pipeline = backlog.pipeline
-        self._reads = reads
-        self._fast_path = ContendedFastPath(core, backlog.pipeline, reads, table)
+        self.backlog = requests.backlog
+        self.pipeline = requests.pipeline
+        self._reads = requests.reads
+        self._admission = admission
+        self.upgrade = upgrade
+        self._recovery = recovery
+        self.clock = ReplicatedClock()
+        self.membership_manager = MembershipManager(core, upgrade, requests.replies)
+        self.failure_detector = FailureDetector(core.id, requests.incarnation)
+        self._fast_path = ContendedFastPath(core, requests.pipeline, requests.reads, table)
         self._clock_is_proposed = False
         self._proposed_ms = 0
         """When the last batch was proposed, on the replicated clock."""
@@ -236,13 +221,13 @@ class Leader:
     def _propose_clock(self, stamp_ms: TimestampMs) -> None:
         """Propose a CLOCK entry, which only advances the replicated clock, if one is needed.
 
-        One is needed if a hold or wait is due to expire, if an action in `ApplyBarriers` is due, or if
+        One is needed if a hold or wait is due to expire, if `Recovery.next_barrier_ms` is reached, or if
         deadlines are pending and the last logged timestamp is getting old.
         """
         if self._clock_is_proposed:
             return
         table = self.table
-        if not table.is_expiry_due(stamp_ms) and stamp_ms < self._barriers.next_ms:
+        if not table.is_expiry_due(stamp_ms) and stamp_ms < self._recovery.next_barrier_ms:
             age_ms = stamp_ms - table.clock_ms
             if age_ms < limits.TIMESTAMP_LOG_INTERVAL_MS or not table.has_deadlines:
                 return
@@ -260,10 +245,8 @@ class Leader:
         if requests:
             for pending in requests:
                 pending.request = with_leader(pending.request, self.core.leader_id)
-                if isinstance(pending.request, CheckConsistency):
-                    self._resync_scheduler.submit_check(pending, pending.request)
-                elif isinstance(pending.request, SkipCommand):
-                    self._skipper.submit(pending, pending.request)
+                if isinstance(pending.request, (CheckConsistency, SkipCommand)):
+                    self._recovery.submit(pending, pending.request)
                 else:
                     self.membership_manager.submit(pending)
             requests.clear()
@@ -363,12 +346,7 @@ class Leader:
         ]
         for link in self._peers.links.values():
             link.reject_reads()
-        self._resync_scheduler.stop()
-        requests = (
-            self.membership_manager.take_requests()
-            + self.consistency_checker.stop()
-            + self._skipper.stop()
-        )
+        requests = self.membership_manager.take_requests() + self._recovery.step_down()
         requests += backlog.requests
         backlog.requests = []
         for pending in requests:

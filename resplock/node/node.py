@@ -1,26 +1,25 @@
 """`Node`: runs the turn that connects the Raft core, the state machine and the clients.
 
 Pure. The package docstring describes how to drive a node. In each turn, `Node.start_turn` has the `Leader`
-propose the submitted commands, or the `Forwarder` send them to the leader. `Node.advance` then applies the
-committed entries, which produces the clients' results.
+propose the submitted commands, or the `Forwarder` send them to the leader. `Node.advance` then has the
+`Applier` apply the committed entries, which produces the clients' results.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Generator, Sequence
-from typing import Final, NamedTuple, TypeAlias, final
+from collections.abc import Callable, Sequence
+from typing import NamedTuple, final
 
 from resplock import levels, limits
 from resplock.errors import CommandError
 from resplock.node.admin_requests import AdminRequest
 from resplock.node.admission import Admission
-from resplock.node.backlog import RULES_CHANGED, Backlog, unchanged
-from resplock.node.batches import Batch, Client, Replies
-from resplock.node.disconnects import Disconnects
-from resplock.node.failure_detector import FailureDetector
+from resplock.node.applier import Applier
+from resplock.node.backlog import RULES_CHANGED, unchanged
+from resplock.node.batches import Client, Replies
+from resplock.node.client_requests import ClientRequests
 from resplock.node.forwarder import Forwarder
 from resplock.node.leader import Leader
-from resplock.node.log_retention import LogRetention
 from resplock.node.membership import PendingRequest
 from resplock.node.messages import (
     AclOutdated,
@@ -39,60 +38,38 @@ from resplock.node.messages import (
 )
 from resplock.node.peers import PeerLinks
 from resplock.node.pending_user_changes import latest_users
-from resplock.node.pipeline import Pipeline
 from resplock.node.proposal_counters import ProposalCounters
-from resplock.node.reads import Reads
-from resplock.node.recovery.apply_barriers import ApplyBarriers
-from resplock.node.recovery.consistency_check import ConsistencyChecker
-from resplock.node.recovery.poison_entries import PoisonEntrySkipper
-from resplock.node.recovery.replay import (
-    StateRebuild,
-    failing_commands,
-    operations_in,
-    record_skips,
-)
-from resplock.node.recovery.resync import ResyncScheduler
-from resplock.node.recovery.state_hasher import StateHasher
-from resplock.node.recovery.state_health import StateHealth
-from resplock.node.recovery.taint import SnapshotTaint, find_taint
+from resplock.node.recovery import Recovery, StateRebuild
 from resplock.node.settings import NodeSettings
+from resplock.node.snapshots import SnapshotManager
 from resplock.node.upgrade import Upgrade
-from resplock.node.waiters import Waiters
 from resplock.operations import (
     Acquire,
     AcquireAll,
     ClientId,
     ExpireOverdue,
     Granted,
-    InDoubt,
     Loading,
     LockEvent,
     NoLeader,
     Operation,
     PublishedMessage,
     Query,
-    RecordOrigins,
     Result,
     RevokeUndelivered,
-    decode_batch_with_senders,
 )
 from resplock.raft.core import RaftCore
 from resplock.raft.entries import (
     Configuration,
-    Entry,
-    EntryKind,
     Member,
-    SkippedRange,
     SnapshotMeta,
-    configuration_of,
 )
 from resplock.raft.messages import AppendReply, Heartbeat, HeartbeatReply, Message
 from resplock.raft.ready import Ready
 from resplock.state.grants import names_of
-from resplock.state.snapshots import TableSnapshot
 from resplock.state.table import LockTable
 from resplock.state.users import Users
-from resplock.types import Index, NodeId, TimestampMs
+from resplock.types import NodeId, TimestampMs
 
 _ACK_TYPES = (AppendReply, HeartbeatReply)
 
@@ -108,30 +85,6 @@ class NotReadyReason(NamedTuple):
 
 def _never() -> bool:
     return False
-
-
-class _LongEntry(NamedTuple):
-    """An expensive entry that is applied incrementally, possibly over several turns."""
-
-    batch: Batch | None
-    operations: Sequence[Operation]
-    skipped: Sequence[int]
-    pieces: Generator[None, None, Sequence[Result]]
-
-
-_BATCH: Final = EntryKind.BATCH  # cached: the enum lookup is slow on the hot path
-_Applied: TypeAlias = tuple[Batch | None, Sequence[Operation], Sequence[Result]]
-"""An applied entry: its batch if this node proposed it, its operations, and their outcomes. A plain tuple,
-because one is created per entry and a named tuple is slower.
-"""
-_NO_COMMANDS: _Applied = (None, (), ())
-_SKIPPED_ERROR = CommandError(
-    "the command had no effect: it caused an internal error on every node, so it was skipped"
-)
-
-
-class _TaintedStateError(Exception):
-    """This node has applied a command that a committed SKIP entry leaves out."""
 
 
 @final
@@ -153,18 +106,12 @@ class Node:
         self.core = core
         self.table = table
         self.settings = settings
-        self.snapshot = snapshot
-        self._snapshot_bytes = 0
-        self._logged_bytes = 0
-        """The payload bytes applied since the last snapshot was started."""
         self.incarnation = incarnation
         self.not_ready_reason: NotReadyReason | None = None
         """While this is set, the node as leader proposes no commands, and rejects them with this reason."""
         self._is_caught_up = False
         self._committed_at_start = 0
         """The first reliable commit index that a leader reported after startup; 0 until then."""
-        self.applied_term = snapshot.term
-        self.applied_configuration: Configuration = core.membership.history[0][1]
         self._now_ms = 0
         self._applied_at_ms = 0
         """The local time at which an entry was last applied."""
@@ -174,79 +121,29 @@ class Node:
         self._turn_start_index = core.applied_index
         self._is_late = False
         self._unavailable_since_ms: int | None = None
-        self.replies: Replies = []
-        self._events: list[LockEvent | PublishedMessage] = []
-        self._installing: list[tuple[SnapshotMeta, LockTable]] = []
-        self._resync_snapshot: tuple[SnapshotMeta, LockTable] | None = None
-        """A received snapshot that replaces the local state in the next turn."""
-        self._resynced_from: SnapshotMeta | None = None
-        self._long_entry: _LongEntry | None = None
-        """The next entry, if it is partially applied."""
-        self._state_rebuild: StateRebuild | None = None
-        self._snapshot_taint = SnapshotTaint(core)
-        self._snapshot_taint.on_loaded(table, snapshot.index)
-        self.upgrade = Upgrade(core, settings.newest_level, settings.upgrade_after_ms)
-        self._failure_detector = FailureDetector(core.id, incarnation)
-        self._disconnects = Disconnects()
-        timeout_ms = 2 * settings.election_timeout_ms
-        self.waiters = Waiters(
-            core, incarnation, table, timeout_ms, self._disconnects, self.replies
+        self._requests = requests = ClientRequests(core, table, settings, incarnation)
+        # Aliases, which save a lookup for each command.
+        self.backlog = requests.backlog
+        self.pipeline = requests.pipeline
+        self.waiters = requests.waiters
+        self.replies = requests.replies
+        self._reads = requests.reads
+        self._disconnects = requests.disconnects
+        self._peers = peers = PeerLinks(core)
+        self.upgrade = upgrade = Upgrade(core, settings.newest_level, settings.upgrade_after_ms)
+        self.recovery = Recovery(core, table, snapshot.index, settings, peers, requests, upgrade)
+        admission = Admission(core, upgrade, lambda: self.is_log_caught_up)
+        self._leader = Leader(core, table, peers, requests, admission, upgrade, self.recovery)
+        self._forwarder = Forwarder(core, table, settings, peers, requests, admission)
+        self.applier = Applier(
+            core, table, snapshot.term, requests, self.recovery, self._leader, self._forwarder
         )
-        self.pipeline = Pipeline(self.replies, self.waiters)
-        self.backlog = Backlog(core, self.pipeline, settings.retry_safe_prefix, self._disconnects)
-        self._reads = Reads()
-        self._peers = PeerLinks(core)
-        self._retention = LogRetention(core)
-        self._barriers = ApplyBarriers()
-        self.state_health = StateHealth(
-            core, self._peers, self._barriers, self.pipeline, self.waiters, self._reads
-        )
-        self.state_hasher = StateHasher(core, table, self._barriers, self.state_health)
-        self.consistency_checker = ConsistencyChecker(
-            core,
-            self._peers,
-            self.state_hasher,
-            settings.consistency_check_interval_ms,
-            self.replies,
-        )
-        self._resync_scheduler = ResyncScheduler(
-            core, self._peers, self.consistency_checker, self._barriers, self.state_health
-        )
-        self.skipper = PoisonEntrySkipper(
-            core, self._peers, self.state_health, self.upgrade, self.replies
-        )
-        admission = Admission(core, self.upgrade, lambda: self.is_log_caught_up)
-        self._leader = Leader(
-            core,
-            table,
-            self._peers,
-            self.backlog,
-            self._reads,
-            admission,
-            self.upgrade,
-            self._failure_detector,
-            self.consistency_checker,
-            self._resync_scheduler,
-            self.skipper,
-            self._barriers,
-            self.replies,
-        )
-        self._forwarder = Forwarder(
-            core,
-            table,
-            settings,
-            self._peers,
-            self.backlog,
-            self._reads,
-            admission,
-            self._disconnects,
-            self.replies,
-        )
+        self.snapshots = SnapshotManager(core, settings, snapshot, self.applier, self.recovery)
 
     def bootstrap(self, configuration: Configuration) -> None:
         """Join a new cluster at bootstrap; see `RaftCore.bootstrap`."""
         self.core.bootstrap(configuration)
-        self.applied_configuration = configuration
+        self.applier.applied_configuration = configuration
         self.upgrade.skip_delay()
 
     # --- client requests -------------------------------------------------------------------------
@@ -305,7 +202,7 @@ class Node:
         if self.not_ready_reason is not None:
             return NoLeader(self.not_ready_reason.message)
         if self.core.is_degraded:
-            return NoLeader(self.state_health.reason)
+            return NoLeader(self.recovery.health.reason)
         return (
             Loading() if self.is_loading else self._reads.evaluate(self.table, query, self.clock_ms)
         )
@@ -371,8 +268,8 @@ class Node:
         previous = self._peers.connect(peer, incarnation, level, release)
         self.upgrade.on_link_up(peer, level, release)
         if previous != incarnation:
-            self._failure_detector.on_restart(peer, previous)
-            self.consistency_checker.schedule_soon(self._now_ms)
+            self._leader.failure_detector.on_restart(peer, previous)
+            self.recovery.on_peer_restarted(self._now_ms)
         self.core.report_link_up(peer, previous == incarnation)
         self._forwarder.link_up(peer)
 
@@ -402,18 +299,10 @@ class Node:
                 self._forwarder.on_acl_outdated(serial, acl_index)
             case ForwardCommands() | ForwardQueries() | ForwardAdminRequest():
                 self._leader.on_forwarded_request(link, message)
-            case DigestRequest():
-                self.state_hasher.on_request(message, link.send)
-            case DigestReply():
-                self.consistency_checker.on_digest(peer, message)
-            case CheckVerdict():
-                self.state_health.on_verdict(link, message)
-            case ResyncRequest():
-                self.skipper.on_failure_report(link, message)
-                self._resync_scheduler.on_resync_request(peer, message)
-            case ResyncCancel():
-                self.skipper.on_member_recovered(peer)
-                self._resync_scheduler.on_member_recovered(peer)
+            case (
+                DigestRequest() | DigestReply() | CheckVerdict() | ResyncRequest() | ResyncCancel()
+            ):
+                self.recovery.receive(link, message)
 
     def on_acl_change(
         self,
@@ -470,38 +359,11 @@ class Node:
         self.waiters.tick(now_ms, self.pipeline.serial)
         core = self.core
         clock_ms = core.clock_ms if core.is_leader else core.leader_clock_ms
-        self._is_preparing = self.state_health.is_intact and self.table.prepare_timers(clock_ms)
-        self.state_health.tick(now_ms)
-        if core.skips and self._has_outdated_taint:
-            self._resync_scheduler.needs_snapshot = True
-        self._resync_scheduler.serve_requests(now_ms, self.snapshot.index)
-        if core.is_leader:
-            self.skipper.tick(now_ms)
-        if core.is_leader and core.is_degraded:
-            self.consistency_checker.fail_requests(self.state_health.reason)
-            self._yield_leadership(now_ms)
-        elif core.is_leader and not self.is_loading:
+        self._is_preparing = self.recovery.health.is_intact and self.table.prepare_timers(clock_ms)
+        self.recovery.tick(now_ms, self.applier.has_long_entry)
+        if core.is_leader and not core.is_degraded and not self.is_loading:
             self._leader.expire_failed_nodes(now_ms)
-            self.consistency_checker.tick(now_ms, clock_ms)
-            self._resync_scheduler.tick(now_ms, clock_ms)
-
-    def _yield_leadership(self, now_ms: int) -> None:
-        """Transfer leadership, because this node's state is unusable.
-
-        After an apply error, first give the other members two ticks to report whether they fail too.
-        """
-        failure, failed_ms = self.state_health.failure, now_ms - self.state_health.failed_ms
-        if failure is None or failed_ms >= 2 * self.settings.tick_ms:
-            self._resync_scheduler.transfer_leadership(now_ms)
-        if failure is not None and failed_ms >= limits.FORWARD_TIMEOUT_MS:
-            self.pipeline.mark_in_doubt()
-            # The dropped batches can no longer be inspected for user changes.
-            self.backlog.acl_barrier = self.core.last_index
-        if self.state_health.taint_reason and not self.core.is_transferring:
-            # A stuck node accepts no transfer, but is elected once there is no leader. It has a correct state
-            # and can skip its command; this node can neither skip for it nor send it a snapshot.
-            if self.skipper.has_stuck_successor:
-                self.core.step_down()
+            self.recovery.check_consistency(now_ms, clock_ms)
 
     def start_turn(self, now_ms: int, unix_ms: int) -> None:
         """Start a turn: propose the submitted requests, or forward them to the leader."""
@@ -511,12 +373,11 @@ class Node:
         self._watch_leadership(now_ms)
         self.backlog.requeue_returned()
         self._submit_disconnects()
-        replacement = self._resync_snapshot
+        replacement = self.recovery.resync_snapshot
         if replacement is not None:
             self._resync(*replacement)
         if self.core.is_degraded:
-            self._check_stuck_state()
-            self.state_health.resume_if_skipped()
+            self.recovery.try_resume()
         leader = self._leader
         if not self.core.is_leader:
             self._forwarder.flush()
@@ -565,8 +426,15 @@ class Node:
             self.install(ready.installed)
         applied = 0
         for entry in ready.committed:
-            is_complete = self.apply(entry, is_late)
-            applied += is_complete
+            is_complete = self.applier.apply(entry, is_late)
+            if is_complete:
+                applied += 1
+                if self._reads.has_deferred:
+                    self._reads.finish_deferred(self.table, self.clock_ms, self.replies)
+                if entry.stamp_ms >= self.recovery.next_barrier_ms:
+                    self.recovery.run_barriers(entry)
+                    # A snapshot for a resync must start at this entry, so end the turn.
+                    self._is_late = self._is_late or self.recovery.needs_snapshot
             if not is_complete or (entry.last < self.core.commit_index and is_late()):
                 self._is_late = True
             if self._is_late or self.core.is_suspended:
@@ -574,6 +442,13 @@ class Node:
         self.core.advance(applied)
         if applied:
             self._applied_at_ms = self._now_ms
+        if ready.reads:
+            self._finish_reads(ready)
+        if ready.reads_lost:
+            self._reads.requeue(ready.reads_lost)
+
+    def _finish_reads(self, ready: Ready) -> None:
+        """Evaluate the queries of the confirmed reads whose index is applied."""
         for read in ready.reads:
             if read.index > self.core.applied_index:
                 break  # this read depends on an entry that was left for the next turn
@@ -581,8 +456,6 @@ class Node:
             names = self._reads.finish(read, self.table, self.clock_ms, self.replies)
             if names is not None:
                 self.submit(None, [ExpireOverdue(tuple(names))])
-        if ready.reads_lost:
-            self._reads.requeue(ready.reads_lost)
 
     def take_replies(self) -> Replies:
         """Return the results produced since the last call, in order. Skip those for a client of None."""
@@ -604,13 +477,7 @@ class Node:
 
         Entries that this node received only as part of a snapshot produce no events.
         """
-        events, self._events = self._events, []
-        return events
-
-    @property
-    def has_long_entry(self) -> bool:
-        """Whether the next entry is partially applied, with the rest left for later turns."""
-        return self._long_entry is not None
+        return self.applier.take_events()
 
     @property
     def is_apply_budget_spent(self) -> bool:
@@ -649,12 +516,7 @@ class Node:
             core.has_unsynced
             or core.is_degraded
             or self._is_preparing
-            or self.pipeline
-            or self.backlog.batch.clients
-            or len(self.waiters)
-            or len(self._disconnects)
-            or self._reads.has_pending
-            or self.backlog.requests
+            or self._requests.has_outstanding
             or forwarder.queries
             or forwarder.requests
         ):
@@ -667,382 +529,39 @@ class Node:
             idle_ms = min(idle_ms, end_ms - self._leader.clock.read(now_ms))
         return max(idle_ms, 0)
 
-    # --- applying entries ------------------------------------------------------------------------
-
-    def apply(self, entry: Entry, is_late: Callable[[], bool]) -> bool:
-        """Apply a committed entry, and queue the results for its local and forwarded commands.
-
-        Return False if the entry is not fully applied. The next call must then pass the same entry.
-        """
-        batch = self.pipeline.take(entry) if self.pipeline and self._long_entry is None else None
-        try:
-            applied = self._apply_to_table(entry, batch, is_late)
-        except Exception as error:  # noqa: BLE001 - the error may be specific to this node: see `state_health`
-            self._on_apply_error(entry, error)
-            return False
-        if applied is None:
-            return False
-        if self.state_health.unapplied_from:
-            self.state_health.on_applied(entry)
-        if entry.kind is not _BATCH:
-            self._after_internal_entry(entry)
-        elif self.pipeline:
-            self._route_outcomes(applied)
-        if ends := self.table.take_ended_waits():
-            if self.waiters.on_waits_ended(ends, self._last_pending_serial):
-                self.core.announce_commit()
-        if self.table.collects_events:
-            self._events += self.table.take_events()
-        if self._reads.has_deferred:
-            self._reads.finish_deferred(self.table, self.clock_ms, self.replies)
-        self.applied_term = entry.term
-        self._logged_bytes += len(entry.payload)
-        if entry.stamp_ms >= self._barriers.next_ms:
-            self._barriers.run_due(entry.stamp_ms, entry.last)
-            self._is_late = self._is_late or self._resync_scheduler.needs_snapshot
-        return True
-
-    @property
-    def _last_pending_serial(self) -> int:
-        """The serial number of the last message to the leader; 0 if no batch awaits a reply."""
-        return self._forwarder.last_serial if self.pipeline.serial else 0
-
-    def _apply_to_table(
-        self, entry: Entry, batch: Batch | None, is_late: Callable[[], bool]
-    ) -> _Applied | None:
-        """Apply an entry to the state machine, in pieces if it may be slow. Return None if pieces remain.
-
-        Any exception may be raised, and leaves the state partially modified.
-
-        batch: the entry's commands with their clients, if this node proposed it.
-        """
-        skipped: Sequence[int] = ()
-        if self.core.skips:
-            if (taint := self._taint_before(entry)) is not None:
-                raise _TaintedStateError(
-                    f"it has applied the skipped command at log index {taint.first}"
-                )
-            if self._long_entry is None:
-                skipped = self.core.skips.offsets_in(entry, self.core.commit_index)
-                record_skips(self.table, entry, skipped)
-        if entry.kind is not _BATCH:
-            self._apply_internal(entry)
-            return _NO_COMMANDS
-        if self._long_entry is not None:
-            return self._apply_pieces(self._long_entry, is_late)
-        operations: Sequence[Operation]
-        if skipped:
-            operations, senders = operations_in(entry, skipped)
-        elif batch is None:
-            operations, senders = decode_batch_with_senders(entry.payload)
-        else:
-            operations, senders = batch.logged, batch.senders
-        if self.table.is_expensive(operations):
-            pieces = self.table.apply_incrementally(
-                entry.first, entry.stamp_ms, operations, senders
-            )
-            self._long_entry = _LongEntry(batch, operations, skipped, pieces)
-            return self._apply_pieces(self._long_entry, is_late)
-        outcomes: Sequence[Result] = self.table.apply(
-            entry.first, entry.stamp_ms, operations, senders
-        )
-        if skipped:
-            outcomes = _with_skip_errors(outcomes, skipped)
-        return batch, operations, outcomes
-
-    def _on_apply_error(self, entry: Entry, error: Exception) -> None:
-        """Stop applying entries after an internal error. The state may be partially modified."""
-        skipped = failing_commands(error, entry, self.table)
-        if isinstance(error, _TaintedStateError):
-            skipped = self._taint_before(entry)
-        self._long_entry = None
-        self.state_hasher.abort()
-        skipped_count = len(self.core.skips.offsets_in(entry, self.core.commit_index))
-        self.state_health.on_apply_error(entry, skipped, skipped_count, error)
-        self._check_stuck_state()
-
-    def _route_outcomes(self, applied: _Applied) -> None:
-        """Pass the outcomes of an applied entry to the batches that await them."""
-        batch, operations, outcomes = applied
-        if self.core.is_degraded:  # the outcomes may be wrong
-            if batch is not None:
-                batch.results = batch.fill_results(InDoubt())
-                self.pipeline.flush_resolved()
-        elif batch is not None:
-            self._leader.record_commit_latency(self.table.clock_ms)
-            self.pipeline.on_applied(batch, batch.merge_rejections(outcomes))
-        elif isinstance(origins := operations[-1], RecordOrigins):
-            for origin in origins.origins:
-                if (origin.node, origin.incarnation) == (self.core.id, self.incarnation):
-                    self.pipeline.on_origin_applied(origin, outcomes)
-
-    def _apply_pieces(self, entry: _LongEntry, is_late: Callable[[], bool]) -> _Applied | None:
-        """Apply the next pieces of an expensive entry. Return None if pieces remain."""
-        while True:
-            try:
-                next(entry.pieces)
-            except StopIteration as done:
-                self._long_entry = None
-                outcomes = (
-                    _with_skip_errors(done.value, entry.skipped) if entry.skipped else done.value
-                )
-                return entry.batch, entry.operations, outcomes
-            if self.table.collects_events:
-                self._events += self.table.take_events()
-            if is_late():
-                return None
-
-    def _apply_internal(self, entry: Entry) -> None:
-        """Apply an entry without commands: a configuration, a clock, a skip, or a term's first entry."""
-        self.table.apply(entry.first, entry.stamp_ms, ())
-        if entry.kind is EntryKind.CONFIG:
-            self.table.raise_level(configuration_of(entry).level)
-
-    def _after_internal_entry(self, entry: Entry) -> None:
-        """Update the node after an entry without commands has been applied."""
-        if entry.kind is EntryKind.CONFIG:
-            self.applied_configuration = configuration_of(entry)
-            self._leader.membership_manager.is_due = True
-        elif entry.kind is EntryKind.CLOCK:
-            self._leader.on_clock_applied()
-
-    # --- tainted state: see `taint` --------------------------------------------------------------
-
-    def _taint_before(self, entry: Entry) -> SkippedRange | None:
-        """Return commands that the state contains although a committed entry skips them, or None.
-
-        entry: the next one to apply. If it is partially applied, its own commands count too.
-        """
-        index = entry.first - 1 if self._long_entry is None else entry.last
-        return self.core.skips.find_applied(index, self.table.skipped, self.core.commit_index)
-
-    def _is_table_tainted(self, end: int) -> bool:
-        """Return whether the state contains a command that an entry up to `end` skips. Valid only between
-        entries.
-        """
-        core = self.core
-        return core.skips.find_applied(core.applied_index, self.table.skipped, end) is not None
-
-    def _check_stuck_state(self) -> None:
-        """Discard the state of a stuck node if it is tainted, and resync if the snapshot is tainted too."""
-        state_health, commit_index = self.state_health, self.core.commit_index
-        if (
-            state_health.failure is None
-            or state_health.taint_reason
-            or self._state_rebuild is not None
-        ):
-            return
-        if self._is_table_tainted(commit_index):
-            state_health.is_intact = False
-        if (
-            not state_health.is_intact
-            and (taint := self._snapshot_taint.find(commit_index)) is not None
-        ):
-            state_health.require_resync(taint)
-
-    @property
-    def _has_outdated_taint(self) -> bool:
-        """Whether the snapshot is tainted but the state is not, so that a new snapshot should replace it.
-
-        This happens if a snapshot was still being written when the state was rebuilt from the previous one.
-        """
-        core = self.core
-        if self._snapshot_taint.find(core.commit_index) is None:
-            return False
-        return self.is_between_entries and core.applied_index > self.snapshot.index
-
-    @property
-    def may_send_snapshot(self) -> bool:
-        """Whether this node's newest snapshot may be sent to peers."""
-        if not self.state_health.has_valid_state:
-            return False
-        return self._snapshot_taint.find(self.core.last_index) is None
-
-    # --- snapshots -------------------------------------------------------------------------------
-
-    @property
-    def snapshot_due(self) -> bool:
-        """Whether a snapshot should be taken: a resync needs one, or enough was applied since the last.
-
-        The thresholds scale with the size of the state, so that snapshots never cost more than the commands
-        did. The default command threshold is ignored while a long log is replayed at startup, because a
-        snapshot would delay the replay.
-        """
-        if self.core.is_suspended and not self.state_health.has_valid_state:
-            return False
-        if self._resync_scheduler.needs_snapshot:
-            return True
-        if self._logged_bytes >= self._snapshot_every_bytes:
-            return True
-        applied = self.core.applied_index - self.snapshot.index
-        if self.settings.snapshot_entries:
-            return applied >= self.settings.snapshot_entries
-        if applied < limits.SNAPSHOT_COMMANDS_MIN or self.is_loading:
-            return False
-        return applied >= self.table.record_count
-
-    @property
-    def _snapshot_every_bytes(self) -> int:
-        return max(limits.SNAPSHOT_LOG_BYTES_MIN, self._snapshot_bytes)
-
-    @property
-    def is_between_entries(self) -> bool:
-        """Whether the state matches `applied_index` and is not tainted, so that a snapshot can start."""
-        if self.core.is_suspended and not self.state_health.has_valid_state:
-            return False
-        return self._long_entry is None and not self._is_table_tainted(self.core.last_index)
-
-    def start_snapshot(self) -> tuple[SnapshotMeta, TableSnapshot]:
-        """Freeze the current state for a snapshot. Call `snapshot_taken` once the snapshot is durable."""
-        assert self.is_between_entries, "cannot take a snapshot in the middle of an entry"
-        meta = SnapshotMeta(
-            self.core.applied_index,
-            self.applied_term,
-            self.table.clock_ms,
-            self.applied_configuration,
-        )
-        self._retention.on_snapshot_started(meta.index, self._logged_bytes)
-        self._logged_bytes = 0
-        self._resync_scheduler.needs_snapshot = False
-        self._snapshot_taint.on_snapshot_started(self.table)
-        return meta, TableSnapshot(self.table)
-
-    @property
-    def compactable_index(self) -> Index:
-        """The index up to which the log may be compacted once a newer snapshot is durable.
-
-        Entries after the current snapshot are kept, so the state is recoverable if the new file is corrupt.
-        """
-        return self._retention.compactable_index(self.snapshot.index, self._snapshot_every_bytes)
-
-    def snapshot_taken(self, meta: SnapshotMeta, length: int) -> None:
-        """Record that a snapshot of `length` bytes is durable, and report the compaction to the core."""
-        if meta.index > self.snapshot.index:
-            self.snapshot = meta
-            self._snapshot_bytes = length
-            self._snapshot_taint.on_snapshot_taken(meta.index)
-            self.core.compact(meta)
-
-    def snapshot_received(self, meta: SnapshotMeta, table: LockTable) -> bool:
-        """Accept a verified, durable snapshot from a peer. Return False if it is no longer needed.
-
-        The next `Ready` normally lists it as `installed`. If the log already covers the snapshot but this
-        node awaits a resync, the next turn replaces only the state, and `take_resynced_snapshot` reports
-        that.
-        """
-        if self.core.install_snapshot(meta):
-            self._installing.append((meta, table))
-            return True
-        if not self.state_health.can_resync_from(meta):
-            self.state_health.on_snapshot_rejected()
-            return False
-        self._resync_snapshot = meta, table
-        return True
-
-    def wants_snapshot(self, meta: SnapshotMeta) -> bool:
-        """Return whether this node needs the snapshot that a peer offers."""
-        return meta.index > self.core.commit_index or self.state_health.needs_snapshot(meta)
-
-    def start_snapshot_send(self, id: NodeId) -> SnapshotMeta:
-        """Return the snapshot to send to a member. Call `snapshot_sent` when the transfer ends."""
-        self._retention.on_transfer_started(id, self.snapshot.index)
-        return self.snapshot
-
-    def snapshot_sent(self, id: NodeId, index: Index, ok: bool) -> None:
-        """Record that a snapshot transfer to a member has succeeded or failed."""
-        self._retention.on_transfer_ended(id)
-        self.core.report_snapshot(id, index, ok)
-        if ok:
-            self._resync_scheduler.on_snapshot_sent(id)
-
-    def take_resync_recipients(self) -> list[NodeId]:
-        """Return the members that need the newest snapshot for a resync."""
-        return self._resync_scheduler.take_recipients()
-
-    def take_resynced_snapshot(self) -> SnapshotMeta | None:
-        """Return the snapshot from which this node has resynced since the last call, or None.
-
-        The node must restart from that file. Older snapshots contain the discarded state and must be deleted.
-        """
-        replaced, self._resynced_from = self._resynced_from, None
-        return replaced
-
-    def _resync(self, meta: SnapshotMeta, table: LockTable) -> None:
-        """Resync: replace the state with a received snapshot, and resume after it. The log is kept."""
-        self._resync_snapshot = None
-        core = self.core
-        taint = find_taint(table, meta.index, core.skips, core.last_index)
-        if core.is_suspended and taint is None and core.resume_applying(meta):
-            self._load_peer_state(meta, table)
-            self._resynced_from = meta
-        else:
-            self.state_health.on_snapshot_rejected()
+    # --- replacing the state machine -------------------------------------------------------------
 
     def install(self, meta: SnapshotMeta) -> None:
         """Replace the state with a received snapshot, after which the log now starts."""
-        while self._installing[0][0] != meta:
-            del self._installing[0]
-        self._load_peer_state(*self._installing.pop(0))
+        self._load_peer_state(meta, self.snapshots.take_installed(meta))
+
+    def _resync(self, meta: SnapshotMeta, table: LockTable) -> None:
+        """Resync: replace the state with a received snapshot, and resume after it. The log is kept."""
+        if self.recovery.start_resync(meta, table):
+            self._load_peer_state(meta, table)
+
+    def finish_rebuild(self, state_rebuild: StateRebuild) -> bool:
+        """Switch to the rebuilt state. Return False if it is obsolete; another rebuild may then be due."""
+        if not self.recovery.finish_rebuild(state_rebuild):
+            return False
+        self._set_table(state_rebuild.table)
+        return True
 
     def _load_peer_state(self, meta: SnapshotMeta, table: LockTable) -> None:
         """Switch to a peer's state machine, which is as of `meta`."""
-        self._long_entry = None
-        if self._state_rebuild is not None:
-            self._state_rebuild.is_obsolete = True
-            self._state_rebuild = None
-        self.snapshot = meta
-        self._snapshot_taint.on_loaded(table, meta.index)
-        self.state_health.on_resynced()
+        self.applier.resume_after(meta)
+        self.snapshots.on_loaded(meta)
+        self.recovery.on_peer_state_loaded(meta, table)
         self._set_table(table)
-        self._barriers.run_due(table.clock_ms, 0)
-        self._logged_bytes = 0
-        self.applied_term, self.applied_configuration = meta.term, meta.configuration
         if self.pipeline:
             self.pipeline.mark_in_doubt_through(self.core.applied_index)
 
     def _set_table(self, table: LockTable) -> None:
         table.collects_events = self.table.collects_events
-        self.table = self.state_hasher.table = self._forwarder.table = table
+        self.table = self.applier.table = self._forwarder.table = table
+        self.recovery.set_table(table)
         self._leader.set_table(table)
-        self.waiters.set_table(table, self._last_pending_serial)
-
-    # --- rebuilding after an apply error ---------------------------------------------------------
-
-    @property
-    def needs_rebuild(self) -> bool:
-        """Whether an apply error has left the state partially modified, and a rebuild should start."""
-        return (
-            not self.state_health.is_intact
-            and self._state_rebuild is None
-            and not self.state_health.taint_reason
-        )
-
-    def start_rebuild(self, table: LockTable, index: int) -> StateRebuild:
-        """Start rebuilding the state from `table`, which was loaded from the newest snapshot, at `index`.
-
-        Call `StateRebuild.work` until it is complete, and then `rebuilt`.
-        """
-        self._snapshot_taint.on_reloaded(table, index)
-        state_rebuild = StateRebuild(self.core, table, index)
-        if self.needs_rebuild and index == self.snapshot.index:
-            self._state_rebuild = state_rebuild
-        else:
-            # The snapshot was replaced, or found to be tainted, while it was being read.
-            state_rebuild.is_obsolete = True
-        return state_rebuild
-
-    def finish_rebuild(self, state_rebuild: StateRebuild) -> bool:
-        """Switch to the rebuilt state. Return False if it is obsolete; then check `needs_rebuild`."""
-        if state_rebuild is not self._state_rebuild:
-            return False
-        self._set_table(state_rebuild.table)
-        self.state_health.on_rebuilt()
-        self._state_rebuild = None
-        return True
-
-    def abort_rebuild(self) -> None:
-        """Abandon a failed rebuild, so that it is retried later."""
-        self._state_rebuild = None
+        self.waiters.set_table(table, self._forwarder.last_pending_serial)
 
     # --- state -----------------------------------------------------------------------------------
 
@@ -1134,15 +653,9 @@ class Node:
         if now_ms - self._unavailable_since_ms < 2 * self.settings.election_timeout_ms:
             return
         reason = self._unavailable_error()
-        self.backlog.reject_all(reason)
-        self.replies.extend((client, [reason]) for client, _ in self._reads.queued)
-        self._reads.queued = []
-        if self.core.is_leader:
-            return  # keep operator requests for the next turn: they may fix the problem
-        for pending in self.backlog.requests:
-            result = InDoubt() if pending.was_sent else reason
-            self.replies.append((pending.client, [result]))
-        self.backlog.requests = []
+        self._requests.reject_queued(reason)
+        if not self.core.is_leader:  # a leader keeps operator requests: they may fix the problem
+            self._requests.reject_admin_requests(reason)
 
     def _unavailable_error(self) -> NoLeader | Loading:
         """Return the error for requests that no leader can serve.
@@ -1152,7 +665,7 @@ class Node:
         if self.not_ready_reason is not None:
             return NoLeader(self.not_ready_reason.message)
         if self.core.is_leader:
-            return NoLeader(self.state_health.reason) if self.core.is_degraded else Loading()
+            return NoLeader(self.recovery.health.reason) if self.core.is_degraded else Loading()
         if self.core.is_removed:
             return NoLeader("this node was removed from the cluster")
         if not self.core.configuration.voters:
@@ -1160,10 +673,3 @@ class Node:
                 "this node is not a member of a cluster yet: it is waiting for RAFT.ADD"
             )
         return NoLeader()
-
-
-def _with_skip_errors(outcomes: Sequence[Result], skipped: Sequence[int]) -> Sequence[Result]:
-    """Return an entry's outcomes, with an error at each position in `skipped`."""
-    return [
-        _SKIPPED_ERROR if position in skipped else each for position, each in enumerate(outcomes)
-    ]

@@ -10,7 +10,7 @@ from collections.abc import Iterator, Sequence
 import msgspec
 
 from resplock import limits
-from resplock.node.recovery.replay import operations_in
+from resplock.node.replay import operations_in
 from resplock.operations import AclDelUser, AclSetUser, Operation
 from resplock.raft.core import RaftCore
 from resplock.raft.entries import Entry, EntryKind

@@ -167,8 +167,7 @@ class Server:
             watchdog,
             self._fail,
         )
-        engine.resync.load(self._directory.path)
-        engine.rebuild.load(self._directory.path)
+        engine.recovery.load(self._directory.path)
         node = engine.node
         watermark_store = AckWatermarkStore(self._directory.path, node.core, peers, self._fail)
         watermark_store.load()
@@ -238,7 +237,7 @@ class Server:
                 each.publish_changes()
             self._refresh_permissions(clients, node)
             context.condition.poll()
-            known = (node.applied_configuration, node.core.configuration)
+            known = (node.applier.applied_configuration, node.core.configuration)
             self._persist_voter_count(max(len(each.voters) for each in known))
             if node.core.now >= node.core.config.previous_promise_ticks:
                 self._expire_promise()

@@ -55,12 +55,9 @@ from resplock.server.disk.log import Log
 from resplock.server.disk.snapshot_job import SnapshotJob
 from resplock.server.peers import Peers
 from resplock.server.peers.snapshots import SnapshotTransfers
-from resplock.server.recovery.hashing import HashingJob
-from resplock.server.recovery.rebuild import RebuildJob
-from resplock.server.recovery.resync import ResyncJob
+from resplock.server.recovery import RecoveryJobs
 from resplock.server.reporting.cluster_log import ClusterLog
 from resplock.server.reporting.commit_latency import CommitLatency
-from resplock.server.reporting.consistency_log import ConsistencyLog
 from resplock.server.reporting.histogram import DurationHistogram
 from resplock.server.reporting.observer import Observer
 from resplock.server.watchdog import Watchdog
@@ -130,11 +127,8 @@ class Engine:
         self._applied_configuration = Configuration()
         self._was_removed = False
         self.snapshots = SnapshotJob(node, log, fatal)
-        self.resync = ResyncJob(node, log, self.snapshots, self.schedule)
-        self.rebuild = RebuildJob(node, log, self.schedule, fatal)
-        self._hashing = HashingJob(node.state_hasher, self.schedule)
+        self.recovery = RecoveryJobs(node, log, self.snapshots, self.schedule, fatal)
         self.cluster_log = ClusterLog(node.core)
-        self._table_log = ConsistencyLog(node.consistency_checker, node.state_health)
         self.transfers = SnapshotTransfers(peers, log.snapshot_directory, self, fatal)
         self.latencies = CommitLatency()
         self.syncs = DurationHistogram()
@@ -147,7 +141,7 @@ class Engine:
         self._losses = 0
         self._users_changed_at = node.table.users.changed_at
         self._unapplied_from = 0
-        """The value of `StateHealth.unapplied_from` at the last call of `rebuild.note`."""
+        """The value of `StateHealth.unapplied_from` that was last persisted."""
         self._batched = 0
         self._postponements = 0
         self._next_turn: Callable[[], None] = self._turn
@@ -301,21 +295,21 @@ class Engine:
     # --- SnapshotEvents --------------------------------------------------------------------------
 
     def snapshot_wanted(self, meta: SnapshotMeta) -> bool:
-        return self.node.wants_snapshot(meta)
+        return self.node.snapshots.wants(meta)
 
     def snapshot_complete(self, meta: SnapshotMeta) -> None:
         self._persist_level(meta.configuration)
-        self.resync.mark_unverified_copy()
+        self.recovery.mark_unverified_copy()
 
     def snapshot_arrived(self, meta: SnapshotMeta, table: LockTable) -> None:
-        if self.node.state_health.needs_snapshot(meta):
-            self.resync.start(meta, table)
+        if self.node.recovery.health.needs_snapshot(meta):
+            self.recovery.start_resync(meta, table)
             return
-        self.node.snapshot_received(meta, table)
+        self.node.snapshots.on_received(meta, table)
         self.schedule()
 
     def snapshot_sent(self, peer_id: NodeId, index: int, ok: bool) -> None:
-        self.node.snapshot_sent(peer_id, Index(index), ok)
+        self.node.snapshots.on_sent(peer_id, Index(index), ok)
         self.schedule()
 
     def snapshot_corrupt(self, meta: SnapshotMeta) -> None:
@@ -367,7 +361,7 @@ class Engine:
             self._last_turn()
         self._sync()
         self.cluster_log.poll()
-        self._table_log.poll()
+        self.recovery.flush_log()
 
     def _last_turn(self) -> None:
         """Run a turn without postponing it."""
@@ -405,9 +399,7 @@ class Engine:
     def _poll(self) -> None:
         """Poll for background work: log state changes, maintain recovery state, and start due snapshots."""
         self.cluster_log.poll()
-        self._table_log.poll()
-        self.resync.poll()
-        self.rebuild.poll()
+        self.recovery.poll()
         self.on_tick()
         self.snapshots.applied_ns += self._applied_ns
         self._applied_ns = 0
@@ -435,8 +427,8 @@ class Engine:
         start_ns, stamp_ms = monotonic_ns(), now_ms()
         try:
             node.start_turn(stamp_ms, unix_ms())
-            if (resynced := node.take_resynced_snapshot()) is not None:
-                self.resync.finish(resynced)
+            if (resynced := node.recovery.take_resynced_snapshot()) is not None:
+                self.recovery.finish_resync(resynced)
                 self._users_changed_at = _UNKNOWN
                 self.on_events_lost()
             self.latencies.record_started(node.proposals.added, start_ns)
@@ -472,15 +464,15 @@ class Engine:
             self._loop.call_later(early_campaign_ms / 1000, self._campaign)
         if (
             node.core.configuration is not self._configuration
-            or node.applied_configuration is not self._applied_configuration
+            or node.applier.applied_configuration is not self._applied_configuration
         ):
             self._update_members()
-        if node.snapshot_due and not self.snapshots.running:
+        if node.snapshots.is_due and not self.snapshots.running:
             self.snapshots.start()
-        for id in node.take_resync_recipients():
+        for id in node.recovery.take_resync_recipients():
             self._send_snapshot(id)
-        if node.state_hasher.is_working:
-            self._hashing.poll()
+        if node.recovery.hasher.is_working:
+            self.recovery.start_hashing()
         self._schedule_next_turn(stamp_ms)
 
     def _report_changes(self) -> None:
@@ -488,9 +480,9 @@ class Engine:
         replies.
         """
         node = self.node
-        if node.state_health.unapplied_from != self._unapplied_from:
-            self._unapplied_from = node.state_health.unapplied_from
-            self.rebuild.persist()
+        if node.recovery.health.unapplied_from != self._unapplied_from:
+            self._unapplied_from = node.recovery.health.unapplied_from
+            self.recovery.persist_unapplied()
         if node.table.users.changed_at != self._users_changed_at:
             self._users_changed_at = node.table.users.changed_at
             self.on_users_changed()
@@ -595,7 +587,7 @@ class Engine:
 
     def _apply(self, ready: Ready) -> None:
         """Apply committed entries, within the time limit of one turn."""
-        in_pieces = self.node.has_long_entry
+        in_pieces = self.node.applier.has_long_entry
         budget_ms = limits.INCREMENTAL_APPLY_MS_PER_TURN if in_pieces else limits.APPLY_MS_PER_TURN
         start_ns = monotonic_ns()
         self._apply_deadline_ns = start_ns + budget_ms * 1_000_000
@@ -611,13 +603,13 @@ class Engine:
         return monotonic_ns() >= self._apply_deadline_ns
 
     def _send_snapshot(self, id: NodeId) -> None:
-        if not self.node.may_send_snapshot:
+        if not self.node.recovery.may_send_snapshot:
             self.node.core.report_snapshot(id, Index(0), ok=False)
             return
         members = self._configuration.voters + self._configuration.learners
         for member in members:
             if member.id == id:
-                self.transfers.send(member, self.node.start_snapshot_send(id))
+                self.transfers.send(member, self.node.snapshots.start_send(id))
 
     def _campaign(self) -> None:
         self.node.core.campaign_early()
@@ -626,7 +618,7 @@ class Engine:
     def _update_members(self) -> None:
         """Connect to the current members, and disconnect from servers whose removal has been applied."""
         self._configuration = configuration = self.node.core.configuration
-        self._applied_configuration = self.node.applied_configuration
+        self._applied_configuration = self.node.applier.applied_configuration
         self.peers.set_members(
             configuration.voters + configuration.learners,
             self._applied_configuration.removed,

@@ -82,12 +82,12 @@ def assess(
     """Return a node's condition. awaits_users: whether it rejects clients until it knows the ACL users."""
     if node.not_ready_reason is not None:
         return Health(*node.not_ready_reason)
-    if node.core.is_degraded and not node.state_health.divergence_reason:
+    if node.core.is_degraded and not node.recovery.health.divergence_reason:
         return _stuck(node)
     if node.core.is_degraded:
         return Health(
             "differing",
-            f"this node serves nothing from its own state: {node.state_health.reason}",
+            f"this node serves nothing from its own state: {node.recovery.health.reason}",
             "wait until it has resynced from the leader. If that takes longer than a few minutes, see "
             "ResplockTablesDiffer in docs/runbooks.md",
         )
@@ -121,9 +121,9 @@ def assess(
 
 
 def _stuck(node: Node) -> Health:
-    message = f"this node has stopped applying entries: {node.state_health.reason}"
-    failure, skipper = node.state_health.failure, node.skipper
-    if node.state_health.taint_reason:
+    message = f"this node has stopped applying entries: {node.recovery.health.reason}"
+    failure, skipper = node.recovery.health.failure, node.recovery.skipper
+    if node.recovery.health.taint_reason:
         return Health(
             "stuck",
             message,

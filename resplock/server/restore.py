@@ -31,8 +31,8 @@ import structlog
 from resplock import levels
 from resplock.errors import CorruptSnapshot, StorageError
 from resplock.limits import RESTORE_CLOCK_SKEW_MS_MAX, RESTORE_VERSION_GAP, VERSION_MAX
-from resplock.node.recovery.replay import failing_commands, replay
-from resplock.node.recovery.taint import find_taint
+from resplock.node.recovery import find_taint
+from resplock.node.replay import failing_commands, replay
 from resplock.raft.entries import (
     Configuration,
     Entry,

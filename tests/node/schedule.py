@@ -519,7 +519,7 @@ class Schedule:
         ok = (sender.id, to_id) in self.wires and self.rng.random() < 0.8
         if ok:
             receiver.files[meta.index] = sender.chunks
-            if receiver.node.snapshot_received(meta, restore(iter(sender.chunks))):
+            if receiver.node.snapshots.on_received(meta, restore(iter(sender.chunks))):
                 self.coverage["snapshots"] += 1
                 self.has_installed.add(to_id)
             receiver.turn()

@@ -104,7 +104,7 @@ class Server:
             configuration=Configuration(voters=self.voters, level=self.level),
         )
         self.node = Node(core, table, self.settings, meta, self.incarnation)
-        self.node.state_health.load_unapplied_from(self.unapplied_from)
+        self.node.recovery.health.load_unapplied_from(self.unapplied_from)
         self.follows_users_at = 0
         self.apply_user_changes()
 
@@ -124,27 +124,27 @@ class Server:
             self.log.persist(ready)
             self.outbox.extend(ready.send_after_persist)
             node.advance(ready)
-        node.state_hasher.work(lambda: False)
-        if (replaced := node.take_resynced_snapshot()) is not None:
+        node.recovery.hasher.work(lambda: False)
+        if (replaced := node.recovery.take_resynced_snapshot()) is not None:
             self.log.compact(replaced, keep=1_000_000)
-        self.unapplied_from = node.state_health.unapplied_from
-        if node.needs_rebuild:
+        self.unapplied_from = node.recovery.health.unapplied_from
+        if node.recovery.needs_rebuild:
             self.rebuild()
         self.apply_user_changes()
         for caller, results in node.take_replies():
             if caller is not None:
                 caller.deliver(results)
         self.node_outbox.extend(node.take_messages())
-        if self.takes_snapshots and node.snapshot_due and node.is_between_entries:
+        if self.takes_snapshots and node.snapshots.is_due and node.snapshots.can_start:
             self.snapshot()
-        self.recipients += node.take_resync_recipients()
+        self.recipients += node.recovery.take_resync_recipients()
 
     def rebuild(self) -> None:
         """Rebuild the state machine synchronously."""
         meta = self.log.snapshot
         table = restore(iter(self.chunks)) if meta.index else LockTable()
         table.raise_level(max(table.feature_level, self.level))
-        rebuilding = self.node.start_rebuild(table, meta.index)
+        rebuilding = self.node.recovery.start_rebuild(table, meta.index)
         assert rebuilding.work(lambda: False)
         self.node.finish_rebuild(rebuilding)
 
@@ -209,10 +209,10 @@ class Server:
 
     def snapshot(self) -> None:
         """Take a snapshot synchronously."""
-        meta, chunks = self.node.start_snapshot()
+        meta, chunks = self.node.snapshots.start()
         self.chunks = list(iter(chunks.next_chunk, None))
-        self.log.compact(meta, keep=meta.index - self.node.compactable_index)
-        self.node.snapshot_taken(meta, sum(map(len, self.chunks)))
+        self.log.compact(meta, keep=meta.index - self.node.snapshots.compactable_index)
+        self.node.snapshots.on_taken(meta, sum(map(len, self.chunks)))
 
 
 def rules_changed_at(node: Node, client: Any) -> int:
@@ -323,11 +323,11 @@ class Trio:
 
     def send_snapshot(self, server: Server, to: Server) -> None:
         """Transfer a server's newest snapshot to another server synchronously."""
-        meta = server.node.snapshot
-        if server.node.may_send_snapshot and to.node.wants_snapshot(meta):
+        meta = server.node.snapshots.newest
+        if server.node.recovery.may_send_snapshot and to.node.snapshots.wants(meta):
             to.chunks = server.chunks
-            to.node.snapshot_received(meta, restore(iter(server.chunks)))
-        server.node.snapshot_sent(to.id, Index(meta.index), ok=True)
+            to.node.snapshots.on_received(meta, restore(iter(server.chunks)))
+        server.node.snapshots.on_sent(to.id, Index(meta.index), ok=True)
 
     def settle(self) -> None:
         for _ in range(1_000):

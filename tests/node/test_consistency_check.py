@@ -38,7 +38,7 @@ def trio_of(every_ms: int = EVERY_MS) -> Trio:
 
 def found(trio: Trio, leader: str = "n1") -> CheckResult | None:
     """What the next comparison finds."""
-    comparison = trio[leader].node.consistency_checker
+    comparison = trio[leader].node.recovery.checker
     before = comparison.last
     for _ in range(EVERY_MS // 1000 + 5):
         trio.pass_time(1_000)
@@ -129,7 +129,7 @@ def test_digests_that_were_made_in_another_way_are_not_compared(
 ) -> None:
     trio = trio_of()
     node = trio["n1"].node
-    real = node.consistency_checker.on_digest
+    real = node.recovery.checker.on_digest
 
     def take(id: NodeId, digested: DigestReply) -> None:
         if id == "n3":
@@ -139,7 +139,7 @@ def test_digests_that_were_made_in_another_way_are_not_compared(
         real(id, digested)
 
     monkeypatch.setattr(
-        type(node.consistency_checker), "on_digest", lambda _, id, digested: take(id, digested)
+        type(node.recovery.checker), "on_digest", lambda _, id, digested: take(id, digested)
     )
     finding = found(trio)
     assert finding is not None
@@ -148,7 +148,7 @@ def test_digests_that_were_made_in_another_way_are_not_compared(
 
 def test_nodes_are_compared_soon_after_an_election_and_after_a_start() -> None:
     trio = trio_of(every_ms=100 * limits.CONSISTENCY_CHECK_DELAY_MS)
-    comparison = trio["n1"].node.consistency_checker
+    comparison = trio["n1"].node.recovery.checker
     for _ in range(2):
         comparison.last = None
         trio.pass_time(limits.CONSISTENCY_CHECK_DELAY_MS - 1_000)
@@ -163,7 +163,7 @@ def test_the_next_leader_begins_anew() -> None:
     assert found(trio) is not None
     trio["n1"].node.submit_admin(Caller(), TransferLeadership(NodeId("n2")))
     trio.pass_time(500)
-    assert trio["n1"].node.consistency_checker.last is None
+    assert trio["n1"].node.recovery.checker.last is None
     assert found(trio, "n2") is not None
 
 
@@ -173,7 +173,7 @@ def test_a_former_leader_does_not_replace_the_request_of_the_next() -> None:
     late = DigestRequest(trio["n1"].node.core.term, 1, trio["n1"].node.clock_ms + 1_000, ())
     trio["n1"].node.submit_admin(Caller(), TransferLeadership(NodeId("n2")))
     trio.pass_time(500)
-    comparison = trio["n2"].node.consistency_checker
+    comparison = trio["n2"].node.recovery.checker
     pass_until(trio, lambda: comparison.is_running)
     for id in ("n2", "n3"):
         trio[id].node.receive(NodeId("n1"), late)

@@ -137,7 +137,7 @@ def test_a_snapshot_does_not_tell(trio: Trio) -> None:
     trio.pass_time(200)
     assert count(trio, acquire("a")) == 1
     leader.snapshot()
-    assert follower.node.snapshot_received(leader.log.snapshot, restore(iter(leader.chunks)))
+    assert follower.node.snapshots.on_received(leader.log.snapshot, restore(iter(leader.chunks)))
     follower.turn()
     assert caller.take() == [], "the leader may still tell"
     lose(trio, "n1")
@@ -271,9 +271,11 @@ def test_a_node_that_still_applies_its_log_waits_for_its_end() -> None:
         batches=[SimpleNamespace(is_origin_logged=True)],
         mark_in_doubt=lambda: given_up.append(core.applied_index),
     )
-    other: Any = SimpleNamespace(pipeline=pipeline)
+    other: Any = SimpleNamespace(
+        pipeline=pipeline, backlog=None, reads=None, disconnects=None, replies=[]
+    )
     settings = NodeSettings(election_timeout_ms=500)
-    forwarder = Forwarder(core, other, settings, other, other, other, other, other, [])
+    forwarder = Forwarder(core, other, settings, other, other, other)
     for now_ms in range(0, 9_000, 10):
         core.applied_index += 10
         core.apply_lag -= 10

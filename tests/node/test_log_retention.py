@@ -34,13 +34,13 @@ def begin_to_send() -> tuple[Trio, SnapshotMeta, list[bytes]]:
     trio.isolated = set()
     trio.pass_time(500)
     assert leader.node.core.progress[N3].state is PeerState.SNAPSHOT
-    return trio, leader.node.start_snapshot_send(N3), leader.chunks
+    return trio, leader.node.snapshots.start_send(N3), leader.chunks
 
 
 def arrive(server: Server, leader: Server, meta: SnapshotMeta, chunks: list[bytes]) -> None:
     server.chunks = chunks
-    assert server.node.snapshot_received(meta, restore(iter(chunks)))
-    leader.node.snapshot_sent(server.id, Index(meta.index), ok=True)
+    assert server.node.snapshots.on_received(meta, restore(iter(chunks)))
+    leader.node.snapshots.on_sent(server.id, Index(meta.index), ok=True)
 
 
 def test_who_gets_a_snapshot_then_gets_what_came_after_it() -> None:

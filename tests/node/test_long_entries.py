@@ -14,7 +14,7 @@ def test_a_batch_that_times_out_halfway_is_answered_once(monkeypatch):
     first, second = Caller(), Caller()
     server.node.submit(first, [acquire(key) for key in "abc"])
     late_turn(server)
-    assert server.node.has_long_entry
+    assert server.node.applier.has_long_entry
     server.node.pipeline.mark_in_doubt()  # as a deposed leader does after two election timeouts
     server.node.submit(second, [acquire("d")])
     server.settle()

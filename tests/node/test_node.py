@@ -718,13 +718,13 @@ def test_a_bounded_number_waits_to_be_proposed(trio: Trio) -> None:
 
 def test_a_snapshot_is_due_after_so_many_commands() -> None:
     server = Server(snapshot_entries=100).lead()
-    assert not server.node.snapshot_due
-    while not server.node.snapshot_due:
+    assert not server.node.snapshots.is_due
+    while not server.node.snapshots.is_due:
         server.do(*(acquire(f"{each}") for each in range(10)))
         assert server.node.core.applied_index < 120
     assert server.node.core.applied_index >= 100
     server.snapshot()
-    assert not server.node.snapshot_due
+    assert not server.node.snapshots.is_due
     assert server.log.snapshot.index == server.node.core.applied_index
 
 
@@ -734,34 +734,34 @@ def test_a_snapshot_is_due_after_as_many_commands_as_there_are_records(
     monkeypatch.setattr(limits, "SNAPSHOT_COMMANDS_MIN", 100)
     server = Server(snapshot_entries=0).lead()
     server.do(*(acquire(f"{each}") for each in range(90)))
-    assert not server.node.snapshot_due
+    assert not server.node.snapshots.is_due
     server.do(*(acquire(f"{each}") for each in range(90, 500)))
-    assert server.node.snapshot_due
+    assert server.node.snapshots.is_due
     server.snapshot()
     server.do(*(acquire(f"{each}") for each in range(400)))
-    assert not server.node.snapshot_due, "the next one would cost more than these commands"
+    assert not server.node.snapshots.is_due, "the next one would cost more than these commands"
     server.do(*(acquire(f"{each}") for each in range(100)))
-    assert server.node.snapshot_due
+    assert server.node.snapshots.is_due
 
 
 def test_a_snapshot_is_due_after_so_many_bytes(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(limits, "SNAPSHOT_LOG_BYTES_MIN", 100_000)
     server = Server(snapshot_entries=1_000_000).lead()
     server.do(*(acquire("a", "x" * 1000) for _ in range(90)))
-    assert not server.node.snapshot_due
+    assert not server.node.snapshots.is_due
     server.do(*(acquire("a", "x" * 1000) for _ in range(10)))
-    assert server.node.snapshot_due
+    assert server.node.snapshots.is_due
     server.snapshot()
-    assert not server.node.snapshot_due
+    assert not server.node.snapshots.is_due
     server.do(*(acquire(f"{each}", "x" * 1000) for each in range(300)))
     server.snapshot()
     server.do(*(acquire("a", "x" * 1000) for _ in range(200)))
-    assert not server.node.snapshot_due, "the last one had more"
+    assert not server.node.snapshots.is_due, "the last one had more"
 
 
 def test_a_snapshot_is_the_table_as_it_was_when_it_began(server: Server) -> None:
     server.do(*(acquire(f"{each}") for each in range(2_000)))
-    meta, chunks = server.node.start_snapshot()
+    meta, chunks = server.node.snapshots.start()
     frozen = image_of_copy(server)
     given = [chunks.next_chunk()]
     server.do(*(release(f"{each}") for each in range(2_000)), acquire("new"))
@@ -771,7 +771,7 @@ def test_a_snapshot_is_the_table_as_it_was_when_it_began(server: Server) -> None
     assert meta.index < server.node.core.applied_index
     server.chunks = [chunk for chunk in given if chunk is not None]
     server.log.compact(meta)
-    server.node.snapshot_taken(meta, 1)
+    server.node.snapshots.on_taken(meta, 1)
     before = image(server.node.table)
     server.start()
     server.node.core.campaign()

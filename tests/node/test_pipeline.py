@@ -12,7 +12,7 @@ from resplock.node.backlog import Backlog
 from resplock.node.batches import Batch, Client, Replies
 from resplock.node.disconnects import Disconnects
 from resplock.node.pipeline import Pipeline
-from resplock.node.recovery.replay import NO_OP
+from resplock.node.replay import NO_OP
 from resplock.node.waiters import Waiters
 from resplock.operations import (
     AcquireOptions,

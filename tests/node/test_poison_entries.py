@@ -167,7 +167,7 @@ def skip(trio: Trio, index: int) -> object:
 
 
 def failed_index(trio: Trio) -> int:
-    failure = leader_of(trio).node.state_health.failure
+    failure = leader_of(trio).node.recovery.health.failure
     assert failure is not None
     assert failure.skipped is not None
     return failure.skipped[0]
@@ -177,9 +177,10 @@ def test_with_a_voter_missing_an_operator_decides(bug: Bug) -> None:
     trio = stuck(bug)
     leader = leader_of(trio).node
     assert (
-        leader.skipper.blocked_reason() == "there is no connection to n3, which may have applied it"
+        leader.recovery.skipper.blocked_reason()
+        == "there is no connection to n3, which may have applied it"
     )
-    assert leader.query_stale(GetString(name("a"))) == NoLeader(leader.state_health.reason)
+    assert leader.query_stale(GetString(name("a"))) == NoLeader(leader.recovery.health.reason)
     index = failed_index(trio)
     refused = skip(trio, index + 1)
     assert isinstance(refused, CommandError)
@@ -235,7 +236,7 @@ def test_what_was_acknowledged_before_a_restart_is_not_skipped(bug: Bug) -> None
     trio.pass_time(10_000)
     assert skips(trio) == 0
     leader = leader_of(trio).node
-    assert leader.skipper.blocked_reason() == "it may have been applied before a restart"
+    assert leader.recovery.skipper.blocked_reason() == "it may have been applied before a restart"
     assert skip(trio, failed_index(trio)) == Done()
     pass_until(trio, lambda: are_well(trio))
     check(trio)
@@ -262,7 +263,9 @@ def test_below_its_level_nothing_is_written(bug: Bug) -> None:
     trio.pass_time(5_000)
     assert skips(trio) == 0
     leader = leader_of(trio).node
-    assert leader.skipper.blocked_reason().startswith("skipping a command needs feature level 14: ")
+    assert leader.recovery.skipper.blocked_reason().startswith(
+        "skipping a command needs feature level 14: "
+    )
     operator = Caller()
     trio["n2"].node.submit_admin(operator, RaiseLevel())
     pass_until(trio, lambda: skips(trio) == 1 and are_well(trio))

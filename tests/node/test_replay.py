@@ -122,6 +122,6 @@ def test_no_snapshot_holds_it_up(monkeypatch: pytest.MonkeyPatch) -> None:
     server.node.core.campaign()
     server.turn()
     while server.node.is_loading:
-        assert not server.node.snapshot_due
+        assert not server.node.snapshots.is_due
         server.turn()
-    assert server.node.snapshot_due
+    assert server.node.snapshots.is_due

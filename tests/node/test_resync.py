@@ -83,7 +83,7 @@ def differing(trio: Trio) -> None:
     change(trio["n2"], "a", b"second")
     change(trio["n3"], "a", b"third")
     trio.pass_time(2 * EVERY_MS)
-    found = trio["n1"].node.consistency_checker.last
+    found = trio["n1"].node.recovery.checker.last
     assert found is not None
     assert found.diverged == ("n1", "n2", "n3")
 
@@ -112,7 +112,7 @@ def test_an_operator_chooses_then(trusted: str, value: bytes) -> None:
 
 def test_an_operator_knows_better_than_the_majority() -> None:
     trio = trio_of()
-    trio["n3"].node.state_health.resynced_ms = trio["n3"].now_ms  # so that it is only reported
+    trio["n3"].node.recovery.health.resynced_ms = trio["n3"].now_ms  # so that it is only reported
     change(trio["n3"], "a", b"best")
     pass_until(trio, lambda: is_degraded(trio["n3"]))
     operator = Caller()
@@ -136,7 +136,7 @@ def test_a_node_that_was_not_trusted_can_be_chosen_when_the_right_one_is_gone() 
     pass_until(trio, lambda: bool(operator.results))
     [answer] = operator.take()
     assert isinstance(answer, CommandError)
-    assert answer.text == f"not compared: {leader.node.state_health.reason}"
+    assert answer.text == f"not compared: {leader.node.recovery.health.reason}"
     leader.node.submit_admin(operator, CheckConsistency(leader.id))
     trio.pass_time(5_000)
     assert operator.take() == [Bulk(b"n1 and n2 are consistent")]
@@ -167,10 +167,10 @@ def test_one_that_differs_again_within_a_day_is_only_reported() -> None:
         trio.pass_time(2 * EVERY_MS)
     assert values(trio) == {"n1": b"right", "n2": b"right", "n3": b"twice"}
     assert is_degraded(trio["n3"])
-    found = trio["n1"].node.consistency_checker.last
+    found = trio["n1"].node.recovery.checker.last
     assert found is not None
     assert (found.diverged, found.recently_resynced) == (("n3",), ("n3",))
-    trio["n3"].node.state_health.resynced_ms -= limits.RESYNC_COOLDOWN_MS
+    trio["n3"].node.recovery.health.resynced_ms -= limits.RESYNC_COOLDOWN_MS
     pass_until(trio, lambda: not is_degraded(trio["n3"]))
     assert values(trio)["n3"] == b"right"
 
@@ -187,13 +187,13 @@ def test_a_wrong_table_that_was_sent_to_others_is_no_majority() -> None:
     trio.send_snapshot(trio["n1"], trio["n2"])
     trio.pass_time(2 * EVERY_MS)
     assert values(trio) == {"n1": b"wrong", "n2": b"wrong", "n3": b"right"}
-    found = trio["n1"].node.consistency_checker.last
+    found = trio["n1"].node.recovery.checker.last
     assert found is not None
     assert found.diverged == ("n1", "n2", "n3")
-    assert trio["n2"].node.state_health.is_unverified_copy
+    assert trio["n2"].node.recovery.health.is_unverified_copy
     trio["n1"].node.submit_admin(Caller(), CheckConsistency(NodeId("n3")))
     pass_until(trio, lambda: set(values(trio).values()) == {b"right"})
-    pass_until(trio, lambda: not trio["n2"].node.state_health.is_unverified_copy)
+    pass_until(trio, lambda: not trio["n2"].node.recovery.health.is_unverified_copy)
 
 
 # --- meanwhile -----------------------------------------------------------------------------------
@@ -202,7 +202,7 @@ def test_a_wrong_table_that_was_sent_to_others_is_no_majority() -> None:
 def with_unfit_n3() -> Trio:
     """n3 differs, and is only reported."""
     trio = trio_of()
-    trio["n3"].node.state_health.resynced_ms = trio["n3"].now_ms
+    trio["n3"].node.recovery.health.resynced_ms = trio["n3"].now_ms
     change(trio["n3"], "a", b"wrong")
     pass_until(trio, lambda: is_degraded(trio["n3"]))
     return trio
@@ -211,7 +211,7 @@ def with_unfit_n3() -> Trio:
 def test_nothing_is_answered_from_its_table() -> None:
     trio = with_unfit_n3()
     node = trio["n3"].node
-    assert node.query_stale(GetString(name("a"))) == NoLeader(node.state_health.reason)
+    assert node.query_stale(GetString(name("a"))) == NoLeader(node.recovery.health.reason)
     caller = Caller()
     node.submit_query(caller, GetString(name("a")))
     node.submit(caller, [acquire("new")])
@@ -227,7 +227,7 @@ def test_nobody_waits_there() -> None:
     node.submit_waiting(early, waiting(trio["n3"], 1))
     trio.pass_time(200)
     assert early.take() == []
-    trio["n3"].node.state_health.resynced_ms = trio["n3"].now_ms
+    trio["n3"].node.recovery.health.resynced_ms = trio["n3"].now_ms
     change(trio["n3"], "a", b"wrong")
     pass_until(trio, lambda: is_degraded(trio["n3"]))
     assert early.take() == [InDoubt()]

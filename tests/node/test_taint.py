@@ -102,19 +102,19 @@ def stop_snapshots(trio: Trio, patch: pytest.MonkeyPatch) -> None:
 
 def test_a_restart_after_the_skip_entry_has_arrived_does_not_hide_it(bug: Bug) -> None:
     trio = with_tainted_snapshot(bug)
-    index = trio["n3"].node.snapshot.index
+    index = trio["n3"].node.snapshots.newest.index
     with pytest.MonkeyPatch.context() as patch:
         stop_snapshots(trio, patch)
         reconnect(trio, "n3")
         pass_until(trio, lambda: trio["n3"].node.core.is_degraded)
     node = trio["n3"].node
     assert (
-        node.state_health.reason
+        node.recovery.health.reason
         == f"its snapshot contains the skipped command at log index {index}"
     )
-    assert not node.may_send_snapshot
-    assert not node.is_between_entries
-    assert not node.needs_rebuild
+    assert not node.recovery.may_send_snapshot
+    assert not node.snapshots.can_start
+    assert not node.recovery.needs_rebuild
     trio.update("n3", levels.NEWEST)
     check_recovery(trio, "n3")
 
@@ -153,14 +153,16 @@ def test_an_uncommitted_skip_entry_keeps_its_proposer_from_a_tainted_snapshot(bu
     leader.turn()
     assert has_poison(leader)
     assert not leader.node.core.is_degraded
-    assert not leader.node.is_between_entries
+    assert not leader.node.snapshots.can_start
 
 
 def test_the_proposer_of_a_skip_entry_does_not_adopt_a_tainted_snapshot(bug: Bug) -> None:
     trio = applied_by_n3_alone(bug)
     trio["n3"].snapshot()
     leader, _ = propose_skip(trio)
-    leader.node.snapshot_received(trio["n3"].node.snapshot, restore(iter(trio["n3"].chunks)))
+    leader.node.snapshots.on_received(
+        trio["n3"].node.snapshots.newest, restore(iter(trio["n3"].chunks))
+    )
     leader.turn()
     assert not has_poison(leader)
     reconnect(trio, "n3")
@@ -177,7 +179,7 @@ def test_a_tainted_leader_makes_way_for_stuck_nodes(bug: Bug) -> None:
         trio.pass_time(100)
         reconnect(trio, "n3")
         pass_until(trio, lambda: n3.node.core.last_index == trio["n1"].node.core.last_index)
-        pass_until(trio, lambda: bool(n3.node.state_health.taint_reason))
+        pass_until(trio, lambda: bool(n3.node.recovery.health.taint_reason))
         leader_of(trio).node.core.step_down()
         n3.node.core.now += limits.DEGRADED_CAMPAIGN_TIMEOUTS * n3.config.election_ticks
         n3.node.core.campaign()
@@ -192,16 +194,16 @@ def test_a_tainted_leader_makes_way_for_stuck_nodes(bug: Bug) -> None:
 def test_a_tainted_snapshot_that_is_finished_late_is_replaced(bug: Bug) -> None:
     trio = applied_by_n3_alone(bug)
     n3 = trio["n3"]
-    meta, snapshot = n3.node.start_snapshot()
+    meta, snapshot = n3.node.snapshots.start()
     chunks = list(iter(snapshot.next_chunk, None))
     assert skip(trio, failed_index(trio)) == Done()
     reconnect(trio, "n3")
     pass_until(trio, lambda: are_well(trio) and not has_poison(n3))
     n3.chunks = chunks
     n3.log.compact(meta, keep=1_000_000)
-    n3.node.snapshot_taken(meta, 1)
-    assert not n3.node.may_send_snapshot
-    pass_until(trio, lambda: n3.node.may_send_snapshot)
+    n3.node.snapshots.on_taken(meta, 1)
+    assert not n3.node.recovery.may_send_snapshot
+    pass_until(trio, lambda: n3.node.recovery.may_send_snapshot)
     assert restore(iter(n3.chunks)).locks.get(POISON.name) is None
 
 
@@ -214,14 +216,14 @@ def test_a_rebuild_from_a_snapshot_that_was_replaced_while_it_was_read_is_droppe
     server.lead()
     server.node.submit(Caller(), [POISON])
     server.pass_time(1_000)
-    meta, _ = server.node.start_snapshot()
+    meta, _ = server.node.snapshots.start()
     monkeypatch.setattr(server, "rebuild", lambda: None)
     server.do(WORSE)
-    server.node.snapshot_taken(meta, 1)
-    rebuilding = server.node.start_rebuild(LockTable(), 0)
+    server.node.snapshots.on_taken(meta, 1)
+    rebuilding = server.node.recovery.start_rebuild(LockTable(), 0)
     assert rebuilding.work(lambda: False)
     assert not server.node.finish_rebuild(rebuilding)
-    assert server.node.needs_rebuild
+    assert server.node.recovery.needs_rebuild
 
 
 def snapshot_before_skip_entry(server: Server, patch: pytest.MonkeyPatch) -> None:
@@ -253,7 +255,7 @@ def test_correct_snapshots_before_the_skip_entry_on_all_nodes(bug: Bug, level: i
         pass_until(trio, lambda: skips(trio) == 1 and are_well(trio))
         trio.pass_time(500)
     for id, server in trio.servers.items():
-        assert server.node.snapshot.index
+        assert server.node.snapshots.newest.index
         assert bool(restore(iter(server.chunks)).skipped) == (level == levels.RELEASE_0_5)
         trio.update(id, levels.NEWEST)
     for _ in range(300):
@@ -272,7 +274,7 @@ def test_a_correct_snapshot_before_the_skip_entry_on_a_single_node(bug: Bug, lev
         snapshot_before_skip_entry(server, patch)
         server.node.submit(Caller(), [POISON])
         server.pass_time(1_000)
-    assert server.node.snapshot.index
+    assert server.node.snapshots.newest.index
     server.start()
     server.lead()
     assert server.do(SetString(name("a"), b"1")) == [Done()]

@@ -342,7 +342,7 @@ def test_places_are_in_snapshots_and_an_end_that_is_not_seen_is_in_doubt(trio: T
     leader.snapshot()
     meta = leader.log.snapshot
     trio.isolated = set()
-    assert follower.node.snapshot_received(meta, restore(iter(leader.chunks)))
+    assert follower.node.snapshots.on_received(meta, restore(iter(leader.chunks)))
     trio.settle()
     assert ended.answer == InDoubt()
     assert waits.answer is None
@@ -362,7 +362,7 @@ def test_a_grant_in_a_snapshot_is_given_back_when_its_client_has_left(trio: Trio
     waiter.leave()
     leader.snapshot()
     trio.isolated = set()
-    assert follower.node.snapshot_received(leader.log.snapshot, restore(iter(leader.chunks)))
+    assert follower.node.snapshots.on_received(leader.log.snapshot, restore(iter(leader.chunks)))
     trio.settle()
     trio.pass_time(3_000)
     assert waiter.take() == []
@@ -381,7 +381,7 @@ def test_a_grant_in_a_snapshot_stays_when_its_owner_has_it_elsewhere(trio: Trio)
     assert isinstance(present.answer, Granted)
     leader.snapshot()
     trio.isolated = set()
-    assert follower.node.snapshot_received(leader.log.snapshot, restore(iter(leader.chunks)))
+    assert follower.node.snapshots.on_received(leader.log.snapshot, restore(iter(leader.chunks)))
     trio.settle()
     trio.pass_time(3_000)
     assert holder_of(leader) == b"you"

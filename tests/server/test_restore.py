@@ -13,7 +13,7 @@ from structlog.testing import capture_logs
 from resplock import levels
 from resplock.errors import CorruptLog, StorageError
 from resplock.limits import RESTORE_CLOCK_SKEW_MS_MAX, RESTORE_VERSION_GAP
-from resplock.node.recovery.replay import replay
+from resplock.node.replay import replay
 from resplock.operations import Acquire, Answer, SetUnixOffset, encode_batch
 from resplock.raft.entries import Entry, EntryKind, SkippedRange, skip
 from resplock.server import restore as restore_module

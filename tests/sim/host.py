@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Any
 from resplock import __version__, levels
 from resplock.limits import HEARTBEATS_PER_ELECTION_TIMEOUT
 from resplock.node import Node, NodeSettings
-from resplock.node.recovery.replay import StateRebuild
+from resplock.node.recovery import StateRebuild
 from resplock.operations import ClientId, Operation, Query
 from resplock.raft.config import RaftConfig
 from resplock.raft.core import RaftCore
@@ -226,8 +226,8 @@ class Process:
         if disk.is_stale:
             core.mark_stale()
         self.node = Node(core, table, settings, meta, self.incarnation)
-        self.node.state_health.is_unverified_copy = disk.has_unverified_state
-        self.node.state_health.load_unapplied_from(disk.unapplied_from)
+        self.node.recovery.health.is_unverified_copy = disk.has_unverified_state
+        self.node.recovery.health.load_unapplied_from(disk.unapplied_from)
         self.gate = PermissionGate(self)
 
     def mono_ms(self) -> int:
@@ -392,7 +392,7 @@ class Process:
         last = node.core.last_index
         table = node.table
         node.start_turn(self.mono_ms(), self.host.clock.unix_ms(now_us))
-        if (replaced := node.take_resynced_snapshot()) is not None:
+        if (replaced := node.recovery.take_resynced_snapshot()) is not None:
             self._record_resync(replaced)
             if canary.is_intact(table) and not canary.is_intact(node.table):
                 raise Violation(f"{self.id} had a correct state, but was resynced to a corrupt one")
@@ -478,9 +478,9 @@ class Process:
         self._crash_point()
         self.gate.refresh()
         node = self.node
-        self.host.disk.has_unverified_state = node.state_health.is_unverified_copy
-        self.host.disk.unapplied_from = node.state_health.unapplied_from
-        if node.needs_rebuild and not self._is_rebuilding:
+        self.host.disk.has_unverified_state = node.recovery.health.is_unverified_copy
+        self.host.disk.unapplied_from = node.recovery.health.unapplied_from
+        if node.recovery.needs_rebuild and not self._is_rebuilding:
             self._is_rebuilding = True
             self.world.after(2 * MS, self.call, self._rebuild)
         for connection, results in node.take_replies():
@@ -491,15 +491,15 @@ class Process:
         early_campaign_ms = node.core.take_early_campaign_ms()
         if early_campaign_ms is not None:
             self.world.after(early_campaign_ms * MS, self.call, node.core.campaign_early)
-        is_due = self.wants_snapshot or node.snapshot_due
-        if is_due and node.is_between_entries and not self._is_snapshotting:
+        is_due = self.wants_snapshot or node.snapshots.is_due
+        if is_due and node.snapshots.can_start and not self._is_snapshotting:
             self._start_snapshot()
-        for to_id in node.take_resync_recipients():
+        for to_id in node.recovery.take_resync_recipients():
             self._send_snapshot(to_id)
-        if node.state_hasher.is_working and not self._is_hashing:
+        if node.recovery.hasher.is_working and not self._is_hashing:
             self._is_hashing = True
             self.world.after(1 * MS, self.call, self._hash_slice)
-        if self.simulation.knobs.piece_pause and node.has_long_entry:
+        if self.simulation.knobs.piece_pause and node.applier.has_long_entry:
             self._pause_after_piece()
         if node.has_pending_work and not self._is_turn_scheduled:
             self._is_turn_scheduled = True
@@ -527,7 +527,7 @@ class Process:
             table.raise_level(meta.configuration.level)
             canary.set_key(table)
         self.simulation.safety.watch(self, table, meta)
-        self._continue_rebuild(self.node.start_rebuild(table, meta.index))
+        self._continue_rebuild(self.node.recovery.start_rebuild(table, meta.index))
 
     def _continue_rebuild(self, rebuilding: StateRebuild) -> None:
         if rebuilding.work(lambda: self.host.rng.random() < 0.2):
@@ -542,7 +542,7 @@ class Process:
     def _hash_slice(self) -> None:
         """Hash one slice of the state machine, between commands."""
         self._is_hashing = False
-        self.node.state_hasher.work(lambda: True)
+        self.node.recovery.hasher.work(lambda: True)
 
     def _turn_again(self) -> None:
         self._is_turn_scheduled = False
@@ -569,7 +569,7 @@ class Process:
     def _start_snapshot(self) -> None:
         """Freeze the state machine, encode it between commands, and then store the file."""
         self._is_snapshotting, self.wants_snapshot = True, False
-        meta, snapshot = self.node.start_snapshot()
+        meta, snapshot = self.node.snapshots.start()
         self.world.after(1 * MS, self.call, self._encode_snapshot, meta, snapshot, [])
 
     def _encode_snapshot(
@@ -590,8 +590,8 @@ class Process:
             return  # a newer one was installed meanwhile
         self._store(SnapshotFile(meta, chunks))
         self._crash_point()
-        disk.compact_through(meta, through=self.node.compactable_index)
-        self.node.snapshot_taken(meta, sum(map(len, chunks)))
+        disk.compact_through(meta, through=self.node.snapshots.compactable_index)
+        self.node.snapshots.on_taken(meta, sum(map(len, chunks)))
 
     def _store(self, file: SnapshotFile) -> None:
         try:
@@ -602,7 +602,7 @@ class Process:
 
     def receive_snapshot(self, file: SnapshotFile) -> None:
         """Store and load a complete snapshot from the leader."""
-        disk, state_health = self.host.disk, self.node.state_health
+        disk, state_health = self.host.disk, self.node.recovery.health
         disk.level = max(disk.level, file.meta.configuration.level)
         disk.has_unverified_state = state_health.is_unverified_copy = True
         self._store(file)
@@ -610,10 +610,10 @@ class Process:
         table = snapshots.restore(iter(file.chunks))
         self.simulation.safety.watch(self, table, file.meta)
         self.world.note(self.id, f"received the snapshot at {file.meta.index}")
-        self.node.snapshot_received(file.meta, table)
+        self.node.snapshots.on_received(file.meta, table)
 
     def _send_snapshot(self, to_id: NodeId) -> None:
-        if not self.node.may_send_snapshot:
+        if not self.node.recovery.may_send_snapshot:
             self.core.report_snapshot(to_id, Index(0), False)
         else:
             self.simulation.transfers.start(self, to_id)

@@ -20,6 +20,7 @@ from typing import Any
 import msgspec
 from msgspec.structs import replace
 
+from resplock.node.applier import Applier
 from resplock.node.clock import ReplicatedClock
 from resplock.node.forwarder import Forwarder
 from resplock.node.leader import Leader
@@ -29,6 +30,7 @@ from resplock.node.node import Node
 from resplock.node.peers import PeerLink
 from resplock.node.pipeline import Pipeline
 from resplock.node.reads import evaluate
+from resplock.node.snapshots import SnapshotManager
 from resplock.operations import Acquire, Granted, InDoubt, NoLeader, Release
 from resplock.raft import configurations, elections, follower, proposals, replication, stale_disk
 from resplock.raft.core import RaftCore
@@ -417,12 +419,12 @@ def a_truncated_configuration_stays(patch: Patch) -> None:
 @mutant_when(_has("membership"))
 def a_configuration_waits_for_its_commit(patch: Patch) -> None:
     """Pitfall 15: a configuration takes effect when it is applied instead of when it is appended."""
-    real = Node.apply
+    real = Applier.apply
 
     def append(self: Replica, entry: Entry) -> None:
         self.log.append(entry)
 
-    def apply(self: Node, entry: Entry, is_late: Callable[[], bool]) -> bool:
+    def apply(self: Applier, entry: Entry, is_late: Callable[[], bool]) -> bool:
         core = self.core
         if entry.kind is EntryKind.CONFIG and entry.first > core.membership.index:
             core.membership.append(Index(entry.first), configuration_of(entry))
@@ -430,7 +432,7 @@ def a_configuration_waits_for_its_commit(patch: Patch) -> None:
         return real(self, entry, is_late)
 
     patch.setattr(Replica, "append", append)
-    patch.setattr(Node, "apply", apply)
+    patch.setattr(Applier, "apply", apply)
 
 
 @mutant_with(servers=3, faults={"wipe": 2000 * MS, "kill": 2000 * MS, "partition": 2000 * MS})
@@ -515,14 +517,14 @@ def a_snapshot_forgets_the_timers(patch: Patch) -> None:
 @mutant
 def a_snapshot_is_dated_too_late(patch: Patch) -> None:
     """Pitfall 22: a snapshot claims the log's last index, which is not applied yet."""
-    real = Node.start_snapshot
+    real = SnapshotManager.start
 
-    def begin_snapshot(self: Node) -> Any:
+    def start(self: SnapshotManager) -> Any:
         meta, table = real(self)
         core = self.core
         return replace(meta, index=core.last_index, term=core.last_term), table
 
-    patch.setattr(Node, "start_snapshot", begin_snapshot)
+    patch.setattr(SnapshotManager, "start", start)
 
 
 @mutant_when(_has("wipe"))
@@ -533,7 +535,7 @@ def an_installed_snapshot_leaves_the_table(patch: Patch) -> None:
     def install(self: Node, meta: SnapshotMeta) -> None:
         table = self.table
         real(self, meta)
-        self.table = table
+        self.table = self.applier.table = table
 
     patch.setattr(Node, "install", install)
 

@@ -9,6 +9,7 @@ from msgspec.structs import replace
 
 from resplock import levels
 from resplock.node.admission import Admission
+from resplock.node.applier import Applier
 from resplock.node.node import Node
 from resplock.node.upgrade import Upgrade
 from resplock.raft import configurations
@@ -97,12 +98,13 @@ def a_removal_takes_the_level_back(patch: Patch) -> None:
 @mutant_with(**UPGRADES)
 def the_level_rises_and_nobody_is_told(patch: Patch) -> None:
     """The leader raises its feature level without a log entry."""
-    real = Node.apply
+    real = Applier.apply
 
-    def apply(self: Node, entry: Any, is_late: Callable[[], bool]) -> bool:
+    def apply(self: Applier, entry: Any, is_late: Callable[[], bool]) -> bool:
         is_whole = real(self, entry, is_late)
-        if self.core.is_leader and self.upgrade.common_level > self.table.feature_level:
-            self.table.raise_level(self.upgrade.common_level)
+        upgrade = self._leader.upgrade
+        if self.core.is_leader and upgrade.common_level > self.table.feature_level:
+            self.table.raise_level(upgrade.common_level)
         return is_whole
 
-    patch.setattr(Node, "apply", apply)
+    patch.setattr(Applier, "apply", apply)

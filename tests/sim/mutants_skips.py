@@ -6,7 +6,7 @@ from typing import Any
 
 from msgspec.structs import replace
 
-from resplock.node import Node
+from resplock.node.applier import Applier
 from resplock.node.messages import ResyncRequest
 from resplock.node.recovery.poison_entries import PoisonEntrySkipper
 from resplock.node.recovery.resync import ResyncScheduler
@@ -94,13 +94,14 @@ def a_leader_that_stands_still_stays(patch: Patch) -> None:
 @mutant_with(**SNAPSHOTS)
 def a_skipped_command_survives_in_a_snapshot(patch: Patch) -> None:
     """A node assumes that its snapshot contains no skipped command."""
-    real = Node._taint_before
+    real = Applier._taint_before
 
-    def taint_before(self: Node, entry: Any) -> Any:
+    def taint_before(self: Applier, entry: Any) -> Any:
         taint = real(self, entry)
-        return None if taint is None or taint.first <= self.snapshot.index else taint
+        snapshot_index = self._recovery._snapshot_taint.index
+        return None if taint is None or taint.first <= snapshot_index else taint
 
-    patch.setattr(Node, "_taint_before", taint_before)
+    patch.setattr(Applier, "_taint_before", taint_before)
 
 
 @mutant_with(**SNAPSHOTS)

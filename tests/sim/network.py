@@ -123,8 +123,8 @@ class Network:
             or not self.can_exchange(one.id, other.id)
             or tombstone(one.host.member) in other.core.configuration.removed
             or tombstone(other.host.member) in one.core.configuration.removed
-            or one.release < other.node.applied_configuration.level
-            or other.release < one.node.applied_configuration.level
+            or one.release < other.node.applier.applied_configuration.level
+            or other.release < one.node.applier.applied_configuration.level
         )
 
     def _open_session(self, one: Process, other: Process) -> None:

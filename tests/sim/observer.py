@@ -73,7 +73,7 @@ class Observer:
         if not ready.committed:
             node.advance(ready, is_late)
             return
-        if ready.installed is not None or not node.has_long_entry:
+        if ready.installed is not None or not node.applier.has_long_entry:
             node.take_events()  # discard the events of an abandoned entry
             self._choose_events(node.table, ready.committed[0].first)
         if self._uses_natives:

@@ -119,7 +119,7 @@ class PoisonClient:
         is_early = self._scenario is not None and self._scenario.is_isolating
         decides = is_early or self._simulation.faults.is_stopped
         for process in self._simulation.processes():
-            failure, skipping = process.node.state_health.failure, process.node.skipper
+            failure, skipping = process.node.recovery.health.failure, process.node.recovery.skipper
             if not (decides and process.core.is_leader and failure):
                 continue
             if skipping.awaits_operator and failure.skipped:

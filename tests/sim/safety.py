@@ -20,7 +20,7 @@ from typing import TYPE_CHECKING
 import msgspec
 
 from resplock import levels
-from resplock.node.node import _TaintedStateError
+from resplock.node.applier import _TaintedStateError
 from resplock.operations import (
     Answer,
     Blocked,
@@ -186,12 +186,12 @@ class SafetyChecker:
         core = process.core
         if core.is_degraded:
             self.degraded_until = self._world.now
-            error = process.node.state_health.error
+            error = process.node.recovery.health.error
             if error is not None and not isinstance(error, InjectedError | _TaintedStateError):
                 raise Violation(f"{process.id} failed: {type(error).__name__}: {error}") from error
         elif self._simulation.poison_clients and not canary.is_intact(process.node.table):
             raise Violation(f"I21: {process.id} continues with a partially modified state machine")
-        found = process.node.consistency_checker.last
+        found = process.node.recovery.checker.last
         if found is not None and not found.is_consistent and found.keys != (canary.NAME,):
             raise Violation(f"I10: {process.id} found diverged replicas: {found}, {found.keys}")
         if core.has_stale_log or process.host.disk.awaits_catch_up:
@@ -634,7 +634,7 @@ class SafetyChecker:
         `Process.turn` checks that a resync never spreads it.
         """
         wrong = [each.id for each in processes if not canary.is_intact(each.node.table)]
-        has_copies = any(each.node.state_health.is_unverified_copy for each in processes)
+        has_copies = any(each.node.recovery.health.is_unverified_copy for each in processes)
         knobs = self._simulation.knobs
         is_known = "corrupt" in knobs.faults and not has_copies and len(wrong) < len(processes)
         if wrong and (knobs.has_failures or is_known):

@@ -129,7 +129,7 @@ def test_tables_are_compared_among_all_that() -> None:
     world = QUEUES | {"compare_every_ms": 1_500, "workers": 6}
     simulation = Simulation(1, knobs=replace(draw(World(1).rng("knobs")), **world))
     assert simulation.run().violation == ""
-    found = [process.node.consistency_checker.last for process in simulation.processes()]
+    found = [process.node.recovery.checker.last for process in simulation.processes()]
     assert [each.groups for each in found if each] == [(("n1", "n2", "n3"),)]
 
 

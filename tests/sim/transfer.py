@@ -126,7 +126,7 @@ class Attempt:
                     Failed("the snapshot has a feature level that this release does not know")
                 )
                 return
-            wanted = self.receiver.node.wants_snapshot(message.meta)
+            wanted = self.receiver.node.snapshots.wants(message.meta)
             answer = incoming.state.on_offer(message, wanted)
             if not isinstance(answer, Decline):
                 incoming.attempt = self
@@ -224,7 +224,7 @@ class Transfer:
             sender.id, f"snapshot at {self.offer.meta.index} to {self.to_id}: {outcome.value}"
         )
         index = Index(self.offer.meta.index)
-        sender.call(lambda: sender.node.snapshot_sent(self.to_id, index, ok))
+        sender.call(lambda: sender.node.snapshots.on_sent(self.to_id, index, ok))
 
 
 class Transfers:
@@ -251,13 +251,13 @@ class Transfers:
         repeated requests would keep superseding a slow transfer.
         """
         if (sender, to_id) in self.running:
-            sender.node.start_snapshot_send(to_id)
+            sender.node.snapshots.start_send(to_id)
             return
-        file = sender.host.disk.file_at(sender.node.snapshot.index)
+        file = sender.host.disk.file_at(sender.node.snapshots.newest.index)
         if file is None:
             sender.call(lambda: sender.core.report_snapshot(to_id, Index(0), False))
             return
         self.world.note(sender.id, f"sends {to_id} its snapshot at {file.meta.index}")
-        sender.node.start_snapshot_send(to_id)
+        sender.node.snapshots.start_send(to_id)
         self.running.add((sender, to_id))
         Transfer(self, sender, to_id, file).start_attempt()

@@ -48,11 +48,12 @@ def _assume_skipped(table: LockTable, index: int, skips: SkipTracker) -> None:
 class SnapshotTaint:
     """Tracks which skipped commands the newest snapshot of this node leaves out."""
 
-    __slots__ = ("_core", "_in_progress", "_index", "_skipped")
+    __slots__ = ("_core", "_in_progress", "_skipped", "index")
 
     def __init__(self, core: RaftCore) -> None:
         self._core = core
-        self._index = 0
+        self.index = 0
+        """The index of the newest snapshot."""
         self._skipped: set[int] = set()
         self._in_progress: set[int] = set()
         """The commands that the snapshot in progress leaves out."""
@@ -60,11 +61,11 @@ class SnapshotTaint:
     def on_loaded(self, table: LockTable, index: int) -> None:
         """Record that the node starts to use `table`, which was loaded from the snapshot at `index`."""
         _assume_skipped(table, index, self._core.skips)
-        self._index, self._skipped = index, set(table.skipped)
+        self.index, self._skipped = index, set(table.skipped)
 
     def on_reloaded(self, table: LockTable, index: int) -> None:
         """Prepare a table that was loaded for a rebuild: the log may have gained SKIP entries since."""
-        if index == self._index:
+        if index == self.index:
             table.skipped.update(self._skipped)
 
     def on_snapshot_started(self, table: LockTable) -> None:
@@ -73,8 +74,8 @@ class SnapshotTaint:
 
     def on_snapshot_taken(self, index: int) -> None:
         """Record that the snapshot in progress is durable, and is now the newest one."""
-        self._index, self._skipped = index, self._in_progress
+        self.index, self._skipped = index, self._in_progress
 
     def find(self, end: int) -> SkippedRange | None:
         """Return commands that the snapshot contains although an entry up to `end` skips them, or None."""
-        return self._core.skips.find_applied(self._index, self._skipped, end)
+        return self._core.skips.find_applied(self.index, self._skipped, end)

@@ -91,11 +91,11 @@ class SnapshotJob:
         self._start_writing()
 
     def _start_writing(self) -> None:
-        if not self._node.is_between_entries:
+        if not self._node.snapshots.can_start:
             self._loop.call_later(_ENTRY_POLL_S, self._start_writing)
             return
         self.is_writing = True
-        self._meta, self._snapshot = self._node.start_snapshot()
+        self._meta, self._snapshot = self._node.snapshots.start()
         self.applied_ns = 0
         self._chunks: queue.Queue[bytes | None] = queue.Queue(_QUEUED_CHUNKS)
         threading.Thread(
@@ -153,7 +153,9 @@ class SnapshotJob:
             self._fatal(error)
 
     def _finish(self, meta: SnapshotMeta, written: int) -> None:
-        if meta.index > self._node.snapshot.index:  # otherwise the leader has sent a newer one
+        if (
+            meta.index > self._node.snapshots.newest.index
+        ):  # otherwise the leader has sent a newer one
             with self._fatal_errors():
                 self._compact_log(meta, written)
         duration_ms = round((time.monotonic() - self._started) * 1000)
@@ -170,5 +172,5 @@ class SnapshotJob:
             on_done(outcome)
 
     def _compact_log(self, meta: SnapshotMeta, written: int) -> None:
-        self._log.compact(meta, through=self._node.compactable_index)
-        self._node.snapshot_taken(meta, written)
+        self._log.compact(meta, through=self._node.snapshots.compactable_index)
+        self._node.snapshots.on_taken(meta, written)

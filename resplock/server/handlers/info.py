@@ -174,7 +174,7 @@ def _persistence(context: ServerContext) -> Fields:
         "loading": int(context.engine.node.is_loading),
         "async_loading": 0,
         "rdb_changes_since_last_save": context.engine.node.core.applied_index
-        - context.engine.node.snapshot.index,
+        - context.engine.node.snapshots.newest.index,
         "rdb_bgsave_in_progress": int(snapshots.running),
         "rdb_last_save_time": context.last_save_s,
         "rdb_last_bgsave_status": "ok",
@@ -321,7 +321,7 @@ def _raft(context: ServerContext) -> Fields:
         "raft_leader_id": core.leader_id or "",
         "raft_commit_index": core.commit_index,
         "raft_last_applied": core.applied_index,
-        "raft_snapshot_index": node.snapshot.index,
+        "raft_snapshot_index": node.snapshots.newest.index,
     }
 
 

@@ -78,7 +78,7 @@ def _own_peer_port(context: ServerContext) -> int:
 
 def _consistency_status(context: ServerContext, connection: Connection) -> dict[str, Any] | None:
     """Return the result of the last replica consistency check, listing only keys that the user may read."""
-    checker = context.engine.node.consistency_checker
+    checker = context.engine.node.recovery.checker
     result = checker.last
     if result is None:
         return None
@@ -180,7 +180,7 @@ async def _probe(context: ServerContext, id: NodeId, address: Address) -> str:
             f"this cluster is {cluster_id}"
         )
     node = context.engine.node
-    level = node.applied_configuration.level
+    level = node.applier.applied_configuration.level
     if peer_hello.level < level:
         raise CommandError(
             f"{id} at {address} supports feature levels up to {peer_hello.level}, but this cluster is at "
@@ -242,7 +242,7 @@ def raft_health(context: ServerContext, connection: Connection, _: LocalCall) ->
         "state": condition.state,
         "state_ms": duration_ms,
         "advice": condition.advice,
-        "differing": list(found.diverged) if (found := node.consistency_checker.last) else [],
+        "differing": list(found.diverged) if (found := node.recovery.checker.last) else [],
     }
 
 

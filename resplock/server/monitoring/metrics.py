@@ -159,7 +159,7 @@ def _raft(context: ServerContext) -> Iterator[Metric]:
     yield _gauge("term", "The current Raft term.", core.term)
     yield _gauge("commit_index", "The log index of the last committed command.", commit)
     yield _gauge("applied_index", "The log index of the last applied command.", applied)
-    failure = engine.node.state_health.failure
+    failure = engine.node.recovery.health.failure
     yield _gauge(
         "stuck_at",
         "The log index of the command that this node failed to apply due to an internal error, or 0.",
@@ -201,7 +201,7 @@ def _peers(context: ServerContext) -> Iterator[Metric]:
 
 def _consistency(context: ServerContext) -> Iterator[Metric]:
     """Yield the result of the last replica consistency check."""
-    result = context.engine.node.consistency_checker.last
+    result = context.engine.node.recovery.checker.last
     nodes = sorted([id for group in result.groups for id in group]) if result else []
     yield _labeled(
         "node",

@@ -1,1 +1,23 @@
-"""Recovery."""
+"""The I/O side of `resplock.node.recovery`: background work, marker files and log messages.
+
+Code outside this package imports only `RecoveryJobs`, which an import-linter contract enforces. The engine
+has one, and calls it:
+
+    at startup                  load
+    periodically                poll; flush_log when it stops
+    in a turn, if needed        finish_resync, persist_unapplied, start_hashing
+    when a snapshot arrives     mark_unverified_copy, and start_resync if the node awaits a resync
+
+The modules:
+
+    jobs.py              RecoveryJobs: connects the modules below
+    hashing.py           hashing the state in slices, for a consistency check
+    rebuild.py           rebuilding the state after an apply error
+    resync.py            replacing the state with the leader's snapshot
+    differences.py       saving the keys on which a diverged node differed
+    consistency_log.py   logging check results and state machine failures
+"""
+
+from resplock.server.recovery.jobs import RecoveryJobs
+
+__all__ = ["RecoveryJobs"]

@@ -12,7 +12,7 @@ from collections.abc import Callable
 import structlog
 
 from resplock import limits
-from resplock.node.recovery.state_hasher import StateHasher
+from resplock.node.recovery import Recovery
 
 logger = structlog.get_logger()
 
@@ -20,15 +20,15 @@ logger = structlog.get_logger()
 class HashingJob:
     """Runs a `StateHasher` on the event loop, in slices of `limits.DIGEST_SLICE_MS`."""
 
-    def __init__(self, state_hasher: StateHasher, on_done: Callable[[], None]) -> None:
-        """then: called when hashing has finished, so that the digest is sent."""
-        self._state_hasher = state_hasher
+    def __init__(self, recovery: Recovery, on_done: Callable[[], None]) -> None:
+        """on_done: called when hashing has finished, so that the digest is sent."""
+        self._state_hasher = recovery.hasher
         self._on_done = on_done
         self._loop = asyncio.get_running_loop()
         self._is_scheduled = False
 
     def poll(self) -> None:
-        """Schedule the next slice if the digester has work."""
+        """Schedule the next slice if the hasher has work."""
         if self._state_hasher.is_working and not self._is_scheduled:
             self._is_scheduled = True
             self._loop.call_later(limits.DIGEST_PAUSE_MS / 1000, self._work)

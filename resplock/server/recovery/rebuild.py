@@ -1,6 +1,6 @@
 """Rebuild the state machine from local data after an apply error has left it partially updated.
 
-I/O layer for `resplock.node.recovery.replay`. A thread loads the snapshot, and the event loop replays the
+I/O layer for `resplock.node.recovery.rebuild`. A thread loads the snapshot, and the event loop replays the
 later entries in slices. The node does not restart, and continues to vote.
 
     <data directory>/unapplied     the first index of a failed entry that this node has never applied
@@ -61,11 +61,11 @@ class RebuildJob:
         with storage_errors(self._path, "read it"), contextlib.suppress(FileNotFoundError):
             text = self._path.read_text()
             self._persisted = int(text) if text.strip().isdecimal() else 0
-        self._node.state_health.load_unapplied_from(self._persisted)
+        self._node.recovery.health.load_unapplied_from(self._persisted)
 
     def persist(self) -> None:
         """Persist `StateHealth.unapplied_from`. Call this in each turn, before any reply is sent."""
-        unapplied_from = self._node.state_health.unapplied_from
+        unapplied_from = self._node.recovery.health.unapplied_from
         if unapplied_from != self._persisted and self._path is not None:
             self._persisted = unapplied_from
             try:
@@ -76,7 +76,7 @@ class RebuildJob:
 
     def poll(self) -> None:
         """Start a rebuild if the node needs one and none is running."""
-        if self._node.needs_rebuild and (self._task is None or self._task.done()):
+        if self._node.recovery.needs_rebuild and (self._task is None or self._task.done()):
             self._task = asyncio.get_running_loop().create_task(self._rebuild())
             self._task.add_done_callback(raise_task_error)
 
@@ -86,7 +86,7 @@ class RebuildJob:
         started_s = time.monotonic()
         try:
             table = await in_thread(_load, self._log.snapshot_directory, meta)
-            state_rebuild = self._node.start_rebuild(table, meta.index)
+            state_rebuild = self._node.recovery.start_rebuild(table, meta.index)
             is_complete = False
             while not is_complete:
                 await asyncio.sleep(_PAUSE_S)
@@ -94,7 +94,7 @@ class RebuildJob:
         except Exception:
             logger.exception("failed to rebuild the state")
             await asyncio.sleep(_RETRY_DELAY_S)
-            self._node.abort_rebuild()
+            self._node.recovery.abort_rebuild()
             return
         if self._node.finish_rebuild(state_rebuild):
             logger.info(

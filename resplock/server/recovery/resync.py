@@ -48,10 +48,10 @@ class ResyncJob:
     def load(self, data_directory: Path) -> None:
         """Load the time of the last resync, and whether the state is a copy. Raises StorageError."""
         self._has_copy_marker = snapshot_files.has_copy_marker(self._log.snapshot_directory)
-        self._node.state_health.is_unverified_copy = self._has_copy_marker
+        self._node.recovery.health.is_unverified_copy = self._has_copy_marker
         last_unix_ms = differences.last_unix_ms(data_directory)
         if last_unix_ms:
-            self._node.state_health.resynced_ms = now_ms() - max(unix_ms() - last_unix_ms, 0)
+            self._node.recovery.health.resynced_ms = now_ms() - max(unix_ms() - last_unix_ms, 0)
 
     def _spawn(self, work: Coroutine[Any, Any, None]) -> None:
         task = asyncio.get_running_loop().create_task(work)
@@ -61,7 +61,7 @@ class ResyncJob:
 
     def start(self, meta: SnapshotMeta, table: LockTable) -> None:
         """Start replacing the state machine with `table`, from a received snapshot that is durable."""
-        self._node.state_health.on_snapshot_arrived()
+        self._node.recovery.health.on_snapshot_arrived()
         self._spawn(self._replace(meta, table))
 
     async def _replace(self, meta: SnapshotMeta, table: LockTable) -> None:
@@ -71,9 +71,9 @@ class ResyncJob:
             self._snapshots.start(written.set_result)
             await written
         node = self._node
-        if node.state_health.divergence_reason:
+        if node.recovery.health.divergence_reason:
             await self._save_differences(table)
-        node.snapshot_received(meta, table)
+        node.snapshots.on_received(meta, table)
         self._schedule()
 
     async def _save_differences(self, table: LockTable) -> None:
@@ -97,14 +97,14 @@ class ResyncJob:
 
     def mark_unverified_copy(self) -> None:
         """Persist that the state is about to be copied from a peer's snapshot. Raises StorageError."""
-        self._node.state_health.is_unverified_copy = True
+        self._node.recovery.health.is_unverified_copy = True
         if not self._has_copy_marker:
             snapshot_files.create_copy_marker(self._log.snapshot_directory)
             self._has_copy_marker = True
 
     def poll(self) -> None:
         """Delete the `copied` marker file once `StateHealth.is_unverified_copy` is false."""
-        if self._has_copy_marker and not self._node.state_health.is_unverified_copy:
+        if self._has_copy_marker and not self._node.recovery.health.is_unverified_copy:
             self._has_copy_marker = False
             # A leftover marker is harmless: the first consistency check after a restart clears it.
             with contextlib.suppress(StorageError):

@@ -5,7 +5,6 @@ I/O layer.
     logs                structured logging and fatal error output
     throttled_warnings  rate-limited warnings
     cluster_log         logs leader and membership changes
-    consistency_log     logs replica divergence and state machine failures
     observer            times commands and event loop iterations, for SLOWLOG, LATENCY and INFO
     slowlog             SLOWLOG
     commit_latency      commit latency, for RAFT.PROPOSALS and /metrics

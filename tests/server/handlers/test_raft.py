@@ -251,7 +251,7 @@ class TestTables:
         server.engine.node.core.status = lambda: STATE
         names = (lock_name(0, b"a"), lock_name(3, b"b"))
         groups = ((NodeId("n1"), NodeId("n2")), (NodeId("n3"),))
-        server.engine.node.consistency_checker.last = CheckResult(
+        server.engine.node.recovery.checker.last = CheckResult(
             70, groups, True, names, False, ("users",)
         )
         return server
@@ -279,7 +279,7 @@ class TestTables:
         assert mapped(status["tables"])["keys"] == [[3, b"b"]]
 
     def test_nobody_has_looked_yet(self, server: FakeServer) -> None:
-        server.engine.node.consistency_checker.last = None
+        server.engine.node.recovery.checker.last = None
         assert ask(server, b"RAFT.STATUS")["tables"] is None
         assert ask(server, b"RAFT.HEALTH")["differing"] == []
 

@@ -7,8 +7,7 @@ from __future__ import annotations
 
 import structlog
 
-from resplock.node.recovery.consistency_check import CheckResult, ConsistencyChecker
-from resplock.node.recovery.state_health import StateHealth
+from resplock.node.recovery import CheckResult, Recovery
 from resplock.resp.quoting import readable
 from resplock.types import key_of
 
@@ -18,9 +17,9 @@ logger = structlog.get_logger()
 class ConsistencyLog:
     """Logs when replicas diverge or become consistent again, and when the local state becomes unusable."""
 
-    def __init__(self, checker: ConsistencyChecker, state_health: StateHealth) -> None:
-        self._checker = checker
-        self._state_health = state_health
+    def __init__(self, recovery: Recovery) -> None:
+        self._checker = recovery.checker
+        self._state_health = recovery.health
         self._last_result: CheckResult | None = None
 
     def poll(self) -> None:

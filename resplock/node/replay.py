@@ -1,23 +1,20 @@
 """Replays log entries on a state machine, without producing results for clients.
 
-Pure. An apply error leaves the state partially modified. `StateRebuild` reconstructs it from the last
-snapshot and the entries after it.
+Pure. A rebuild and a restore replay entries with `replay`. `Applier` leaves out skipped commands with the
+same functions, so that every run of an entry has the same effect.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Generator, Sequence
+from collections.abc import Generator, Sequence
 from typing import Final
 
 import msgspec
 
 from resplock.operations import Operation, RecordOrigins, Senders, decode_batch_with_senders
-from resplock.raft.core import RaftCore
 from resplock.raft.entries import Entry, EntryKind, SkippedRange, configuration_of, skipped_range_of
 from resplock.state.table import LockTable
-from resplock.types import Index
 
-_PAGE_BYTES = 1 << 20
 NO_OP: Final = RecordOrigins()
 """The no-op that replaces a skipped or dropped command."""
 
@@ -71,36 +68,3 @@ def replay(table: LockTable, entry: Entry, skipped: Sequence[int]) -> Generator[
     if entry.kind is EntryKind.CONFIG:
         table.raise_level(configuration_of(entry).level)
     table.take_ended_waits()
-
-
-class StateRebuild:
-    """A rebuild of the state up to the node's applied index. The node must apply no entry meanwhile."""
-
-    def __init__(self, core: RaftCore, table: LockTable, index: int) -> None:
-        """table: loaded from the node's newest snapshot, which is at `index`."""
-        self.table = table
-        self.is_obsolete = False
-        """Whether the rebuild is obsolete, because the node's state or snapshot has changed meanwhile."""
-        self._core = core
-        self._skips = (
-            core.skips.copy()
-        )  # a snapshot that completes meanwhile makes the core drop old skips
-        self._commit_index = core.commit_index  # later entries of the copy may still be truncated
-        self._pieces = self._replay_all(index)
-
-    def work(self, is_late: Callable[[], bool]) -> bool:
-        """Replay until `is_late` returns True or the rebuild is finished. Return whether it is finished."""
-        return self.is_obsolete or all(not is_late() for _ in self._pieces)
-
-    def _replay_all(self, index: int) -> Generator[None]:
-        core = self._core
-        while index < core.applied_index:
-            page = core.log.entries_from(Index(index + 1), _PAGE_BYTES)
-            assert page, "the entries after the snapshot are missing from the log"
-            for entry in page:
-                if entry.first > core.applied_index:
-                    return
-                skipped = self._skips.offsets_in(entry, self._commit_index) if self._skips else ()
-                yield from replay(self.table, entry, skipped)
-                yield
-                index = entry.last

@@ -9,14 +9,14 @@ import pytest
 from structlog.testing import capture_logs
 
 from resplock.node import Node
-from resplock.server.reporting.consistency_log import ConsistencyLog
+from resplock.server.recovery.consistency_log import ConsistencyLog
 from tests.node.servers import Caller
 from tests.node.test_consistency_check import change, pass_until, trio_of
 from tests.node.test_poison_entries import POISON, Bug, are_well, trio_with
 
 
 def log_of(node: Node) -> ConsistencyLog:
-    return ConsistencyLog(node.consistency_checker, node.state_health)
+    return ConsistencyLog(node.recovery)
 
 
 def logged(log: ConsistencyLog) -> list[Mapping[str, Any]]:
@@ -42,7 +42,7 @@ def test_a_diverged_leader_logs_its_finding_after_it_has_resynced() -> None:
     node = trio["n1"].node
     log = log_of(node)
     change(trio["n1"], "a", b"2")
-    pass_until(trio, lambda: node.state_health.resynced_ms is not None)
+    pass_until(trio, lambda: node.recovery.health.resynced_ms is not None)
     assert [line["event"] for line in logged(log)] == [
         "nodes have diverged",
         "this server's state machine is unusable",
