@@ -10,10 +10,12 @@ import sys
 from pathlib import Path
 from typing import Any
 
-from hatchling.builders.hooks.plugin.interface import BuildHookInterface
 from hatchling.metadata.plugin.interface import MetadataHookInterface
 
 _REPOSITORY = Path(__file__).resolve().parent.parent
+sys.path.insert(0, str(_REPOSITORY / "scripts"))
+
+import build_hook  # noqa: E402 (needs the path above)
 
 
 class Version(MetadataHookInterface):
@@ -26,11 +28,8 @@ class Version(MetadataHookInterface):
         metadata["version"] = f"{found[1]}+client"
 
 
-class Commit(BuildHookInterface):  # type: ignore[type-arg]
+class Commit(build_hook.BuildHook):
     """A build hook that adds resplock/build.txt, which contains the commit ID."""
 
     def initialize(self, version: str, build_data: dict[str, Any]) -> None:
-        sys.path.insert(0, str(_REPOSITORY / "scripts"))
-        from build_hook import add_commit
-
-        add_commit(_REPOSITORY, build_data)
+        self.add_commit(build_data)

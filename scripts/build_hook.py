@@ -1,41 +1,59 @@
-"""A hatchling build hook that adds the commit ID and, optionally, the compiled modules to a package.
+"""A hatchling build hook that adds the commit ID to a package. The compiled and client packages extend it.
 
-`scripts/make-packages` sets RESPLOCK_MACHINE_CODE to the directory of a compiled build. The
-resulting wheel is specific to one Python version and platform. Without the variable, the wheel is
-pure Python.
+`scripts/make-packages` sets RESPLOCK_MACHINE_CODE to the directory of an existing compiled build, which the
+hook then adds to the wheel. Builds write only to a temporary directory: the source may be read-only, or a
+checkout in uv's cache that all three packages share.
 """
 
 from __future__ import annotations
 
 import os
 import subprocess
+import tempfile
+from functools import cached_property
 from pathlib import Path
 from typing import Any
 
 from hatchling.builders.hooks.plugin.interface import BuildHookInterface
 
+_REPOSITORY = Path(__file__).resolve().parent.parent
+
 
 class BuildHook(BuildHookInterface):  # type: ignore[type-arg]
+    @cached_property
+    def scratch(self) -> Path:
+        """A directory for generated files, which is deleted with the hook."""
+        self._scratch = tempfile.TemporaryDirectory(prefix="resplock-build-")
+        return Path(self._scratch.name)
+
     def initialize(self, version: str, build_data: dict[str, Any]) -> None:
-        """Add build.txt and the compiled modules, unless this is an editable install."""
+        """Add build.txt and any prebuilt modules, unless this is an editable install."""
         if version == "editable":
             return
-        root = Path(self.root)
-        if not (root / "resplock" / "build.txt").exists():  # an unpacked sdist already has it
-            add_commit(root, build_data)
-        machine_code = os.environ.get("RESPLOCK_MACHINE_CODE")
-        if machine_code and self.target_name == "wheel":
-            build_data["force_include"][machine_code] = "resplock/machine_code"
-            build_data["pure_python"] = False
-            build_data["infer_tag"] = True
+        self.add_commit(build_data)
+        if self.target_name == "wheel" and (modules := prebuilt_modules()):
+            add_compiled_modules(modules, build_data)
+
+    def add_commit(self, build_data: dict[str, Any]) -> None:
+        """Add resplock/build.txt, which contains the commit ID."""
+        file = _REPOSITORY / "resplock" / "build.txt"
+        if not file.exists():  # an unpacked sdist already has it
+            file = self.scratch / "build.txt"
+            file.write_text(_commit(_REPOSITORY) + "\n")
+        build_data["force_include"][str(file)] = "resplock/build.txt"
 
 
-def add_commit(root: Path, build_data: dict[str, Any]) -> None:
-    """Add resplock/build.txt, which contains the commit ID of the repository at `root`."""
-    file = root / "build" / "build.txt"
-    file.parent.mkdir(parents=True, exist_ok=True)
-    file.write_text(_commit(root) + "\n")
-    build_data["force_include"][str(file)] = "resplock/build.txt"
+def prebuilt_modules() -> Path | None:
+    """Return the directory that RESPLOCK_MACHINE_CODE names, if it is set."""
+    directory = os.environ.get("RESPLOCK_MACHINE_CODE")
+    return Path(directory) if directory else None
+
+
+def add_compiled_modules(directory: Path, build_data: dict[str, Any]) -> None:
+    """Add the modules in `directory`, and tag the wheel for this Python version and platform."""
+    build_data["force_include"][str(directory)] = "resplock/machine_code"
+    build_data["pure_python"] = False
+    build_data["infer_tag"] = True
 
 
 def _commit(root: Path) -> str:

@@ -7,7 +7,7 @@ mypyc translates the modules to C, and a C compiler builds them, which takes two
 their current build until they restart.
 
 If mypyc warns that its output would behave differently from the source, nothing is built and the
-exit status is REFUSED. `machine_code.h` fixes a difference that mypyc does not warn about.
+exit status is EXIT_WARNINGS. `machine_code.h` fixes a difference that mypyc does not warn about.
 """
 
 from __future__ import annotations
@@ -15,8 +15,11 @@ from __future__ import annotations
 import fcntl
 import io
 import os
+import shlex
 import shutil
+import subprocess
 import sys
+import sysconfig
 import tempfile
 import threading
 import time
@@ -48,7 +51,16 @@ FLAGS = (
     "-fipa-ra",
     "-fipa-sra",
 )
-"""C compiler flags, mostly the parts of -O2 that speed up the server. Full -O2 doubles the build time."""
+"""GCC flags, mostly the parts of -O2 that speed up the server. Full -O2 doubles the build time."""
+MYPY_OPTIONS = (
+    "--follow-imports=silent",
+    "--no-warn-redundant-casts",
+    "--no-warn-unreachable",
+    "--no-warn-unused-ignores",
+)
+"""Turn off findings that do not affect the compiled code, and that `make check` reports. They depend on the
+versions of Python and the libraries, so they could fail an installation.
+"""
 
 GROUPS = {
     "consensus": ("raft/*.py", "node/**/*.py", "operations/encoding.py"),
@@ -162,6 +174,7 @@ def main() -> None:
 def compile_into(directory: Path, progress: Progress) -> None:
     """Compile all groups, and write the extension modules to `directory`."""
     groups = [(modules(patterns), f"resplock_{name}") for name, patterns in GROUPS.items()]
+    flags = compiler_flags()
     remarks = io.StringIO()
     progress.step = "checking types and generating C"
     if not NO_WARNINGS.exists():
@@ -170,7 +183,7 @@ def compile_into(directory: Path, progress: Progress) -> None:
     try:
         with redirect_stdout(remarks):
             extensions = mypycify(
-                [path for paths, _ in groups for path in paths],
+                [*MYPY_OPTIONS, *(path for paths, _ in groups for path in paths)],
                 separate=[*groups],
                 opt_level="1",
                 debug_level="0",
@@ -181,7 +194,7 @@ def compile_into(directory: Path, progress: Progress) -> None:
     fail_on_warnings(remarks.getvalue())
     NO_WARNINGS.touch()
     for extension in extensions:
-        extension.extra_compile_args = [*extension.extra_compile_args, *FLAGS, f"-include{HEADER}"]
+        extension.extra_compile_args = [*extension.extra_compile_args, *flags]
     extensions.sort(key=lambda each: -Path(each.sources[0]).stat().st_size)  # largest file first
     command = Build(Distribution({"ext_modules": extensions}))
     command.progress = progress
@@ -193,8 +206,34 @@ def compile_into(directory: Path, progress: Progress) -> None:
     command.run()
 
 
+def compiler_flags() -> list[str]:
+    """Return the extra flags for this machine's C compiler. Exit if it cannot compile an extension.
+
+    This check runs first, because generating the C code takes up to a minute.
+    """
+    compiler = os.environ.get("CC") or sysconfig.get_config_var("CC")
+    required = ["-Wno-error", f"-include{HEADER}"]  # a newer compiler may warn about mypyc's output
+    for flags in ([*FLAGS, *required], required):  # Clang rejects some of GCC's flags
+        command = [*shlex.split(compiler), *flags, f"-I{sysconfig.get_path('include')}"]
+        command += ["-c", "-xc", os.devnull, "-o", os.devnull]
+        try:
+            probe = subprocess.run(command, capture_output=True, text=True, check=False)
+        except OSError as error:
+            problem = str(error)
+            break
+        if probe.returncode == 0:
+            return flags
+        problem = probe.stderr.strip() or f"exit status {probe.returncode}"
+    sys.exit(
+        f"compile: {compiler}: {problem}\n"
+        "compile: error: the compiled build needs a C compiler and Python's header files (gcc, libc6-dev "
+        "and python3-dev on Debian and Ubuntu; gcc and python3-devel on Fedora and RHEL). Set CC to "
+        "use another compiler."
+    )
+
+
 def fail_on_warnings(remarks: str) -> None:
-    """Exit with status REFUSED if mypyc printed any warnings."""
+    """Exit with status EXIT_WARNINGS if mypyc printed any warnings."""
     if remarks:
         sys.stderr.write(
             f"{remarks}compile: aborted, because the compiled code would behave differently from the lines "
