@@ -20,7 +20,7 @@
 #
 # Package
 #   make packages          Build the sdist, wheels and a Debian package in dist/.
-#   make test-packages     Install and test them, the Debian package in a minimal Debian system.
+#   make test-packages     Install and test them, and test installs from source with pip, pipx and uv.
 #
 # Measure
 #   make bench             Throughput of one node, compared with Redis with `appendfsync always`.
@@ -144,6 +144,7 @@ packages: $(DEV_READY) $(COMPILED)
 
 test-packages: packages
 	@scripts/fetch-redis
+	RESPLOCK_THOROUGH=1 $(BIN)/python -m pytest -n 0 tests/packages/test_installers.py tests/packages/real_builds.py
 	@scripts/test-packages
 
 bench: $(COMPILED)

@@ -71,8 +71,11 @@ class _Main(SourceNamingGroup):
         if cmd_name not in _COMMAND_NAMES:
             return None
         if cmd_name not in self.list_commands(ctx):
+            from resplock import installation  # slow to import, and `run` must start quickly
+
+            advice = installation.current().how_to_get_server()
             ctx.fail(
-                f"{cmd_name!r} needs the full resplock package, but only the client is installed."
+                f"{cmd_name!r} needs the full resplock package, but only the client is installed. {advice}"
             )
         command: click.Command = getattr(import_module(f"{__name__}.{cmd_name}"), cmd_name)
         return command

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
+from resplock import installation
 from resplock.addresses import join_host
 from resplock.cli import parameters
 from resplock.cli.connection import console_connection_options
@@ -50,9 +51,8 @@ def console(targets: Sequence[Target], host: str, port: int, require_login: bool
     try:
         from resplock.console.listener import bind, serve
     except ModuleNotFoundError as error:
-        click.echo(
-            f"resplock: the console needs {error.name}: pip install 'resplock[console]'", err=True
-        )
+        advice = installation.current().how_to_get_console()
+        click.echo(f"resplock: the console needs {error.name}; {advice}", err=True)
         sys.exit(1)
     nodes = _nodes(targets)
     try:

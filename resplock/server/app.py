@@ -20,7 +20,7 @@ import structlog
 import uvloop
 from msgspec.structs import replace
 
-from resplock import __version__, build, limits
+from resplock import __version__, build, compiled, installation, limits
 from resplock.addresses import Address, join_host, split_host
 from resplock.config import Settings
 from resplock.errors import ConfigError, StorageError, UnsupportedFormat
@@ -77,6 +77,11 @@ def run(settings: Settings, reread: Callable[[], Settings] | None = None) -> Non
     signal.signal(signal.SIGHUP, signal.SIG_IGN)  # until the event loop installs a handler
     directory = DataDirectory.open(settings.data_dir, NodeId(settings.node_id))
     logger.info("starting", version=__version__, build=build.description())
+    if not compiled.is_in_use():
+        advice = installation.current().how_to_get_compiled_build()
+        logger.info(
+            "using the pure-Python build; the compiled build is about 50% faster", hint=advice
+        )
     try:
         known = bootstrap.read_cluster(directory.path)
         log, _ = bootstrap.open_log(directory, known)

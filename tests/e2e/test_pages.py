@@ -30,7 +30,7 @@ COMMENTS = re.findall(
 
 ELSEWHERE = {
     r"^git clone|^make (test|compile)\b": "`.ci/run` does this in a new clone",
-    r"^apt |^systemctl |^pip |new/bin": "scripts/test-packages does this, with a package index",
+    r"^apt |^systemctl |^pipx? |^uv |new/bin": "`make test-packages` does this, with a package index",
     r"^podman |^docker |^kubectl ": "scripts/test-packages follows the Containerfile instead",
     r"^resplock certs certs": "test_deploy.py starts a server with these certificates",
     r"^redis-benchmark ": "test_redis_benchmark.py runs it for a shorter time",

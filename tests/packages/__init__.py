@@ -1,0 +1,1 @@
+"""Installation tests: real installers build resplock from a copy of the repository, outside the checkout."""
