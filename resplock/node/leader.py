@@ -221,13 +221,13 @@ class Leader:
     def _propose_clock(self, stamp_ms: TimestampMs) -> None:
         """Propose a CLOCK entry, which only advances the replicated clock, if one is needed.
 
-        One is needed if a hold or wait is due to expire, if `Recovery.next_barrier_ms` is reached, or if
+        One is needed if a hold or wait is due to expire, if a recovery action is due, or if
         deadlines are pending and the last logged timestamp is getting old.
         """
         if self._clock_is_proposed:
             return
         table = self.table
-        if not table.is_expiry_due(stamp_ms) and stamp_ms < self._recovery.next_barrier_ms:
+        if not table.is_expiry_due(stamp_ms) and stamp_ms < self._recovery.barriers.next_ms:
             age_ms = stamp_ms - table.clock_ms
             if age_ms < limits.TIMESTAMP_LOG_INTERVAL_MS or not table.has_deadlines:
                 return

@@ -431,7 +431,7 @@ class Node:
                 applied += 1
                 if self._reads.has_deferred:
                     self._reads.finish_deferred(self.table, self.clock_ms, self.replies)
-                if entry.stamp_ms >= self.recovery.next_barrier_ms:
+                if entry.stamp_ms >= self.recovery.barriers.next_ms:
                     self.recovery.run_barriers(entry)
                     # A snapshot for a resync must start at this entry, so end the turn.
                     self._is_late = self._is_late or self.recovery.needs_snapshot

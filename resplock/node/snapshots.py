@@ -62,7 +62,8 @@ class SnapshotManager:
             return False
         if self._recovery.needs_snapshot:
             return True
-        if self._logged_bytes >= self._every_bytes:
+        logged_bytes = self._applier.applied_bytes - self._applied_bytes_before
+        if logged_bytes >= limits.SNAPSHOT_LOG_BYTES_MIN and logged_bytes >= self._newest_bytes:
             return True
         applied = self.core.applied_index - self.newest.index
         if self._every_entries:
@@ -70,15 +71,6 @@ class SnapshotManager:
         if applied < limits.SNAPSHOT_COMMANDS_MIN or self.core.apply_lag > limits.APPLY_LAG_MAX:
             return False
         return applied >= self._applier.table.record_count
-
-    @property
-    def _every_bytes(self) -> int:
-        return max(limits.SNAPSHOT_LOG_BYTES_MIN, self._newest_bytes)
-
-    @property
-    def _logged_bytes(self) -> int:
-        """The payload bytes applied since the last snapshot was started or loaded."""
-        return self._applier.applied_bytes - self._applied_bytes_before
 
     @property
     def can_start(self) -> bool:
@@ -94,7 +86,8 @@ class SnapshotManager:
             self._applier.table.clock_ms,
             self._applier.applied_configuration,
         )
-        self._retention.on_snapshot_started(meta.index, self._logged_bytes)
+        logged_bytes = self._applier.applied_bytes - self._applied_bytes_before
+        self._retention.on_snapshot_started(meta.index, logged_bytes)
         self._applied_bytes_before = self._applier.applied_bytes
         self._recovery.on_snapshot_started()
         return meta, TableSnapshot(self._applier.table)
@@ -105,7 +98,8 @@ class SnapshotManager:
 
         Entries after the current snapshot are kept, so the state is recoverable if the new file is corrupt.
         """
-        return self._retention.compactable_index(self.newest.index, self._every_bytes)
+        interval_bytes = max(limits.SNAPSHOT_LOG_BYTES_MIN, self._newest_bytes)
+        return self._retention.compactable_index(self.newest.index, interval_bytes)
 
     def on_taken(self, meta: SnapshotMeta, length: int) -> None:
         """Record that a snapshot of `length` bytes is durable, and report the compaction to the core."""

@@ -5,7 +5,7 @@ which an import-linter contract enforces. A node has one `Recovery`, and each ca
 
     Node              receive, tick, check_consistency, on_peer_restarted, try_resume, run_barriers;
                       to replace the state: start_resync, on_peer_state_loaded, finish_rebuild, set_table
-    Leader            submit, step_down, next_barrier_ms
+    Leader            submit, step_down, barriers.next_ms
     Applier           on_apply_error
     SnapshotManager   needs_snapshot, may_take_snapshot, offer_snapshot, on_snapshot_*
     the runtime       take_resync_recipients, take_resynced_snapshot, may_send_snapshot, hasher.work;

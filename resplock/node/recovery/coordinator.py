@@ -58,7 +58,8 @@ class Recovery:
         self._table = table
         self._tick_ms = settings.tick_ms
         self._backlog = requests.backlog
-        self._barriers = barriers = ApplyBarriers()
+        self.barriers = barriers = ApplyBarriers()
+        """Public only for `next_ms`, which is read for each entry; see `run_barriers`."""
         self.health = StateHealth(
             core, peers, barriers, requests.pipeline, requests.waiters, requests.reads
         )
@@ -159,14 +160,9 @@ class Recovery:
 
     # --- applying entries -------------------------------------------------------------------------
 
-    @property
-    def next_barrier_ms(self) -> int:
-        """The replicated time at which an entry must be logged and passed to `run_barriers`."""
-        return self._barriers.next_ms
-
     def run_barriers(self, entry: Entry) -> None:
         """Run the actions that are due right after `entry`, which was just applied."""
-        self._barriers.run_due(entry.stamp_ms, entry.last)
+        self.barriers.run_due(entry.stamp_ms, entry.last)
 
     def on_apply_error(self, entry: Entry, skipped: SkippedRange | None, error: Exception) -> None:
         """Stop applying entries, because `entry` raised `error`.
@@ -277,7 +273,7 @@ class Recovery:
             self._state_rebuild = None
         self._snapshot_taint.on_loaded(table, meta.index)
         self.health.on_resynced()
-        self._barriers.run_due(table.clock_ms, 0)
+        self.barriers.run_due(table.clock_ms, 0)
 
     def take_resynced_snapshot(self) -> SnapshotMeta | None:
         """Return the snapshot from which this node has resynced since the last call, or None.
