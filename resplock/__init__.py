@@ -3,6 +3,7 @@
 It works with any Redis client. Every grant is replicated with Raft, is durable on a quorum before the client
 gets its reply, and carries an increasing fencing token. The packages, from the outside in:
 
+    testing/      throwaway clusters for the tests of applications             I/O
     cli/          the `resplock` command; config.py defines its settings
     console/      the web console, which is an ordinary client of the cluster  I/O
     client/       the Python client (resplock.Lock etc.), built on redis-py

@@ -113,3 +113,11 @@ def test_other_commands_say_what_they_need(package: Path, tmp_path: Path) -> Non
     assert (
         "'serve' needs the full resplock package, but only the client is installed" in done.stderr
     )
+
+
+def test_resplock_testing_says_what_it_needs(package: Path, tmp_path: Path) -> None:
+    shutil.unpack_archive(package, tmp_path, "zip")
+    command = [sys.executable, "-c", "import resplock.testing"]
+    done = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True)
+    assert done.returncode == 1
+    assert "needs the full resplock package, but only the client is installed" in done.stderr
