@@ -1,165 +1,287 @@
-// A lock for programs in Java, with Jedis. Copy the class.
+// A resplock client for Java, built on Jedis. Copy this class without its main method.
 //
 //     java -cp 'jedis.jar:...' Lock.java 1 127.0.0.1:7379
 //
-// It waits in the server's queue, renews the lock, and says when it is lost. docs/other-languages.md explains it.
+// It waits in the server's queue, renews the lock, and reports a lost lock. See docs/other-languages.md.
 
+import java.io.IOException;
+import java.net.InetSocketAddress;
+import java.net.Socket;
+import java.nio.channels.SocketChannel;
 import java.util.ArrayList;
 import java.util.Arrays;
 import java.util.List;
 import java.util.UUID;
-import java.util.concurrent.locks.LockSupport;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.ExecutionException;
 import java.util.regex.Pattern;
 import redis.clients.jedis.Connection;
-import redis.clients.jedis.DefaultJedisClientConfig;
 import redis.clients.jedis.HostAndPort;
 import redis.clients.jedis.commands.ProtocolCommand;
+import redis.clients.jedis.exceptions.JedisConnectionException;
 import redis.clients.jedis.exceptions.JedisDataException;
 import redis.clients.jedis.exceptions.JedisException;
 
 /**
- * Holds a lock until it is closed. Not for several threads, except {@link #isLost}.
+ * A lock that is held, and renewed, until it is closed. Use it in a try-with-resources statement.
  *
- * <p>The thread that has made it is interrupted when the lock is lost: then stop. Send the version along with writes,
- * so that a receiver can refuse late ones.
+ * <p>The work should send the fencing token with its writes. If the lock is lost, the thread that created it is
+ * interrupted, and should stop its work. Any other interruption of that thread leaves the lock held.
  */
 public final class Lock implements AutoCloseable {
-    private static final Pattern LOST = Pattern.compile("(NOTHELD|NOTOWNER|STALE)\\b.*");
-    private static final Pattern AGAIN =
-            Pattern.compile("(CLUSTERDOWN|LOADING|BUSY|NOQUORUM|TRYAGAIN|INDOUBT|MOVED)\\b.*");
-    private static final int WAIT_MS = 600_000;
-    /** A node that was silent for so long while we wait may be gone. */
-    private static final int SLICE_MS = 15_000;
+    /** The lock was lost while the work was running. */
+    public static final class LostException extends JedisException {
+        LostException(String name, Throwable cause) {
+            super("lost the lock " + name + ": " + cause.getMessage(), cause);
+        }
+    }
 
-    public final long version;
+    private static final Pattern LOCK_LOST = Pattern.compile("(NOTHELD|NOTOWNER|STALE)\\b");
+    private static final Pattern RETRYABLE =
+            Pattern.compile("(CLUSTERDOWN|LOADING|BUSY|NOQUORUM|TRYAGAIN|INDOUBT|MOVED)\\b");
+    private static final int WAIT_MS = 600_000;
+    /** After this long, a wait moves to the next node, in case the current one is hung. */
+    private static final int WAIT_REPLY_TIMEOUT_MS = 15_000;
+    private static final int REPLY_TIMEOUT_MS = 1_000;
+    private static final int RETRY_DELAY_MS = 50;
+    private static final int RELEASE_TIMEOUT_MS = 10_000;
+    /** How long to try to clean up after a canceled wait or a lost lock, which expire anyway. */
+    private static final int CLEANUP_TIMEOUT_MS = 3_000;
+    private static final long NEVER = Long.MAX_VALUE;
+    private static final long ORIGIN_NS = System.nanoTime();
+
+    /** The fencing token. */
+    public final long token;
+
     private final String name;
     private final String owner = UUID.randomUUID().toString();
-    private final int ttl;
-    private final List<HostAndPort> nodes;
+    private final int ttlMs;
     private final Thread holder = Thread.currentThread();
-    private final Thread keeper = new Thread(this::keep, "lock");
-    private Connection connection;
-    private volatile long until;
-    private volatile boolean isClosed;
-    private volatile RuntimeException loss;
+    /** Does all I/O, so that interrupting the holder cannot abort a renewal or the release. */
+    private final Thread worker = new Thread(this::run, "resplock");
+    private final CompletableFuture<Long> granted = new CompletableFuture<>();
+    /** Completes when the worker exits, with the exception for {@link #close} to throw, or null. */
+    private final CompletableFuture<RuntimeException> finished = new CompletableFuture<>();
+    /** The lock is guaranteed to be held until this value of {@link #nowMs}. */
+    private volatile long deadline;
+    private boolean isClosed;
 
-    /** Waits for the lock. ttl: milliseconds after which others get it if this program dies. */
-    public Lock(List<HostAndPort> nodes, String name, int ttl) {
+    // Only the worker uses these fields.
+    private final List<HostAndPort> nodes;
+    private Socket socket;
+    private Connection connection;
+    /** When the last attempt of the current command was sent. */
+    private long sentAt;
+    /** How often the current command was sent. */
+    private int attempts;
+
+    /**
+     * Waits for the lock.
+     *
+     * @param ttlMs how long the lock outlives this process if it crashes
+     * @throws InterruptedException if the thread is interrupted, which cancels the wait
+     */
+    public Lock(List<HostAndPort> nodes, String name, int ttlMs) throws InterruptedException {
         this.nodes = new ArrayList<>(nodes);
         this.name = name;
-        this.ttl = ttl;
-        long granted = 0;
-        while (until == 0) {
-            String request = UUID.randomUUID().toString();
-            List<?> reply = (List<?>) ask(SLICE_MS, Long.MAX_VALUE, "LOCK.ACQUIRE", name, owner, "TTL", "" + ttl,
-                    "WAIT", "" + WAIT_MS, "REQUEST", request);
+        this.ttlMs = ttlMs;
+        worker.setDaemon(true);
+        worker.start();
+        try {
+            token = granted.get();
+        } catch (InterruptedException canceled) {
+            stopWorker();
+            throw canceled;
+        } catch (ExecutionException failed) {
+            throw finished.join();
+        }
+    }
+
+    /** Returns whether the lock was lost. Any thread may call this. */
+    public boolean isLost() {
+        return nowMs() >= deadline;
+    }
+
+    /** Releases the lock, even if the thread is interrupted. Throws {@link LostException} if the lock was lost. */
+    @Override
+    public void close() {
+        RuntimeException error = isClosed ? null : stopWorker();
+        isClosed = true;
+        if (error != null) {
+            throw error;
+        }
+    }
+
+    private RuntimeException stopWorker() {
+        worker.interrupt();
+        return finished.join(); // not interruptible
+    }
+
+    private void run() {
+        RuntimeException failure = null;
+        try {
+            long grantedToken = acquire();
+            granted.complete(grantedToken);
+            keepRenewing(grantedToken);
+            release(grantedToken);
+        } catch (InterruptedException canceled) {
+            abandon();
+        } catch (RuntimeException error) {
+            failure = error;
+            granted.completeExceptionally(error);
+            abandon();
+        } finally {
+            disconnect();
+            granted.cancel(false); // unblocks the constructor after an Error
+            finished.complete(failure);
+        }
+    }
+
+    private long acquire() throws InterruptedException {
+        while (true) {
+            List<?> reply = (List<?>) send(WAIT_REPLY_TIMEOUT_MS, NEVER, "LOCK.ACQUIRE",
+                    "TTL", ttlMs, "WAIT", WAIT_MS, "REQUEST", UUID.randomUUID());
             if (new String((byte[]) reply.get(1)).equals("granted")) {
-                granted = (Long) reply.get(3);
+                long grantedToken = (Long) reply.get(3);
                 try {
-                    renew(granted, Long.MAX_VALUE); // the grant may have been on its way for long
+                    renew(grantedToken, NEVER); // the grant may be old, so it gives no deadline
+                    return grantedToken;
                 } catch (JedisDataException error) {
-                    if (!LOST.matcher(error.getMessage()).matches()) {
+                    if (!hasCode(error, LOCK_LOST)) {
                         throw error;
                     }
                 }
             }
         }
-        version = granted;
-        keeper.setDaemon(true);
-        keeper.start();
     }
 
-    public boolean isLost() {
-        return loss != null || now() > until;
+    /** Leaves the queue, and releases a grant whose reply has not arrived. At least one of the two fails. */
+    private void abandon() {
+        long until = nowMs() + CLEANUP_TIMEOUT_MS;
+        for (String command : List.of("LOCK.CANCEL", "LOCK.RELEASE")) {
+            try {
+                send(REPLY_TIMEOUT_MS, until, command);
+            } catch (RuntimeException | InterruptedException ignored) {
+                // the queue position or the lock expires instead
+            }
+        }
     }
 
-    /** Releases the lock. Throws an exception if it was lost. */
-    @Override
-    public void close() throws InterruptedException {
-        isClosed = true;
-        LockSupport.unpark(keeper);
+    /** Renews the lock, and returns when it is closed. Throws LostException at that point if it was lost. */
+    private void keepRenewing(long token) {
+        LostException loss = null;
         try {
-            keeper.join();
+            while (true) {
+                Thread.sleep(loss == null ? ttlMs / 3 : NEVER);
+                try {
+                    renew(token, deadline);
+                } catch (JedisException error) {
+                    loss = new LostException(name, error);
+                    deadline = 0;
+                    holder.interrupt();
+                }
+            }
+        } catch (InterruptedException closed) {
             if (loss != null) {
                 throw loss;
             }
-            ask(1_000, until, "LOCK.RELEASE", name, owner, "VERSION", "" + version);
-        } finally {
-            disconnect();
         }
     }
 
-    private void keep() {
-        while (!isClosed) {
-            LockSupport.parkNanos(ttl / 3 * 1_000_000L);
-            try {
-                if (!isClosed) {
-                    renew(version, until);
-                }
-            } catch (RuntimeException error) {
-                loss = error;
-                holder.interrupt();
-                return;
+    private void renew(long token, long until) throws InterruptedException {
+        send(ttlMs / 6, until, "LOCK.RENEW", "VERSION", token, "TTL", ttlMs);
+        deadline = sentAt + ttlMs * 98L / 100; // the server started the TTL later; 2% allows for clock drift
+    }
+
+    private void release(long token) throws InterruptedException {
+        try {
+            send(REPLY_TIMEOUT_MS, nowMs() + RELEASE_TIMEOUT_MS, "LOCK.RELEASE", "VERSION", token);
+        } catch (JedisDataException error) {
+            if (!hasCode(error, LOCK_LOST)) {
+                throw error;
+            }
+            // After a retry, this error can mean that an earlier attempt succeeded and its reply was lost.
+            if (attempts == 1) {
+                throw new LostException(name, error);
             }
         }
     }
 
-    /** Sets until when the lock is certainly ours. The server counts the TTL from a later moment than we do. */
-    private void renew(long version, long deadline) {
-        long sent = now();
-        ask(ttl / 6, deadline, "LOCK.RENEW", name, owner, "VERSION", "" + version, "TTL", "" + ttl);
-        until = sent + ttl * 98L / 100;
-    }
-
-    /** Sends a command until a node has answered it. Each command here may be repeated. */
-    private Object ask(int timeout, long deadline, String command, String... words) {
-        while (true) {
+    /** Sends an idempotent command for this lock and owner to each node in turn, until one replies. */
+    private Object send(int timeoutMs, long until, String command, Object... options) throws InterruptedException {
+        List<String> args = new ArrayList<>(List.of(name, owner));
+        Arrays.stream(options).forEach(option -> args.add(option.toString()));
+        attempts = 0;
+        while (nowMs() < until) {
             try {
-                if (connection == null) { // this waits twice, which has to end with the deadline, too
-                    int patience = (int) Math.max(1, Math.min(1_000, (deadline - now()) / 2));
-                    connection = new Connection(nodes.get(0), DefaultJedisClientConfig.builder()
-                            .connectionTimeoutMillis(patience).socketTimeoutMillis(patience).build());
+                if (connection == null) {
+                    connect(until);
                 }
-                connection.setSoTimeout((int) Math.max(1, Math.min(timeout, deadline - now())));
-                ProtocolCommand raw = command::getBytes;
-                connection.sendCommand(raw, words);
-                return connection.getOne();
-            } catch (JedisException error) {
-                boolean isAnswer = error instanceof JedisDataException;
-                if (isAnswer && !AGAIN.matcher(error.getMessage()).matches() || now() > deadline) {
-                    throw error;
+                sentAt = nowMs();
+                attempts++;
+                return call(limit(timeoutMs, until), command, args.toArray(String[]::new));
+            } catch (JedisException | IOException error) {
+                if (error instanceof JedisDataException rejection && !hasCode(rejection, RETRYABLE)) {
+                    throw rejection;
                 }
                 disconnect();
                 nodes.add(nodes.remove(0));
-                LockSupport.parkNanos(50_000_000);
+                Thread.sleep(limit(RETRY_DELAY_MS, until)); // throws if an interruption caused the error
             }
         }
+        throw new JedisConnectionException(command + " timed out");
+    }
+
+    private void connect(long until) throws IOException {
+        HostAndPort node = nodes.get(0);
+        socket = SocketChannel.open().socket(); // unlike a plain Socket, it can be interrupted while it blocks
+        socket.connect(new InetSocketAddress(node.getHost(), node.getPort()), limit(REPLY_TIMEOUT_MS, until));
+        connection = new Connection(() -> socket);
+        connection.connect();
+        call(limit(REPLY_TIMEOUT_MS, until), "PING"); // do not start a long wait on a hung node
+    }
+
+    private Object call(int timeoutMs, String command, String... args) {
+        connection.setSoTimeout(timeoutMs);
+        connection.sendCommand((ProtocolCommand) command::getBytes, args);
+        return connection.getOne();
     }
 
     private void disconnect() {
-        if (connection != null) {
-            connection.close();
+        try (Socket closing = socket) {
             connection = null;
+        } catch (IOException ignored) {
+            // the socket is no longer used
         }
     }
 
-    private static long now() {
-        return System.nanoTime() / 1_000_000;
+    private static boolean hasCode(JedisDataException error, Pattern codes) {
+        return codes.matcher(error.getMessage()).lookingAt();
     }
 
-    /** Shows it: works for some seconds, five times. */
-    public static void main(String[] words) throws InterruptedException {
-        List<HostAndPort> nodes = Arrays.stream(words).skip(1).map(HostAndPort::from).toList();
+    /** Shortens a timeout so that it ends by the given time. Never returns 0, which means no timeout. */
+    private static int limit(int timeoutMs, long until) {
+        return (int) Math.max(1, Math.min(timeoutMs, until - nowMs()));
+    }
+
+    private static long nowMs() {
+        return (System.nanoTime() - ORIGIN_NS) / 1_000_000;
+    }
+
+    /** A demo: holds the lock five times, for the given number of seconds each. */
+    public static void main(String[] args) throws InterruptedException {
+        List<HostAndPort> nodes = Arrays.stream(args).skip(1).map(HostAndPort::from).toList();
         for (int round = 0; round < 5; round++) {
             try (Lock lock = new Lock(nodes, "example", 10_000)) {
-                System.out.println("begun " + lock.version);
+                System.out.println("started " + lock.token);
                 try {
-                    Thread.sleep(Integer.parseInt(words[0]) * 1_000L);
-                    System.out.println("ended " + lock.version);
+                    Thread.sleep(Integer.parseInt(args[0]) * 1_000L);
+                    System.out.println("finished " + lock.token);
                 } catch (InterruptedException interrupted) {
-                    System.out.println("lost " + lock.version);
+                    System.out.println("lost " + lock.token);
                 }
             } catch (JedisException error) {
+                Thread.interrupted(); // a loss just after the work leaves the thread interrupted
                 System.err.println(error.getMessage());
             }
         }

@@ -1,18 +1,18 @@
-"""Writes that a stale lock cannot spoil: a counter in SQLite that several programs increment.
+"""Fencing tokens in practice: several processes increment a counter in SQLite, and no update is lost.
 
     make run        # and in another terminal:
     .venv/bin/python examples/fenced_write.py & .venv/bin/python examples/fenced_write.py & wait
 
-Each program acquires the lock, reads the counter, thinks, and writes the next number. Stop one of them
-while it thinks (kill -STOP), wait until its TTL is over and another has written, and continue it (kill
--CONT). It still believes that it holds the lock, and writes its old result.
+Each process acquires the lock, reads the counter, works for a moment, and writes the next value. Pause one
+process during its work (kill -STOP), wait until its lock has expired and another process has written, and
+resume it (kill -CONT). It still assumes that it holds the lock, and writes its stale result.
 
-No lock server can prevent that, but the counter can. Each hold has a higher version than all earlier
-ones. The counter remembers the highest version that it has seen, and refuses lower ones. With --no-check
-it does not, and updates are lost.
+No lock server can prevent that write, but the counter can reject it. Each grant has a higher fencing token
+(`lock.version`) than all earlier grants. The counter stores the highest token that it has seen, and rejects
+lower ones. With --no-check, it accepts any token, and updates are lost.
 
-Reads check the version, too. Otherwise the stale write could arrive after the next holder has read and
-before it writes, when the counter has not seen a higher version yet.
+Reads record the token too. Otherwise, a stale write could arrive between the next holder's read and its
+write, before the counter has seen the higher token.
 """
 
 from __future__ import annotations
@@ -31,12 +31,12 @@ import resplock
 COUNTER = Path(tempfile.gettempdir()) / f"resplock-counter-{os.getuid()}.db"
 
 
-class StaleVersion(Exception):
-    """The counter was used with a higher version before."""
+class StaleToken(Exception):
+    """The counter has already seen a higher fencing token."""
 
 
 class Counter:
-    """A number in a file, with the highest lock version that has read or written it."""
+    """An integer in a SQLite file, stored with the highest fencing token that has read or written it."""
 
     def __init__(self, path: Path, *, checks: bool = True) -> None:
         self._checks = checks
@@ -44,47 +44,47 @@ class Counter:
         self._db.execute("CREATE TABLE IF NOT EXISTS counter (value INTEGER, version INTEGER)")
         self._db.execute("INSERT INTO counter SELECT 0, 0 WHERE NOT EXISTS (SELECT 1 FROM counter)")
 
-    def read(self, version: int) -> int:
-        """Return the number, and refuse lower versions from now on. Raises StaleVersion."""
-        self._change("UPDATE counter SET version = :version", version)
+    def read(self, token: int) -> int:
+        """Return the value, and reject lower tokens from now on. Raises StaleToken."""
+        self._update("UPDATE counter SET version = :token", token)
         return self.peek()
 
-    def write(self, value: int, version: int) -> None:
-        """Store the number. Raises StaleVersion."""
-        self._change("UPDATE counter SET version = :version, value = :value", version, value)
+    def write(self, value: int, token: int) -> None:
+        """Store the value. Raises StaleToken."""
+        self._update("UPDATE counter SET version = :token, value = :value", token, value)
 
     def peek(self) -> int:
-        """Return the number, without a version."""
+        """Return the value without checking or recording a token."""
         (value,) = self._db.execute("SELECT value FROM counter").fetchone()
         return int(value)
 
-    def _change(self, update: str, version: int, value: int | None = None) -> None:
-        """Compare the version and change the row in one statement, so that nothing comes between."""
+    def _update(self, statement: str, token: int, value: int | None = None) -> None:
+        """Check the token and update the row atomically, in one statement."""
         if self._checks:
-            update += " WHERE version <= :version"
-        changed = self._db.execute(update, {"version": version, "value": value}).rowcount
+            statement += " WHERE version <= :token"
+        changed = self._db.execute(statement, {"token": token, "value": value}).rowcount
         if not changed:
-            raise StaleVersion
+            raise StaleToken
 
 
 def increment(counter: Counter, lock: resplock.Lock, think_s: float) -> bool:
-    """Increment the counter under the lock. Return whether the new number was stored."""
+    """Increment the counter under the lock. Return whether the new value was stored."""
     is_stored = False
     try:
         with lock:
             assert lock.version is not None
             value = counter.read(lock.version)
-            print(f"read {value} with version {lock.version}", flush=True)
+            print(f"read {value} with token {lock.version}", flush=True)
             time.sleep(think_s)
             try:
                 counter.write(value + 1, lock.version)
-            except StaleVersion:
-                print("refused: another holder was here", flush=True)
+            except StaleToken:
+                print("rejected: the counter has seen a higher token", flush=True)
             else:
-                print(f"wrote {value + 1} with version {lock.version}", flush=True)
+                print(f"wrote {value + 1} with token {lock.version}", flush=True)
                 is_stored = True
     except resplock.LockNotOwnedError as error:
-        # What the counter has taken it has taken: nobody with a higher version was there before.
+        # The lock was lost, but a write that the counter accepted is valid: it had the highest token.
         print(error, flush=True)
     return is_stored
 
@@ -96,8 +96,8 @@ def main() -> None:
     parser.add_argument("--lock", default="counter")
     parser.add_argument("--ttl", type=float, default=1.0, help="seconds")
     parser.add_argument("--times", type=int, default=5)
-    parser.add_argument("--think", type=float, default=0.1, help="seconds")
-    parser.add_argument("--no-check", action="store_true", help="ignore versions")
+    parser.add_argument("--think", type=float, default=0.1, help="seconds between read and write")
+    parser.add_argument("--no-check", action="store_true", help="do not check fencing tokens")
     options = parser.parse_args()
 
     counter = Counter(options.file, checks=not options.no_check)

@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from examples.fenced_write import Counter, StaleVersion
+from examples.fenced_write import Counter, StaleToken
 from tests.e2e.process import ServerProcess, environment
 from tests.e2e.waiting import DEADLINE_S, eventually
 
@@ -92,7 +92,7 @@ def test_paused_clients(
     lost = stored - counter.peek()
     if checks:
         assert lost == 0
-        assert any("refused" in line for client in clients for line in client.lines)
+        assert any("rejected" in line for client in clients for line in client.lines)
     else:
         assert lost > 0, "the pauses have not bitten: this run proves nothing"
 
@@ -102,9 +102,9 @@ class TestCounter:
         counter = Counter(tmp_path / "counter")
         assert counter.read(5) == 0
         counter.write(1, 5)
-        with pytest.raises(StaleVersion):
+        with pytest.raises(StaleToken):
             counter.write(2, 4)
-        with pytest.raises(StaleVersion):
+        with pytest.raises(StaleToken):
             counter.read(4)
         assert counter.peek() == 1
 
@@ -113,7 +113,7 @@ class TestCounter:
         counter = Counter(tmp_path / "counter")
         counter.read(4)
         counter.read(5)
-        with pytest.raises(StaleVersion):
+        with pytest.raises(StaleToken):
             counter.write(1, 4)
 
     def test_without_the_check_nothing_is(self, tmp_path: Path) -> None:

@@ -77,13 +77,13 @@ def test_a_lock_in_another_language(
 
     # Nobody works beside another while the leader is killed.
     programs = [start(command(1, addresses), file) for _ in range(PROGRAMS)]
-    eventually(lambda: file.read_text().count("begun") >= 3, "three have worked", deadline_s=60)
+    eventually(lambda: file.read_text().count("started") >= 3, "three have worked", deadline_s=60)
     nodes.leader().kill9()
     for program in programs:
         assert program.wait(60) == 0, errors(file).read_text()
     lines = file.read_text().splitlines()
-    versions = [int(line.removeprefix("begun ")) for line in lines[::2]]
-    assert lines == [line for each in versions for line in (f"begun {each}", f"ended {each}")]
+    versions = [int(line.removeprefix("started ")) for line in lines[::2]]
+    assert lines == [line for each in versions for line in (f"started {each}", f"finished {each}")]
     assert versions == sorted(set(versions))
     assert len(versions) == PROGRAMS * ROUNDS
 
@@ -92,7 +92,7 @@ def test_a_lock_in_another_language(
     file.write_text("")
     program = start(command(60, addresses), file)
     try:
-        eventually(lambda: "begun" in file.read_text(), "it works", deadline_s=60)
+        eventually(lambda: "started" in file.read_text(), "it works", deadline_s=60)
         assert nodes.leader().call("LOCK.BREAK", "example") == 1
         eventually(lambda: re.search(r"lost \d+\n", file.read_text()), "it knows")
         eventually(lambda: "NOTHELD" in errors(file).read_text(), "it says why")
@@ -113,11 +113,11 @@ def test_one_that_is_cut_off_stops_before_another_begins(
     others = [each for each in nodes if each is not hangs]
     programs = [start(command(60, [f"{hangs.host}:{hangs.port}"]), file)]
     try:
-        eventually(lambda: "begun" in file.read_text(), "it works", deadline_s=60)
+        eventually(lambda: "started" in file.read_text(), "it works", deadline_s=60)
         programs.append(start(command(60, [f"{each.host}:{each.port}" for each in others]), file))
         hangs.pause()
-        eventually(lambda: file.read_text().count("begun") == 2, "the other works", deadline_s=60)
-        assert re.fullmatch(r"begun (\d+)\nlost \1\nbegun \d+\n", file.read_text())
+        eventually(lambda: file.read_text().count("started") == 2, "the other works", deadline_s=60)
+        assert re.fullmatch(r"started (\d+)\nlost \1\nstarted \d+\n", file.read_text())
     finally:
         hangs.resume()
         for program in programs:
