@@ -16,6 +16,7 @@
 #   make drills            Run the documented operator procedures and crash drills. Needs root.
 #   make compat            Test Redis clients and lock libraries, and write docs/compatibility.md.
 #   make recipes           Run the recipes of docs/recipes.md under host failures. Part of `make compat`.
+#   make conformance       Run the same failure scenarios against all lock clients. Part of `make compat`.
 #   make redis-suites      Run Redis's own tests of hashes, lists, sets, sorted sets and ACLs.
 #
 # Package
@@ -38,7 +39,7 @@
 # Every target creates .venv if it is missing, and updates it when pyproject.toml changes. Targets that need the
 # compiled build recompile first, if a source has changed and a C compiler is available.
 
-.PHONY: run console compile test test-all test-tools test-rare test-checkers test-update drills check format fuzz sim compat recipes redis-suites packages test-packages bench bench-cluster bench-far bench-failover bench-stability bench-waiting bench-extras bench-client bench-complexity scale
+.PHONY: run console compile test test-all test-tools test-rare test-checkers test-update drills check format fuzz sim compat recipes conformance redis-suites packages test-packages bench bench-cluster bench-far bench-failover bench-stability bench-waiting bench-extras bench-client bench-complexity scale
 .DEFAULT_GOAL := run
 
 BIN := .venv/bin
@@ -131,10 +132,13 @@ sim: $(DEV_READY) $(COMPILED)
 compat: $(DEV_READY) $(COMPILED)
 	@scripts/fetch-redis
 	$(BIN)/python -m tests.compat $(ARGS)
-	$(if $(ARGS),,$(MAKE) recipes)
+	$(if $(ARGS),,$(MAKE) recipes conformance)
 
 recipes: $(DEV_READY) $(COMPILED)
 	$(BIN)/python -m pytest -n 0 -o python_files='recipe_*.py' tests/recipes $(ARGS)
+
+conformance: $(DEV_READY) $(COMPILED)
+	$(BIN)/python -m pytest -n 0 tests/conformance/conformance_clients.py $(ARGS)
 
 redis-suites: $(DEV_READY)
 	$(BIN)/python -m tests.compat.redis_suites $(ARGS)
