@@ -192,7 +192,9 @@ class Node:
 
     def client(self, **options: Any) -> redis.Redis:
         """Return a new client, which is closed with the cluster. `options` are passed to `redis.Redis`."""
-        return self._cleanup.enter_context(self._new_client(**options))
+        client = self._new_client(**options)
+        self._cleanup.enter_context(client)
+        return client
 
     def log(self) -> str:
         """Return everything that the node has logged, across restarts."""
