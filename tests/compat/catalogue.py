@@ -20,6 +20,7 @@ from tests.compat.lock_programs import (
 from tests.compat.modes import (
     BOTH_SIZES,
     BOTH_SIZES_AND_PROTOCOLS,
+    EACH_WAY,
     WITH_SENTINEL,
     WITH_TLS,
     beside_redis,
@@ -219,9 +220,11 @@ LOCK_LIBRARIES = (
     # With Sentinel it needs Python 3.10: it passes coroutines to asyncio.wait.
     _lock_library("aioredlock", "aioredlock==0.7.3", "redis==8.1.0", modes=BOTH_SIZES),
     _lock_library("celery-once", "celery-once==3.0.1", "redis==8.1.0", modes=BOTH_SIZES),
+    _lock_library("dogpile.cache", "dogpile.cache==1.5.0", "redis==8.1.0", modes=EACH_WAY),
     _lock_library("python-redis-lock", "python-redis-lock==4.0.1", "redis==8.1.0"),
     _lock_library("redlock-ng", "redlock-ng==2.0.4", modes=BOTH_SIZES),
     _lock_library("sherlock", "sherlock==0.4.1", "redis==8.1.0"),
+    _lock_library("tooz", "tooz==9.2.0", "redis==8.1.0"),
     _lock_library("walrus", "walrus==0.9.8", "redis==8.1.0"),
 )
 

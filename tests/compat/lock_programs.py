@@ -148,6 +148,15 @@ NODE_LIBRARIES = (
     node_library(
         "redis-semaphore", "redis-semaphore@5.8.0", "ioredis@5", program="redis_semaphore"
     ),
+    node_library(
+        "redlock-universal", "redlock-universal@0.8.5", "ioredis@5", program="redlock_universal"
+    ),
+    node_library(
+        "@sesamecare-oss/redlock",
+        "@sesamecare-oss/redlock@1.4.0",
+        "ioredis@5",
+        program="sesamecare_redlock",
+    ),
 )
 
 

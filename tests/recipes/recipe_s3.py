@@ -25,7 +25,7 @@ class Paused:
         return s3.put_object(**arguments)
 
 def conflict():
-    '''Fail as AWS does when two conditional writes overlap. MinIO never does.'''
+    '''Fail as AWS does when two conditional writes overlap.'''
     raise ClientError({"Error": {"Code": "ConditionalRequestConflict"}}, "PutObject")
 
 def case(key, existing, meanwhile):

@@ -10,11 +10,12 @@ from __future__ import annotations
 import asyncio
 import sys
 import threading
+import uuid
 from collections.abc import Coroutine
 from typing import Any
 
 from connecting import connect
-from locking import HOST, PORT, TTL_S, URL, Library, run
+from locking import HOST, PATIENCE_S, PORT, TTL_S, URL, Library, run
 from telling import RUN
 
 
@@ -262,16 +263,89 @@ class DjangoRedis(Library):
         assert self.locks[name].extend(ttl_s, replace_ttl=True)
 
 
+class Tooz(Library):
+    """A member of a tooz coordinator. Locks are renewed by heartbeats, which `extend` sends."""
+
+    def __init__(self) -> None:
+        super().__init__()
+        from tooz import coordination
+
+        url = f"redis://{HOST}:{PORT}"
+        if RUN["way"] == "sentinel":
+            fallbacks = "".join(
+                f"&sentinel_fallback={host}:{port}" for host, port in RUN["addresses"]
+            )
+            url += f"?sentinel=resplock{fallbacks}"
+        self._coordinator = coordination.get_coordinator(url, uuid.uuid4().hex.encode())
+        self._coordinator.start()
+
+    def key(self, name: str) -> str:
+        return f"_tooz_{name}_lock"
+
+    def take(self, name: str, ttl_s: float = TTL_S) -> bool:
+        self._coordinator.lock_timeout = max(1, round(ttl_s))
+        lock = self._coordinator.get_lock(name.encode())
+        return self.keep(name, lock, lock.acquire(blocking=False))
+
+    def wait(self, name: str) -> bool:
+        lock = self._coordinator.get_lock(name.encode())
+        return self.keep(name, lock, lock.acquire(blocking=PATIENCE_S))
+
+    def release(self, name: str) -> None:
+        assert self.locks[name].release()
+
+    def extend(self, name: str, ttl_s: float) -> None:
+        # A heartbeat resets the lock to the TTL with which it was acquired.
+        self.locks[name]._lock.timeout = ttl_s
+        self._coordinator.heartbeat()
+
+
+class DogpileCache(Library):
+    """A user of the mutex with which a cache region lets only one client regenerate a value."""
+
+    extends = False
+
+    def __init__(self) -> None:
+        super().__init__()
+        from dogpile.cache import make_region
+        from redis.cluster import ClusterNode
+
+        nodes = [(host, port) for host, port in RUN["addresses"]]
+        backend, arguments = {
+            "standalone": ("redis", {"url": URL}),
+            "cluster": ("redis_cluster", {"startup_nodes": [ClusterNode(*each) for each in nodes]}),
+            "sentinel": ("redis_sentinel", {"sentinels": nodes, "service_name": "resplock"}),
+        }[RUN["way"]]
+        arguments |= {"distributed_lock": True, "thread_local_lock": False, "lock_timeout": TTL_S}
+        region = make_region().configure(f"dogpile.cache.{backend}", arguments=arguments)
+        assert region.get_or_create("cached", lambda: "value") == region.get("cached") == "value"
+        self._backend = region.backend
+
+    def key(self, name: str) -> str:
+        return f"_lock{name}"
+
+    def take(self, name: str, ttl_s: float = TTL_S) -> bool:
+        self._backend.lock_timeout = ttl_s
+        mutex = self._backend.get_mutex(name)
+        return self.keep(name, mutex, mutex.acquire(wait=False))
+
+    def wait(self, name: str) -> bool:
+        mutex = self._backend.get_mutex(name)
+        return self.keep(name, mutex, mutex.acquire(wait=True))
+
+
 LIBRARIES: dict[str, type[Library]] = {
     "aioredlock": Aioredlock,
     "celery-once": CeleryOnce,
     "django-redis": DjangoRedis,
+    "dogpile.cache": DogpileCache,
     "pottery": Pottery,
     "python-redis-lock": PythonRedisLock,
     "redlock": Redlock,
     "redlock-ng": RedlockNg,
     "redlock-py": RedlockPy,
     "sherlock": Sherlock,
+    "tooz": Tooz,
     "walrus": Walrus,
 }
 
