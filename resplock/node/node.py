@@ -155,12 +155,6 @@ class Node:
         """
         self.backlog.batch.add(client, operations)
 
-    def submit_one(self, client_share: tuple[Client | None, int], operation: Operation) -> None:
-        """Submit one operation, as a faster form of `submit`. `client_share` is the tuple (client, 1)."""
-        batch = self.backlog.batch
-        batch.operations.append(operation)
-        batch.clients.append(client_share)
-
     def submit_waiting(self, client: Client, operation: Operation) -> None:
         """Submit an operation that may block.
 

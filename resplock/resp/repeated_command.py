@@ -2,8 +2,8 @@
 
 Pure. Most traffic has this form: `LOCK.ACQUIRE key owner TTL 30000` for one key after another, pipelined or
 not. The command's encoding and bound operation are cached, and later commands only need their key extracted.
-Parsing and binding a single LOCK.ACQUIRE takes 0.8 instead of 1.5 microseconds, or 0.5 instead of 1.7 per
-command in a pipeline of 16.
+On one node, this raises LOCK.ACQUIRE and LOCK.RELEASE throughput by 17% with 16 connections at pipeline depth
+16, and by 7% with 64 unpipelined connections (medians of 21 interleaved pairs).
 
 The parser and the binders define the correct result. None means only that the fast path does not apply, and
 that the bytes must take the normal path.

@@ -7,8 +7,7 @@ A turn is one iteration of the event loop:
           -> acknowledge -> apply committed entries -> reply
 
 I/O layer. Everything here runs on the event loop. Connections submit commands as they arrive. The first
-command schedules a turn, which runs after all readable sockets have been read. If only one client has been
-active for a while, the turn runs immediately.
+command schedules a turn, which runs after all readable sockets have been read.
 
 The sync blocks the event loop, because a handoff to a thread costs more than the overlap saves, even though
 the thread releases the GIL. (Lock cycles/s on two cores, event loop vs. thread: 68k vs. 64k with 16
@@ -76,8 +75,6 @@ _BATCH_DELAY_S = 0.001
 """How long commands are batched while commits are slow; see `Node.is_batching`."""
 _POSTPONEMENTS_MAX = 4
 """How many times one turn may be postponed to read more from the sockets."""
-_SOLE_CLIENT_STREAK: Final = 16
-"""After this many consecutive unpipelined commands from one client, its turns run immediately."""
 _UNKNOWN = -1
 _POSTPONE_CLIENTS_MAX = 32
 """With more clients than this, the sync is a small part of a turn's cost, so postponing does not help."""
@@ -146,9 +143,6 @@ class Engine:
         self._postponements = 0
         self._next_turn: Callable[[], None] = self._turn
         self._is_late_callback: Callable[[], bool] = self._is_late
-        self._last_client: Client | None = None
-        self._streak = 0
-        """The number of consecutive commands that `submit_one` has received from `_last_client`."""
         self._apply_deadline_ns = 0
         self._applied_ns = 0
         """The time spent applying entries since the last `_poll`."""
@@ -181,32 +175,11 @@ class Engine:
 
     def submit(self, client: Client, operations: Sequence[Operation]) -> None:
         """Propose operations in this turn. Their results are delivered to the client."""
-        self._streak = 0
         self.node.submit(client, operations)
         self.schedule()
 
-    def submit_one(self, client_share: tuple[Client | None, int], operation: Operation) -> None:
-        """Propose one operation. This is the fast path of `submit`; `client_share` is (client, 1).
-
-        If no other client is active, there is nothing to batch, so the turn runs immediately.
-        """
-        self.node.submit_one(client_share, operation)
-        client = client_share[0]
-        if client is self._last_client:
-            self._streak += 1
-        else:
-            self._last_client, self._streak = client, 0
-        if self._scheduled:
-            return
-        if self._streak > _SOLE_CLIENT_STREAK:
-            self._turn()
-            return
-        self._scheduled = True
-        self._loop.call_soon(self._next_turn)
-
     def submit_waiting(self, client: Client, operation: Operation) -> None:
         """Propose an operation that may have to wait in a queue. See `Node.submit_waiting`."""
-        self._streak = 0
         self.node.submit_waiting(client, operation)
         self.schedule()
 
@@ -380,8 +353,6 @@ class Engine:
             raise
         idle_ms = self.node.max_idle_ms(stamp_ms)
         self._is_idle = idle_ms > _IDLE_THRESHOLD_MS
-        if self._is_idle:
-            self._last_client = None  # the client may have disconnected
         self._wake_at_ms = stamp_ms + idle_ms
         pause_s = idle_ms / 1000 if self._is_idle else _TICK_S
         self._tick_timer = self._loop.call_later(pause_s, self._tick)

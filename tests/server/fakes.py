@@ -315,11 +315,6 @@ class FakeEngine:
         assert operations
         self.waiting.extend((client, operation, True) for operation in operations)
 
-    def submit_one(self, alone: tuple[Client, int], operation: Operation) -> None:
-        client, count = alone
-        assert count == 1
-        self.submit(client, [operation])
-
     def submit_waiting(self, client: Client, operation: Operation) -> None:
         self.submit(client, [operation])
 

@@ -178,29 +178,6 @@ def test_a_client_that_is_alone_does_not_wait_for_others(bench: Bench) -> None:
     assert bench.events == ["save", "deliver"]
 
 
-def test_a_client_that_has_been_alone_is_answered_at_once(bench: Bench) -> None:
-    alone, other = bench.caller(), bench.caller()
-    for _ in range(30):
-        bench.engine.submit_one((alone, 1), acquire("me"))
-        had_to_wait = bool(bench.loop.soon)
-        bench.loop.run()
-    assert not had_to_wait
-    bench.events.clear()
-
-    bench.engine.submit_one((other, 1), acquire("me"))
-    bench.engine.submit_one((alone, 1), acquire("me"))
-    assert bench.events == [], "they share a write"
-    bench.loop.run()
-    assert bench.events == ["save", "deliver", "deliver"]
-
-    for _ in range(30):
-        bench.engine.submit_one((alone, 1), acquire("me"))
-    bench.engine.submit(other, [acquire("me")])
-    bench.loop.run()
-    bench.engine.submit_one((alone, 1), acquire("me"))
-    assert bench.loop.soon, "it is not alone any more"
-
-
 def test_many_clients_are_written_at_once(bench: Bench) -> None:
     for _ in range(100):
         bench.engine.submit(bench.caller(), [acquire("me")])

@@ -4,6 +4,9 @@ I/O layer: an asyncio.Protocol around the pure parser. This module decides when 
 routes the command, `output` encodes the reply, `attachments` has the connection's identity in the log, and
 `lifecycle` has the state diagram.
 
+A command runs in one of two ways. `_run_batch` proposes consecutive writes together, without the dispatcher.
+`_run_alone` runs any other command by itself.
+
 Program order: an operation (a write) is proposed as soon as it is parsed, even while earlier operations are
 outstanding, because the log preserves their order. A query that follows operations in the same socket read
 enters the log with them. Other queries take the node's read path, where consecutive ones run together. At any
@@ -43,7 +46,6 @@ from resplock.limits import (
     PUBSUB_BUFFER_BYTES_MAX,
     QUERY_BUFFER_BYTES_MAX,
 )
-from resplock.node import Client
 from resplock.operations import (
     Acquire,
     AcquireAll,
@@ -56,7 +58,7 @@ from resplock.operations import (
 from resplock.resp.commands import Command, Flag, Group, Route, find
 from resplock.resp.oversized import Oversized
 from resplock.resp.parser import Parser
-from resplock.resp.repeated_command import RepeatedCommand, is_connection_bound
+from resplock.resp.repeated_command import is_connection_bound
 from resplock.resp.values import ErrorValue, Push
 from resplock.server.clients.access import Access
 from resplock.server.clients.attachments import Attachment
@@ -130,10 +132,6 @@ class Connection(asyncio.Protocol):
         self.output = Output(registry.errors)
         self.attachment = Attachment(engine)
         self._transport: asyncio.Transport | None = None
-        self._single_entry: tuple[Client | None, int] = (
-            self,
-            1,
-        )  # `Engine.submit_one` takes this pair
         self._is_normal_mode = (
             True  # no MULTI, REPLY SKIP, RESP2 subscription, pause or startup wait
         )
@@ -185,9 +183,6 @@ class Connection(asyncio.Protocol):
             self.close()
 
     def data_received(self, data: bytes) -> None:
-        # Fast paths that bypass `_run_parsed` and `_run`, skipping steps that only mixed pipelines need. They
-        # save 33% of the CPU time of a repeated operation (10% without pipelining), and 25% for any other
-        # single operation.
         if len(data) > _SHORT_READ_BYTES and self._registry.turn_budget.is_spent():
             self.end_turn()
         elif (
@@ -195,12 +190,12 @@ class Connection(asyncio.Protocol):
             and self.is_fast_path_enabled
             and self._writable
         ):
-            repeated = self._fast_path.find(data)
-            if repeated is not None and self._propose_repeated(repeated, data):
+            if self._run_repeated(data):
                 return
             argv = self.parser.parse_single(data)
-            if argv is not None and (bind := self._fast_path.binder(argv)) is not None:
-                self._propose_one(bind, argv)
+            if argv is not None and self._fast_path.binder(argv) is not None:
+                self._run_unmonitored([argv])  # a single write needs no parser buffer
+                self.output.flush()
                 return
         is_large = len(data) > _LARGE_READ_BYTES
         if is_large:
@@ -227,7 +222,6 @@ class Connection(asyncio.Protocol):
         self._registry.traffic.remove(self)
         self._transport = None
         self.output.close()
-        self._single_entry = (None, 1)  # breaks a reference cycle
         if self._linger_timer is not None:
             self._linger_timer.cancel()
         self._stop(ConnectionState.CLOSED)  # drops commands that have not started
@@ -245,47 +239,19 @@ class Connection(asyncio.Protocol):
 
     # --- commands in -----------------------------------------------------------------------------
 
-    def _propose_repeated(self, repeated: RepeatedCommand, data: bytes) -> bool:
-        """Propose `data` if it consists only of repetitions of a cached command. Return whether it did."""
-        if (
-            self._yielding
-            or not self.parser.idle
-            or (decoded := self._fast_path.decode(repeated, data, self.db)) is None
-        ):
+    def _run_repeated(self, data: bytes) -> bool:
+        """Run `data` as a batch if it only repeats a cached command. Return whether it did."""
+        repeated = self._fast_path.find(data)
+        if repeated is None or self._yielding or not self.parser.idle:
+            return False
+        operations = self._fast_path.decode(repeated, data, self.db)
+        if operations is None:
             return False
         self.last = repeated.name
         self.outstanding_commands = data
-        if isinstance(decoded, list):
-            self._submit(decoded)
-            self._count(len(decoded))
-        else:
-            self.commands_run += 1
-            self._outstanding = 1
-            self._outstanding_route = _PROPOSE
-            self._engine.submit_one(self._single_entry, decoded)
+        self._run_batch(operations)
+        self._count(len(operations))
         return True
-
-    def _propose_one(
-        self, bind: Callable[[list[bytes], int], Operation], argv: list[bytes]
-    ) -> None:
-        """Propose an unpipelined command. No other command may be outstanding."""
-        self.commands_run += 1
-        self.last = argv[0]
-        self.outstanding_commands = (argv,)
-        try:
-            operation = bind(argv, self.db)
-            if is_connection_bound(operation):
-                self._propose_attached(operation)
-                return
-        except CommandError as error:
-            self.output.reply(ErrorValue(error.code, error.text))
-            self.output.flush()
-            return
-        if self.commands_run % CACHE_INTERVAL == 0:
-            self._fast_path.cache_command(argv, operation)
-        self._outstanding = 1
-        self._outstanding_route = _PROPOSE
-        self._engine.submit_one(self._single_entry, operation)
 
     def _run_parsed(self) -> None:
         """Parse and run commands until none is left or the client has to wait."""
@@ -336,68 +302,68 @@ class Connection(asyncio.Protocol):
         """Implement `_run`, without feeding the commands to MONITOR clients."""
         self.outstanding_commands = None if self._outstanding else commands
         can_propose = self._may_propose()
-        if can_propose and self._propose_all(commands):
-            return
-        operations: list[Operation] = []
+        batch: list[Operation] = []
         done = 0
         for argv in commands:
             try:
-                if can_propose and (bind := self._fast_path.binder(argv)) is not None:
-                    operation = bind(argv, self.db)
-                    if is_connection_bound(operation):
-                        operations = self._submit(operations)
-                        self.last = argv[0]
-                        self._propose_attached(operation)
-                        can_propose = self._may_propose()
-                    else:
-                        operations.append(operation)
-                elif (
-                    operations
-                    and not self.read_only
-                    and (bind_query := self._fast_path.query_binder(argv))
-                ):
-                    operations.append(LoggedQuery(bind_query(argv, self.db)))
+                operation = self._bind(argv, batch) if can_propose else None
+                if operation is not None and not is_connection_bound(operation):
+                    batch.append(operation)
                 else:
-                    operations = self._submit(operations)
-                    if not self._run_in_order(self._find(argv), argv):
+                    batch = self._run_batch(batch)
+                    if not self._run_alone(argv, operation):
                         break
                     can_propose = self._may_propose()
             except CommandError as error:
-                operations = self._submit(operations)
+                batch = self._run_batch(batch)
                 if self._outstanding:
                     break
                 self.output.reply(ErrorValue(error.code, error.text))
             done += 1
             if self._state is not _OPEN and self.is_closed:
                 break
-        if operations:
-            self.last = commands[done - 1][0]
-            self._submit(operations)
         self._count(done)
+        if batch:
+            self.last = commands[done - 1][0]
+            if self._is_worth_caching(commands, done):
+                self._fast_path.cache_command(commands[done - 1], batch[-1])
+            self._run_batch(batch)
         if done < len(commands) and not self.is_closed:
             self._backlog.extend(commands[done:])
 
-    def _propose_all(self, commands: Sequence[list[bytes]]) -> bool:
-        """Propose a whole pipeline if it consists only of valid fast path writes. Return whether it did."""
-        operations = self._fast_path.bind_all(commands, self.db)
-        if operations is None:
+    def _bind(self, argv: list[bytes], batch: list[Operation]) -> Operation | None:
+        """Bind a write, or a query that follows the writes in `batch`. Return None for other commands.
+
+        Raises CommandError.
+        """
+        bind = self._fast_path.binder(argv)
+        if bind is not None:
+            return bind(argv, self.db)
+        if batch and not self.read_only and (bind_query := self._fast_path.query_binder(argv)):
+            return LoggedQuery(bind_query(argv, self.db))
+        return None
+
+    def _is_worth_caching(self, commands: Sequence[list[bytes]], done: int) -> bool:
+        """Return whether to cache the last of the `done` commands as a `RepeatedCommand`."""
+        last = commands[done - 1]
+        if len(last) < 2:
             return False
-        self.last = commands[-1][0]
-        self._submit(operations)
-        self._count(len(commands))
-        return True
+        if done == 1:
+            return self.commands_run % CACHE_INTERVAL == 0
+        previous = commands[done - 2]
+        return last[0] == previous[0] and last[2:] == previous[2:]
 
     def _count(self, commands: int) -> None:
         self.commands_run += commands
         if self.commands_run >= self._yield_at:
             self.end_turn()
 
-    def _submit(self, operations: list[Operation]) -> list[Operation]:
-        """Propose the operations bound so far, and return an empty list for the next ones."""
+    def _run_batch(self, operations: list[Operation]) -> list[Operation]:
+        """Propose operations together, and return an empty list for the next batch."""
         if not operations:
             return operations
         self._outstanding += len(operations)
-        self._outstanding_route = Route.LOG
+        self._outstanding_route = _PROPOSE
         self._engine.submit(self, operations)
         return []
 
@@ -408,7 +374,7 @@ class Connection(asyncio.Protocol):
         if options.wait_ms > 0 and options.blocking:
             self._submit_blocking(attached)
         else:
-            self._submit([attached])
+            self._run_batch([attached])
 
     def _submit_blocking(self, operation: Acquire | AcquireAll | BlockingPop) -> None:
         """Propose an attached operation that may block."""
@@ -428,7 +394,7 @@ class Connection(asyncio.Protocol):
         elif is_connection_bound(operation):
             self._propose_attached(operation)
         else:
-            self._submit([operation])
+            self._run_batch([operation])
 
     def _find(self, argv: list[bytes]) -> Command:
         """Look up a command. Raises CommandError if it is unknown or oversized.
@@ -452,8 +418,17 @@ class Connection(asyncio.Protocol):
             return False
         return self.authenticated and self._is_normal_mode
 
-    def _run_in_order(self, command: Command, argv: list[bytes]) -> bool:
-        """Run a command that must not overtake outstanding ones. Return False if it has to wait."""
+    def _run_alone(self, argv: list[bytes], operation: Operation | None) -> bool:
+        """Run a command that cannot join a batch. Return False if it has to wait. Raises CommandError.
+
+        operation: the bound command, if it is a write that blocks or has ONCLOSE. Any other command goes to
+        the dispatcher, and must not overtake outstanding commands.
+        """
+        if operation is not None:
+            self.last = argv[0]
+            self._propose_attached(operation)
+            return True
+        command = self._find(argv)
         if self._outstanding and not (
             command.route is Route.READ is self._outstanding_route
             and self._outstanding < READ_BATCH_MAX

@@ -1,22 +1,20 @@
 """The fast path: commands that a connection may propose directly, without the dispatcher.
 
-I/O layer, but does no I/O. It costs 33% less than the general path. It makes no policy decisions: `Access`
-precomputes the user's permissions, and any command that they do not clearly allow goes to the dispatcher. The
-node itself rejects operations above the cluster's feature level.
+I/O layer, but does no I/O. It makes no policy decisions: `Access` precomputes the user's permissions, and any
+command that they do not clearly allow goes to the dispatcher. The node itself rejects operations above the
+cluster's feature level.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable
 from typing import Any, final
 
-from resplock.errors import CommandError
 from resplock.operations import Operation, Query
 from resplock.resp.repeated_command import (
     PREFIX_BYTES,
     RepeatedCommand,
     cache_template,
-    is_connection_bound,
 )
 from resplock.server.clients.access import Access
 from resplock.types import key_of
@@ -58,35 +56,18 @@ class FastPath:
         """Return the cached command whose prefix matches `data`, or None."""
         return self._cache.get(data[:PREFIX_BYTES])
 
-    def decode(self, repeated: RepeatedCommand, data: bytes, db: int) -> Any:
-        """Return the operation, or list of operations, that `data` encodes as repetitions of a cached
-        command.
+    def decode(self, repeated: RepeatedCommand, data: bytes, db: int) -> list[Operation] | None:
+        """Return the operations that `data` encodes as repetitions of a cached command.
 
         Return None if `data` contains anything else, or a key that the user may not use.
         """
         decoded: Any = repeated.match(data, db)
+        if decoded is None:
+            return None
+        operations: list[Any] = decoded if isinstance(decoded, list) else [decoded]
         may_use_key = self._may_use_key
-        if may_use_key is not None and decoded is not None:
-            for operation in decoded if isinstance(decoded, list) else (decoded,):
+        if may_use_key is not None:
+            for operation in operations:
                 if not may_use_key(key_of(operation.name)):
                     return None
-        return decoded
-
-    def bind_all(self, commands: Sequence[list[bytes]], db: int) -> list[Operation] | None:
-        """Bind a whole pipeline. Return None if any command is invalid, needs the dispatcher, may block or
-        has ONCLOSE.
-        """
-        binders = self._write_binders
-        if self._may_use_key is not None and None in map(self.binder, commands):
-            return None
-        try:
-            operations = [binders[argv[0]](argv, db) for argv in commands]
-        except (KeyError, CommandError):
-            return None
-        for operation in operations:
-            if is_connection_bound(operation):
-                return None
-        last = commands[-1]
-        if len(commands) > 1 and last[0] == commands[-2][0] and last[2:] == commands[-2][2:]:
-            self.cache_command(last, operations[-1])
         return operations
