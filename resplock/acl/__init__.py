@@ -3,7 +3,7 @@
 Pure. A client's commands are checked by the node that it is connected to. A script's commands are checked by
 every replica.
 
-    catalogue.py   commands and their ACL categories
+    catalog.py     commands and their ACL categories
     rules.py       parses ACL SETUSER rules into a `User`, and formats a `User` as rules
     permissions.py checks a user's access to commands, keys and channels
 

@@ -8,14 +8,14 @@ Pure. The modules, in the order in which a command passes through them:
     commands/             the command table: one declaration per command, looked up with `find`
       suggestions.py      suggests a LOCK.* or RAFT.* command for a mistyped name
     command.py            the `Command` declaration type and its derived properties
-      notation.py         parses a declaration's page (its documentation, in the style of the Redis manual)
-      syntax_reader.py    parses the page's syntax line into arguments
+      page_parser.py      parses a declaration's page (its documentation, in the style of the Redis manual)
+      syntax_parser.py    parses the page's syntax line into arguments
       arguments.py        argument types
       flags.py            command flags
-      shapes.py           reply schemas of the LOCK commands
-      failures.py         error codes
+      reply_schemas.py    reply schemas of the LOCK commands
+      error_codes.py      error codes
     binder.py             generates each command's binder, which turns argv into an Operation, Query or Call
-      checks.py           the integer parsers and error factories that binders use
+      validation.py       the integer parsers and error factories that binders use
     replies.py            encodes results and values as RESP2 or RESP3
       quoting.py          quotes client bytes in error messages
       error_texts.py      the client-facing wording of the state machine's errors

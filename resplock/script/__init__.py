@@ -10,13 +10,13 @@ and crash it again during log replay.
 
     shebang.py     the `#!lua` line
     functions.py   function libraries (FUNCTION LOAD)
-    shape.py       fingerprints that identify well-known scripts
+    fingerprint.py fingerprints that identify well-known scripts
     dialects.py    differences between releases
     values.py      Lua values, comparison and formatting
-    library.py     the built-in functions
+    stdlib.py      the built-in functions
     run.py         the state and budgets of one execution
     replies.py     conversion between replies and Lua values
-    failures.py    script errors
+    errors.py      script errors
 
 Pure. The package is independent of commands and locks: `redis.call` is a callback.
 """

@@ -57,6 +57,24 @@ from resplock.state.store import Store
 from resplock.state.table import LockTable
 from resplock.state.timers import Timers
 from resplock.types import Index, LockName
+from tests.sim import (  # noqa: F401 - importing these modules registers their mutants
+    mutants_acl,
+    mutants_blocking_pops,
+    mutants_collection_locks,
+    mutants_contended_fast_path,
+    mutants_cooldown_holds,
+    mutants_feature_levels,
+    mutants_forwarding,
+    mutants_indexes,
+    mutants_leases,
+    mutants_lock_table,
+    mutants_replies,
+    mutants_resync,
+    mutants_skips,
+    mutants_stale_disks,
+    mutants_string_keys,
+    mutants_waiters,
+)
 from tests.sim.knobs import Knobs
 from tests.sim.linearizable import NEVER
 from tests.sim.mutation import (

@@ -191,7 +191,7 @@ def a_release_serves_nobody(patch: Patch) -> None:
 @mutant_with(**QUEUES)
 def an_expiry_serves_nobody(patch: Patch) -> None:
     """I4: an expiry frees the lock, but promotes no waiter."""
-    without_promotion(patch, releases, "end_next")
+    without_promotion(patch, releases, "expire_next")
 
 
 @mutant_with(**QUEUES)
