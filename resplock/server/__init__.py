@@ -15,6 +15,7 @@ with `disk`. The reply returns through `clients`.
     reporting/   logging, the slow log, latencies and error counts
 
     client_ports         the plaintext and TLS client ports
+    peer_port            the rules for choosing the peer port
     topology             the cluster as clients see it: its leader and members
     recovery/            hashes, resyncs and rebuilds the state machine
     health               whether the node can serve, and advice for the operator

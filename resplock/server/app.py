@@ -21,7 +21,7 @@ import uvloop
 from msgspec.structs import replace
 
 from resplock import __version__, build, compiled, installation, limits
-from resplock.addresses import Address, join_host, split_host
+from resplock.addresses import Address, join_host
 from resplock.config import Settings
 from resplock.errors import ConfigError, StorageError, UnsupportedFormat
 from resplock.node import Node, NodeSettings, NotReadyReason
@@ -29,7 +29,7 @@ from resplock.node.messages import decode, encode
 from resplock.raft.config import RaftConfig
 from resplock.raft.core import RaftCore
 from resplock.raft.entries import Configuration, HardState, Member
-from resplock.server import bootstrap
+from resplock.server import bootstrap, peer_port
 from resplock.server.ack_watermarks import AckWatermarkStore
 from resplock.server.bootstrap import ClusterFile
 from resplock.server.client_ports import ClientPorts, bind_ports
@@ -413,13 +413,12 @@ class Server:
         cluster file call for peers. A standalone node still inspects incoming handshakes; see `conflicts`.
         """
         settings = self._settings
-        has_peers = self._cluster.cluster_id and not self._cluster.is_standalone
-        wants_peers = has_peers or settings.cluster or settings.join or settings.peer_port
+        wants_peers = peer_port.expects_peers(settings, self._cluster)
         peers.is_local_only = not wants_peers
-        known_port = self._advertised_port()
+        known_port = peer_port.advertised_port(settings, self._cluster)
         port = settings.peer_port_for(known_port)
         try:
-            port = await peers.listen(settings.host, port)
+            port = await peer_port.listen(peers, settings, port)
         except ConfigError as error:
             if wants_peers or not port:
                 raise
@@ -447,15 +446,6 @@ class Server:
             tls_port=settings.announce_tls_port or settings.tls_port,
         )
         peers.identity = self._identity
-
-    def _advertised_port(self) -> int:
-        """Return this node's client port in the cluster's configuration, even if that port is now closed."""
-        settings, known = self._settings, self._cluster.me
-        if not settings.is_plain_port_closed:
-            return settings.port
-        if known is None or self._cluster.is_standalone:
-            return settings.tls_port
-        return split_host(known.client_address)[1]
 
     def _load_node(self, cluster: ClusterFile) -> Node:
         """Recover the node from its data directory: the current snapshot, followed by the log."""

@@ -10,6 +10,7 @@ import asyncio
 import os
 import random
 from collections.abc import Iterator
+from contextlib import ExitStack
 
 import msgspec
 
@@ -19,9 +20,9 @@ from resplock.config import Settings
 from resplock.errors import ConfigError, DirectoryInUse, ResplockError
 from resplock.node.messages import decode, encode
 from resplock.raft.entries import Member
-from resplock.server import bootstrap
+from resplock.server import bootstrap, peer_port
 from resplock.server.client_ports import bind_ports
-from resplock.server.disk.datadir import DataDirectory
+from resplock.server.disk import datadir
 from resplock.server.peers import Hello, Identity, Peers, Unreachable
 from resplock.server.peers.handshake import ConnectionKind, clock_skew_ms, hello
 from resplock.server.tls import TlsReloader
@@ -71,7 +72,7 @@ def _check_data_directory(settings: Settings) -> tuple[PreflightResult, bool]:
                     subject, f"{existing}: not writable by this user", True
                 ), False
             return PreflightResult(subject, f"{path}: new"), False
-        DataDirectory.open(path, NodeId(settings.node_id)).close()
+        datadir.inspect(path, NodeId(settings.node_id))
         cluster = bootstrap.read_cluster(path)
     except DirectoryInUse:
         return PreflightResult(subject, f"{path}: used by a running node"), True
@@ -82,16 +83,22 @@ def _check_data_directory(settings: Settings) -> tuple[PreflightResult, bool]:
 
 
 async def _check_ports(settings: Settings, tls: TlsReloader) -> PreflightResult:
-    """Check that the ports are free by binding them briefly."""
-    peers = _peers(settings, tls)
+    """Check that the ports are free, by briefly binding all of them at once."""
+    cluster = _read_cluster(settings)
     try:
-        ports = await bind_ports(settings, tls)
-        ports.close()
-        await peers.listen(settings.host, settings.peer_port_for(settings.port))
+        with ExitStack() as stack:
+            stack.callback((await bind_ports(settings, tls)).close)
+            if settings.metrics_port:
+                from resplock.server.monitoring import MonitoringServer
+
+                stack.callback((await MonitoringServer.listen(settings)).close)
+            if peer_port.expects_peers(settings, cluster):
+                peers = _peers(settings, tls)
+                stack.callback(peers.close)
+                port = settings.peer_port_for(peer_port.advertised_port(settings, cluster))
+                await peer_port.listen(peers, settings, port)
     except ConfigError as error:
         return PreflightResult("ports", str(error), is_problem=True)
-    finally:
-        peers.close()
     return PreflightResult("ports", "free")
 
 
@@ -115,6 +122,14 @@ async def _check_peers(settings: Settings, tls: TlsReloader) -> list[PreflightRe
     return found
 
 
+def _read_cluster(settings: Settings) -> bootstrap.ClusterFile:
+    """Return the cluster file, or an empty one if it is missing or unreadable."""
+    try:
+        return bootstrap.read_cluster(settings.data_dir) or bootstrap.ClusterFile("")
+    except ResplockError:  # already reported by `_check_data_directory`
+        return bootstrap.ClusterFile("")
+
+
 def _known_nodes(settings: Settings) -> Iterator[tuple[str, str]]:
     """Yield the ID and peer address of each locally known peer. The --join seed has its address as ID."""
     if settings.join is not None:
@@ -122,11 +137,7 @@ def _known_nodes(settings: Settings) -> Iterator[tuple[str, str]]:
     for node in settings.cluster:
         if node.id != settings.node_id:
             yield node.id, node.address.peer_address
-    try:
-        cluster = bootstrap.read_cluster(settings.data_dir)
-    except ResplockError:
-        return  # already reported by `_check_data_directory`
-    for member in cluster.initial if cluster else ():
+    for member in _read_cluster(settings).initial:
         if member.id != settings.node_id:
             yield member.id, member.peer_address
 

@@ -2,11 +2,20 @@
 
 from __future__ import annotations
 
+import fcntl
+import socket
 import subprocess
+from collections.abc import Iterator
 from pathlib import Path
 
+import pytest
+
+from resplock.server.disk.datadir import DataDirectory
+from resplock.types import NodeId
+from tests import certificates
 from tests.e2e.conftest import MakeCluster
-from tests.e2e.process import COMMAND, environment
+from tests.e2e.process import COMMAND, environment, run
+from tests.e2e.test_cluster_command import free_ports
 
 
 def check(*flags: object, node_id: str = "n1") -> tuple[int, dict[str, str]]:
@@ -60,3 +69,50 @@ def test_problems_are_named(tmp_path: Path, make_cluster: MakeCluster) -> None:
     status, said = check("--data-dir", tmp_path, "--port", 0)
     assert status == 1
     assert str(tmp_path / "identity") in said["data directory"]
+
+
+def test_the_check_neither_writes_nor_takes_the_exclusive_lock(tmp_path: Path) -> None:
+    DataDirectory.open(tmp_path, NodeId("n1")).close()
+    lock = tmp_path / "lock"
+    before = lock.read_bytes()
+    with lock.open() as file:
+        fcntl.flock(file, fcntl.LOCK_SH)  # as a concurrent check does
+        _, results = check("--data-dir", tmp_path, "--port", 0)
+    assert "has the data of n1" in results["data directory"]
+    assert lock.read_bytes() == before
+    lock.unlink()
+    _, results = check("--data-dir", tmp_path, "--port", 0, node_id="n2")
+    assert "belongs to node 'n1'" in results["data directory"]
+    assert not lock.exists()
+
+
+@pytest.fixture
+def join() -> Iterator[str]:
+    """A --join flag whose peer port is reserved by this test, and refuses connections."""
+    with socket.socket() as client_port, socket.socket() as peer_port:
+        client_port.bind(("127.0.0.1", 0))
+        peer_port.bind(("127.0.0.1", 0))
+        yield f"--join=127.0.0.1:{client_port.getsockname()[1]}@{peer_port.getsockname()[1]}"
+
+
+def test_the_peer_port_of_a_tls_only_node(tmp_path: Path, join: str) -> None:
+    port = free_ports(1)
+    flags = ("--data-dir", tmp_path, "--port", 0, "--tls-port", port, *certificates.shared().flags)
+    with socket.create_server(("127.0.0.1", port + 10_000)):
+        status, results = check(*flags, join)
+        assert status == 1
+        assert str(port + 10_000) in results["ports"]
+        assert check(*flags)[1]["ports"] == "free", "a standalone node picks another peer port"
+
+
+@pytest.mark.parametrize("flag", ["--metrics-port", "--tls-port"])
+def test_a_port_that_is_also_the_default_peer_port(tmp_path: Path, join: str, flag: str) -> None:
+    port = free_ports(1)
+    flags = [f"--data-dir={tmp_path}", f"--port={port}", f"{flag}={port + 10_000}", join]
+    if flag == "--tls-port":
+        flags += certificates.shared().flags
+    reason = f"{flag} {port + 10_000} is also the default peer port"
+    assert reason in check(*flags)[1]["ports"]
+    done = run(*COMMAND, "serve", *flags)
+    assert done.status == 1
+    assert reason in done.errors

@@ -24,6 +24,7 @@ import contextlib
 import fcntl
 import os
 import shutil
+import time
 import uuid
 import zlib
 from collections.abc import Iterator
@@ -51,6 +52,9 @@ FORMAT = 2
 """The format version of the whole directory. Release 0.1 reads only format 1. Format 2 adds the feature level
 that a release must support to open the directory. A directory at the first level stays in format 1.
 """
+
+_LOCK_RETRIES = 10
+_LOCK_RETRY_INTERVAL_S = 0.02
 
 _KNOWN_NAMES = frozenset(
     [
@@ -138,11 +142,7 @@ class DataDirectory:
             if created:
                 _initialize(path, node_id)
             identity = _read_identity(path / "identity")
-            if identity.node != node_id:
-                raise StorageError(
-                    f"{path}: belongs to node {identity.node!r}, but this is node {node_id!r}. Give this "
-                    f"node its own directory, or start it as {identity.node!r}."
-                )
+            _check_owner(path, identity, node_id)
         except BaseException:
             os.close(lock_fd)
             raise
@@ -175,6 +175,33 @@ class DataDirectory:
         if self._lock_fd >= 0:
             os.close(self._lock_fd)
             self._lock_fd = -1
+
+
+def inspect(path: Path, node_id: NodeId) -> None:
+    """Check that `DataDirectory.open` would accept an initialized directory, without writing to it.
+
+    The lock is only tested, for an instant; a server that starts in that instant retries. Raises the same
+    errors as `DataDirectory.open`.
+    """
+    lock = path / "lock"
+    with (
+        storage_errors(lock, "lock the data directory"),
+        contextlib.suppress(FileNotFoundError),
+        lock.open("r+b") as file,
+    ):
+        try:
+            fcntl.flock(file, fcntl.LOCK_SH | fcntl.LOCK_NB)
+        except BlockingIOError:
+            raise DirectoryInUse(f"{path}: is in use by another process.") from None
+    _check_owner(path, _read_identity(path / "identity"), node_id)
+
+
+def _check_owner(path: Path, identity: Identity, node_id: NodeId) -> None:
+    if identity.node != node_id:
+        raise StorageError(
+            f"{path}: belongs to node {identity.node!r}, but this is node {node_id!r}. Give this "
+            f"node its own directory, or start it as {identity.node!r}."
+        )
 
 
 @contextlib.contextmanager
@@ -302,7 +329,7 @@ def _acquire_lock(path: Path) -> int:
     with storage_errors(lock, "lock the data directory"):
         fd = os.open(lock, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
         try:
-            fcntl.flock(fd, fcntl.LOCK_EX | fcntl.LOCK_NB)
+            _lock_exclusively(fd)
         except BlockingIOError:
             pid = os.pread(fd, 32, 0).decode("ascii", "replace").strip() or "unknown"
             os.close(fd)
@@ -316,6 +343,16 @@ def _acquire_lock(path: Path) -> int:
         os.ftruncate(fd, 0)
         os.pwrite(fd, b"%d\n" % os.getpid(), 0)
     return fd
+
+
+def _lock_exclusively(fd: int) -> None:
+    """Lock a file, retrying briefly because `inspect` may be testing the lock. Raises BlockingIOError."""
+    for _ in range(_LOCK_RETRIES):
+        with contextlib.suppress(BlockingIOError):
+            fcntl.flock(fd, fcntl.LOCK_EX | fcntl.LOCK_NB)
+            return
+        time.sleep(_LOCK_RETRY_INTERVAL_S)
+    fcntl.flock(fd, fcntl.LOCK_EX | fcntl.LOCK_NB)
 
 
 def _format_names(names: set[str]) -> str:
