@@ -18,7 +18,6 @@ Shared modules:
     cluster_client.py sending commands to all nodes, and pausing client writes
     options.py        options for the server's settings
     parameters.py     parameter types, and options for secrets
-    node_urls.py      the --url option of client commands
     units.py          durations and sizes with units
     usage.py          sections in --help, `-h`, and suggestions for typos
     settings_file.py  the TOML configuration file

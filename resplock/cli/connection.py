@@ -99,7 +99,12 @@ def _address_options(*, from_environment: bool) -> tuple[Option, ...]:
 
 def _tls_options(*, certificate_from_environment: bool = True) -> tuple[Option, ...]:
     return (
-        _option("--tls", is_flag=True, envvar="RESPLOCK_TLS", help="Connect with TLS."),
+        _option(
+            "--tls",
+            is_flag=True,
+            envvar=["RESPLOCK_TLS", "RESPLOCK_IS_TLS"],
+            help="Connect with TLS.",
+        ),
         _option(
             "--cacert",
             type=ExpandedPath(),
@@ -153,13 +158,17 @@ def connection_options(command: Command) -> Command:
 
 
 def lock_connection_options(command: Command) -> Command:
-    """Add the connection options to a command that takes locks, which receives all nodes as `targets`."""
+    """Add the connection options to a command that takes locks, which receives `get_targets`.
+
+    That function returns all nodes, or raises UsageError. It reads files and imports redis-py, so the command
+    can set up its signals and file descriptors first.
+    """
 
     @with_options(_URL, *_address_options(from_environment=False), *_CREDENTIALS, *_tls_options())
     @wraps(command)
     def with_targets(*args: Any, **values: Any) -> None:
-        targets = _Values(values).targets()
-        command(*args, targets=targets, **values)
+        get_targets = _Values(values).targets
+        command(*args, get_targets=get_targets, **values)
 
     return with_targets
 
@@ -253,14 +262,14 @@ class _Values:
 
     def _add_tls_files(self, arguments: dict[str, Any]) -> None:
         files: dict[str, Path | None] = {}
-        # A certificate in the URL is not combined with a key from the environment.
+        # RESPLOCK_KEY applies only together with --cert or RESPLOCK_CERT.
         has_certificate = "ssl_certfile" in arguments and not self._is_flag("cert")
-        for name, argument, is_in_url in (
+        for name, argument, needs_flag in (
             ("cacert", "ssl_ca_certs", "ssl_ca_certs" in arguments),
             ("cert", "ssl_certfile", has_certificate),
-            ("key", "ssl_keyfile", has_certificate),
+            ("key", "ssl_keyfile", has_certificate or not self._values["cert"]),
         ):
-            files[name] = self._values[name] if self._is_flag(name) or not is_in_url else None
+            files[name] = self._values[name] if self._is_flag(name) or not needs_flag else None
             if files[name]:
                 arguments[argument] = str(files[name])
         if (

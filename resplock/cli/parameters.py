@@ -85,23 +85,19 @@ class ExistingPath(ExpandedPath):
         return path
 
 
-def secret_file(name: str, flag: str = "", **overrides: Any) -> Option:
-    """Return an option that reads a secret from a file.
-
-    name: the option that receives the secret.
-    flag: the new option's flag, if it is not `--<name>-file`.
-    """
-    flag = flag or f"--{name.replace('_', '-')}-file"
+def secret_file(name: str, **attributes: Any) -> Option:
+    """Return the option `--<name>-file`, which reads the value of the option `name` from a file."""
+    flag = f"--{name.replace('_', '-')}-file"
     callback = secret_files.into(name)
     return click.option(
-        flag, type=ExpandedPath(), expose_value=False, callback=callback, **overrides
+        flag, type=ExpandedPath(), expose_value=False, callback=callback, **attributes
     )
 
 
-PASSWORD_FILE = secret_file(
-    "password",
-    "--requirepass-file",
-    envvar="RESPLOCK_REQUIREPASS_FILE",
-    help="File with the password, on one line.",
-)
-"""The option that lets a client read the same password file as the server's --requirepass-file."""
+def check_utf8(_: click.Context, __: click.Parameter, value: str | None) -> str | None:
+    """Reject an argument that is not valid UTF-8. Python accepts it as a str, but cannot encode it."""
+    try:
+        (value or "").encode()
+    except UnicodeEncodeError as error:
+        raise click.BadParameter("it must be UTF-8.") from error
+    return value

@@ -2,18 +2,21 @@
 
 from __future__ import annotations
 
-import math
 import sys
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from functools import partial
 from typing import Any
 
 import click
 
 from resplock import limits
-from resplock.cli import node_urls, parameters
+from resplock.cli import parameters
+from resplock.cli.connection import lock_connection_options
 from resplock.cli.messages import open_streams
 from resplock.cli.signals import BlockedSignals
+from resplock.cli.target import Target
+from resplock.cli.units import Seconds
+from resplock.cli.usage import SectionedCommand
 
 _RETRY_TIMEOUT_S = 5.0
 """How long to retry while there is no reachable server or no leader."""
@@ -40,42 +43,29 @@ Exit status:
 """
 
 
-class Seconds(click.FloatRange):
-    """A duration in seconds. Rejects NaN, which passes all of click's range checks."""
-
-    def convert(
-        self, value: Any, parameter: click.Parameter | None, context: click.Context | None
-    ) -> float:
-        """Return the number. Raises BadParameter."""
-        seconds: float = super().convert(value, parameter, context)
-        if math.isnan(seconds):
-            self.fail(f"{value} is not a number of seconds, such as 30 or 0.5.", parameter, context)
-        return seconds
-
-
 def _check_job_id(
     context: click.Context, parameter: click.Parameter, job_id: str | None
 ) -> str | None:
     """Reject a blank ID, which usually comes from an unset shell variable."""
     if job_id is not None and not job_id.strip():
         raise click.BadParameter("the ID is empty. Is a shell variable unset?")
-    node_urls.check_text(context, parameter, job_id)
+    parameters.check_utf8(context, parameter, job_id)
     return job_id
 
 
 @click.command(
+    cls=SectionedCommand,
     context_settings={**parameters.CONTEXT, "allow_interspersed_args": False},
     options_metavar="--lock NAME [OPTIONS]",
     epilog=_EXIT_STATUSES,
 )
-@node_urls.URLS
-@parameters.PASSWORD_FILE
+@lock_connection_options
 @click.option(
     "--lock",
     "name",
     required=True,
     metavar="NAME",
-    callback=node_urls.check_text,
+    callback=parameters.check_utf8,
     help="Name of the lock.",
 )
 @click.option(
@@ -171,7 +161,7 @@ def _check_job_id(
     metavar="-- COMMAND [ARGUMENT]...",
 )
 def run(
-    urls: Sequence[str],
+    get_targets: Callable[[], list[Target]],
     name: str,
     ttl: float,
     wait_s: float | None,
@@ -184,13 +174,14 @@ def run(
     signal_all: bool,
     close: bool,
     command: Sequence[str],
-    password: str = "",
 ) -> None:
     """Run a command while holding a lock.
 
     For example, to run a job on only one host at a time:
 
         resplock run --lock nightly --wait 0 -- /opt/jobs/nightly --all
+
+    Durations are in seconds, or have a unit, such as 500ms, 30s or 1h30m.
 
     The command's environment contains RESPLOCK_FENCING_TOKEN, RESPLOCK_LOCK and RESPLOCK_OWNER. The command
     should send the fencing token with its writes, and the receiver should reject a token lower than the
@@ -222,12 +213,12 @@ def run(
     from resplock.client import Lock, Semaphore
 
     retry = Retry(NoBackoff(), 0)
-    with node_urls.reading():
-        clients: list[Any] = [
-            redis.Redis.from_url(url, password=password or None, retry=retry) for url in urls
-        ]
-        for client in clients:
-            client.connection_pool.make_connection()  # validates the URL without connecting
+    clients: list[Any] = [
+        redis.Redis.from_pool(
+            redis.ConnectionPool(**{**target.pool_arguments(redis), "retry": retry})
+        )
+        for target in get_targets()
+    ]
     make = partial(Semaphore, limit=slots, slot=True) if slots else Lock
     lock = make(
         clients,

@@ -346,7 +346,7 @@ class Runner:
 def _describe(error: Exception) -> str:
     """Return the reason for a failed request, with advice where the server's message has none."""
     if isinstance(error, AuthenticationError) and _WRONG_PASSWORD not in str(error):
-        return "the server requires a password; use --url redis://:PASSWORD@HOST:PORT or --requirepass-file"
+        return "the server requires a password; set RESPLOCK_PASSWORD, or use --requirepass-file"
     return str(error)
 
 

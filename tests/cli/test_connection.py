@@ -32,7 +32,10 @@ def resolve(options: Decorator, line: str) -> list[Target]:
     @click.command()
     @options
     def command(**values: Any) -> None:
-        found.extend(values.get("targets") or [values["target"]])
+        if "get_targets" in values:
+            found.extend(values["get_targets"]())
+        else:
+            found.extend(values.get("targets") or [values["target"]])
 
     words = shlex.split(line)
     variables: dict[str, str | None] = {name: None for name in os.environ if "RESPLOCK_" in name}
@@ -67,6 +70,7 @@ def show(options: Decorator, line: str) -> str:
         ("HOST=a PORT=1 --url redis://b:2", "b:2"),
         ("HOST=0.0.0.0 URL=redis://a:1", "a:1"),
         ("URL=redis://a:1 --tls", "tls a:1"),
+        ("KEY=unrelated URL=rediss://a:1", "tls a:1"),
         ("TLS=1 -p 1", "tls 127.0.0.1:1"),
         ("PASSWORD=p URL=redis://a:1", "default:p@a:1"),
         ("USER=u PASSWORD=p URL=redis://a:1", "u:p@a:1"),

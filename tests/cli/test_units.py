@@ -82,10 +82,10 @@ def test_every_duration_option_accepts_units() -> None:
     durations = [
         option
         for command in commands
-        if command is not None and command.name != "run"
+        if command is not None
         for option in command.params
         if option.metavar in ("SECONDS", "MS", "DAYS")
         or re.search("timeout|interval|-ms$|days$", option.opts[0])
     ]
-    assert len(durations) >= 7
+    assert len(durations) >= 12
     assert [each.opts for each in durations if not isinstance(each.type, Duration | Seconds)] == []

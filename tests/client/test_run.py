@@ -849,13 +849,25 @@ class TestServers:
         assert "Connection refused" in done.errors
         assert "Traceback" not in done.errors
 
+    def test_the_common_connection_options_and_units(self, make_server: MakeServer) -> None:
+        server = make_server().start()
+        flags = ("-h", "127.0.0.1", "-p", str(server.port), "--ttl", "1m", "--wait", "30s")
+        command = (*COMMAND, "run", *flags, "--lock", "a", "--", "echo", "-h")
+        settings = {"RESPLOCK_PASSWORD": "secret", "RESPLOCK_URL": "ignored"}
+        assert (
+            run_to_its_end(*command, settings=settings).output == "-h\n"
+        )  # no password is set yet
+        server.call("ACL", "SETUSER", "default", "resetpass", ">secret")
+        assert run_to_its_end(*command, settings=settings).output == "-h\n"
+        assert run_to_its_end(*command).status == 125
+
     def test_a_password(self, make_server: MakeServer, name: str) -> None:
         server = make_server("--requirepass=secret").start()
         done = run_to_its_end(*words(server, name, "--", *SAY, "print(1)"))
         assert done.status == 125
         assert done.errors == (
             f"resplock: cannot acquire the lock {name!r}: the server requires a password; "
-            "use --url redis://:PASSWORD@HOST:PORT or --requirepass-file\n"
+            "set RESPLOCK_PASSWORD, or use --requirepass-file\n"
         )
         wrong = f"redis://:wrong@127.0.0.1:{server.port}"
         done = run_to_its_end(*COMMAND, "run", "--url", wrong, "--lock", name, "--", "true")
@@ -925,8 +937,8 @@ class TestServers:
             (("--url", "http://localhost", "--lock", "a", "--", "true"), "--url"),
             (("--lock", "a", "--ttl", "0", "--", "true"), "--ttl"),
             (("--lock", "a", "--wait", "-1", "--", "true"), "--wait"),
-            (("--lock", "a", "--ttl", "nan", "--", "true"), "'--ttl': nan is not a number"),
-            (("--lock", "a", "--wait", "nan", "--", "true"), "'--wait': nan is not a number"),
+            (("--lock", "a", "--ttl", "nan", "--", "true"), "'--ttl': 'nan' is not a duration"),
+            (("--lock", "a", "--wait", "nan", "--", "true"), "'--wait': 'nan' is not a duration"),
             (("--lock", "a", "--grace", "inf", "--", "true"), "'--grace': inf is not in the range"),
             (("--lock", "\udcff\udcfe", "--", "true"), "'--lock': it must be UTF-8"),
             (
@@ -938,8 +950,11 @@ class TestServers:
             (("--url", "redis://me:1/x@a:1", "--lock", "a", "true"), "/ as %2F"),
             (("--url", "redis://me:1?x@a:1", "--lock", "a", "true"), "? as %3F"),
             (("--url", "redis://:p[x@a:1", "--lock", "a", "true"), "[ as %5B"),
-            (("--url", "redis://a:99999", "--lock", "a", "true"), "a port is a number up to 65535"),
-            (("--url", "redis://a?foo=bar", "--lock", "a", "true"), "'--url': what follows its ?"),
+            (("--url", "redis://a:99999", "--lock", "a", "true"), "must be a number up to 65535"),
+            (
+                ("--url", "redis://a?foo=bar", "--lock", "a", "true"),
+                "'--url': the URL has an unsupported query",
+            ),
             (("--url", "redis://a?protocol=9", "--lock", "a", "true"), "'--url': protocol must be"),
             (("--lock", "a", "--once", "", "true"), "'--once': the ID is empty"),
             (("--lock", "a", "--once", " ", "true"), "'--once': the ID is empty"),
