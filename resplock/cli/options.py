@@ -410,7 +410,7 @@ SHARED = (
         "tls_cluster_names",
         TLS,
         metavar="PATTERN,...",
-        help="Name patterns that identify node certificates, such as '*.resplock-nodes'. The default is the "
+        help="Name patterns that identify node certificates, such as '*.example.com'. The default is the "
         "IDs and hosts of the known nodes.",
     ),
     setting(
