@@ -119,12 +119,15 @@ class SnapshotJob:
 
     def _write(self, meta: SnapshotMeta, chunks: queue.Queue[bytes | None]) -> None:
         """Write the chunks. Runs in the writer thread."""
+        pending = iter(chunks.get, None)
         try:
             writer = SnapshotWriter(self._log.snapshot_directory, meta)
-            while (chunk := chunks.get()) is not None:
+            for chunk in pending:
                 writer.write(chunk)
             written = writer.commit()
         except Exception as error:  # noqa: BLE001 - the event loop handles it
+            for _ in pending:  # let the encoder finish, or its chunks would enter the next snapshot
+                pass
             self._call_on_loop(self._fail, error)
         else:
             self._call_on_loop(self._finish, meta, written)
@@ -153,9 +156,8 @@ class SnapshotJob:
             self._fatal(error)
 
     def _finish(self, meta: SnapshotMeta, written: int) -> None:
-        if (
-            meta.index > self._node.snapshots.newest.index
-        ):  # otherwise the leader has sent a newer one
+        # The leader may have sent a newer snapshot in the meantime.
+        if meta.index > self._node.snapshots.newest.index:
             with self._fatal_errors():
                 self._compact_log(meta, written)
         duration_ms = round((time.monotonic() - self._started) * 1000)

@@ -133,6 +133,21 @@ def test_who_waits_is_told_of_a_failure_if_the_process_lives_on(
     assert bench.told == ([error] if is_deleted else [])
 
 
+def test_a_failed_snapshot_leaves_no_chunks_for_the_next_one(
+    bench: Bench, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    chunks = iter([b"chunk"] * 1_000)  # more than the writer's queue holds
+
+    def fail(*_: object) -> None:
+        raise StorageError("the data directory was deleted")
+
+    monkeypatch.setattr(TableSnapshot, "next_chunk", lambda _: next(chunks, None))
+    monkeypatch.setattr(SnapshotWriter, "write", fail)
+    bench.is_deleted = True
+    assert isinstance(bench.take(), StorageError)
+    assert next(chunks, None) is None
+
+
 def test_the_longest_record_fits_into_a_chunk() -> None:
     client = ClientId(NodeId("n" * 64), limits.INTEGER_MAX, limits.INTEGER_MAX)
     most = limits.INTEGER_MAX
