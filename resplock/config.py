@@ -59,8 +59,9 @@ class Settings(msgspec.Struct, frozen=True, kw_only=True):
     """The number of commands between snapshots; 0 scales it with the size of the state."""
     election_timeout_ms: int = limits.ELECTION_TIMEOUT_MS_DEFAULT
     upgrade_after: int = 24 * 3600
-    """Seconds for which all nodes must have run a newer release before the feature level rises; -1 waits for
-    RAFT.UPGRADE.
+    """Seconds that all nodes must run a newer release before the feature level rises.
+
+    With -1, the level rises only on RAFT.UPGRADE.
     """
     enable_debug_command: bool = False
     tls_port: int = 0
@@ -124,7 +125,7 @@ class Settings(msgspec.Struct, frozen=True, kw_only=True):
 def resolve_settings(settings: Settings, explicit: Collection[str]) -> Settings:
     """Validate the settings, and fill in this node's host and ports from `cluster`.
 
-    given: the names of the settings that were set explicitly.
+    explicit: the names of the settings that were set explicitly.
 
     Raises ConfigError if settings conflict.
     """

@@ -2,14 +2,14 @@
 
     ResplockError
     ├── CommandError         a command cannot be executed; becomes a RESP error reply
-    │   └── LimitReached         it exceeds a limit that Redis does not have
+    │   └── LimitExceeded        it exceeds a limit that Redis does not have
     ├── ProtocolError        a client sent invalid RESP; one error reply, then the connection closes
     ├── ConfigError          a setting is invalid; names the setting, its value and the allowed values
     └── StorageError         the data directory is unusable; the process exits with status 1
         ├── DirectoryInUse       another process has locked it
-        ├── NewerFormat          it needs a different release
-        ├── DamagedLog           the middle of the log is corrupt
-        ├── DamagedSnapshot      no snapshot that the log depends on is readable
+        ├── UnsupportedFormat    it needs a different release
+        ├── CorruptLog           the middle of the log is corrupt
+        ├── CorruptSnapshot      no snapshot that the log depends on is readable
         └── LostEntries          the log is missing acknowledged entries
 
 Pure. These exceptions cover client errors, operator errors and disk failures. Our own bugs use `assert`.
@@ -65,4 +65,4 @@ class CorruptSnapshot(StorageError):
 
 
 class LostEntries(StorageError):
-    """The log is missing acknowledged entries: it ends before its recorded mark."""
+    """The log is missing acknowledged entries: it ends before the position in the mark file."""

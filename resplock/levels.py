@@ -3,7 +3,7 @@
 Pure. During a rolling upgrade, nodes run two releases but must apply the log identically. Each release that
 changes the rules therefore gets a level, and the old behavior stays in the code for lower levels:
 
-    if ledger.feature_level >= levels.RELEASE_0_4:
+    if store.feature_level >= levels.RELEASE_0_4:
 
 Guard every change to the result of `apply` for a command that an earlier release could log, including changes
 to constants and number formats. All changes in one release share its level.

@@ -585,9 +585,7 @@ SNAPSHOT_ATTEMPTS_MAX = 4
 # --- the process ---------------------------------------------------------------------------------
 
 HOLDS_INDEXED_MIN = 32
-"""A lock with at least this many holds, or spent holds, stores them in a `HoldIndex`. This affects only
-performance.
-"""
+"""The number of holds, or cooldown holds, from which a lock uses a `HoldIndex`. Affects only performance."""
 HOLDS_PER_BLOCK = 64
 """Holds per block of a `HoldIndex`. An update copies one block and the list of blocks, so the square root of
 `HOLDERS_PER_LOCK` is fastest.
@@ -602,6 +600,6 @@ EXIT_FLUSH_TIMEOUT_MS = 500
 """How long an exiting process waits for its log output to be written."""
 WATERMARK_SYNC_INTERVAL_MS = 1_000
 WATERMARK_FETCH_INTERVAL_MS: Final = 60_000
-"""Interval at which a node fetches the acknowledgment marks from the leader and persists them."""
+"""Interval at which a node fetches the acknowledgment watermarks from the leader and persists them."""
 SNAPSHOT_SLICE_MS: Final = 2
 """Time per turn for encoding a snapshot."""

@@ -1,4 +1,4 @@
-"""The machine code of `scripts/compile_modules.py`: when it is used, and that it does what the sources do."""
+"""The compiled build (`scripts/compile_modules.py`): when it is used, and that it matches pure Python."""
 
 from __future__ import annotations
 
@@ -33,7 +33,9 @@ SUITES = {
     ),
     "parts of requests": ("tests/resp/test_repeated_command.py", "-k", "part"),
 }
-"""Tests that replace nothing: they can be run on the machine code, too. tests/differential has the models."""
+"""Tests that replace nothing: they can be run on the compiled build, too. tests/differential has
+the models.
+"""
 
 
 @pytest.mark.rare
@@ -48,7 +50,7 @@ def test_it_passes_the_tests_of_the_sources(suite: tuple[str, ...]) -> None:
 
 @pytest.fixture
 def clone(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> Path:
-    """A package with two sources, as old as 50 and 100, and where its machine code goes."""
+    """A package with two sources, as old as 50 and 100, and where its compiled modules go."""
     for name, stamp in (("hot.py", 50), ("cold.py", 100)):
         (tmp_path / name).touch()
         os.utime(tmp_path / name, (stamp, stamp))
@@ -60,7 +62,7 @@ def clone(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> Path:
 
 
 def make(clone: Path, directory: str) -> Path:
-    """Where the machine code of hot.py is, in one compilation."""
+    """Where the compiled module of hot.py is, in one compilation."""
     file = clone / "made" / directory / "resplock" / f"hot{EXTENSION_SUFFIXES[0]}"
     file.parent.mkdir(parents=True)
     file.touch()

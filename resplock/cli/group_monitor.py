@@ -34,7 +34,7 @@ _SETTLE_S = 0.05
 other processes just afterwards."""
 _WATCH_INTERVAL_S = 0.1
 _STALE_AFTER_S = 2.0
-"""A signal that nobody asks about for this long was sent to the monitor alone, and is discarded."""
+"""A signal that is not queried for this long was sent to the monitor alone, and is discarded."""
 
 
 class GroupMonitor:

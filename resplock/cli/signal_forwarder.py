@@ -102,7 +102,7 @@ class SignalForwarder:
     def _stop_to_mirror(self) -> int | None:
         """Return the signal with which this process should stop, so that a shell regains the terminal.
 
-        If somebody stops only the command, this process keeps running, and the command keeps its lock.
+        If only the command is stopped, this process keeps running, and the command keeps its lock.
         """
         tree = self._tree
         if tree.returncode is not None:

@@ -329,10 +329,10 @@ class HoldRegistry(Generic[LostT]):
 
 
 def _may_take_over(own: HoldRecord[LostT] | None, other: HoldRecord[LostT]) -> bool:
-    """Return whether a caller whose last acquisition was `own` may use the shared hold `other`.
+    """Return whether a caller whose last acquisition was `own` may use `other`, another caller's hold.
 
-    After releasing its own hold, a caller must not release a running caller's by a second `release`. The jobs
-    of a thread pool are exempt, because their thread says nothing about who submitted them.
+    A caller that has released its own hold must not end a running caller's hold by calling `release` again.
+    Thread pool jobs are exempt, because a job's thread does not identify the code that submitted it.
     """
     return own is None or other.has_caller_exited or (own.is_pool_job and other.is_pool_job)
 

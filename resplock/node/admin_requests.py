@@ -79,9 +79,7 @@ AdminRequest: TypeAlias = (
 
 
 def with_leader(request: AdminRequest, leader_id: NodeId | None) -> AdminRequest:
-    """Record the initial leader in a `TransferLeadership`, so that a later leader can tell whether it is
-    complete.
-    """
+    """Record the initial leader in a `TransferLeadership`, so that a later leader can detect completion."""
     if isinstance(request, TransferLeadership) and request.initial_leader is None:
         return TransferLeadership(request.id, leader_id)
     return request

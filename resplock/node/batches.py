@@ -88,9 +88,7 @@ class Batch:
         """The first index of the batch's entry, if this node proposed it; otherwise 0."""
         self.leader_id: NodeId | None = None
         self.serial = 0
-        """The serial number of the `ForwardCommands` message that carried the batch; 0 if it was not
-        forwarded.
-        """
+        """The serial number of the batch's `ForwardCommands` message; 0 if it was not forwarded."""
         self.senders: Senders | None = None
         """The identities of the clients of the logged commands, if this node proposed the batch."""
         self.acl_index = 0

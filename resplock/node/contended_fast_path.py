@@ -105,9 +105,7 @@ class ContendedFastPath:
         return uncounted
 
     def _is_worthwhile(self, batch: Batch, stamp_ms: TimestampMs) -> bool:
-        """Return whether searching the batch for tries is likely to pay off: see
-        `limits.DRY_RUN_ALWAYS_BATCH_MAX`.
-        """
+        """Return whether a search for tries is likely to pay off; see `limits.DRY_RUN_ALWAYS_BATCH_MAX`."""
         rejections = self._table.totals.refusals + self.uncounted
         if rejections != self._last_total:
             self._last_total, self._contended_ms = rejections, stamp_ms
@@ -136,9 +134,7 @@ def fast_path_ranges_of(batch: Batch, pipeline: Pipeline, table: LockTable) -> F
 
 
 def _within_share(ranges: FastPathRanges, start: int, count: int) -> FastPathRanges:
-    """Convert a peer's leading tries to positions in the whole batch, in which the peer's `count` commands
-    start at `begin`.
-    """
+    """Convert a peer's `ranges` to positions in the batch, where its `count` commands begin at `start`."""
     return tuple((start + at, number) for at, number in ranges if at + number <= count)
 
 

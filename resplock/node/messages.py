@@ -193,9 +193,8 @@ class ApplyFailure(msgspec.Struct, frozen=True, gc=False, array_like=True):
 
 
 class ResyncRequest(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=12):
-    """A resync request in `term`: the sender's state is unusable, and it needs a snapshot at `index` or
-    later.
-    """
+    """A resync request in `term`: the sender's state is unusable, and needs a snapshot at or after
+    `index`."""
 
     term: Natural
     index: Natural

@@ -230,9 +230,7 @@ class Node:
 
     @property
     def is_caught_up(self) -> bool:
-        """Whether this node has applied everything that was committed when it started. Once true, it stays
-        true.
-        """
+        """Whether this node has applied everything that was committed when it started. Never resets."""
         if not self._is_caught_up:
             core = self.core
             if core.is_leader:
@@ -309,7 +307,7 @@ class Node:
 
         rules_changed_at: returns the log index of the last change to a client's permissions, or of an earlier
         change if all its submitted commands are still permitted.
-        by_present_rules: returns a client's operation, adjusted to the current rules.
+        apply_current_rules: returns a client's operation, adjusted to the current rules.
         """
         before = self.backlog.acl_index
         acl_index = self.table.users.changed_at

@@ -173,7 +173,7 @@ class RemoteBatch(RemoteClient):
         round: int = 0,
         senders: Senders | None = None,
     ) -> None:
-        """users_at, round, senders: see `messages.ForwardCommands`."""
+        """acl_index, round, senders: see `messages.ForwardCommands`."""
         super().__init__(link)
         self._serial = serial
         self._acl_index = acl_index

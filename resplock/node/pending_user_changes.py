@@ -39,8 +39,9 @@ def changes_users(operations: Sequence[Operation]) -> bool:
 
 
 def _operations_in(entry: Entry, core: RaftCore) -> Sequence[Operation]:
-    """Return the commands of an entry that will be applied; none if decoding fails (see
-    `recovery.state_health`).
+    """Return the commands of an entry that will be applied.
+
+    Return none if decoding fails; see `recovery.state_health`.
     """
     try:
         return operations_in(entry, core.skips.offsets_in(entry, core.last_index))[0]

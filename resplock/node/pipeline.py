@@ -51,7 +51,7 @@ class Pipeline:
     )
 
     def __init__(self, replies: Replies, waiters: Waiters) -> None:
-        """answers: receives all results except those of commands that block, which go to `waiters`."""
+        """replies: receives all results except those of commands that block, which go to `waiters`."""
         self.batches: list[Batch] = []
         self._replies = replies
         self._waiters = waiters
@@ -109,7 +109,7 @@ class Pipeline:
     ) -> None:
         """Add a batch that was sent to the leader of `term` in the message `serial`.
 
-        is_named: see `Batch`.
+        is_origin_logged: see `Batch`.
         """
         batch.leader_id, batch.term, batch.serial = leader_id, term, serial
         batch.is_origin_logged = is_origin_logged
@@ -277,7 +277,7 @@ class Pipeline:
     def mark_in_doubt(self, *, except_origin_logged: bool = False) -> None:
         """Resolve all pending batches as `InDoubt`, because their outcome will not be known in time.
 
-        but_for_named: keep waiting for the batches whose outcome the local log will show.
+        except_origin_logged: keep waiting for the batches whose outcome the local log will show.
         """
         for batch in self.batches:
             if batch.results is None and not batch.is_returned:

@@ -1,13 +1,13 @@
 """Tracks local clients that are blocked in a lock's queue or in a blocking pop.
 
 Pure. An operation that must wait gets the result `Blocked`, which is never delivered. Its ticket is the
-operation's log index. The wait ends exactly once, when applying an entry produces an `WaitEnded` with the
+operation's log index. The wait ends exactly once, when applying an entry produces a `WaitEnded` with the
 same ticket. Every replica applies that entry, and each node replies to its own clients, whichever node is the
 leader by then.
 
 - A follower may apply the `WaitEnded` before the leader's `Blocked` reply arrives. It keeps this "early end"
   until the reply arrives, or is known to be lost.
-- A node does not see an `WaitEnded` that a snapshot install passes over. The client gets `InDoubt`, because
+- A node does not see a `WaitEnded` that a snapshot install passes over. The client gets `InDoubt`, because
   it may have been granted the lock.
 - A client also gets `InDoubt` if its wait has not ended long after its timeout, because this node or all
   nodes may be partitioned.
@@ -105,7 +105,7 @@ class Waiters:
         disconnects: Disconnects,
         replies: Replies,
     ) -> None:
-        """patience_ms: how long after its wait's timeout a client gets `InDoubt`."""
+        """grace_ms: how long after its wait's timeout a client gets `InDoubt`."""
         self._core = core
         self._incarnation = incarnation
         self._grace_ms = grace_ms
@@ -194,7 +194,7 @@ class Waiters:
 
         Return whether any of the clients belongs to another node.
 
-        asked: the serial number of the last message to the leader; 0 if no batch awaits a reply.
+        last_serial: the serial number of the last message to the leader; 0 if no batch awaits a reply.
         """
         has_others = False
         for ended in ends:
@@ -267,7 +267,7 @@ class Waiters:
         The ends of those waits were never seen. Items that are being delivered survive, because the state
         tracks them.
 
-        asked: as for `ended`.
+        last_serial: as for `on_waits_ended`.
         """
         self.table = table
         self._disconnects.items.clear_claims()

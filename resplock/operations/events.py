@@ -16,7 +16,7 @@ class WaitEnded(msgspec.Struct, frozen=True, gc=False):
     """The completion of a wait. Every `Blocked(ticket)` answer is followed by exactly one.
 
     The client's node sends `outcome` to `client`. `names`, `owner` and `request` repeat the request. A
-    `BlockingPop` that succeeds immediately also produces an `WaitEnded`, in addition to its answer.
+    `BlockingPop` that succeeds immediately also produces a `WaitEnded`, in addition to its answer.
     """
 
     ticket: int

@@ -44,7 +44,7 @@ class RevokeUndelivered(msgspec.Struct, frozen=True, gc=False, array_like=True, 
     """Revoke a grant to a waiter that disconnected before it got the reply.
 
     With a `request`, the hold is kept for `limits.WAITER_GRACE_MS`, and then released unless the owner has
-    retried with the same request ID. The fields come from the `Ended`.
+    retried with the same request ID. The fields come from the `WaitEnded`.
     """
 
     names: tuple[LockName, ...]

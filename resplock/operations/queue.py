@@ -25,7 +25,9 @@ class Queued(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=40):
 
 
 class Blocked(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=41):
-    """The command must wait. Its result arrives in the `Ended` with this ticket, the command's log index."""
+    """The command must wait. Its result arrives in the `WaitEnded` with this ticket, the command's
+    log index.
+    """
 
     ticket: int
 

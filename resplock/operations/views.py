@@ -145,7 +145,7 @@ class GetBackoff(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=4):
 
 
 class BackoffResult(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=31):
-    """Wraps an `BackoffAdvice` as a standalone answer."""
+    """Wraps a `BackoffAdvice` as a standalone answer."""
 
     advice: BackoffAdvice
 

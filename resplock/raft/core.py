@@ -74,14 +74,14 @@ class RaftCore(Replica):
       leader, and to the others in bulk on each tick. A slow follower is swapped for another one. Each append
       costs its receiver a turn and a sync, so this mode is fastest under light load. Under heavy load, it is
       better to send to all followers and defer the leader's own sync (see `Ready.sync`).
-    - `is_unfit`: whether the local state machine is unusable, so another server should lead. The server still
-      votes and acknowledges entries. It campaigns only after a long time without a leader, because it may
-      have entries that the others lack; `Node` then transfers leadership.
+    - `is_degraded`: whether the local state machine is unusable, so another server should lead. The server
+      still votes and acknowledges entries. It campaigns only after a long time without a leader, because it
+      may have entries that the others lack; `Node` then transfers leadership.
     - `is_suspended`: whether applying entries is paused.
-    - `heard_clock_ms`, `heard_clock_term`: the last known clock and the term of the most recent leader, which
-      may have been this server.
+    - `leader_clock_ms`, `leader_clock_term`: the last known clock and the term of the most recent leader,
+      which may have been this server.
 
-    `quorum_first`, `is_unfit` and `is_suspended` may be set at any time.
+    `quorum_first`, `is_degraded` and `is_suspended` may be set at any time.
     """
 
     __slots__ = ()
@@ -100,7 +100,7 @@ class RaftCore(Replica):
         applied: the last index applied to the state machine; must be the last index of an entry.
         configuration: the bootstrap configuration, used until the log contains one. Pass it at every start,
             or store it as the configuration of `log.snapshot` at index 0.
-        voting_mark: the last (term, index) that this server is known to have made durable. A log that ends
+        ack_watermark: the last (term, index) that this server is known to have made durable. A log that ends
             earlier is stale; see `stale_disk`.
         """
         super().__init__(config, log, rng, applied, configuration, ack_watermark)
@@ -389,7 +389,7 @@ class RaftCore(Replica):
     # --- stale disk detection --------------------------------------------------------------------
 
     def log_report(self) -> LogReport:
-        """Return the log position and marks to send to a peer on connecting, and to persist."""
+        """Return the log position and watermarks to send to a peer on connecting, and to persist."""
         return stale_disk.log_report(self)
 
     def on_log_report(self, uuid: str, report: LogReport) -> None:
@@ -397,7 +397,7 @@ class RaftCore(Replica):
         stale_disk.on_log_report(self, uuid, report)
 
     def merge_watermarks(self, watermarks: Iterable[AckWatermark]) -> None:
-        """Merge marks that were loaded from disk or received from a peer."""
+        """Merge watermarks that were loaded from disk or received from a peer."""
         stale_disk.merge_watermarks(self, watermarks)
 
     def mark_stale(self) -> None:

@@ -72,7 +72,7 @@ def may_campaign(replica: Replica) -> bool:
 
 
 def _is_last_resort(replica: Replica) -> bool:
-    """Return whether the cluster has been leaderless for so long that an unfit server should campaign.
+    """Return whether the cluster has been leaderless for so long that a degraded server should campaign.
 
     The other servers may lack entries that this one acknowledged. It then leads until they have caught up.
     """

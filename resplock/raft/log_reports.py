@@ -25,7 +25,7 @@ class AckWatermark(msgspec.Struct, frozen=True, array_like=True):
 
 
 class LogReport(msgspec.Struct, frozen=True, array_like=True):
-    """A server's last log position, and the marks that it knows."""
+    """A server's last log position, and the watermarks that it knows."""
 
     term: Natural
     """The sender's current term."""
@@ -33,7 +33,7 @@ class LogReport(msgspec.Struct, frozen=True, array_like=True):
     last_index: Natural
     """The last index in the sender's log."""
     watermarks: Annotated[tuple[AckWatermark, ...], Meta(max_length=WATERMARKS_MAX)] = ()
-    """One mark per voter in the sender's configuration; term 0 means unknown."""
+    """One watermark per voter in the sender's configuration; term 0 means unknown."""
 
     @property
     def last_position(self) -> tuple[int, int]:

@@ -81,9 +81,7 @@ class Ready:
         self.hard_state = hard_state
         """The term and vote; None if they have not changed."""
         self.entries = entries
-        """Contiguous entries to write. If they overlap the stored log, they replace it from their first index
-        on.
-        """
+        """Contiguous entries to write. They replace any stored entries at or after their first index."""
         self.sync = sync
         self.send_after_persist = send_after_persist
         """Vote requests, votes and other replies, from a server in any role."""

@@ -152,7 +152,7 @@ class Replica:
         self.was_rolled_back = False
         """Whether this process was rolled back to an old memory image, and must exit."""
         self.watermarks: dict[str, tuple[int, int]] = {}
-        """The (term, index) of each server's mark, by UUID."""
+        """The (term, index) of each server's watermark, by UUID."""
         self.reports: dict[str, LogReport] = {}
         """The latest report from each peer since startup, by UUID."""
         self.reported_at: dict[str, int] = {}
@@ -250,16 +250,16 @@ class Replica:
         """Return the largest value that a quorum of voters has reached.
 
         own: this server's value, which counts only if it is a voter.
-        of_peers: the values of `voting_peers`.
+        peer_values: the values of `voting_peers`.
         """
         values = [*peer_values, own] if self.is_voter else [*peer_values]
         values.sort()
         return values[-self.membership.quorum]
 
-    # --- marks (see `stale_disk`) ---------------------------------------------------------------
+    # --- watermarks (see `stale_disk`) ----------------------------------------------------------
 
     def update_watermarks(self) -> None:
-        """On a leader, raise each voter's mark to the last committed entry of this term that it has."""
+        """On a leader, raise each voter's watermark to the last committed entry of this term that it has."""
         commit_index = self.log.commit_index
         if self.role is not Role.LEADER or commit_index < self.term_start:
             return
@@ -271,7 +271,7 @@ class Replica:
                 self.raise_watermark(uuid, self.term, min(index, commit_index))
 
     def raise_watermark(self, uuid: str, term: int, index: int) -> None:
-        """Raise a server's mark to (term, index). An older position is ignored."""
+        """Raise a server's watermark to (term, index). An older position is ignored."""
         if (term, index) > self.watermarks.get(uuid, (0, 0)):
             self.watermarks[uuid] = (term, index)
 

@@ -63,7 +63,7 @@ class SkipTracker:
         """Return a range that a state machine at `index` has applied, although a later SKIP entry up to `end`
         skips it. Return None if there is none.
 
-        left_out: the indexes of the commands that the state machine did not apply.
+        omitted: the indexes of the commands that the state machine did not apply.
         """
         for at, skipped in self._entries:
             if skipped.first <= index < at <= end and skipped.first not in omitted:

@@ -51,9 +51,7 @@ def install(replica: Replica, meta: SnapshotMeta) -> bool:
 
 
 def resume_applying(replica: Replica, meta: SnapshotMeta) -> bool:
-    """Resume applying entries after a snapshot has replaced the state machine; see
-    `RaftCore.resume_applying`.
-    """
+    """Resume applying entries after a snapshot has replaced the state; see `RaftCore.resume_applying`."""
     assert replica.outstanding_ready is None, (
         "the previous Ready is outstanding: call advance() first"
     )

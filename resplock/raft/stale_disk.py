@@ -1,11 +1,11 @@
 """Stale disk detection: notice that this server was restored from an old copy of its disk.
 
-Pure. An old disk image looks valid by itself, so detection relies on peers. A server's *mark* is the latest
-committed entry that it is known to have acknowledged. The leader derives marks from acknowledgments. Servers
-exchange marks on connecting and periodically, and persist them.
+Pure. An old disk image looks valid by itself, so detection relies on peers. A server's *watermark* is the
+latest committed entry that it is known to have acknowledged. The leader derives watermarks from
+acknowledgments. Servers exchange watermarks on connecting and periodically, and persist them.
 
-A server whose log ends before its mark is *stale*: it has lost acknowledged entries, possibly more than any
-peer knows of, and possibly votes. Until a leader has caught it up, a stale server:
+A server whose log ends before its watermark is *stale*: it has lost acknowledged entries, possibly more than
+any peer knows of, and possibly votes. Until a leader has caught it up, a stale server:
 
 - Neither campaigns nor votes. Even the most up-to-date remaining log may lack committed entries, and a leader
   with that log would reissue their fencing tokens. If this leaves no quorum, an operator must run `resplock
@@ -16,8 +16,8 @@ If a running process was caught up and then turns out to be stale, its VM was re
 image. The process must exit, because it would reuse the numbers that identify its clients and their requests
 in the log.
 
-Invariants: a mark refers to an entry that was committed in its own term, so an intact log never ends before
-its mark (leader completeness, Raft paper, 5.4.3). Marks never decrease.
+Invariants: a watermark refers to an entry that was committed in its own term, so an intact log never ends
+before its watermark (leader completeness, Raft paper, 5.4.3). Watermarks never decrease.
 
 Limits: a loss goes undetected if no reachable server remembers the lost entries. Detection also assumes that
 no leader from before the restore is still active, because a restore takes longer than an election timeout.
@@ -39,7 +39,7 @@ _ZERO_POSITION = (0, 0)
 
 
 def log_report(replica: Replica) -> LogReport:
-    """Return this server's last log position and the marks of all voters."""
+    """Return this server's last log position and the watermarks of all voters."""
     replica.update_watermarks()
     log = replica.log
     uuids = _voter_uuids(replica)[:WATERMARKS_MAX]
@@ -54,7 +54,7 @@ def _voter_uuids(replica: Replica) -> list[str]:
 
 
 def merge_watermarks(replica: Replica, watermarks: Iterable[AckWatermark]) -> None:
-    """Merge marks from a peer or from disk, and check whether the local log is stale."""
+    """Merge watermarks from a peer or from disk, and check whether the local log is stale."""
     for watermark in watermarks:
         replica.raise_watermark(watermark.uuid, watermark.term, watermark.index)
     own_watermark = replica.watermarks.get(replica.config.uuid, _ZERO_POSITION)

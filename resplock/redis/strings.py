@@ -100,7 +100,7 @@ NOT_FINITE_ERROR: Final = "increment would produce NaN or Infinity"
 
 
 def parse_key(key: bytes, db: int) -> LockName:
-    """Return the `LockName` of a key in a database. Raises LimitReached if the key is empty or too long."""
+    """Return the `LockName` of a key in a database. Raises LimitExceeded if the key is empty or too long."""
     if not 1 <= len(key) <= KEY_BYTES_MAX:
         raise LimitExceeded(f"key must be 1 to {KEY_BYTES_MAX} bytes, got {len(key)}")
     return LockName(DB_PREFIXES[db] + key)

@@ -14,7 +14,7 @@ Pure. The modules, in the order in which a command passes through them:
       flags.py            command flags
       reply_schemas.py    reply schemas of the LOCK commands
       error_codes.py      error codes
-    binder.py             generates each command's binder, which turns argv into an Operation, Query or Call
+    binder.py             generates the binders, which turn argv into an Operation, Query or LocalCall
       validation.py       the integer parsers and error factories that binders use
     replies.py            encodes results and values as RESP2 or RESP3
       quoting.py          quotes client bytes in error messages

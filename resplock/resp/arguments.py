@@ -29,16 +29,16 @@ class Argument(msgspec.Struct, frozen=True):
 
     A declaration sets only the fields that its page does not supply; `syntax_parser.py` fills in the rest.
 
-        summary   a one-sentence description
-        name      the name in the syntax line: `key`, or `ms` in `TTL ms`
-        field     the name of the value in the Operation or in `LocalCall.values` (default: derived from
-                  `name`)
-        token     the keyword that introduces the argument
-        multiple  whether the argument can be repeated, as in `section [section ...]`, along with any token
-        counted   the allowed length, if the argument is a list preceded by its length: `META n k v ...`
-        unique    whether duplicate items (for pairs, duplicate first elements) are rejected
-        absent    the documented default, if the field's default value does not explain it
-        known_as  the name in error messages, if it is neither the token nor the name
+        summary      a one-sentence description
+        name         the name in the syntax line: `key`, or `ms` in `TTL ms`
+        field        the name of the value in the Operation or in `LocalCall.values` (default: derived from
+                     `name`)
+        token        the keyword that introduces the argument
+        multiple     whether the argument can be repeated, as in `section [section ...]`, along with any token
+        counted      the allowed length, if the argument is a list preceded by its length: `META n k v ...`
+        unique       whether duplicate items (for pairs, duplicate first elements) are rejected
+        absent       the documented default, if the field's default value does not explain it
+        error_label  the name in error messages, if it is neither the token nor the name
     """
 
     summary: str = ""
@@ -91,7 +91,7 @@ class Text(Argument, frozen=True, kw_only=True):
 class Key(Text, frozen=True, kw_only=True):
     """A key. In an Operation, it becomes a lock name: the database prefix plus the key.
 
-    does: the Redis key flags (such as "RO access"), which override the command's `key_flags`.
+    key_flags: the Redis key flags (such as "RO access"), which override the command's `key_flags`.
     """
 
     minimum: int = 1
@@ -123,8 +123,8 @@ class Integer(Argument, frozen=True, kw_only=True):
     """A decimal integer from `minimum` to `maximum`, without a plus sign, spaces or leading zeros.
 
     cached: whether to cache parsed values, for arguments such as TTLs that have a few common values.
-    at_most: the field name of an earlier argument that this one must not exceed.
-    wording: the error messages for Redis commands. resplock's own commands report the range instead.
+    bounded_by: the field name of an earlier argument that this one must not exceed.
+    errors: the error messages for Redis commands. resplock's own commands report the range instead.
     """
 
     minimum: int = 0
@@ -171,7 +171,8 @@ class OneOf(Argument, frozen=True, kw_only=True):
     or, if `flag` is set, whether the keyword equals `flag`. Otherwise, the chosen alternative binds its value
     under its own name.
 
-    `wording` is Redis's error for any other word, with `{}` for that word. The default is a syntax error.
+    `unknown_word_error` is Redis's error for any other word, with `{}` for that word. The default is a syntax
+    error.
     """
 
     arguments: tuple[Argument, ...] = ()

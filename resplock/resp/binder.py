@@ -1,4 +1,4 @@
-"""Generate binders: functions that validate a command's argv and build an Operation, a Query or a Call.
+"""Generate binders: functions that validate a command's argv and build an Operation, a Query or a LocalCall.
 
 Pure. Binding is on the hot path of every command, so each declaration is compiled on first use into one flat
 function, as `dataclasses` does for `__init__`. The binder of `LOCK.RELEASE key owner [VERSION v]` is
@@ -232,9 +232,9 @@ class _BinderGenerator:
     def result_expression(
         self, extra_fields: dict[str, str] | None = None, builds: type[Any] | None = None
     ) -> str:
-        """Return the expression that constructs the Operation, Query or Call.
+        """Return the expression that constructs the Operation, Query or LocalCall.
 
-        more: expressions for additional fields.
+        extra_fields: expressions for additional fields.
         builds: the type to construct instead of the command's usual one.
         """
         values = {each.field_name: each for each in _valued_arguments(self.command.arguments)}
@@ -566,9 +566,7 @@ class _BinderGenerator:
         return "at" if self.static_index is None else str(self.static_index)
 
     def use_dynamic_index(self) -> None:
-        """Switch to tracking the index in the variable `index_expression`, because it is no longer known
-        statically.
-        """
+        """Track the index in the variable `index_expression`, because it is no longer known statically."""
         if self.static_index is not None:
             self.emit_line(f"at = {self.static_index}")
             self.static_index = None

@@ -80,12 +80,12 @@ ERRORS_BY_ROUTE: dict[Route, tuple[str, ...]] = {
 class NestedOptions(msgspec.Struct, frozen=True):
     """A struct inside a command's Operation or Query, built from the options that match its field names.
 
-    field   the field of the Operation or Query that holds the struct; its default means "no options"
-    builds  the struct's type
-    always  values for fields that have no option or whose option is omitted; if not empty, the struct is
-            always built
-    fuller  the extended (struct type, operation type) to use if an option that `builds` has no field for
-            is given a non-default value
+    field        the field of the Operation or Query that holds the struct; its default means "no options"
+    struct_type  the struct's type
+    always       values for fields that have no option or whose option is omitted; if not empty, the struct is
+                 always built
+    extended     the extended (struct type, operation type) to use if an option that `struct_type` has no
+                 field for is given a non-default value
     """
 
     field: str
@@ -107,7 +107,7 @@ class Command:
     """The declaration of a command.
 
     text          the command's page: its syntax and documentation, in the format of `page_parser.py`
-    builds        the Operation or Query type that the arguments bind to, or None for a node-local `Call`
+    binds_to      the Operation or Query type that the arguments bind to, or None for a `LocalCall`
     flags         Redis command flags, except `movablekeys`, which is derived from the key positions
     key_flags     Redis key flags, such as "RW access delete", if `flags` do not imply them
     shapes        replies declared in `reply_schemas.py`; `text` declares the others
@@ -121,7 +121,7 @@ class Command:
     batchable     whether the command can share a log entry with others (default: whether it is FAST).
                   SET is batchable: it lacks FAST only because Redis values are often large, unlike lock
                   values. Commands with many keys or a potentially large reply are not batchable.
-    nested        the struct inside `builds` that some of the options bind to
+    nested        the struct inside `binds_to` that some of the options bind to
     conflicts     mutually exclusive options
     bare          whether a container command can also be called without a subcommand
     grammar       a hand-written parser that replaces the generated binder, so that the declared arguments

@@ -16,12 +16,12 @@ from resplock.resp.arguments import Argument, Key, is_option, min_words, min_wor
 class KeySpec(msgspec.Struct, frozen=True):
     """The positions of some of a command's keys, modeled on Redis key specifications.
 
-    keyword  the keyword that precedes the keys, searched for from `index`; if empty, they start at `index`
-    counted  whether the keys are preceded by their number
-    step     the distance from one key to the next
-    many     whether the keys extend to the end of argv, except for the last `words_after` words
-    more     the number of keys after the first
-    does     the Redis key flags; see `Key`
+    keyword    the keyword that precedes the keys, searched for from `index`; if empty, they start at `index`
+    counted    whether the keys are preceded by their number
+    step       the distance from one key to the next
+    variadic   whether the keys extend to the end of argv, except for the last `words_after` words
+    more       the number of keys after the first
+    key_flags  the Redis key flags; see `Key`
     """
 
     index: int

@@ -77,7 +77,7 @@ LINES_BY_HEADER = {b"*%d" % count: 1 + 2 * count for count in range(1, ARGUMENTS
 LENGTH_BY_HEADER = {b"$%d" % length: length for length in range(HEADER_TABLE_BYTES_MAX + 1)}
 """The length of a bulk string, by canonical header."""
 length_header = [b"$%d" % length for length in range(HEADER_TABLE_BYTES_MAX + 1)].__getitem__
-"""Return the canonical bulk string header for a length. Raises IndexError above TABLED_BYTES_MAX."""
+"""Return the canonical bulk string header for a length. Raises IndexError above HEADER_TABLE_BYTES_MAX."""
 
 assert HEADER_TABLE_BYTES_MAX <= ARGUMENT_BYTES_UNAUTHENTICATED_MAX <= ARGUMENT_BYTES_MAX
 assert INLINE_BYTES_MAX <= ARGUMENT_BYTES_MAX <= COMMAND_BYTES_MAX
@@ -160,9 +160,7 @@ class Parser:
         self._bytes_needed = 0
         """The number of bytes from `_position` that are needed to make progress; 0 between commands."""
         self._searched = -1
-        """The length of the prefix of `_pending` that has no LF; -1 unless an inline command is
-        incomplete.
-        """
+        """The length of the prefix of `_pending` without an LF; -1 unless an inline command is incomplete."""
         self._array_start = 0
         """The offset in `_data` of the incomplete array; negative if its first bytes were dropped."""
         self._arguments: list[bytes] = []
@@ -239,7 +237,7 @@ class Parser:
             if list(map(length_header, map(len, arguments))) == parts[1:-1:2]:
                 return arguments
         except IndexError:
-            pass  # an argument is longer than TABLED_BYTES_MAX
+            pass  # an argument is longer than HEADER_TABLE_BYTES_MAX
         return None
 
     def commands(self, limit: int = PIPELINE_DEPTH_MAX) -> list[list[bytes]]:
@@ -498,7 +496,7 @@ def take_canonical(parts: list[bytes], found: list[list[bytes]], limit: int) -> 
     """Append canonically encoded commands to `found` until it has `limit` commands.
 
     `parts` is the input, starting at a command and split at each CRLF. Return the number of unconsumed bytes.
-    Nothing is consumed if any argument contains CRLF or is longer than TABLED_BYTES_MAX.
+    Nothing is consumed if any argument contains CRLF or is longer than HEADER_TABLE_BYTES_MAX.
     """
     last = len(parts) - 1
     before = len(found)

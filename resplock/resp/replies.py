@@ -657,9 +657,7 @@ def _executed_encoder(protocol: int) -> Encoder:
 def encode_results(
     results: Sequence[Any], encoders: Encoders, pipeline_encoders: PipelineEncoders
 ) -> bytes:
-    """Encode the replies to a pipeline. `pipeline_encoders` has faster encoders for results that all have one
-    type.
-    """
+    """Encode the replies to a pipeline. See `pipeline_encoders` for a faster way if all have one type."""
     kind = type(results[0])
     encode_uniform = pipeline_encoders.get(kind)
     if encode_uniform is not None and list(map(type, results)).count(kind) == len(results):

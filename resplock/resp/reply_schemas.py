@@ -62,7 +62,7 @@ class Reply(msgspec.Struct, frozen=True):
     """One of a command's possible replies.
 
     name: a short name that is unique within the command, such as `granted`.
-    of: the result type that the reply encodes, for commands that reach the state machine.
+    result_type: the result type that the reply encodes, for commands that reach the state machine.
     """
 
     name: str

@@ -1,11 +1,11 @@
 """Script errors.
 
-    ScriptFailure            base class: the script fails with an error reply
-        UnsupportedScript    the source is not valid Lua, or uses an unsupported feature
-          BadShebang         the `#!lua` line is invalid, or a library failed to register its functions
+    ScriptError              base class: the script fails with an error reply
+        CompileError         the source is not valid Lua, or uses an unsupported feature
+            BadShebang       the `#!lua` line is invalid, or a library failed to register its functions
         BudgetExceeded       a step or memory limit was exceeded; `pcall` cannot catch this
         LuaError             a runtime error, as from `error` or `redis.call`; `pcall` can catch this
-        LibraryError         a catchable error from a built-in function, which has no line number yet
+        BuiltinError         a catchable error from a built-in function, which has no line number yet
 
 Pure. Error messages are part of a script's result, so they must never change between releases.
 """

@@ -32,7 +32,7 @@ class Library:
     __slots__ = ("_body", "functions", "metadata_bytes", "name", "source", "steps")
 
     def __init__(self, source: bytes, dialect: Dialect = _RELOAD_DIALECT) -> None:
-        """Compile a library. Raises UnsupportedScript if it cannot be loaded or registers no functions.
+        """Compile a library. Raises CompileError if it cannot be loaded or registers no functions.
 
         dialect: the default accepts any library that was previously loaded, in any dialect.
         """

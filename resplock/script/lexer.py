@@ -65,7 +65,7 @@ _ESCAPES: Final = {
 
 
 def tokens(source: bytes) -> list[Token]:
-    """Return the tokens of a script, ending with END. Raises UnsupportedScript."""
+    """Return the tokens of a script, ending with END. Raises CompileError."""
     found = list(islice(_tokens(source), limits.SCRIPT_TOKENS_MAX + 1))
     if found[-1].kind != END:
         text = f"the script has more than {limits.SCRIPT_TOKENS_MAX} tokens"

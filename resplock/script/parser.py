@@ -38,7 +38,7 @@ _BLOCK_TERMINATORS: Final = frozenset({"end", "else", "elseif", "until", lexer.E
 
 
 def parse(source: bytes, dialect: Dialect) -> tuple[syntax.FunctionBody, int]:
-    """Return the script as a parameterless function, and its token count. Raises UnsupportedScript."""
+    """Return the script as a parameterless function, and its token count. Raises CompileError."""
     tokens = lexer.tokens(source)
     return _Parser(tokens, dialect).script(), len(tokens)
 

@@ -30,7 +30,7 @@ def script_sha1(source: bytes) -> bytes:
 
 
 def check_length(source: bytes) -> None:
-    """Raise UnsupportedScript if a source is too long."""
+    """Raise CompileError if a source is too long."""
     if len(source) > limits.SCRIPT_SOURCE_BYTES_MAX:
         raise CompileError(1, f"the script is longer than {limits.SCRIPT_SOURCE_BYTES_MAX} bytes")
 
@@ -41,7 +41,7 @@ class Program:
     __slots__ = ("_body", "fingerprint", "flags", "sha", "tokens")
 
     def __init__(self, source: bytes, dialect: Dialect = NEWEST) -> None:
-        """Compile a script. Raises UnsupportedScript for invalid Lua, or a feature that the dialect lacks."""
+        """Compile a script. Raises CompileError for invalid Lua, or a feature that the dialect lacks."""
         check_length(source)
         self.sha: Final = script_sha1(source)
         flags, code = shebang.split(source, dialect.allows_quotes)
@@ -50,9 +50,7 @@ class Program:
         tree, tokens = parse(code, dialect)
         self.tokens: Final = tokens
         self.fingerprint: Final = fingerprint_of(tree) if tokens <= _FINGERPRINT_TOKENS_MAX else b""
-        """A fingerprint of the syntax tree (see `fingerprint_of`); empty if the script has too many
-        tokens.
-        """
+        """The syntax tree's fingerprint (see `fingerprint_of`); empty if the script has too many tokens."""
         self._body: Final = compile_function(tree)
 
     def run(
@@ -65,7 +63,7 @@ class Program:
     ) -> tuple[Reply, int]:
         """Run the script. Return its reply and the number of steps used.
 
-        begin: called with the `Run` before the script starts.
+        on_start: called with the `Run` before the script starts.
 
         Every script error becomes an ErrorReply. As in Redis, this method does not roll back earlier writes.
         """

@@ -132,7 +132,7 @@ class Run:
             )
 
     def enter(self, frames: int) -> None:
-        """Reserve stack frames until `leave` is called. Raises LibraryError on stack overflow."""
+        """Reserve stack frames until `leave` is called. Raises BuiltinError on stack overflow."""
         if self.frames_left < frames:
             raise BuiltinError(b"stack overflow")
         self.frames_left -= frames

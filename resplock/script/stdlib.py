@@ -71,9 +71,7 @@ def _number_argument(
 def _integer_argument(
     arguments: Arguments, index: int, name: str, default: float | None = None
 ) -> int:
-    """Return a numeric argument truncated toward zero, as by a C cast, and clamped to +/-
-    `_INTEGER_CLAMP`.
-    """
+    """Return a numeric argument, truncated toward zero as in C and clamped to +/- `_INTEGER_CLAMP`."""
     return max(
         -_INTEGER_CLAMP,
         min(_INTEGER_CLAMP, to_integer(_number_argument(arguments, index, name, default))),

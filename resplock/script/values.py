@@ -214,9 +214,7 @@ def number_to_bytes(number: float) -> bytes:
 
 
 def format_17_digits(number: float) -> bytes:
-    """Format a number as Redis 7.0 passes it to a command, with 17 digits, so that 0.1 becomes
-    0.10000000000000001.
-    """
+    """Format a number as Redis 7.0 passes it to a command, with 17 digits: 0.1 is 0.10000000000000001."""
     return b"%.17g" % number
 
 

@@ -7,7 +7,7 @@ with `disk`. The reply returns through `clients`.
     bootstrap    determines which cluster a node belongs to
     engine       runs each turn (event loop iteration): collect, write, sync, apply, reply
     clients/     client connections: parsing, replies, transactions, subscriptions
-    answers/     handlers of node-local commands, which bypass the log
+    handlers/    handlers of node-local commands, which bypass the log
     disk/        the Raft log, snapshots and the data directory
     peers/       connections to the other nodes
     tls/         TLS for client and peer connections

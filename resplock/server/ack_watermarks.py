@@ -1,9 +1,9 @@
-"""Persist each peer's last acknowledged entry (its "mark"), to detect a peer with a stale disk.
+"""Persist each peer's last acknowledged entry (its watermark), to detect a peer with a stale disk.
 
 I/O layer for `resplock.raft.stale_disk`. Only the leader sees acknowledgments, and they are not persisted
-individually. Instead, each node fetches the marks from the leader once a minute, and a thread writes them to
-the `marks` file in the data directory. A follower's marks can therefore be a minute old, so a more recent
-disk copy can go undetected if the leader is down.
+individually. Instead, each node fetches the watermarks from the leader once a minute, and a thread writes
+them to the `marks` file in the data directory. A follower's watermarks can therefore be a minute old, so a
+more recent disk copy can go undetected if the leader is down.
 
 The file is one line of JSON. Releases up to 0.3.0 ignore it. Losing it only weakens detection.
 
@@ -97,7 +97,7 @@ class AckWatermarkStore:
             self._fatal(error)
 
     def start(self) -> None:
-        """Start fetching and storing the marks periodically."""
+        """Start fetching and storing the watermarks periodically."""
         self._task = asyncio.get_running_loop().create_task(self._run())
         self._task.add_done_callback(raise_task_error)
 
@@ -116,7 +116,7 @@ class AckWatermarkStore:
             await self.store()
 
     async def fetch_from_leader(self) -> None:
-        """Fetch the marks from the leader. If it is unreachable, do nothing until the next round."""
+        """Fetch the watermarks from the leader. If it is unreachable, do nothing until the next round."""
         core = self._core
         for member in core.configuration.voters:
             if member.id == core.leader_id and not core.is_leader:
@@ -127,7 +127,7 @@ class AckWatermarkStore:
                         core.merge_watermarks(reply.log.watermarks)
 
     async def store(self) -> None:
-        """Persist the marks if they have changed."""
+        """Persist the watermarks if they have changed."""
         watermarks = self._core.log_report().watermarks
         if len(watermarks) > 1 and watermarks != self._stored:
             try:

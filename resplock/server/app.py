@@ -70,8 +70,9 @@ _DEFAULT_HOSTS = ("127.0.0.1", "0.0.0.0")
 def run(settings: Settings, reread: Callable[[], Settings] | None = None) -> None:
     """Run a server until SIGTERM, SIGINT or SHUTDOWN.
 
-    read_again: rereads the settings on SIGHUP. Raises StorageError if the data directory is unusable, and
-    ConfigError for an invalid address.
+    reread: rereads the settings on SIGHUP.
+
+    Raises StorageError if the data directory is unusable, and ConfigError for an invalid address.
     """
     logs.configure(settings.log_level, settings.log_format)
     signal.signal(signal.SIGHUP, signal.SIG_IGN)  # until the event loop installs a handler
@@ -389,7 +390,7 @@ class Server:
         self._cluster = cluster
 
     def _allow_level(self, level: int) -> None:
-        """Persist that the directory may contain data of this feature level. Raises NewerFormat."""
+        """Persist that the directory may contain data of this feature level. Raises UnsupportedFormat."""
         try:
             self._directory.allow_level(level)
         except UnsupportedFormat:
@@ -398,9 +399,7 @@ class Server:
             self._fail(error)
 
     def _fail(self, error: Exception) -> None:
-        """Exit the process, unless the error is due to a deleted data directory; see
-        `DataDirectoryWatcher`.
-        """
+        """Exit the process, unless the data directory was deleted; see `DataDirectoryWatcher`."""
         if isinstance(error, StorageError) and self._log.abandon_lost_files():
             logger.error("failed to write a file", reason=str(error))
         else:

@@ -106,7 +106,7 @@ def _ignore(_: str) -> None:
 def read_cluster(directory: Path) -> ClusterFile | None:
     """Return the cluster file of a data directory, or None if it does not exist.
 
-    Raises StorageError or NewerFormat.
+    Raises StorageError or UnsupportedFormat.
     """
     path = directory / _FILE
     with storage_errors(path, "read the cluster file"):
@@ -171,7 +171,7 @@ def new_cluster(members: tuple[Member, ...], me: Member) -> ClusterFile:
 
 
 def needs_formation(directory: Path, settings: Settings) -> bool:
-    """Return whether `find_cluster` must wait for other nodes. Raises StorageError or NewerFormat."""
+    """Return whether `find_cluster` must wait for other nodes. Raises StorageError or UnsupportedFormat."""
     return len(settings.cluster) > 1 and read_cluster(directory) is None
 
 
@@ -187,7 +187,7 @@ async def find_cluster(
 
     peers: must be listening, but not yet open.
     is_empty: whether the log has no entry, term or snapshot.
-    tell: called with the reason for waiting, whenever the reason changes.
+    report_waiting: called with the reason for waiting, whenever the reason changes.
 
     The result is durable unless its ID is empty. In that case, the node learns the ID from the member that
     adds it. Raises StorageError, or ConfigError if the settings contradict the directory.
@@ -316,9 +316,7 @@ async def form(
     peers: Peers,
     report_waiting: Callable[[str], None] = _ignore,
 ) -> ClusterFile:
-    """Form a cluster with all members in `configured` (the --cluster list), or discover their existing
-    cluster.
-    """
+    """Form a cluster with all members in `configured` (the --cluster list), or find their existing one."""
     listed = tuple(map(listed_member, configured))
     peers.identity = msgspec.structs.replace(peers.identity, initial=listed)
     others = [node for node in configured if node.id != me.id]
@@ -387,8 +385,8 @@ def decide(
 ) -> ClusterFile | str:
     """Return the cluster that one round of probes establishes, or the reason to keep waiting.
 
-    told: the --cluster list.
-    answers: the `Hello` or error text of every other listed member, by ID.
+    configured: the --cluster list.
+    replies: the `Hello` or error text of every other listed member, by ID.
     """
     problems: list[str] = []
     clusters: dict[str, tuple[Member, ...]] = {}
@@ -476,7 +474,7 @@ def open_log(
 
     If the log is corrupt or has lost entries, a member of a multi-node cluster starts over as a new server
     and resyncs from the leader. In a single-node or unknown cluster, there may be no other copy of the data,
-    so DamagedLog, DamagedSnapshot or LostEntries is raised instead. Other failures raise StorageError.
+    so CorruptLog, CorruptSnapshot or LostEntries is raised instead. Other failures raise StorageError.
     """
     has_copies = cluster is not None and not cluster.is_standalone
     try:

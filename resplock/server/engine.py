@@ -447,9 +447,8 @@ class Engine:
         self._schedule_next_turn(stamp_ms)
 
     def _report_changes(self) -> None:
-        """Persist a changed `StateHealth.unapplied_from`, and report ACL changes. Both must precede
-        replies.
-        """
+        """Persist a changed `StateHealth.unapplied_from`, and report ACL changes, before any reply is
+        sent."""
         node = self.node
         if node.recovery.health.unapplied_from != self._unapplied_from:
             self._unapplied_from = node.recovery.health.unapplied_from

@@ -32,7 +32,7 @@ class Reloader:
     """The SIGHUP handler, which applies changed settings."""
 
     def __init__(self, settings: Settings, reread: Callable[[], Settings]) -> None:
-        """settings: the current settings. read_again: rereads them, and can raise ConfigError."""
+        """settings: the current settings. reread: rereads them, and can raise ConfigError."""
         self._settings = settings
         self._reread = reread
         self.context: ServerContext | None = None

@@ -97,8 +97,8 @@ class Topology:
     def host_for(self, local_address: str) -> str:
         """Return the host that this node advertises in a single-node cluster.
 
-        asked_at: the `host:port` that the client connected to. Its host is used if the node listens on all
-        addresses.
+        local_address: the `host:port` that the client connected to. Its host is used if the node listens on
+            all addresses.
         """
         settings = self._settings
         if settings.announce_host:

@@ -61,8 +61,7 @@ class TableDigest:
         """The digests of the state other than keys, by title (see `chunks.TITLES`)."""
         self.key_digests: dict[int, dict[LockName, int]] = {bucket: {} for bucket in listed}
         """The per-key digests of the listed buckets. Buckets are dropped above
-        limits.COMPARED_KEYS_BYTES_MAX.
-        """
+        limits.DIGEST_KEYS_BYTES_MAX."""
         self._listed_bytes = 0
         self._frozen = FrozenTable(table)
         self._steps = self._compute(self._frozen)

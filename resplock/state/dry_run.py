@@ -4,7 +4,7 @@ Pure. A `DryRun` is a `LockTable` that reads from another one. It runs the regul
 only one set of rules. The first attempted write raises `WouldChange`, and the operation then has to go
 through the log.
 
-Invariant: the underlying state, including its totals, is never modified. Every mutating method of `Ledger` is
+Invariant: the underlying state, including its totals, is never modified. Every mutating method of `Store` is
 therefore overridden here, and its components are replaced with read-only views.
 """
 
@@ -252,8 +252,8 @@ class DryRun(LockTable):
     def try_apply(self, operation: Operation) -> Answer | None:
         """Return the reply that `apply` would give, or None if the operation might modify the state.
 
-        Also return None once the entry has exhausted its budget of script steps (limits.SCRIPT_STEPS_TRIED),
-        reply bytes or keys.
+        Also return None once the entry has exhausted its budget of script steps
+        (limits.SCRIPT_DRY_RUN_STEPS_PER_TURN), reply bytes or keys.
         """
         if not is_dry_run_candidate(operation) or self.script_steps_left <= 0:
             return None
@@ -281,7 +281,7 @@ class DryRun(LockTable):
         """Defer to `apply`, which removes expired keys before it counts."""
         raise WouldChange
 
-    # --- mutating methods of Ledger ---------------------------------------------------------------
+    # --- mutating methods of Store ----------------------------------------------------------------
 
     def next_version(self, index: int) -> int:
         raise WouldChange

@@ -60,7 +60,7 @@ class FrozenTable:
             DeliveriesChunk: list(table.blocked_pops.deliveries.values()),
             DisconnectedChunk: list(table.disconnected),
             ScriptsChunk: table.scripts.sources(),  # see limits.SCRIPTS_BYTES_MAX
-            MeanHoldTimesChunk: list(table.hold_times.by_lock.items()),  # see limits.HOLD_MEANS_MAX
+            MeanHoldTimesChunk: list(table.hold_times.by_lock.items()),  # see MEAN_HOLD_TIMES_MAX
             WatchedChunk: list(table.watched.items()),  # see limits.WATCHED_MAX
             LibrariesChunk: [each.source for each in table.libraries],  # see limits.LIBRARIES_MAX
         }

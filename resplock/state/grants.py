@@ -62,7 +62,10 @@ def names_of(operation: Acquisition) -> tuple[LockName, ...]:
 
 
 def fits(lock: Lock | None, options: AcquireOptions) -> bool:
-    """Return whether the lock's holds, including cooldown holds, leave room for a hold with these options."""
+    """Return whether the lock's holds leave room for a new hold with these options.
+
+    Cooldown holds (ended holds in their lock-delay or minimum hold time) also take up room.
+    """
     return lock is None or (not _has_max_holders(lock) and _is_compatible(lock, options))
 
 

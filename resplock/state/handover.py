@@ -1,9 +1,9 @@
 """Ending waits, and handing a lock over to the next waiter.
 
 Pure. Each waiter ends exactly once: it is granted, timed out, canceled, unblocked or disconnected, or the
-command that takes it over is rejected. Each command that was answered `Blocked` gets exactly one `Ended`: its
-waiter's outcome, or `Unblocked` if the waiter continues without that command. The reply to a REQUEST ID is
-cached once it is final.
+command that takes it over is rejected. Each command that was answered `Blocked` gets exactly one `WaitEnded`:
+its waiter's outcome, or `Unblocked` if the waiter continues without that command. The reply to a REQUEST ID
+is cached once it is final.
 
 The cost of a handover is independent of the queue length, because `promote` inspects only the head.
 """
@@ -100,7 +100,7 @@ def unqueue(store: Store, waiter: QueueEntry, reason: str, index: int) -> None:
 def reject_waiter(store: Store, waiter: QueueEntry, reason: bytes, index: int) -> None:
     """Remove a waiter whose new command is rejected, and promote the next waiter.
 
-    No `Ended` is recorded, because the caller returns the rejection as the command's reply.
+    No `WaitEnded` is recorded, because the caller returns the rejection as the command's reply.
     """
     _remove_from_queues(store, waiter, reason)
     promote(store, waiter.names, index, store.clock_ms + 1)

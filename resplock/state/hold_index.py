@@ -35,7 +35,7 @@ _version_of = attrgetter("version")
 
 
 class Indexable(Protocol):
-    """A `Hold` or a `SpentHold`."""
+    """A `Hold` or a `CooldownHold`."""
 
     @property
     def lookup_key(self) -> bytes: ...
@@ -78,9 +78,7 @@ class HoldIndex(Sequence[Item]):
     _ends_ms: list[int]
     """For each block, its earliest end time."""
     _shards: list[dict[bytes, tuple[int, ...]]]
-    """The owner index: the keys for each `lookup_key`, sharded by CRC. Only cooldown holds can have
-    several.
-    """
+    """The owner index: the keys per `lookup_key`, sharded by CRC. Only cooldown holds can have several."""
     permits_by_kind: dict[int, int]
     """The total permits of each `kind` of hold that is present."""
 

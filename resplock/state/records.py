@@ -284,8 +284,8 @@ class LockExtra(msgspec.Struct, frozen=True, gc=False, array_like=True):
       RELEASE_0_4; later levels use cooldown holds instead.
     - `has_waiters`: whether the lock has waiters.
     - `cooldowns`: the cooldown holds, in the order in which they ended.
-    - `numbers`: how many semaphore slots have been assigned since the lock was last free. Each slot in
-      `range(numbers)` belongs to a hold or a cooldown hold, or is in `free_slots`.
+    - `assigned_slots`: how many semaphore slots have been assigned since the lock was last free. Each slot in
+      `range(assigned_slots)` belongs to a hold or a cooldown hold, or is in `free_slots`.
     - `free_slots`: the freed slots, least recently freed first.
     """
 

@@ -192,9 +192,8 @@ def cooldowns_after_release(store: Store, lock: Lock, hold: Hold) -> list[Cooldo
 def _cooldown_for(
     store: Store, lock: Lock, hold: Hold, delayed_until_ms: int, *, is_released: bool
 ) -> CooldownHold | None:
-    """Return the cooldown hold for a hold that ends now; None if no lock-delay or minimum hold time
-    remains.
-    """
+    """Return the cooldown hold for a hold that ends now; None if no lock-delay or minimum hold time is
+    left."""
     terms = hold.terms
     assert terms is not None, "a hold without terms cannot have a cooldown"
     min_hold_until_ms = hold.acquired_ms + terms.at_least_ms

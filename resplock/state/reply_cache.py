@@ -1,6 +1,6 @@
 """The reply cache that makes acquires with a REQUEST ID idempotent (Raft thesis, section 6.3).
 
-Pure and deterministic. A reply is cached for limits.REQUEST_REMEMBERED_MS on the replicated clock, as long as
+Pure and deterministic. A reply is cached for limits.REPLY_CACHE_TTL_MS on the replicated clock, as long as
 it is among its owner's latest limits.REQUESTS_PER_OWNER and the latest limits.REQUESTS_MAX overall. Releasing
 the hold does not evict the reply: a duplicate of the command may still be in flight through another node, and
 would acquire a lock that no client is waiting for.

@@ -40,7 +40,7 @@ class ScriptCache:
         return program
 
     def add(self, sha: bytes, source: bytes, dialect: Dialect) -> Program:
-        """Compile and cache a new script. Raises UnsupportedScript."""
+        """Compile and cache a new script. Raises CompileError."""
         program = Program(source, dialect)
         self._programs[sha] = program
         self.restore(sha, source)

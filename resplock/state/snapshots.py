@@ -158,7 +158,7 @@ def _lock_in_0_3(record: Any) -> object:
 def restore(chunks: Iterator[bytes]) -> LockTable:
     """Build a state machine from the chunks of a snapshot.
 
-    Raises NewerFormat if the format or feature level is unsupported, and DamagedSnapshot if a chunk is
+    Raises UnsupportedFormat if the format or feature level is unsupported, and CorruptSnapshot if a chunk is
     corrupt.
     """
     table = LockTable()
@@ -186,7 +186,7 @@ def restore(chunks: Iterator[bytes]) -> LockTable:
 def _restore_chunk(
     table: LockTable, chunk: Chunk, replies: list[CachedReply], interner: Interner
 ) -> None:
-    """Restore one chunk. Cached replies are collected in `answers`, for the caller to sort and restore."""
+    """Restore one chunk. Cached replies are collected in `replies`, for the caller to sort and restore."""
     match chunk:
         case LocksChunk():
             for name, lock in chunk.items:

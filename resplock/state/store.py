@@ -129,7 +129,7 @@ class Store:
         self.applying_index = 0
         """The log index of the current or most recent command; 0 before an entry's first command."""
         self.expiries_left = 0
-        """The current entry's remaining budget for ending holds and waits (limits.ENDS_PER_ENTRY)."""
+        """The current entry's remaining budget for ending holds and waits (limits.EXPIRATIONS_PER_ENTRY)."""
         self.timers: Timers[LockName] = Timers(self.deadline_of)
         self.locks_by_db = [0] * limits.DATABASES
         """The number of held locks in each database."""
@@ -179,9 +179,7 @@ class Store:
         return create_savepoint(self) if self.feature_level >= levels.RELEASE_0_3 else None
 
     def set_clock(self, timestamp_ms: int) -> None:
-        """Set the replicated clock to `timestamp_ms`, and recompute `now` with the current
-        `unix_offset_ms`.
-        """
+        """Set the replicated clock to `timestamp_ms`, and recompute `now` with `unix_offset_ms`."""
         self.clock_ms = TimestampMs(timestamp_ms)
         self.now = EntryTime(timestamp_ms, timestamp_ms + self.unix_offset_ms)
 

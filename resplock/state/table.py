@@ -233,7 +233,7 @@ class LockTable(Store):
 
     @property
     def next_expiry_ms(self) -> int:
-        """A lower bound on the time at which `end_due` becomes True; 0 if there are no deadlines."""
+        """A lower bound on the time at which `is_expiry_due` becomes True; 0 if there are no deadlines."""
         if self.disconnected:
             return self.clock_ms
         soonest_ms = self.timers.earliest_ms

@@ -61,7 +61,7 @@ class BufferedHoldTimes(MeanHoldTimes):
 
 
 class BufferedReplyCache(ReplyCache):
-    """A wrapper around the REQUEST reply cache that buffers new replies in `given`."""
+    """A wrapper around the REQUEST reply cache that keeps new replies in `buffered`."""
 
     def __init__(self, reply_cache: ReplyCache) -> None:
         self.inner = reply_cache
@@ -169,8 +169,9 @@ class UndoLog:
 
 
 def create_savepoint(store: Store) -> Savepoint:
-    """Start recording changes, and return a savepoint for `roll_back` and `release_savepoint`. Savepoints can
-    nest.
+    """Start recording changes, and return a savepoint for `roll_back` and `release_savepoint`.
+
+    Savepoints can nest.
     """
     undo, is_outermost = store.undo, store.undo is None
     if undo is None:

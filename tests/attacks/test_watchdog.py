@@ -73,7 +73,7 @@ def test_a_loop_that_hangs(hang: str) -> None:
 
 
 def test_a_loop_that_hangs_on_standard_error_which_nobody_reads() -> None:
-    """Then there is nobody to tell either: the process ends all the same."""
+    """The process exits even though it cannot report the hang."""
     hang = "number < 20 or [sys.stderr.write('x' * 100_000) for _ in range(100)]"
     with running(hang) as process:
         read_beats(process, 20)

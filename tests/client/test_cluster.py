@@ -76,7 +76,8 @@ async def until_renewed(witness: ClusterNode, name: str) -> None:
 async def test_the_leader_ends_and_the_lock_stays(
     cluster: Cluster, program: Program, name: str, connect: Connect, end: End
 ) -> None:
-    """It is renewed at the new leader, a waiter keeps its place there, and versions go on rising."""
+    """The lock is renewed on the new leader, a waiter keeps its queue position, and tokens keep
+    increasing."""
     client = connect(program, cluster)
     holder, waiter = (program.lock(client, name, TTL_S, thread_local=False) for _ in range(2))
     assert await holder.acquire()

@@ -130,7 +130,7 @@ class TestErrorKinds:
         assert classify(error) is kind
 
     def test_every_code_of_the_reference_is_known(self) -> None:
-        """A code that nobody thought of would be raised at once, and lose what may be retried."""
+        """An unclassified error code would be raised immediately, even if the command could be retried."""
         from resplock.resp.error_codes import ERROR_CODES
 
         retried = {"INDOUBT", "CLUSTERDOWN", "BUSY", "LOADING", "MOVED", "NOQUORUM"}

@@ -180,7 +180,7 @@ class TestLoss:
         assert lock.remaining == pytest.approx(30.0 - 4.0 - margin_s(30.0))
 
     def test_the_version_stays_until_the_release(self) -> None:
-        """Writes with it are refused by whoever checks versions, as they should be."""
+        """A resource that checks fencing tokens then rejects writes with it, as it should."""
         lock = holding(otherwise=NOT_HELD)
         lock.runtime.advance(10.0)
         assert lock.version == VERSION
@@ -429,7 +429,7 @@ class TestSeveral:
     def test_when_one_has_ended_before_it_was_told_the_others_are_given_back(
         self, answers: Any
     ) -> None:
-        """The server does not grant them anew to who has some of them."""
+        """The server does not grant the locks again to an owner that still holds some of them."""
         runtime = FakeRuntime(*answers, RELEASED, NOT_HELD, granted(9))
         assert FakeLock(runtime, self.TARGET).acquire()
         assert runtime.sent[-3:] == [

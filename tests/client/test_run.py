@@ -296,7 +296,7 @@ class TestOnce:
     def test_a_success_that_is_told_too_late_does_not_count(
         self, server: ServerProcess, name: str
     ) -> None:
-        """Somebody else has had the lock for long, and may be doing it again."""
+        """Another client has held the lock for a long time, and may be repeating the job."""
         run = ("--url", url(server.port), "--lock", name, "--ttl", "300", "--once", "v7", "true")
         done = run_to_its_end(*SUSPENDED_AT_THE_END, *run)
         assert (done.status, f"{NOT_RECORDED}the lock was lost\n" in done.errors) == (123, True)
@@ -508,7 +508,8 @@ class TestLock:
     def test_a_server_that_dies_loses_the_lock(
         self, make_server: MakeServer, name: str, start: Start
     ) -> None:
-        """Before the TTL is over on the server: nobody else can have the lock by then."""
+        """The loss is detected before the TTL ends on the server, so no other client can hold the lock
+        yet."""
         server = make_server().start()
         running = start(*words(server, name, "--ttl", "1", "--", *SAY, FOR_EVER))
         running.says("started")
@@ -536,7 +537,7 @@ class TestLock:
     def test_after_a_pause_past_the_ttl_the_command_is_ended(
         self, server: ServerProcess, name: str, start: Start
     ) -> None:
-        """SIGSTOP of all, as a suspended machine: somebody else has the lock, and a higher version."""
+        """SIGSTOP simulates a suspended machine. Another client then holds the lock with a higher token."""
         command = ("--ttl", "0.5", "--grace", "0.1", "--", *SAY, FOR_EVER)
         running = start(*words(server, name, *command), start_new_session=True)
         running.says("started")
@@ -560,7 +561,7 @@ class TestLock:
     def test_after_a_suspension_the_time_to_end_counts_from_the_deadline(
         self, server: ServerProcess, name: str, start: Start
     ) -> None:
-        """Somebody else has had the lock for long, so nothing may go on."""
+        """Another client has held the lock for a long time, so no process may continue."""
         run = ("--url", url(server.port), "--lock", name, "--ttl", "300", "--grace", "600", "--")
         running = start(*SUSPENDED, *run, *SAY, STUBBORN, stdin=subprocess.PIPE)
         running.says("started")
@@ -677,7 +678,7 @@ class TestSignals:
     def test_when_this_process_is_killed_the_command_ends_too(
         self, server: ServerProcess, name: str, start: Start
     ) -> None:
-        """Nobody would renew the lock; on Linux the kernel tells the command."""
+        """The lock would no longer be renewed. On Linux, the kernel signals the command."""
         code = "import os; print(os.getpid(), flush=True); import time; time.sleep(1000)"
         running = start(*words(server, name, "--", *SAY, code))
         assert running.process.stdout is not None

@@ -1,4 +1,4 @@
-"""Threads: each has a hold of its own, timers run in order, and a fork begins anew."""
+"""Threads: each has its own hold, timers run in order, and a forked child starts with no state."""
 
 from __future__ import annotations
 

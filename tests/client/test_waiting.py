@@ -72,7 +72,7 @@ async def test_a_wait_is_longer_than_the_clients_socket_timeout(
 async def test_a_wait_of_several_slices_keeps_its_place(
     server: ServerProcess, program: Program, name: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Whoever comes later is behind it, although it comes back on other connections."""
+    """Later waiters stay behind it, although it repeats its request on other connections."""
     for slice_s in ("FIRST_SLICE_S", "SLICE_S"):
         monkeypatch.setattr(acquisition, slice_s, 0.1)
     r = program.client(server.port)

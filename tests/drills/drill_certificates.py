@@ -22,7 +22,7 @@ def uses_new_certificate(site: Site, id: str) -> bool:
 
 
 def test_renewed_certificates_disturb_nobody(site: Site, rng: random.Random) -> None:
-    """Nobody notices, whether the node finds it by itself or is told."""
+    """Clients are unaffected, whether the node detects the new certificate or is told to reload it."""
     site.configure("n1", tls_auto_reload_interval=1)
     site.type("n1", RELOAD)
     with site.load(rng) as load:
@@ -42,7 +42,7 @@ def test_renewed_certificates_disturb_nobody(site: Site, rng: random.Random) -> 
 def test_certificates_of_a_new_authority_disturb_nobody(
     site: Site, rng: random.Random, tmp_path: Path
 ) -> None:
-    """At the end nobody accepts the old one, and still nobody has noticed."""
+    """In the end no node accepts the old CA, and clients were never affected."""
     old, new = site.authority, CertificateAuthority(tmp_path / "new", "new authority")
     for id in site.nodes:
         site[id].path("/root/old-ca.crt").write_bytes(old.file.read_bytes())

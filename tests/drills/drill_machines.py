@@ -1,4 +1,4 @@
-"""A machine vanishes for good, and another one takes its place, by the steps of docs/cluster.md."""
+"""A machine is permanently lost and is replaced, following the steps in docs/cluster.md."""
 
 from __future__ import annotations
 

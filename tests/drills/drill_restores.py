@@ -60,7 +60,7 @@ def know_others(site: Site, first: str, other: str) -> None:
 
 
 def version_of(site: Site, id: str) -> int:
-    """The version of a lock that does not expire, which it is given if nobody has it."""
+    """Return the fencing token of a lock without a TTL, acquiring the lock if it is free."""
     with site.access("shipping").client(site[id].host) as client:
         taken = client.execute_command("LOCK.ACQUIRE", "shipping:long", "me", "TTL", 0)
         version: int = taken[b"version"]

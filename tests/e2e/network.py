@@ -1,12 +1,11 @@
-"""A network of our own, with a namespace for each node: packets between any two can be lost without a
-word, one way or both.
+"""A test network with one Linux network namespace per node, for injecting partitions.
 
-    this machine --- router --- n1, n2, n3 ...
+    host --- router --- n1, n2, n3 ...
 
-Each node is in a namespace with one link to the router, also a namespace, which forwards between them
-and to this machine, where the clients are. A cut is a routing rule at the router that drops what one
-node sends to another. It needs root and Linux; `skip_reason` says what is missing. Everything goes when the
-namespaces are deleted.
+Each node's namespace has one link to the router, which is also a namespace. The router forwards packets
+between the nodes, and between the nodes and the host, where the clients run. A cut is a routing rule on the
+router that silently drops the packets from one node to another, so partitions can be one-way. Requires Linux
+and root; `skip_reason` reports what is missing. Deleting the namespaces removes all links and rules.
 """
 
 from __future__ import annotations
@@ -23,13 +22,13 @@ from pathlib import Path
 from typing import TextIO
 
 SUBNETS = range(256)
-"""198.18.N.0/24, of the range that RFC 2544 keeps for such tests."""
+"""The values of N in 198.18.N.0/24, part of the range that RFC 2544 reserves for network tests."""
 NETNS_CONFIG_DIR = Path("/etc/netns")
-"""`ip netns exec` shows the files of a namespace's directory here in /etc."""
+"""`ip netns exec NAME` mounts the files in this directory's NAME subdirectory over those in /etc."""
 
 
 def skip_reason() -> str:
-    """Why there can be no such network here; empty when there can."""
+    """Return why a `Network` cannot be created on this host, or an empty string if it can."""
     if sys.platform != "linux":
         return "network namespaces are Linux's"
     if os.geteuid() != 0:
@@ -47,7 +46,7 @@ def skip_reason() -> str:
 
 
 class Network:
-    """`up` makes it, `down` deletes it, however far it was made."""
+    """A router and its nodes. `up` creates the network, and `down` deletes it, even if `up` failed."""
 
     def __init__(self, ids: Iterable[str]) -> None:
         self.ids = list(ids)
@@ -57,7 +56,7 @@ class Network:
         self._cuts: set[tuple[str, str]] = set()
 
     def up(self) -> None:
-        """Raises CalledProcessError where this is not possible."""
+        """Create the namespaces, links and routes. Raises CalledProcessError if a command fails."""
         self._delete()  # a test run that was killed leaves its namespaces behind
         router = self._router
         _ip("netns", "add", router)
@@ -74,13 +73,13 @@ class Network:
             self._connect(id)
 
     def _connect(self, id: str) -> None:
-        """Give a node its link and its address."""
+        """Link a node to the router, and set its address and default route."""
         namespace, number = self._namespace(id), self._numbers[id]
         self._link(self._router, "eth0", namespace, number)
         _ip("-n", namespace, "route", "add", "default", "via", self._gateway(number))
 
     def _link(self, router: str, name: str, namespace: str, number: int) -> None:
-        """A pair of ends, one at the router, the other in a namespace, or here when that is empty."""
+        """Create a veth pair from the router to `namespace`, or to the host if `namespace` is empty."""
         end = f"to{number}"
         there = ("-n", namespace) if namespace else ()
         place = namespace or str(os.getpid())
@@ -95,38 +94,38 @@ class Network:
         self._lock.close()
 
     def _delete(self) -> None:
-        # The kernel deletes the links of a namespace some time after it. The next network may want this name.
+        # The kernel deletes a namespace's links asynchronously, and the next network may reuse this name.
         subprocess.run(["ip", "link", "delete", f"{self._name}c"], capture_output=True)
         for namespace in [*map(self._namespace, self.ids), self._router]:
             subprocess.run(["ip", "netns", "delete", namespace], capture_output=True)
             shutil.rmtree(NETNS_CONFIG_DIR / namespace, ignore_errors=True)
 
-    # --- where nodes are ---
+    # --- node addresses and links ---
 
     @property
     def hosts(self) -> dict[str, str]:
-        """The address of each node."""
+        """The IP address of each node, by node ID."""
         return {id: self._address(number) for id, number in self._numbers.items()}
 
     def move(self, id: str) -> None:
-        """Give a node that does not run an address that no node has had."""
+        """Give a stopped node a new, previously unused address."""
         _ip("-n", self._namespace(id), "link", "delete", "eth0")
         self._numbers[id] = max(self._numbers.values()) + 1
         self._connect(id)
 
     def unplug(self, id: str) -> None:
-        """Cut a node off from everybody. Its connections stay open, and nothing comes through."""
+        """Take a node's link down. Its connections stay open, but no packets get through."""
         self._set_link_state(id, "down")
 
     def plug(self, id: str) -> None:
-        """Connect a node again."""
+        """Bring a node's link back up."""
         self._set_link_state(id, "up")
 
     def _set_link_state(self, id: str, state: str) -> None:
         _ip("-n", self._router, "link", "set", f"to{self._numbers[id]}", state)
 
     def publish_names(self, names: Mapping[str, str]) -> None:
-        """Let every node find the present addresses of the nodes under these names."""
+        """Write each node's /etc/hosts, so that `names` (by node ID) resolve to the current addresses."""
         lines = [f"{address} {names[id]}\n" for id, address in self.hosts.items()]
         for id in self.ids:
             file = NETNS_CONFIG_DIR / self._namespace(id) / "hosts"
@@ -135,11 +134,11 @@ class Network:
 
     @property
     def through(self) -> dict[str, Sequence[str]]:
-        """The program that runs another in a node's namespace, for each node."""
+        """The command prefix that runs a process in each node's namespace, by node ID."""
         return {id: self._inside(self._namespace(id)) for id in self.ids}
 
     def enter(self, id: str) -> Sequence[str]:
-        """The program that runs another in a node's network, with the files of this machine."""
+        """Return the command prefix that runs a process in a node's network, but with the host's /etc."""
         return ("nsenter", f"--net=/run/netns/{self._namespace(id)}")
 
     @property
@@ -165,13 +164,13 @@ class Network:
     # --- faults ---
 
     def cut(self, from_id: str, to_id: str) -> None:
-        """From now on what the one sends to the other is lost."""
+        """Drop all packets from `from_id` to `to_id`. The opposite direction is not affected."""
         if (from_id, to_id) not in self._cuts:
             self._cuts.add((from_id, to_id))
             self._rule("add", from_id, to_id)
 
     def partition(self, *groups: Iterable[str]) -> None:
-        """Lose whatever goes from one of these groups to another."""
+        """Drop all packets between nodes in different groups."""
         sides = {id: number for number, group in enumerate(groups) for id in group}
         for one, other in permutations(sides, 2):
             if sides[one] != sides[other]:
@@ -189,7 +188,10 @@ class Network:
 
 
 def _reserve_subnet() -> tuple[int, TextIO]:
-    """A subnet that no other test on this machine uses, and what has to be closed to give it back."""
+    """Reserve a subnet that no other test on this host uses.
+
+    Return its number and a locked file. Closing the file releases the subnet.
+    """
     directory = Path(tempfile.gettempdir()) / "resplock-test-subnets"
     directory.mkdir(exist_ok=True)
     for number in SUBNETS:

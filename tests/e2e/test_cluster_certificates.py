@@ -91,7 +91,7 @@ def test_certificates_and_members_change(cluster: Cluster, authority: Certificat
 
 
 def test_a_node_that_has_lost_its_disk_and_its_settings(cluster: Cluster) -> None:
-    """It begins anew, alone. The others call it, and it calls back: then it grants nothing."""
+    """It bootstraps a single-node cluster. Once the others dial it and it dials back, it grants no locks."""
     cluster.start()
     lost = cluster["n3"]
     assert lost.terminate() == 0

@@ -1,5 +1,7 @@
-"""Any client on any node: redis-py plain, asyncio, RedisCluster and Sentinel, in both protocols; what a
-client is told while there is no leader, and when nobody knows what became of its command."""
+"""Clients on any node: redis-py (sync, asyncio, RedisCluster and Sentinel), with RESP2 and RESP3.
+
+Also covers the errors that a client gets while there is no leader, and when its command is in doubt.
+"""
 
 from __future__ import annotations
 
@@ -94,7 +96,7 @@ class TestPlain:
         assert versions == sorted(set(versions))
 
     async def test_asyncio_on_all_nodes_at_once(self, cluster: Cluster) -> None:
-        """One owner for each lock, whoever asked where."""
+        """Each lock has one owner, regardless of the node that received the request."""
         clients = [redis.asyncio.Redis(host=node.host, port=node.port) for node in cluster]
         winners: dict[int, list[bytes]] = {}
         for number in range(20):

@@ -138,7 +138,7 @@ class TestPause:
         assert leader.status()["term"] == term
 
     def test_of_all_at_once(self, cluster: Cluster, trial: Trial) -> None:
-        """As when a machine sleeps: everybody wakes up late, and nobody may conclude anything."""
+        """As on a suspended machine, all nodes wake up late. None may conclude that another has failed."""
         with trial.load() as load:
             load.run_until_replies(WARM_UP)
             for node in cluster:
@@ -166,7 +166,7 @@ class TestLostDisks:
         node.wait_for_log("joins as a new server")
 
     def test_all_after_each_other(self, cluster: Cluster, trial: Trial) -> None:
-        """In the end nobody is left of those who saw the first commands."""
+        """In the end, none of the processes that saw the first commands is left."""
         for node in cluster:
             with trial.load() as load:
                 load.run_until_replies(WARM_UP)

@@ -301,8 +301,10 @@ TTLS = {"a": inf, "b": 8.0, "c": 30.0}
 
 
 def simulated(seed: int) -> History:
-    """Five clients on one table, in virtual seconds. Some commands are refused; of others nobody
-    learns what became of them, and they take effect at once, or much later, or never."""
+    """Simulate five clients on one state machine, in virtual seconds.
+
+    Some commands are rejected. Others are in doubt, and take effect immediately, much later, or never.
+    """
     rng, table, now = random.Random(seed), Table(), 0.0
     done: list[Command] = []
     late: list[tuple[float, Command]] = []

@@ -185,7 +185,7 @@ class TestMembership:
     def test_a_node_that_began_alone_is_reached_by_the_others(
         self, make_cluster: MakeCluster
     ) -> None:
-        """Alone, it hears who calls it, and links with nobody that it does not dial."""
+        """A single node notes which peers dial it, but links only with peers that it dials itself."""
         cluster = make_cluster(1, hosts={"n1": "127.0.0.5"})
         first = cluster["n1"]
         first.peer_port = first.port + 10_000
@@ -214,9 +214,9 @@ class TestMembership:
             load.run_until_replies(WARM_UP)
 
     def test_the_leader_is_removed(self, make_cluster: MakeCluster) -> None:
-        """It hands over to another, says that it is no member any more, and troubles nobody.
+        """The leader transfers leadership, reports that it was removed, and does not disrupt the cluster.
 
-        What is under way at that moment may be in doubt: its answers can get lost with it.
+        In-flight commands may be in doubt, because their replies can be lost with the leader.
         """
         cluster = make_cluster(3, *PATIENT).start()
         trial, leader = Trial(cluster, random.Random(1)), cluster.leader()

@@ -86,7 +86,7 @@ class TestPartitions:
     def test_what_a_leader_proposed_alone_is_undone(
         self, spread: Cluster, net: Network, trial: Trial
     ) -> None:
-        """Nobody was told that it had happened."""
+        """No client was told that the command had succeeded."""
         leader, others = spread.leader(), spread.followers()
         net.partition([leader.id], ids(others))
         reply = leader.call("LOCK.ACQUIRE", "undone", "me", "TTL", 0)
@@ -103,7 +103,7 @@ class TestPartitions:
             assert leader.call("LOCK.BREAK", "undone") == 1
 
     def test_a_follower_alone(self, spread: Cluster, net: Network, trial: Trial) -> None:
-        """It disturbs nobody, neither meanwhile nor when it comes back (thesis 9.6)."""
+        """It does not disrupt the cluster, either during the partition or when it rejoins (thesis 9.6)."""
         leader, (alone, other) = spread.leader(), spread.followers()
         term = leader.status()["term"]
         with trial.load([leader, other]) as load:

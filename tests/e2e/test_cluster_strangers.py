@@ -90,7 +90,7 @@ class TestOneNameTwice:
     def test_the_first_comes_back_after_it_was_replaced(
         self, cluster: Cluster, make_stranger: Any
     ) -> None:
-        """A node that was down while another took its name as the new one is out for good."""
+        """A node that was down while a replacement took over its ID is permanently excluded."""
         old = cluster.followers()[0]
         old.kill9()
         new = make_stranger(old.id, f"--join={cluster.leader().address}").start()
@@ -222,7 +222,7 @@ class TestAnotherCluster:
 
 class TestGarbage:
     def test_on_the_peer_ports_under_load(self, cluster: Cluster) -> None:
-        """Also from somebody who knows the cluster's id."""
+        """The sender may even know the cluster ID."""
         trial, term = Trial(cluster, random.Random(1)), view(cluster)[0]
         logs = {node.id: len(node.log().splitlines()) for node in cluster}
         with trial.load() as load:

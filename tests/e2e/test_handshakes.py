@@ -45,7 +45,7 @@ def pong(reply: Any) -> None:
 
 
 def hello(protocol: int) -> Check:
-    """The greeting, with every field that a client reads."""
+    """The HELLO reply has every field that clients read."""
 
     def check(reply: Any) -> None:
         assert isinstance(reply, Map if protocol == 3 else list), reply

@@ -1,4 +1,4 @@
-"""A server does the same whatever becomes of its log: on a full disk, or in a pipe that nobody reads."""
+"""A server keeps working if its log output is on a full disk, or is a pipe that is not being read."""
 
 from __future__ import annotations
 

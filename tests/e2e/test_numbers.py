@@ -72,7 +72,7 @@ class Workers:
         return sum(bool(text) and not text.endswith(" -1\n") for text in texts)
 
     def kill(self, position: int) -> None:
-        """Kill one process, and start another one in its place."""
+        """Kill one process, and start a replacement."""
         self._end(self.processes[position])
         self.processes[position] = self._start()
 

@@ -141,7 +141,7 @@ def test_commands_print_what_their_page_shows(page: str, terminal: Terminal) -> 
 
 
 def test_everything_else_has_its_reason() -> None:
-    """Whoever shows something new on a page either has it run, or says here why not."""
+    """Every example in the docs is either executed, or listed here with the reason why it is not."""
     others = [*COMMENTS, *(each for page in PAGES.values() for each in page.others)]
     assert [each for each in others if is_run_here(each)] == []
     shown = [*others, *(each.command for page in PAGES.values() for each in page.examples)]

@@ -1,4 +1,4 @@
-"""Stopping in good order: exit status 0, everybody told what was decided, nothing lost."""
+"""Graceful shutdown: the exit status is 0, committed commands get their replies, and nothing is lost."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A node of a cluster that is stopped in good order leaves nobody in doubt."""
+"""The graceful shutdown of a cluster node leaves no command in doubt."""
 
 from __future__ import annotations
 

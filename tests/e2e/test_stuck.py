@@ -1,6 +1,6 @@
 """A command in which an unexpected error comes up, on all nodes or on some: the cluster goes on.
 
-The error is planted from outside: a program that changes the table of handlers before it runs the server.
+The error is injected from outside: a program that changes the table of handlers before it runs the server.
 """
 
 from __future__ import annotations

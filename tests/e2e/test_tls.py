@@ -239,7 +239,7 @@ class TestClients:
         assert run(*COMMAND, *words, settings={**settings, "RESPLOCK_USER": ""}).status == 1
 
     def test_an_encrypted_key(self, tls_server: TlsServer, tmp_path: Path) -> None:
-        """Nobody is asked for a passphrase, because there may be no terminal."""
+        """The server does not prompt for a passphrase, because there may be no terminal."""
         authority, certificate, key = (Path(each) for each in tls_server.files.client_files)
         encrypted, passphrase = encrypt(key), tmp_path / "passphrase"
         files = f"--cacert={authority}", f"--cert={certificate}", f"--key={encrypted}"

@@ -1,4 +1,4 @@
-"""Users of a cluster: one change applies on every node, at once and for good."""
+"""ACL users in a cluster: a change takes effect on every node, immediately and permanently."""
 
 from __future__ import annotations
 

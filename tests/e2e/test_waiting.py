@@ -75,12 +75,12 @@ def owner(node: ServerProcess, key: str) -> Any:
 
 
 def queue(node: ServerProcess, key: str) -> list[bytes]:
-    """The owners of the places, in order."""
+    """Return the owners of the waiters, in queue order."""
     return [by_field(waiter)["owner"] for waiter in info(node, key).get("waiters", [])]
 
 
 def count(node: ServerProcess, key: str) -> int:
-    """How many places there are."""
+    """Return the number of waiters."""
     with node.wire() as wire:
         return int(wire.map("LOCK.GET", key)["waiter_count"])
 
@@ -465,7 +465,7 @@ def test_a_node_that_is_cut_off_closes_what_it_cannot_answer_for(make_cluster: M
 
 
 def test_a_stopped_leader_sends_its_clients_on(cluster: Cluster) -> None:
-    """Who asks another node with the same REQUEST keeps the place; who does not has left."""
+    """A client that repeats its REQUEST on another node keeps its queue position. Other clients lose it."""
     leader, (one, two) = cluster.leader(), cluster.followers()
     take(one, "stop", "holder", "TTL", 0)
     first = ask(leader, "stop", "first", *WAIT, "REQUEST", "stop-1")

@@ -97,7 +97,7 @@ TRIES: list[Operation] = [
 
 
 def held_locks(server: Server) -> None:
-    """Locks of every kind that somebody else has, or comes first for."""
+    """Locks of every type that another owner holds, or is first in the queue for."""
     server.do(
         acquire("a"),
         acquire("waited"),
@@ -412,7 +412,7 @@ def test_without_a_leader_it_is_refused_as_not_proposed(trio: Trio) -> None:
 
 
 def test_a_refusal_behind_a_proposal_waits_for_what_comes_of_that(trio: Trio) -> None:
-    """If the entry is in the log, the refusal was right, whoever leads."""
+    """If the entry is in the log, the rejection was correct, whichever node is the leader."""
     leader = trio["n1"]
     granted(trio, leader, acquire("a"))
     client = submit(leader, set_nx("a"))

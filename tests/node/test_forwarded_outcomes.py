@@ -45,7 +45,7 @@ def kinds(caller: Caller) -> list[str]:
 
 
 def replicate(trio: Trio) -> None:
-    """Have the leader log what it was sent, and its followers write it. Nobody hears that it is committed."""
+    """Have the leader append its commands and the followers write them. No node learns of the commit."""
     trio["n1"].turn()
     trio.deliver_all()
     for server in ("n2", "n3"):
@@ -149,7 +149,7 @@ def test_a_snapshot_does_not_tell(trio: Trio) -> None:
 
 
 def hold(trio: Trio, key: str) -> None:
-    """Let somebody else hold a lock."""
+    """Acquire a lock as another owner."""
     caller = ask(trio["n3"], acquire(key, "you"))
     trio.settle()
     trio.pass_time(100)

@@ -184,7 +184,7 @@ def test_refusals_that_arrive_one_by_one_change_no_order(trio: Trio) -> None:
 
 
 def test_what_was_overwritten_is_proposed_again_in_order(trio: Trio) -> None:
-    """Though the entries in its place are applied one by one, or never come."""
+    """This holds even if the entries that replace it are applied one by one, or never arrive."""
     caller = Caller()
     trio.isolated = {"n1"}
     for operation in (acquire("a"), release("a"), acquire("b")):
@@ -281,7 +281,7 @@ def test_answers_for_an_earlier_link_go_nowhere(trio: Trio) -> None:
 
 
 def test_a_lost_answer_is_not_waited_for_for_ever(trio: Trio) -> None:
-    """The link's other end broke before the question came, and nobody noticed here."""
+    """The remote end of the link broke before the request arrived, and this node did not notice."""
     writer, reader, operator, follower = Caller(), Caller(), Caller(), trio["n2"]
     follower.node.submit(writer, [acquire("a")])
     follower.node.submit_query(reader, CheckFencingToken(name("a"), 1))

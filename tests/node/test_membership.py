@@ -131,7 +131,7 @@ def test_the_last_voter_is_not_removed() -> None:
 
 @pytest.mark.parametrize("asked", ["n1", "n2"])
 def test_a_leader_that_is_removed_says_so_and_another_goes_on(trio: Trio, asked: str) -> None:
-    """It hears of nobody any more, so it must know by itself that its removal is committed."""
+    """No peer contacts it afterward, so it must determine by itself that its removal is committed."""
     assert ask(trio, asked, RemoveServer(N1), 2_000) == [Done()]
     assert not trio["n1"].node.core.is_leader
     [leader] = [server for server in trio.servers.values() if server.node.core.is_leader]
@@ -148,7 +148,7 @@ def test_a_follower_removes_itself(trio: Trio) -> None:
 
 
 def test_a_server_that_is_removed_knows_it_though_the_leader_does_not_answer(trio: Trio) -> None:
-    """The leader closes its links to whoever is no member, maybe before the answer has left."""
+    """The leader closes its links to non-members, possibly before the reply is sent."""
     operator, core = Caller(), trio["n3"].node.core
     core.config = replace(core.config, uuid=member_of("n3").uuid)
     trio["n1"].node_outbox = deque(maxlen=0)
@@ -380,7 +380,7 @@ def test_two_wiped_servers_are_taken_in_one_after_the_other() -> None:
 
 
 def test_what_cannot_be_done_keeps_nothing_else_from_being_done(trio: Trio) -> None:
-    """A server with the leader's own id and another uuid is somebody's mistake."""
+    """A server with the leader's own ID and a different UUID is an operator error."""
     trio["n1"].node.member_seen(member_of("n1", "u-other"))
     assert ask(trio, "n1", AddServer(member_of("n4"))) == [Done()]
     join(trio, "n4")

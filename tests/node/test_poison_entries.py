@@ -1,4 +1,4 @@
-"""An unexpected error in a command: who can apply it leads, and if nobody can, it is skipped."""
+"""An internal error in a command: a node that can apply it leads. If no node can, it is skipped."""
 
 from __future__ import annotations
 

@@ -24,7 +24,7 @@ def acquire(number: int) -> Acquire:
 
 @pytest.fixture
 def trio() -> Trio:
-    """Nobody has a snapshot of what is in the log."""
+    """No node has a snapshot that covers the log's entries."""
     trio = Trio(committed_bytes_max=1)
     trio.elect("n1")
     for number in range(COMMANDS):

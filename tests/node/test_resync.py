@@ -79,7 +79,7 @@ def test_a_leader_hands_over_first() -> None:
 
 
 def differing(trio: Trio) -> None:
-    """No majority agrees, and everybody knows."""
+    """No majority agrees on the state, and all nodes know it."""
     change(trio["n2"], "a", b"second")
     change(trio["n3"], "a", b"third")
     trio.pass_time(2 * EVERY_MS)

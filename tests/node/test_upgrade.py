@@ -1,4 +1,4 @@
-"""Raising the feature level: not before every member knows it, and for good."""
+"""The feature level rises only when every member supports it, and never falls."""
 
 from __future__ import annotations
 

@@ -294,7 +294,7 @@ def test_what_a_former_leader_proposed_in_vain_is_checked_again(trio: Trio) -> N
 
 
 def test_a_new_leader_applies_the_changes_in_its_log_first(trio: Trio) -> None:
-    """The former one may have answered them, and nobody else knows yet that they are committed."""
+    """The previous leader may have replied to them, and no other node knows yet that they are committed."""
     change(trio, b"ann", b"bob")
     former, new, admin = trio["n1"], trio["n2"], Caller()
     user = former.node.table.users.get(b"ann")

@@ -488,7 +488,7 @@ def test_a_node_that_is_gone_leaves_nothing_behind(trio: Trio) -> None:
 
 
 def test_a_node_that_hangs_leaves_nothing_behind_either(trio: Trio) -> None:
-    """Its links stay up: its machine acknowledges what comes, and nobody reads it."""
+    """Its links stay up, because its kernel acknowledges data that the process never reads."""
     waiter = behind_a_client_of_n3(trio)
     trio.isolated = {"n3"}
     trio.pass_time(limits.NODE_GONE_MS)

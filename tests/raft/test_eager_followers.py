@@ -12,7 +12,7 @@ N1, N2, N3 = (NodeId(f"n{number}") for number in (1, 2, 3))
 
 
 def fed() -> Cluster:
-    """n1 leads, everybody has the same log, and n2 is fed at once."""
+    """n1 is the leader, all logs are identical, and n2 gets new entries immediately."""
     cluster = Cluster(3)
     cluster.elect("n1")
     cluster.core("n1").quorum_first = True

@@ -254,7 +254,7 @@ def test_a_broken_link_does_not_break_a_lease() -> None:
 
 
 def test_a_sole_voter_stands_at_once() -> None:
-    """There is nobody else's lease to keep."""
+    """There is no other leader whose lease it must respect."""
     cluster = Cluster(1, lease=True)
     cluster.core("n1").campaign()
     assert cluster.core("n1").is_leader

@@ -1,4 +1,4 @@
-"""What broken links tell: early pre-votes, and peers that run anew."""
+"""Reactions to broken links: early pre-votes, and restarted peers."""
 
 from __future__ import annotations
 
@@ -59,7 +59,7 @@ def test_the_wait_is_random_and_short() -> None:
 
 
 def test_a_link_back_to_the_same_incarnation_calls_it_off() -> None:
-    """A connection broke, and nobody died."""
+    """A connection broke, but no server crashed."""
     cluster = Cluster(3)
     cluster.elect("n1")
     core = cluster.core("n2")

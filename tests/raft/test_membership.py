@@ -319,7 +319,7 @@ def test_a_follower_takes_entries_from_a_leader_that_it_does_not_know() -> None:
 
 
 def test_changes_are_made_one_at_a_time() -> None:
-    """Thesis 4.1: the majorities of two steps may have nobody in common."""
+    """Thesis 4.1: the quorums of configurations that are two changes apart may not overlap."""
     cluster = Cluster(4)
     leader = cluster.elect("n1")
     cluster.isolate("n1")
@@ -369,7 +369,7 @@ def test_a_voter_must_have_been_a_learner_that_has_caught_up() -> None:
 
 
 def test_those_who_would_be_left_must_be_able_to_decide() -> None:
-    """A change is in effect at once: nobody could commit this one, nor take it back."""
+    """A change takes effect immediately, so this one could be neither committed nor reverted."""
     cluster = Cluster(3)
     leader = cluster.elect("n1")
     leader.report_link_down(N3)

@@ -94,7 +94,7 @@ def test_a_joiner_takes_a_snapshot_and_becomes_what_it_says() -> None:
 
 
 def test_a_passive_server_forgets_a_leader_that_is_silent() -> None:
-    """It does not stand, and its clients are to know that nobody leads."""
+    """It does not campaign, and its clients must learn that there is no leader."""
     core = RaftCore(RaftConfig(N1, "u"), MemoryLog(), random.Random(1))
     core.step(Heartbeat(1, N2, N1, 0, 0, 0, 0))
     assert core.leader_id == N2

@@ -104,7 +104,7 @@ def test_a_lost_round_is_made_up_for_by_the_next_heartbeat() -> None:
 
 
 def test_a_read_waits_until_its_index_is_applied() -> None:
-    """Thesis 6.4, step 4: so whoever gets the ReadState may answer from the state machine."""
+    """Thesis 6.4, step 4: the receiver of the ReadState may then read from the state machine."""
     cluster = Cluster(3, committed_bytes_max=1)
     leader = cluster.elect("n1")
     for _ in range(5):

@@ -261,7 +261,7 @@ def test_the_inside_of_an_entry_is_no_place_to_append() -> None:
 
 
 def test_a_term_has_one_leader() -> None:
-    """Section 5.2, election safety: whoever else claims to lead is not believed."""
+    """Section 5.2, election safety: another server's claim to lead the same term is ignored."""
     core = follower(entries(1))
     core.step(AppendRequest(9, N3, N1, 1, 1, 0, 0, (entry(9, 2),)))
     core.step(Heartbeat(9, N3, N1, 0, 0, 0, 0))
@@ -404,7 +404,7 @@ def test_a_probe_is_one_message_until_it_is_answered() -> None:
 
 
 def test_a_lost_append_is_found_out_by_heartbeats() -> None:
-    """By two that find the pipeline in the same place: the leader retries for ever (section 5.3)."""
+    """Two heartbeats that find no progress reveal the loss. The leader retries indefinitely (section 5.3)."""
     cluster = Cluster(3)
     leader = cluster.elect("n1")
     cluster.should_drop = lambda message: isinstance(message, AppendRequest) and message.to_id == N3

@@ -1,4 +1,4 @@
-"""Recipes of `resplock run`: nobody works beside another, while hosts die."""
+"""Recipes for `resplock run`: jobs never overlap, even while hosts crash."""
 
 from __future__ import annotations
 

@@ -105,7 +105,7 @@ def test_a_lock_in_another_language(
 def test_one_that_is_cut_off_stops_before_another_begins(
     prepare: Callable[[], Command], nodes: Cluster, tmp_path: Path
 ) -> None:
-    """Its only node hangs, so nobody tells it that the lock is lost."""
+    """Its only node hangs, so no server reports that the lock is lost."""
     nodes.restore()
     command = prepare()
     file = tmp_path / "printed"

@@ -1,8 +1,8 @@
-"""Every release applies what an earlier one has logged in the same way, as long as its level is in force.
+"""Every release applies an earlier release's log identically, while the earlier feature level is in effect.
 
-Whoever makes this fail has changed what replicas compute. In a cluster that is being updated they would then
-part, and so they would when a node replays its log after the update. The new rule belongs behind a new
-feature level, and the old one stays: see `resplock.levels`.
+A failure means that a change has altered what replicas compute. They would diverge during a rolling upgrade,
+or when a node replays its log after the upgrade. Put the new behavior behind a new feature level, and keep
+the old behavior; see `resplock.levels`.
 """
 
 from __future__ import annotations

@@ -208,7 +208,7 @@ def test_keys(words: bytes, keys: list[bytes]) -> None:
 
 
 def test_what_is_called_a_key_has_that_type() -> None:
-    """Without it, nobody would check whether the user may use the key."""
+    """Otherwise, the user's permission for the key would not be checked."""
     names = {"key", "key1", "key2", "newkey", "source", "destination"}
     for command in CALLABLE:
         for argument in inside(command.arguments):

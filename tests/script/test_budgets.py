@@ -1,4 +1,4 @@
-"""Scripts that would not end, or would fill the memory or the stack: each ends, at the same place."""
+"""Scripts that would run forever or exhaust the memory or stack always stop at the same point."""
 
 from __future__ import annotations
 

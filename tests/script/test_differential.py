@@ -61,7 +61,7 @@ class Oracle:
 
 
 def _plain(reply: Any) -> Any:
-    """A reply of either, without the parts that nobody can rely on."""
+    """Return either server's reply, without the parts that clients cannot rely on."""
     if isinstance(reply, hiredis.ReplyError):
         reply = ErrorReply(str(reply).encode())
     if isinstance(reply, ErrorReply):

@@ -1,4 +1,4 @@
-"""What a node keeps of the marks of others."""
+"""What a node keeps of the watermarks of others."""
 
 from __future__ import annotations
 

@@ -470,7 +470,7 @@ def with_entries(path: Path, count: int = 20) -> DataDirectory:
 
 
 def damage(path: Path) -> None:
-    """Overwrite the mark: nobody can say any more how much of the log was acknowledged."""
+    """Overwrite the mark file, so that it is unknown how much of the log was acknowledged."""
     mark = path / "log" / "mark"
     mark.write_bytes(bytes(mark.stat().st_size))
 
@@ -623,7 +623,7 @@ def test_the_only_node_goes_on_if_its_log_can_be_written_after_all(tmp_path: Pat
 
 
 def test_a_member_keeps_the_data_of_a_later_rocksdb(tmp_path: Path) -> None:
-    """Whoever has gone back to an earlier release has undamaged data: it refuses to start."""
+    """After a rollback to an earlier release, the data is intact, so the node refuses to start."""
     directory = with_entries(tmp_path)
     old = directory.uuid
     for table in (tmp_path / "log/rocksdb").glob("*.sst"):

@@ -1,4 +1,4 @@
-"""The engine's turn: gathered into one synced write, and nobody is answered before it."""
+"""The engine's turn: commands are batched into one synced write, and no reply precedes that write."""
 
 from __future__ import annotations
 

@@ -46,7 +46,7 @@ class Lone:
         return self._answer
 
     async def hear(self, call: Hello = CALL) -> str:
-        """Take a greeting; the state that the node is in then, empty when it serves."""
+        """Process a peer's handshake. Return the node's resulting state; empty if it is serving."""
         self.claims.on_handshake(call, CERTIFICATE)
         return await self.rest()
 

@@ -5,7 +5,7 @@ write to a resource under them, pipeline commands, retry with the same REQUEST, 
 locks to expire.
 
 Clients also wait in queues. A waiting client may disconnect, either permanently or to retry elsewhere with
-the same REQUEST. A second connection (an `SideCommand`) may also unblock, cancel or take over its wait.
+the same REQUEST. A second connection (a `SideCommand`) may also unblock, cancel or take over its wait.
 """
 
 from __future__ import annotations
@@ -520,7 +520,7 @@ class Client:
             SideCommand(self, process, command)
 
     def learn(self, call: Call) -> None:
-        """Update the client's holds from the reply to an `SideCommand`."""
+        """Update the client's holds from the reply to a `SideCommand`."""
         self._process_reply(call)
 
     # --- timeouts and disconnects -----------------------------------------------------------------

@@ -43,7 +43,7 @@ class _PoisonCall:
     sender = b""
 
     def __init__(self, name: LockName, succeeds_on: frozenset[str], fixed_at: int) -> None:
-        """able: servers that always succeed. mended_at: processes started from then on also succeed."""
+        """succeeds_on: servers that always succeed. fixed_at: processes started from then on also succeed."""
         self.name = name
         self.succeeds_on = succeeds_on
         self.fixed_at = fixed_at

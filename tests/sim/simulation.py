@@ -311,7 +311,7 @@ class Simulation:
         raise Violation(f"the replicas do not converge: {self._describe_nodes()}")
 
     def _longest_end(self) -> int:
-        """Return an upper bound on the remaining waits and grace periods, including an `SideCommand`'s."""
+        """Return an upper bound on the remaining waits and grace periods, including a `SideCommand`'s."""
         knobs = self.knobs
         if not knobs.has_queues:
             return 0

@@ -302,7 +302,7 @@ class _LockForTwo(_Lock):
 
 
 def test_it_rejects_most_histories_of_a_lock_that_two_can_hold() -> None:
-    """All but those in which a release that nobody heard of explains the second grant."""
+    """The exceptions are histories in which an unacknowledged release explains the second grant."""
     judged = [
         is_linearizable(_history(random.Random(seed), 60, _LockForTwo())) is False
         for seed in range(50)

@@ -1,4 +1,4 @@
-"""The simulator is tested: each planted bug is noticed by its seed, and its world is clean without it."""
+"""The simulator is tested: each mutant is noticed by its seed, and its world is clean without it."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from tests.sim.simulation import Simulation
 
 MUTANTS_MIN = 150
 SLICES = 1 if os.environ.get("RESPLOCK_THOROUGH") else 8
-"""Of so many planted bugs, one is tried here. `make test-checkers` tries all."""
+"""Of so many mutants, one is tried here. `make test-checkers` tries all."""
 CAUGHT = recorded_seeds()
 
 

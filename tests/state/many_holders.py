@@ -203,7 +203,7 @@ def _end_delays(run: Run, versions: list[int]) -> None:
 
 
 def _limiting_a_rate(run: Run, count: int) -> Work:
-    """One owner leaves all the spent holds."""
+    """One owner leaves all the cooldown holds."""
     run.table.raise_level(levels.NEWEST)
     cycle = [acquire(0, at_least_ms=HOUR_MS, **KINDS["limit"]), Release(KEY, owner(0))]
     return lambda: run.each(cycle * count)

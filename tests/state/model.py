@@ -1,7 +1,7 @@
-"""A naive model of the lock table: a list of holds and a list of places, without anything derived.
+"""A naive model of the lock table: a list of holds and a list of waiters, with no derived state.
 
-It is written from the reference of the commands, not from the code, and is compared with the table after
-every entry. Every question is answered by searching through everything.
+It is written from the command reference, not from the code, and is compared with the table after every entry.
+Every query is a full scan.
 """
 
 from __future__ import annotations
@@ -379,7 +379,7 @@ class Model:
         return [each.hold for each in self.spent if each.hold.name == name]
 
     def next_number(self, name: LockName, limit: int) -> int | None:
-        """Return a free number: one that nobody has had, or else the one that was given back first."""
+        """Return a free slot: one that was never assigned, or else the least recently freed."""
         holds = self.held(name) + self.spent_of(name)
         if not holds:
             self.freed = [each for each in self.freed if each[0] != name]
@@ -390,7 +390,7 @@ class Model:
         return next(iter(unused + [number for number in freed if number in free]), None)
 
     def ahead(self, name: LockName, asker: AcquireOptions | ModelPlace) -> list[ModelPlace]:
-        """Return the places ahead of a new acquisition, or of a place."""
+        """Return the waiters ahead of a new acquisition, or ahead of a waiter."""
         if isinstance(asker, ModelPlace):
             return [other for other in self.queue(name) if other.order() < asker.order()]
         return [other for other in self.queue(name) if other.options.priority >= asker.priority]
@@ -422,7 +422,7 @@ class Model:
     def obstacle(
         self, asker: AcquireOptions | ModelPlace, names: tuple[LockName, ...] = ()
     ) -> tuple[bytes | None, int, int, int, BackoffAdvice]:
-        """Return why a lock is not granted: owner, version, TTL and waiters, without the place itself."""
+        """Return why a lock is not granted: owner, version, TTL and waiters, excluding the waiter itself."""
         options, itself = asker, 0
         if isinstance(asker, ModelPlace):
             names, options, itself = asker.names, asker.options, 1
@@ -525,7 +525,7 @@ class Model:
         return bool(mine) and (len(mine) < len(names) or len({h.version for h in mine}) > 1)
 
     def place_of(self, names: tuple[LockName, ...], owner: bytes) -> ModelPlace | None:
-        """Return the owner's first place in these queues, after ending those whose time is over."""
+        """Return the owner's first waiter in these queues, after removing those that have timed out."""
         for place in [each for name in names for each in self.queue(name) if each.owner == owner]:
             if place.end() > self.now:
                 return place
@@ -595,7 +595,7 @@ class Model:
         return answer
 
     def ways(self, place: ModelPlace) -> list[ModelPlace]:
-        """The queue of the lock that keeps a place waiting."""
+        """The queue of the lock that blocks a waiter."""
         return self.queue(next(name for name in place.names if not self.is_free(name, place)))
 
     # --- deadlocks -------------------------------------------------------------------------------
@@ -753,7 +753,7 @@ class Model:
         return Released(0, self.serve([hold.name]))
 
     def release_spent(self, operation: Release) -> Released | None:
-        """Whoever releases again is told the same, and whoever has lost the hold only ends its delay."""
+        """A repeated release gets the same reply. For a lost hold, a release only ends the lock-delay."""
         for each in self.spent:
             if (each.hold.name, each.hold.owner) != (operation.name, operation.owner):
                 continue
@@ -799,7 +799,7 @@ class Model:
         return Broken(gone[0].owner, gone[0].version)
 
     def open(self, name: LockName) -> None:
-        """End whatever keeps a lock closed that nobody holds."""
+        """End whatever keeps a lock without holders unavailable."""
         self.delays.pop(name, None)
         for each in [each for each in self.spent if each.hold.name == name]:
             self.end_spent(each)

@@ -191,7 +191,7 @@ def test_a_key_of_another_type_is_an_error_now_or_later(script: Script) -> None:
 
 
 def test_lists_and_sorted_sets_of_one_name_have_separate_queues(script: Script) -> None:
-    """Each wakes those that wait for its type, whoever came first."""
+    """Each push wakes the waiters for its own type, regardless of which waiter came first."""
     script.run(bzpopmin(1), blpop(2), bzpopmin(3))
     script.run(push(b"x"))
     assert script.ends() == [(2, BlockingPopResult(A, b"x", 2))]

@@ -247,7 +247,7 @@ def test_random_tries_come_to_no_part_that_a_dry_run_lacks(level: int) -> None:
 def test_the_tests_notice_a_change_that_gets_through_when_patched(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    """Planted: scripts run on the table's own cache."""
+    """Injected bug: scripts run on the table's own cache."""
     monkeypatch.setattr(dry_run, "ReadOnlyScripts", lambda scripts: scripts)
     with pytest.raises(AssertionError, match="not even which script"):
         tried(known_table(), by_sha(RELEASE, MINE))

@@ -169,7 +169,7 @@ STORED_BY_0_4_0 = {
 
 
 def stored_checksum(seed: int) -> str:
-    """Return a checksum of the snapshots and digests of a lock with hundreds of holds and spent holds."""
+    """Return a checksum of the snapshots and digests of a lock with hundreds of holds and cooldown holds."""
     checksum = sha256()
     for _, outcome in random_trace(seed, 1200, 16):
         checksum.update(repr(outcome[-1]).encode())

@@ -249,7 +249,7 @@ def test_request_ids_belong_to_their_owner() -> None:
 
 
 def test_a_request_for_another_lock_is_not_the_same() -> None:
-    """The grant of one lock must never be told as that of another, which somebody else may hold."""
+    """The grant of one lock must never be reported for another lock, which may have a different holder."""
     table = LockTable()
     table.apply(1, 1, [acquire(b"r1", A), Acquire(B, b"you", 1000)])
     (refused,) = table.apply(3, 2, [acquire(b"r1", B)])
@@ -287,7 +287,7 @@ def test_all_owners_together_have_a_bounded_number_too(monkeypatch: pytest.Monke
 
 
 def test_a_released_grant_is_remembered_for_a_command_that_comes_twice() -> None:
-    """The second copy, from a node that was slow to forward it, takes the lock for nobody."""
+    """Otherwise the duplicate, from a node that was slow to forward it, would create an orphaned hold."""
     table = LockTable()
     table.apply(1, 1, [acquire(b"r"), Release(A, b"me", 1)])
     assert table.apply(3, 2, [acquire(b"r")]) == [Lost(1)]

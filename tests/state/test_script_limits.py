@@ -53,7 +53,7 @@ class Replica:
 
 
 def waiting(count: int, level: int = levels.NEWEST) -> Replica:
-    """Return a table where so many clients wait for a fair lock that nobody has."""
+    """Return a table in which the given number of clients wait for a fair lock that is free."""
     replica = Replica(level)
     waiters = [b"%d" % number for number in range(count)]
     for begin in range(0, count, 500):

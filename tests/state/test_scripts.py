@@ -269,7 +269,7 @@ def test_lines_are_counted_from_the_first_one() -> None:
 
 
 def test_compiling_takes_steps_of_the_entry() -> None:
-    """Also of what is refused: whoever sends such scripts without end holds nobody up for long."""
+    """Rejected scripts are charged too, so an endless stream of them cannot stall other clients for long."""
     wrong = [Eval(b"return (%d" % at, (K,)) for at in range(25)]
     outcomes = Replica().apply(*wrong)
     assert [isinstance(each, Busy) for each in outcomes] == [False] * 20 + [True] * 5

@@ -700,7 +700,7 @@ def test_who_sets_the_key_to_a_waiter_ends_its_wait(run: Strings) -> None:
 
 
 def test_who_takes_a_free_lock_by_set_grants_it_to_nobody_behind_his_place(run: Strings) -> None:
-    """His place gone, the next would be granted the lock, and lose it, in the same command."""
+    """Otherwise, removing its waiter would grant the lock to the next one, only to revoke it immediately."""
     run("SET l me")
     run.apply(AcquireAll((K, L), b"you", options=AcquireOptions(wait_ms=60_000, client=CLIENT)))
     run.wait(b"third")

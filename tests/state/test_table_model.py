@@ -114,11 +114,11 @@ Entries = list[tuple[int, list[Operation]]]
 
 @given(entries)
 def test_table_does_what_the_model_does(run: Entries) -> None:
-    """After every entry, outcomes, ends of waits, events and all that LOCK.GET shows are the model's.
+    """After every entry, the outcomes, ended waits, events and LOCK.GET replies match the model.
 
-    So holds are compatible, versions only rise, RELEASE and RENEW need owner and version, no hold
-    ends early or is seen late, nobody passes, each wait has one end, a REQUEST has one effect, and
-    what is derived is right.
+    This shows that holds are compatible, fencing tokens only increase, RELEASE and RENEW require the owner
+    and token, no hold ends early or is seen after its expiry, no waiter is overtaken, each wait ends once, a
+    REQUEST takes effect once, and derived state is correct.
     """
     twin = Twin()
     for elapsed, commands in run:
@@ -149,7 +149,7 @@ def test_the_oldest_answer_is_forgotten_first(monkeypatch: pytest.MonkeyPatch, s
 
 
 def test_a_grant_that_ends_as_it_is_made_takes_its_turn() -> None:
-    """Nobody came back for the place: its locks go on in the order of their names."""
+    """No client reclaimed the waiter, so its locks are handed over in the order of their names."""
     first, second = NAMES[0], NAMES[2]
     lines = [AcquireOptions(wait_ms=60_000, client=client) for client in CLIENTS[:3]]
     twin = Twin()

@@ -204,7 +204,7 @@ def test_a_reader_passes_no_writer_but_one_of_lower_priority(script: Script) -> 
 
 
 def test_advice_ends_with_what_is_in_the_way(script: Script) -> None:
-    """However long the queue is: whoever is in front may give up."""
+    """This holds for any queue length, because the waiters in front may give up."""
     script.run(Acquire(A, b"me", 5_000))
     script.run(Release(A, b"me"), after=3_000)  # as holds of this lock usually last
     script.run(Acquire(A, b"a", 60_000, options=AcquireOptions(limit=3, permits=2)))
@@ -284,7 +284,7 @@ def test_a_keepalive_has_a_bound(script: Script, monkeypatch: pytest.MonkeyPatch
 def test_ends_of_places_are_bounded_per_entry(
     script: Script, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Past the cap a place stays for later entries, but nobody who is late is served."""
+    """Beyond the limit, a timed-out waiter is left for later entries, but is never granted the lock."""
     monkeypatch.setattr(limits, "EXPIRATIONS_PER_ENTRY", 3 * limits.WAITER_REMOVAL_COST)
     script.run(Acquire(A, b"me"), *(wait(b"w%d" % n, wait_ms=10) for n in range(8)))
     script.run(after=10)
@@ -502,14 +502,14 @@ def test_a_cycle_is_refused_and_named(script: Script) -> None:
 
 
 def in_a_circle(script: Script, first: Operation, *gone: ClientId) -> None:
-    """o1 holds A, and has a place for B that nobody is blocked for; o2 holds B and waits for A."""
+    """o1 holds A and is queued for B without blocking; o2 holds B and waits for A."""
     script.run(Acquire(A, b"o1"), Acquire(B, b"o2", options=AcquireOptions(shared=True)), first)
     script.run(Disconnect(gone), wait(b"o2", A))
     script.ends()
 
 
 def test_who_comes_back_into_a_cycle_has_no_place_any_more(script: Script) -> None:
-    """It was told that it does not wait: nobody would learn of the grant."""
+    """The client was told that it is not waiting, so it would never learn of the grant."""
     asked = wait(b"o1", B, request=b"r")
     in_a_circle(script, asked, client(ord("1")))
     cycle = Deadlock(((B, b"o2"), (A, b"o1")))
@@ -527,7 +527,7 @@ def test_a_place_without_a_wait_goes_with_the_wait_that_is_refused(script: Scrip
 
 
 def test_who_was_behind_a_refused_wait_is_served(script: Script) -> None:
-    """Also in the other queues of its place."""
+    """This includes the rejected waiter's other queues."""
     script.table.collects_events = True
     in_a_circle(script, AcquireAll((B, C), b"o1", options=AcquireOptions(blocking=False)))
     script.run(wait(b"r1", B, shared=True), wait(b"w1", C))
@@ -570,7 +570,7 @@ def test_a_semaphore_closes_no_cycle(script: Script) -> None:
 
 
 def test_a_semaphore_of_one_permit_closes_a_cycle(script: Script) -> None:
-    """There is nobody else who may make room."""
+    """No other holder could free a permit."""
     one = AcquireOptions(limit=1)
     script.run(
         Acquire(A, b"o1", options=one), Acquire(B, b"o2", options=one), wait(b"o1", B, limit=1)

@@ -177,7 +177,7 @@ def check_cycle(outcome: Deadlock, asker: bytes, edges: set[Edge]) -> None:
 
 
 def records(table: LockTable, name: LockName) -> object:
-    """Return what the table has of a lock: holds, what is left of others, and places."""
+    """Return the table's records for a lock: its holds, cooldown holds and waiters."""
     lock = table.locks.get(name) or FREE_LOCK
     return (
         [

@@ -111,7 +111,7 @@ class ConsistencyChecker:
         interval_ms: int,
         replies: Replies,
     ) -> None:
-        """every_ms: the interval between checks; 0 to check only at an operator's request."""
+        """interval_ms: the interval between checks; 0 to check only at an operator's request."""
         self._core = core
         self._peers = peers
         self._state_hasher = state_hasher

@@ -190,8 +190,9 @@ class Recovery:
             health.require_resync(taint)
 
     def _is_table_tainted(self, end: int) -> bool:
-        """Return whether the state contains a command that an entry up to `end` skips. Valid only between
-        entries.
+        """Return whether the state contains a command that an entry up to `end` skips.
+
+        Valid only between entries.
         """
         core = self._core
         return core.skips.find_applied(core.applied_index, self._table.skipped, end) is not None

@@ -1,9 +1,9 @@
 """Tracks whether the local state machine is usable, and degrades the node while it is not.
 
-Pure. The state is unusable ("unfit") if it has diverged from the majority, or if applying an entry raised an
-internal error. The node's log and votes are still correct, and the cluster needs them: wiping the node would
-cost the cluster a vote. So the node continues to vote and to acknowledge entries. But until it has resynced
-from the leader (`recovery.resync`), or the failing command is skipped (`recovery.poison_entries`):
+Pure. The state is unusable ("degraded") if it has diverged from the majority, or if applying an entry raised
+an internal error. The node's log and votes are still correct, and the cluster needs them: wiping the node
+would cost the cluster a vote. So the node continues to vote and to acknowledge entries. But until it has
+resynced from the leader (`recovery.resync`), or the failing command is skipped (`recovery.poison_entries`):
 
 - It becomes the leader only if no other node can. It then replicates the entries that the others lack, and
   transfers leadership.
@@ -174,7 +174,7 @@ class StateHealth:
             self._reads.requeue_all()
 
     def clear_diverged(self) -> None:
-        """Clear the diverged mark. The state is usable again unless an apply error remains."""
+        """Clear the diverged flag. The state is usable again unless an apply error remains."""
         self._barriers.cancel(_BARRIER)
         self._awaits_snapshot = self._has_snapshot = False
         self.divergence_reason = ""
@@ -199,7 +199,7 @@ class StateHealth:
         """Stop applying entries, because `entry` raised `error`.
 
         skipped: the commands whose removal may let the entry apply; None if no command caused the error.
-        left_out: the number of the entry's commands that were already skipped.
+        skipped_count: the number of the entry's commands that were already skipped.
         """
         never_applied = entry.first > self._applied_before
         cause = f"{type(error).__name__}: {error}"[: limits.APPLY_ERROR_CHARACTERS_MAX]

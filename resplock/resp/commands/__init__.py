@@ -1,8 +1,8 @@
 """The command table: all command declarations, by name.
 
-Pure. `find` and `Command.bind` turn a client's argv into an Operation, a Query or a Call. Each `*_commands`
-module declares one family of commands, and `collection_arguments` has the definitions shared by the
-collection commands.
+Pure. `find` and `Command.bind` turn a client's argv into an Operation, a Query or a LocalCall. Each
+`*_commands` module declares one family of commands, and `collection_arguments` has the definitions shared by
+the collection commands.
 """
 
 from collections.abc import Iterator

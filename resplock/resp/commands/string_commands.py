@@ -40,8 +40,9 @@ _PAST_EXPIRY_NOTE = "An expiry in the past deletes the key."
 
 
 def _expiry(unit: str, *, absolute: bool = False, allow_past: bool = False) -> Integer:
-    """Return an expiry argument: a TTL, or a Unix time if `absolute`. With `allow_past`, it may be zero or
-    negative.
+    """Return an expiry argument: a TTL, or a Unix time if `absolute`.
+
+    With `allow_past`, the value may be zero or negative.
     """
     most = EXPIRY_MS_MAX // 1000 if unit == "seconds" else EXPIRY_MS_MAX
     return Integer(minimum=-most if allow_past else 1, maximum=most, unit=unit, unix_time=absolute)

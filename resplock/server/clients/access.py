@@ -74,7 +74,7 @@ class Access:
     def __init__(
         self, user: User, previous: Access | None = None, level: int = levels.FIRST
     ) -> None:
-        """former: the user's previous `Access`, if this node has one.
+        """previous: the user's previous `Access`, if this node has one.
         level: the cluster's feature level.
         """
         self.user = user

@@ -24,7 +24,7 @@ class LivenessWatch:
     is_tls = False
 
     def __init__(self, client: Subscriber, timeout_ms: int) -> None:
-        """silent_ms: the longest time that the client may stay silent; 0 for no limit."""
+        """timeout_ms: the longest time that the client may stay silent; 0 for no limit."""
         self._client = client
         self.timeout_ms = timeout_ms
 
@@ -65,6 +65,6 @@ class LivenessWatches:
             self._lock_events.remove(watch)
 
     def has_timed_out(self, client: Subscriber, idle_ms: int) -> bool:
-        """Return whether `silent_ms` of silence exceeds the client's limit."""
+        """Return whether `idle_ms` of silence exceeds the client's limit."""
         watch = self._watches.get(client)
         return watch is not None and 0 < watch.timeout_ms < idle_ms

@@ -65,7 +65,7 @@ class LockEvents:
         set_event_collection: Callable[[bool], None],
         call_soon: Callable[[Callable[[], None]], object],
     ) -> None:
-        """keep_events: turns the node's collection of events on or off."""
+        """set_event_collection: turns the node's collection of events on or off."""
         self._pubsub = pubsub
         self._set_event_collection = set_event_collection
         self._call_soon = call_soon

@@ -29,7 +29,7 @@ class Monitors:
     def __init__(
         self, on_change: Callable[[], None], call_soon: Callable[[Callable[[], None]], object]
     ) -> None:
-        """changed: called when the first monitor is added and when the last one is removed."""
+        """on_change: called when the first monitor is added and when the last one is removed."""
         self._monitors: dict[Monitor, None] = {}
         self._lines: list[bytes] = []
         self._on_change = on_change

@@ -22,7 +22,7 @@ class Pause:
     """This node's CLIENT PAUSE state. Truthy while a pause is active."""
 
     def __init__(self, loop: asyncio.AbstractEventLoop, on_change: Callable[[], None]) -> None:
-        """changed: called when a pause starts, changes or ends."""
+        """on_change: called when a pause starts, changes or ends."""
         self._loop = loop
         self._on_change = on_change
         self._mode = PauseMode.NONE

@@ -273,7 +273,7 @@ class PubSub:
     ) -> None:
         """Add a server-generated message to an outbox, for a channel's subscribers.
 
-        ending: only patterns with this suffix can match.
+        suffix: only patterns with this suffix can match.
         """
         self._add_for_channel(self._channels, b"message", outbox, channel, message)
         self._add_for_channel(self._shard_channels, b"smessage", outbox, channel, message)

@@ -22,7 +22,7 @@ from resplock.state.redis.transactions import step_cost
 class SlowQueue:
     """A FIFO queue that limits the estimated work (steps) of in-flight expensive commands.
 
-    Invariant: while any command waits, at least limits.SLOW_STEPS_TOGETHER steps are in flight.
+    Invariant: while any command waits, at least limits.SLOW_STEPS_INFLIGHT_MAX steps are in flight.
     """
 
     def __init__(self, engine: Engine) -> None:

@@ -44,7 +44,7 @@ class StartupGate:
     restricted."""
 
     def __init__(self, node: Node, auth: Authenticator, on_change: Callable[[], None]) -> None:
-        """changed: called when delayed commands can be resumed or rejected."""
+        """on_change: called when delayed commands can be resumed or rejected."""
         self._node = node
         self._auth = auth
         self._on_change = on_change
@@ -66,9 +66,7 @@ class StartupGate:
         self._stage = _Stage.WAITING if has_users else _Stage.UNVERIFIED
 
     def poll(self) -> bool:
-        """Poll the node's progress; call this on every tick. Return True when the restrictions have just
-        ended.
-        """
+        """Poll the node's progress, once per tick. Return True when the restrictions have just ended."""
         if self._stage is _Stage.DONE:
             return False
         if self._stage is _Stage.UNVERIFIED:

@@ -158,7 +158,7 @@ class Transaction:
         """Return EXEC's reply, running each local command at its position in the transaction.
 
         results: the results of `steps`, in order.
-        answer_locally: runs a local command and returns its reply value.
+        handle_local: runs a local command and returns its reply value.
         """
         parts = [b"*%d\r\n" % len(self._items)]
         remaining = iter(results)

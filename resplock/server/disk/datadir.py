@@ -120,7 +120,7 @@ class DataDirectory:
     def open(cls, path: Path, node_id: NodeId) -> DataDirectory:
         """Lock the directory for this process. Create it, with an empty log, if it does not exist.
 
-        Raises DirectoryInUse, NewerFormat, or StorageError with the problem and a remedy.
+        Raises DirectoryInUse, UnsupportedFormat, or StorageError with the problem and a remedy.
         """
         path = path.absolute()
         if os.path.exists(path) and not path.is_dir():
@@ -155,8 +155,8 @@ class DataDirectory:
     def allow_level(self, level: int) -> None:
         """Persist that the directory may contain data of this feature level. Call before writing such data.
 
-        Releases that do not support the level then refuse to open the directory. Raises NewerFormat if this
-        release does not support it, or StorageError.
+        Releases that do not support the level then refuse to open the directory. Raises UnsupportedFormat if
+        this release does not support it, or StorageError.
         """
         if reason := levels.unsupported_reason(level):
             raise UnsupportedFormat(f"{self.path}: the cluster has {reason}.")
@@ -218,7 +218,7 @@ def locked(path: Path) -> Iterator[None]:
     lock_fd = _acquire_lock(path)
     try:
         if (path / "identity").exists():
-            _read_identity(path / "identity")  # raises NewerFormat for a later release's file
+            _read_identity(path / "identity")  # raises UnsupportedFormat for a later release's file
         yield
     finally:
         os.close(lock_fd)
@@ -318,7 +318,7 @@ def _read_identity(path: Path) -> Identity:
 
 
 def _check_level(identity: Identity, path: Path) -> Identity:
-    """Return the identity. Raises NewerFormat if this release does not support its feature level."""
+    """Return the identity. Raises UnsupportedFormat if this release does not support its feature level."""
     if reason := levels.unsupported_reason(identity.newest_level):
         raise UnsupportedFormat(f"{path}: the data directory has {reason}.")
     return identity

@@ -64,7 +64,7 @@ def storage_errors(path: Path, action: str) -> Iterator[None]:
 
 @contextlib.contextmanager
 def reading_errors(path: Path, action: str) -> Iterator[None]:
-    """Convert errors like `storage_errors`, but raise DamagedLog if the disk is unreadable."""
+    """Convert errors like `storage_errors`, but raise CorruptLog if the disk is unreadable."""
     try:
         yield
     except OSError as error:

@@ -150,7 +150,7 @@ class Log:
         only to read the remaining data, not to continue the log.
         fatal: called from the background thread if the mark cannot be synced.
 
-        Raises DamagedLog, DamagedSnapshot, LostEntries, NewerFormat or StorageError.
+        Raises CorruptLog, CorruptSnapshot, LostEntries, UnsupportedFormat or StorageError.
         """
         path = directory / "log"
         parts = [path / "rocksdb" / "CURRENT", path / "mark", path / "vote"]

@@ -45,7 +45,7 @@ _NEWER_RELEASE_ADVICE = "Start the release that wrote it, or a later one."
 
 @contextlib.contextmanager
 def log_error_context(path: Path) -> Iterator[None]:
-    """Add the log's path and advice for the operator to DamagedLog and NewerFormat errors that lack them."""
+    """Add the log's path and operator advice to CorruptLog and UnsupportedFormat errors, if missing."""
     try:
         yield
     except CorruptLog as error:
@@ -119,7 +119,7 @@ def verify_log(
 ) -> VerifiedLog:
     """Verify the log and the snapshots in `directory`. accept_loss: see `Log.open`.
 
-    Raises DamagedLog, DamagedSnapshot, LostEntries or NewerFormat.
+    Raises CorruptLog, CorruptSnapshot, LostEntries or UnsupportedFormat.
     """
     log_path = rocks.path.parent
     with log_error_context(log_path):

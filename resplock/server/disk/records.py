@@ -41,7 +41,7 @@ SALT_BYTES = 8
 HARD_STATE_KEY = b"h"
 ENTRIES_START = b"e"
 ENTRIES_END = b"f"
-"""The exclusive upper bound of entry keys: ENTRIES_BEGIN <= key < ENTRIES_END."""
+"""The exclusive upper bound of entry keys: ENTRIES_START <= key < ENTRIES_END."""
 
 _HEADER_BYTES = 5
 _CRC_BYTES: Final = 4
@@ -120,7 +120,10 @@ def encode_entry(entry: Entry, previous_term: int, scrambler: Scrambler) -> tupl
 
 
 def decode_entry(key: bytes, value: bytes) -> Record:
-    """Decode the record under `key`. Raises DamagedLog or NewerFormat, to which the caller adds the path."""
+    """Decode the record under `key`.
+
+    Raises CorruptLog or UnsupportedFormat, to which the caller adds the path.
+    """
     what = f"the record of the entry that ends at index {int.from_bytes(key[1:], 'big')}"
     body = _verify_checksum(key, value, what)
     if value[0] > 1:
@@ -142,7 +145,7 @@ def encode_hard_state(hard_state: HardState) -> bytes:
 
 
 def decode_hard_state(value: bytes) -> HardState:
-    """Decode the hard state. Raises DamagedLog or NewerFormat, to which the caller adds the path."""
+    """Decode the hard state. Raises CorruptLog or UnsupportedFormat, to which the caller adds the path."""
     what = "the term and vote record"
     try:
         return _hard_state_decoder.decode(_verify_checksum(HARD_STATE_KEY, value, what))

@@ -137,7 +137,7 @@ class Rocks:
     """A RocksDB database with bytes as keys and values."""
 
     def __init__(self, path: Path, *, options: Options, accept_loss: bool = False) -> None:
-        """Open the database. Raises DamagedLog or StorageError.
+        """Open the database. Raises CorruptLog or StorageError.
 
         accept_loss: if the WAL is corrupt in the middle, drop the data after the corruption instead of
         failing.
@@ -151,7 +151,7 @@ class Rocks:
             self.database = Rdict(str(path), options, column_families={})
 
     def _check_write_ahead_log(self, options: Options) -> None:
-        """Raise DamagedLog unless RocksDB would recover the whole WAL. The check modifies nothing."""
+        """Raise CorruptLog unless RocksDB would recover the whole WAL. The check modifies nothing."""
         written = wal.newest_sequence(self.path)
         reader = Rdict(
             str(self.path), options, column_families={}, access_type=AccessType.read_only()
@@ -216,7 +216,7 @@ class Rocks:
         return value
 
     def items(self, start: bytes, end: bytes) -> Iterator[tuple[bytes, bytes]]:
-        """Yield the pairs with begin <= key < end, in order. Raises DamagedLog at a corrupt block."""
+        """Yield the pairs with begin <= key < end, in order. Raises CorruptLog at a corrupt block."""
         cursor: RdictIter
         with _rocks_errors(self.path, _READ):
             cursor = self.database.iter()

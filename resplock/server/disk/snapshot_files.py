@@ -179,7 +179,7 @@ def read_file(
 ) -> tuple[SnapshotMeta, Iterator[bytes]]:
     """Return the metadata of a snapshot file with any name, and an iterator that verifies each chunk.
 
-    The file is opened immediately, so it can be replaced or deleted while it is read. Raises DamagedSnapshot
+    The file is opened immediately, so it can be replaced or deleted while it is read. Raises CorruptSnapshot
     if the file is corrupt or its metadata differs from `expected`. The iterator can raise it too, so do not
     rely on the chunks until the iterator is exhausted.
     """
@@ -209,7 +209,7 @@ def read_part(directory: Path, index: int, term: int, offset: int) -> bytes:
 
 
 def verify(path: Path) -> SnapshotMeta:
-    """Verify a whole snapshot file and return its metadata. Raises DamagedSnapshot or NewerFormat."""
+    """Verify a whole snapshot file and return its metadata. Raises CorruptSnapshot or UnsupportedFormat."""
     with _open(path) as file:
         meta = _read_header(file, path)
         if path.name != snapshot_path(path.parent, meta).name:
@@ -222,7 +222,7 @@ def verify(path: Path) -> SnapshotMeta:
 def latest(directory: Path) -> SnapshotMeta | None:
     """Return the newest intact snapshot, or None if there are no files.
 
-    Raises DamagedSnapshot if all files are corrupt. The snapshot that a node can start from also depends on
+    Raises CorruptSnapshot if all files are corrupt. The snapshot that a node can start from also depends on
     its log; see `Log.snapshot`.
     """
     first_error: CorruptSnapshot | None = None

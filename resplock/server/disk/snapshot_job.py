@@ -55,9 +55,7 @@ class SnapshotJob:
     def __init__(self, node: Node, log: Log, fatal: Callable[[Exception], None]) -> None:
         self.running = False
         self.is_writing = False
-        """Whether the running snapshot has frozen the state. It may first have to wait for an entry to
-        finish.
-        """
+        """Whether the running snapshot has frozen the state. It may first wait for an entry to finish."""
         self.last: SnapshotTaken | None = None
         self.last_unix_ms = 0
         """The time at which `last` was taken."""

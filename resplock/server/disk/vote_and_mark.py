@@ -77,7 +77,7 @@ def encode_mark(serial: int, term: int, index: int) -> bytes:
 
 
 def decode_mark(cell: bytes) -> tuple[int, LogEndMark]:
-    """Return the serial and the mark in a cell. Raises DamagedCell or NewerFormat."""
+    """Return the serial and the mark in a cell. Raises CorruptCell or UnsupportedFormat."""
     _check_cell(cell, _MARK_BYTES, _MARK_MAGIC)
     _, _, serial, term, index, _ = _MARK.unpack(cell)
     return serial, LogEndMark(term, index)
@@ -94,7 +94,7 @@ def encode_vote(hard_state: HardState) -> bytes:
 
 
 def decode_vote(cell: bytes) -> HardState:
-    """Return the hard state in a cell. Raises DamagedCell or NewerFormat."""
+    """Return the hard state in a cell. Raises CorruptCell or UnsupportedFormat."""
     _check_cell(cell, _VOTE_CELL_BYTES, _VOTE_MAGIC)
     _, _, length = _VOTE_HEADER.unpack_from(cell)
     body = cell[_VOTE_HEADER.size : _VOTE_HEADER.size + length]
@@ -117,7 +117,7 @@ def _check_cell(cell: bytes, size: int, magic: bytes) -> None:
 
 
 def newer(one: HardState, other: HardState) -> HardState:
-    """Return the later of two hard states. Raises DamagedLog if they have different votes in one term."""
+    """Return the later of two hard states. Raises CorruptLog if they have different votes in one term."""
     if one.term == other.term and one.vote and other.vote and one.vote != other.vote:
         raise CorruptLog(
             f"there are two different votes in term {one.term}: for {one.vote!r} and for {other.vote!r}"
@@ -135,7 +135,7 @@ def _two_cells(one: bytes, other: bytes) -> bytes:
 def _newest(data: bytes) -> tuple[int, LogEndMark]:
     """Return the serial and mark of the newest intact cell in a mark file's contents.
 
-    Raises DamagedCell if no cell is intact, or NewerFormat.
+    Raises CorruptCell if no cell is intact, or UnsupportedFormat.
     """
     marks = []
     for offset in _OFFSETS:
@@ -175,9 +175,9 @@ class MarkFile:
             create_file(path, _two_cells(encode_mark(0, 0, 0), encode_mark(1, 0, 0)))
 
     def read(self) -> LogEndMark:
-        """Return the newest intact mark. Raises DamagedCell if there is none, or NewerFormat.
+        """Return the newest intact mark. Raises CorruptCell if there is none, or UnsupportedFormat.
 
-        This bypasses the memory mapping, so that a disk error raises DamagedLog instead of crashing the
+        This bypasses the memory mapping, so that a disk error raises CorruptLog instead of crashing the
         process.
         """
         with reading_errors(self.path, "read the log's mark"):
@@ -257,8 +257,8 @@ class VoteFile:
     def read(self) -> HardState:
         """Return the newest hard state. The next `write` uses the other cell.
 
-        Raises DamagedCell if no cell is intact, DamagedLog if the cells contradict each other, or
-        NewerFormat.
+        Raises CorruptCell if no cell is intact, CorruptLog if the cells contradict each other, or
+        UnsupportedFormat.
         """
         states: dict[int, HardState] = {}
         for number, offset in enumerate(_OFFSETS):

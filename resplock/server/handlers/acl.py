@@ -208,7 +208,7 @@ class _UserChange:
         build_operation: Callable[[], Operation],
         reply: Callable[[int], Any],
     ) -> None:
-        """work_out: builds the operation from the current users.
+        """build_operation: builds the operation from the current users.
         reply: returns the reply value, given the number of changed users.
         """
         self._context = context

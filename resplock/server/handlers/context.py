@@ -87,15 +87,11 @@ class ServerContext:
     run_id: str
     """40 hex digits, regenerated at every start, as in Redis."""
     port: int = 0
-    """The bound client port, which differs from `settings.port` if that is 0. On a TLS-only node, the TLS
-    port.
-    """
+    """The bound client port (the TLS port on a TLS-only node). Differs from `settings.port` if that is 0."""
     tls: TlsReloader | None = None
     started_ms: int = field(default_factory=now_ms)
     started_unix_ms: int = field(default_factory=unix_ms)
-    """The wall-clock start time. It is read only once, because monitoring systems treat a change as a
-    restart.
-    """
+    """The wall-clock start time. Read only once, because monitoring systems treat a change as a restart."""
     startup_memory_bytes: int = 0
     """The process's resident memory at the end of startup, including the loaded state."""
     peers: Transport | None = None

@@ -1,8 +1,8 @@
 """Fan-out (scatter-gather) for commands that cover the clients of all nodes: PUBSUB and some of CLIENT.
 
 I/O layer. The receiving node sends the command to all other nodes, merges their responses with its own, and
-replies. Nodes that are down or do not respond within limits.SURVEY_MS_MAX are omitted, since their clients
-cannot do anything either. Inside a transaction, a command covers only the local node's clients.
+replies. Nodes that are down or do not respond within limits.FANOUT_TIMEOUT_MS are omitted, since their
+clients cannot do anything either. Inside a transaction, a command covers only the local node's clients.
 """
 
 from __future__ import annotations
@@ -33,7 +33,7 @@ LocalStep: TypeAlias = Callable[[ServerContext, LocalCall], Any]
 
 
 class FanoutCommand(NamedTuple):
-    """The scatter (`run_local`) and gather (`conclude`) steps of a cluster-wide command."""
+    """The scatter (`run_local`) and gather (`merge`) steps of a cluster-wide command."""
 
     run_local: LocalStep
     merge: Callable[..., Any]

@@ -191,7 +191,7 @@ def hello(
 def clock_skew_ms(local: Hello, remote: Hello) -> int:
     """Return how far the peer's clock is ahead (negative if behind), or 0 if no skew can be proven.
 
-    theirs: the reply to `local`, which must have just arrived.
+    remote: the reply to `local`, which must have just arrived.
     """
     if not remote.unix_ms:
         return 0
@@ -208,7 +208,7 @@ class ProtocolVersionMismatch(PeerError):
 
 
 def decode(payload: bytes | bytearray) -> Hello | Rejection:
-    """Decode a handshake message. Raises PeerError or OtherVersion."""
+    """Decode a handshake message. Raises PeerError or ProtocolVersionMismatch."""
     if payload[: len(_MAGIC)] != _MAGIC or len(payload) <= _HEADER_BYTES:
         raise PeerError("invalid handshake header")
     if len(payload) > PEER_HANDSHAKE_BYTES_MAX:

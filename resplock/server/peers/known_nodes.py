@@ -54,7 +54,7 @@ class KnownNodes:
     """Tracks the names of known nodes, and checks peer certificates against them."""
 
     def __init__(self, peers: Peers, reloader: TlsReloader | None) -> None:
-        """keeper: provides the settings; None only without TLS."""
+        """reloader: provides the settings; None only without TLS."""
         self._peers = peers
         self._reloader = reloader
         self._members: tuple[Member, ...] = ()

@@ -34,7 +34,7 @@ class PeerListener:
         warnings: PeerWarnings,
         security: PeerTls,
     ) -> None:
-        """greeted: replies to the handshake and takes over the stream, or returns a `Rejection`."""
+        """on_hello: replies to the handshake and takes over the stream, or returns a `Rejection`."""
         self._on_hello = on_hello
         self._warnings = warnings
         self._security = security
@@ -77,8 +77,9 @@ class PeerListener:
         self.unidentified.clear()
 
     def sweep(self, sweeps_max: int) -> None:
-        """Close connections whose handshake is overdue. `Stream.check_partial_frame` explains why sweeps are
-        counted.
+        """Close connections whose handshake is overdue.
+
+        `Stream.check_partial_frame` explains why sweeps are counted.
         """
         for stream, sweeps in list(self.unidentified.items()):
             self.unidentified[stream] = sweeps + 1

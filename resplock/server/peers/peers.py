@@ -411,8 +411,9 @@ class Peers:
         self.identity = msgspec.structs.replace(self.identity, cluster_id=cluster_id)
 
     def _check_admission(self, peer_hello: Hello) -> Rejection | None:
-        """Reject a second server with a connected member's ID, or a non-member over
-        `PEER_NON_MEMBERS_MAX`.
+        """Reject a second server with a connected member's ID, or a non-member over the limit.
+
+        The limit is `PEER_NON_MEMBERS_MAX`.
         """
         id = peer_hello.server.id
         link, member = self.links.get(id), self._members.get(id)

@@ -33,7 +33,7 @@ class PeerTls:
     def __init__(
         self, mode: TlsCluster, reloader: TlsReloader | None, warnings: PeerWarnings
     ) -> None:
-        """keeper: provides the certificates; None only without TLS."""
+        """reloader: provides the certificates; None only without TLS."""
         assert reloader is not None or mode == "no"
         self._reloader = reloader
         self._warnings = warnings
@@ -53,9 +53,10 @@ class PeerTls:
     async def dial(
         self, host: str, port: int, own_hello: Hello, check_certificate: CertificateCheck
     ) -> tuple[Stream, Hello]:
-        """Connect and perform the peer handshake; see `stream.dial`. Raises GreetingRefused or Unreachable.
+        """Connect and perform the peer handshake; see `stream.dial`. Raises HandshakeRejected or Unreachable.
 
-        judge: checks the server's certificate, and returns the reason to reject the server, or None.
+        check_certificate: checks the server's certificate, and returns the reason to reject the server, or
+            None.
         """
         if not self.is_enabled:
             return await dial(host, port, own_hello)
@@ -108,6 +109,6 @@ class _OutboundScheduler:
         layer.advance_handshake()
 
     def finished(self, layer: TlsLayer, error: str) -> None:
-        """Report a failure."""
+        """Report the error of a failed TLS handshake. A successful handshake is ignored."""
         if error:
             self._failed(error)

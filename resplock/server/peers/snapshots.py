@@ -164,7 +164,7 @@ class SnapshotTransfers:
     async def _send_file(self, member: Member, meta: SnapshotMeta) -> bool:
         """Send the file, and return whether the member has loaded it.
 
-        Gives up after `SNAPSHOT_ATTEMPTS_MAX` attempts without progress. Raises DamagedSnapshot or
+        Gives up after `SNAPSHOT_ATTEMPTS_MAX` attempts without progress. Raises CorruptSnapshot or
         StorageError.
         """
         path = snapshot_files.snapshot_path(self._directory, meta)
@@ -350,7 +350,7 @@ class _IncomingSnapshot:
     def commit(self, meta: SnapshotMeta) -> LockTable:
         """Load the state machine, which verifies the whole file, and then rename the file durably.
 
-        Raises DamagedSnapshot, NewerFormat or StorageError. An unusable file is deleted.
+        Raises CorruptSnapshot, UnsupportedFormat or StorageError. An unusable file is deleted.
         """
         try:
             table = restore(snapshot_files.read(self._directory, meta))
@@ -376,7 +376,7 @@ class _IncomingSnapshot:
 
 
 def _open_to_send(path: Path, meta: SnapshotMeta) -> tuple[int, Offer]:
-    """Verify and open the file. Return its descriptor and the `Offer` to send. Raises DamagedSnapshot."""
+    """Verify and open the file. Return its descriptor and the `Offer` to send. Raises CorruptSnapshot."""
     found = snapshot_files.verify(path)
     if found != meta:
         raise CorruptSnapshot(f"{path}: its header contains {found}, expected {meta}.")

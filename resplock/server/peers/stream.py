@@ -266,7 +266,7 @@ async def dial(
 ) -> tuple[Stream, Hello]:
     """Connect and perform the handshake. Return the stream and the peer's `Hello`.
 
-    The stream is paused: set its `on_frame` and `on_lost`, then call `resume`. Raises GreetingRefused if
+    The stream is paused: set its `on_frame` and `on_lost`, then call `resume`. Raises HandshakeRejected if
     the peer rejects this node, and Unreachable if there is no valid reply.
     """
     loop = asyncio.get_running_loop()

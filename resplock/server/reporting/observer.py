@@ -119,7 +119,7 @@ class Observer:
         """Record a turn whose duration or commit latency exceeded `slow_ns`.
 
         commit_ns: the turn's highest commit latency; 0 if it completed no replicated command.
-        answers: the turn's (client, results) pairs.
+        deliveries: the turn's (client, results) pairs.
         """
         if commit_ns:
             self._record_latency(COMMIT, commit_ns)

@@ -30,7 +30,7 @@ class _WarningState:
 class ThrottledWarnings:
     """Counts warnings by kind and subject, and logs them at a limited rate.
 
-    Kinds come from a small fixed set of messages, but subjects are unlimited. Once PEER_COMPLAINTS_MAX pairs
+    Kinds come from a small fixed set of messages, but subjects are unlimited. Once PEER_WARNINGS_MAX pairs
     are tracked, new subjects share one counter per kind.
     """
 

@@ -30,7 +30,7 @@ class HandshakeThrottle:
     def __init__(
         self, capacity: Callable[[], int], failed: Callable[[TlsLayer, str], None]
     ) -> None:
-        """room: returns the maximum number of pending handshakes.
+        """capacity: returns the maximum number of pending handshakes.
         failed: called with the connection and the reason when a handshake fails.
         """
         self._capacity = capacity

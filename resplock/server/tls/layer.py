@@ -50,7 +50,7 @@ class TlsLayer(asyncio.Protocol):
         allows_plaintext: bool = False,
     ) -> None:
         """is_server: whether this is an inbound connection.
-        allows_plain: connect `inner` directly to the socket if the peer does not start a TLS handshake.
+        allows_plaintext: connect `inner` directly to the socket if the peer does not start a TLS handshake.
         """
         self._incoming, self._outgoing = ssl.MemoryBIO(), ssl.MemoryBIO()
         self._tls = context.wrap_bio(self._incoming, self._outgoing, server_side=is_server)

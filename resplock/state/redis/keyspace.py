@@ -169,9 +169,9 @@ def _existing_lock(store: Store, name: LockName) -> Lock:
 
 
 class _ScanCursor(msgspec.Struct):
-    """A decoded SCAN cursor: a hash slot, and a position within it (`number`, see `position_of`).
+    """A decoded SCAN cursor: a hash slot, and a position within it (see `position_of`).
 
-    `sorting` identifies the incremental sort of a crowded slot (see `ScanSorts`), or is 0 if there is none.
+    `sort_id` identifies the incremental sort of a crowded slot (see `ScanSorts`), or is 0 if there is none.
     """
 
     slot: int
@@ -191,7 +191,7 @@ class _ScanCursor(msgspec.Struct):
 def scan(store: Store, query: ops.Scan) -> ops.KeyPage:
     """Evaluate SCAN: return the next page, which may be empty.
 
-    A page ends after COUNT keys, after examining limits.SCAN_LOOKED_AT_MAX locks, or after
+    A page ends after COUNT keys, after examining limits.SCAN_EXAMINED_MAX locks, or after
     limits.LIST_STEPS_MAX steps of pattern matching. Keys with the same position are never split across pages.
     """
     cursor = _ScanCursor.decode(query.cursor)

@@ -1,7 +1,7 @@
 """LCS: the longest common subsequence of two string values.
 
 Pure and deterministic. The run time is proportional to the product of the two lengths, which is limited to
-COMPARED_MAX. Scripts are charged in advance (see `script_cost`).
+LCS_CELLS_MAX. Scripts are charged in advance (see `script_cost`).
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ _TOO_LONG: Final = f"the lengths of two values that are compared may multiply to
 
 
 def lcs(store: Store, query: Lcs) -> Bulk | Number | LcsMatches | WrongType:
-    """Evaluate LCS. Raises LimitReached if the values are too long."""
+    """Evaluate LCS. Raises LimitExceeded if the values are too long."""
     values = []
     for name in query.names:
         hold = string_hold(store.locks.get(name))

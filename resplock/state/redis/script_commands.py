@@ -245,7 +245,7 @@ class ScriptContext:
         return outcome
 
     def _lcs(self, query: ops.Lcs) -> ops.Answer:
-        """Evaluate LCS. Raises BudgetExceeded or LimitReached."""
+        """Evaluate LCS. Raises BudgetExceeded or LimitExceeded."""
         assert self._run is not None, "LCS needs a feature level that counts steps"
         for name in query.names:
             releases.expire_overdue(self.ledger, name, self._index)

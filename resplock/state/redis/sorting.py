@@ -1,7 +1,7 @@
 """SORT and SORT_RO on lists, sets and sorted sets.
 
 Pure and deterministic. BY and GET patterns look up other keys for each element. These lookups are limited to
-limits.SORT_LOOKED_AT_MAX, and are charged to the log entry's key budget.
+limits.SORT_LOOKUPS_MAX, and are charged to the log entry's key budget.
 """
 
 from __future__ import annotations

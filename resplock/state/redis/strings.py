@@ -97,7 +97,7 @@ KeyRead: TypeAlias = (
 def execute(store: Store, operation: Any, index: int) -> ops.Answer:
     """Execute an operation or query for a script, during `apply`.
 
-    Errors are returned as answers (Rejected, WrongType or Busy), except that LimitReached is raised.
+    Errors are returned as answers (Rejected, WrongType or Busy), except that LimitExceeded is raised.
     """
     try:
         handler = HANDLERS.get(type(operation))

@@ -23,13 +23,11 @@ LAST_PAGE = b"0"
 """The cursor that requests the first page, and that the last page returns."""
 _BEFORE_FIRST = LockName(b"")
 _HOLD_STEPS = 12
-"""The filter steps charged for each of a lock's holds but the first, which LIST_LOOKED_AT_MAX covers."""
+"""The filter steps charged for each of a lock's holds but the first, which LIST_EXAMINED_MAX covers."""
 
 
 class _Cursor(msgspec.Struct):
-    """The start of a page: a hash slot, the last name visited, and the ID of a `IncrementalSort` (0 for
-    none).
-    """
+    """The start of a page: a hash slot, the last name visited, and an `IncrementalSort` ID (0 for none)."""
 
     slot: int = 0
     after: LockName = _BEFORE_FIRST
@@ -46,7 +44,7 @@ def list_locks(table: Store, query: ListLocks, now_ms: int) -> LockPage:
     A lock that exists throughout the iteration is listed exactly once, regardless of other changes.
 
     The work per page is bounded. A page ends after COUNT locks, limits.LIST_BYTES_MAX bytes,
-    limits.LIST_LOOKED_AT_MAX inspected locks, or limits.LIST_STEPS_MAX filter steps. It may be empty, but
+    limits.LIST_EXAMINED_MAX inspected locks, or limits.LIST_STEPS_MAX filter steps. It may be empty, but
     always makes progress by inspecting at least one lock or sorting some names.
     """
     cursor = _parse_cursor(query.cursor)

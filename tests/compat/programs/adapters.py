@@ -38,7 +38,7 @@ class Adapter:
         threading.Thread(target=self._read, daemon=True).start()
 
     def ask(self, user: str, verb: str, name: str, ttl_s: float) -> bool:
-        """Send a request for a user. Raises LibraryError with the library's message."""
+        """Send a request for a user. Raises BuiltinError with the library's message."""
         assert self._process.stdin is not None
         answers = self._answers.setdefault(user, queue.Queue())
         with self._writing:

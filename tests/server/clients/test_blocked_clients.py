@@ -1,6 +1,6 @@
-"""Clients that wait in a lock's queue: later commands wait, and a client that leaves gives up its place.
+"""Clients blocked in a lock's queue: later commands wait, and a disconnect removes the waiter.
 
-The lock table is not involved: the engine answers what a test says.
+The state machine is not involved: each test supplies the engine's results.
 """
 
 from __future__ import annotations
@@ -346,7 +346,7 @@ def test_what_is_sent_behind_a_wait_is_bounded(server: FakeServer, client: FakeC
 
 
 def test_a_client_that_shuts_its_side_has_left(server: FakeServer, client: FakeClient) -> None:
-    """Nobody can tell it from one that has closed."""
+    """A half-closed connection is indistinguishable from a closed one."""
     client.send(WAIT)
     client.shutdown_write()
     assert server.engine.gone == [id_of(client)]

@@ -530,7 +530,7 @@ def test_a_command_that_is_too_large_is_skipped_by_client_reply_skip(
 
 
 def test_a_client_that_is_gone_before_its_answer(server: FakeServer, client: FakeClient) -> None:
-    """The race between a grant and a disconnect: the grant stands, nobody is told, nothing breaks."""
+    """A grant races with a disconnect: the grant stands, no reply is sent, and no error occurs."""
     client.send(ACQUIRE + array(b"PING") + ACQUIRE)
     client.transport.lose_connection(ConnectionResetError())
     server.settle()

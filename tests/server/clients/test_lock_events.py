@@ -1,4 +1,4 @@
-"""Events of locks: their subscribers, those that nobody gets, and those that cannot all be sent."""
+"""Lock events: their subscribers, events without a subscriber, and events that cannot all be sent."""
 
 from __future__ import annotations
 

@@ -129,7 +129,7 @@ def test_a_password_or_the_setting_lets_others_in(peer: Any, settings: dict[str,
 
 
 def test_a_client_that_is_gone_before_it_was_looked_at() -> None:
-    """Its socket has no peer name any more. It is nobody's loopback either."""
+    """Its socket no longer has a peer name, so it does not count as a loopback client either."""
     server = FakeServer()
     client = server.connect(None)
     server.loop.run()

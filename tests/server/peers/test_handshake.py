@@ -1,4 +1,4 @@
-"""Who is talked to, and what everybody else is told."""
+"""Which peers the handshake accepts, and the reasons that it gives to rejected peers."""
 
 from __future__ import annotations
 

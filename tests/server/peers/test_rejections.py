@@ -1,4 +1,4 @@
-"""Servers that must not be linked, over real sockets: each is told why, and nobody else suffers."""
+"""Peer rejections over real sockets: each rejected server gets a reason, and other links are unaffected."""
 
 from __future__ import annotations
 
@@ -167,7 +167,7 @@ async def test_a_message_in_the_name_of_another_ends_the_link() -> None:
 async def test_one_that_is_alone_links_with_no_other_machine(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    """Its port asks for no password. It answers the greeting, and links with those that it dials."""
+    """Its port requires no password. It replies to the handshake, but links only with peers that it dials."""
     monkeypatch.setattr(peers_module, "is_loopback", lambda _: False)
     async with nodes("n1", "n2", acquainted=False) as (alone, other):
         alone.peers.is_local_only = True

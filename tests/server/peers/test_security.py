@@ -102,7 +102,7 @@ async def test_a_damaged_record_ends_the_link_which_comes_back() -> None:
 
 @on_uvloop
 async def test_a_handshake_without_an_answer(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Whoever gives up a connection closes it: after a time, and when the node ends."""
+    """An abandoned connection is closed, both after a timeout and at shutdown."""
     with socket.create_server(("127.0.0.1", 0)) as silent:
 
         def accept() -> socket.socket:

@@ -1,4 +1,4 @@
-"""The log never hurts whoever logs: not with a pipe that is full, nor with a reader that has gone."""
+"""Logging never blocks or raises, even if the pipe is full or its reader has exited."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ LINE = "x" * 99 + "\n"
 
 
 class Pipe:
-    """A pipe, with an `StandardStream` that writes into it."""
+    """A pipe, with a `StandardStream` that writes into it."""
 
     def __init__(self) -> None:
         self.reader, self.writer = os.pipe()

@@ -1,4 +1,4 @@
-"""What is said of a certificate, and when a new one takes its place."""
+"""Certificate reporting, and the conditions under which a new certificate replaces the current one."""
 
 from __future__ import annotations
 
