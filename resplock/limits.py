@@ -48,6 +48,12 @@ ELEMENTS_MAX = 10_000
 """Elements per key, such as the fields of a hash or the members of a set."""
 COLLECTION_BYTES_MAX = 1 << 20
 """Total bytes of one key's elements."""
+LONG_LIST_ITEMS_MAX = 1_000_000
+"""Items per list, from feature level RELEASE_0_5 on. Copying that many for a snapshot, or freeing them,
+takes up to 30 ms. One command still handles at most `ELEMENTS_MAX` and `COLLECTION_BYTES_MAX`.
+"""
+LONG_LIST_BYTES_MAX = 64 << 20
+"""Total bytes of one list's items, from feature level RELEASE_0_5 on."""
 COMBINED_ELEMENTS_MAX = 30_000
 """Total elements in the input keys of a command such as ZUNION."""
 SORT_LOOKUPS_MAX: Final = 20_000

@@ -15,7 +15,7 @@ import msgspec
 
 from resplock.resp.quoting import readable
 from resplock.state.chunks import TITLES, Chunk, CollectionsChunk, LocksChunk, chunk_decoder
-from resplock.state.records import CollectionRecord, Element, Lock, Mode
+from resplock.state.records import CollectionPart, Element, Lock, Mode
 from resplock.types import LockName, hash_slot, key_of
 
 DIFFERENCES_MAX = 10_000
@@ -23,7 +23,7 @@ DIFFERENCES_MAX = 10_000
 _VALUE_BYTES_SHOWN = 60
 """The maximum number of bytes of a value to show."""
 
-_Record: TypeAlias = Lock | CollectionRecord
+_Record: TypeAlias = Lock | CollectionPart
 _SortKey: TypeAlias = tuple[bool, int, LockName]
 """A record's sort key in a snapshot: locks come before collections, each ordered by hash slot and name."""
 
@@ -98,6 +98,9 @@ class SnapshotDiff:
         ]
         has_elements, _, name = sort_key
         self.keys += not has_elements
+        is_later_part = any(isinstance(each, CollectionPart) and each.start for each in records)
+        if is_later_part and name in self.differences:
+            return True  # report only the first part of a long list that differs
         if any(each != records[0] for each in records):
             self._record_difference(name, _title(name, records), records)
         return True
@@ -217,16 +220,17 @@ def _describe(record: _Record | bytes | None) -> str:
             ]
             return ", ".join(holds) or "free"
         case _:
-            count, what = len(record.items) or len(record.elements), _ELEMENT_NOUNS[record.mode]
+            count = record.length or len(record.items) or len(record.elements)
+            what = _ELEMENT_NOUNS[record.mode]
             return f"{count:,} {what}{'s' if count != 1 else ''}"
 
 
 def _first_difference(record: object, other: object) -> str:
     """Describe the first difference between two records that have the same `_describe`."""
-    if isinstance(record, CollectionRecord) and isinstance(other, CollectionRecord):
+    if isinstance(record, CollectionPart) and isinstance(other, CollectionPart):
         for index, (item, other_value) in enumerate(zip(record.items, other.items, strict=False)):
             if item != other_value:
-                return f"index {index} is {_quote(item)}, not {_quote(other_value)}"
+                return f"index {record.start + index} is {_quote(item)}, not {_quote(other_value)}"
         theirs = dict(other.elements)
         for name, element in record.elements:
             if name not in theirs:

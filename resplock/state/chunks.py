@@ -13,7 +13,7 @@ from msgspec.structs import astuple
 
 from resplock.operations import AcquireOptions, ClientId, ExtendedOptions, User
 from resplock.state.blocked_pops import BlockedPop, Delivery
-from resplock.state.records import CachedReply, CollectionRecord, Lock, QueueEntry, SnapshotHeader
+from resplock.state.records import CachedReply, CollectionPart, Lock, QueueEntry, SnapshotHeader
 from resplock.state.script_clock import ScriptClock
 from resplock.types import LockName, Natural
 
@@ -95,7 +95,7 @@ class UsersChunk(msgspec.Struct, frozen=True, array_like=True, tag=20):
 class CollectionsChunk(msgspec.Struct, frozen=True, array_like=True, tag=9):
     """A batch of hashes, sets, sorted sets and lists."""
 
-    items: list[CollectionRecord]
+    items: list[CollectionPart]
 
 
 class BlockedPopsChunk(msgspec.Struct, frozen=True, array_like=True, tag=11):

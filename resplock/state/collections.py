@@ -8,13 +8,15 @@ Invariants:
 - a key is in `Collections` if and only if its lock has a collection mode, and no collection is empty;
 - elements stay in insertion order, including in snapshots, so scripts get the same replies on all replicas;
 - an element gets a fencing token when it is added, and keeps it until it is removed;
-- a collection that a snapshot may still read is copied before it is modified.
+- a collection that a snapshot may still read is copied before it is modified;
+- only a list can exceed the limits of `size_error`, and only from feature level RELEASE_0_5 on. No command
+  scans or copies such a "long" list.
 """
 
 from __future__ import annotations
 
 from bisect import bisect_left, insort
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from typing import Final, TypeAlias
 
 from resplock import limits
@@ -44,9 +46,26 @@ _TOO_MANY_ELEMENTS: Final = Rejected(f"a key has at most {limits.ELEMENTS_MAX} e
 _TOO_MANY_BYTES: Final = Rejected(
     f"the elements of a key have at most {limits.COLLECTION_BYTES_MAX} bytes"
 )
+LIST_FULL: Final = Rejected(
+    f"a list has at most {limits.LONG_LIST_ITEMS_MAX} items and {limits.LONG_LIST_BYTES_MAX} bytes"
+)
+LIST_TOO_LONG: Final = Rejected(
+    f"this command scans or copies the whole list, which is limited to {limits.ELEMENTS_MAX} items and "
+    f"{limits.COLLECTION_BYTES_MAX} bytes"
+)
+RANGE_TOO_LONG: Final = Rejected(
+    f"one command returns or removes at most {limits.ELEMENTS_MAX} items of a list, and returns at most "
+    f"{limits.COLLECTION_BYTES_MAX} bytes: use a smaller range or count"
+)
 
-LIMIT_ERRORS: Final[tuple[Rejected, ...]] = (_TOO_MANY_ELEMENTS, _TOO_MANY_BYTES)
-"""The size-limit errors, which reject writes that Redis would accept."""
+LIMIT_ERRORS: Final[tuple[Rejected, ...]] = (
+    _TOO_MANY_ELEMENTS,
+    _TOO_MANY_BYTES,
+    LIST_FULL,
+    LIST_TOO_LONG,
+    RANGE_TOO_LONG,
+)
+"""The size-limit errors, which reject commands that Redis would accept."""
 
 
 def size_error(elements: int, size: int) -> Rejected | None:
@@ -91,12 +110,13 @@ class Collection:
     """The contents of one key. A list uses `items`, and all other types use `elements`."""
 
     __slots__ = (
+        "_array",
+        "_head",
         "_names",
         "_removals_left",
         "by_score",
         "elements",
         "generation",
-        "items",
         "mode",
         "removal_charged_to",
         "size_bytes",
@@ -106,7 +126,12 @@ class Collection:
     def __init__(self, mode: Mode) -> None:
         self.mode = mode
         self.elements: Elements = {}
-        self.items: list[bytes] = []
+        self._array: list[bytes] = []
+        """The items of a list, after `_head` unused positions."""
+        self._head = 0
+        """The gap that makes pushes and pops at the head take amortized O(1). It is 0 in a list of up to
+        limits.ELEMENTS_MAX items, and no result depends on it.
+        """
         self.by_score: list[tuple[float, bytes]] = []
         """The (score, member) pairs of a sorted set, ascending."""
         self.size_bytes = 0
@@ -123,13 +148,45 @@ class Collection:
         """The number of further removals that update `_names` before the cache is dropped."""
 
     def __len__(self) -> int:
-        return len(self.items) or len(self.elements)
+        return len(self._array) - self._head or len(self.elements)
+
+    @property
+    def items(self) -> list[bytes]:
+        """All items of a list, for reading only. Takes O(N) if the list is long."""
+        return self._array[self._head :] if self._head else self._array
+
+    @property
+    def is_long(self) -> bool:
+        """Whether this is a list that is too large for one command to scan or copy."""
+        return size_error(len(self), self.size_bytes) is not None
+
+    def item_at(self, position: int) -> bytes:
+        """Return an existing item of a list. A negative position counts from the end."""
+        return self._array[position if position < 0 else self._head + position]
+
+    def item_range(self, start: int, end: int) -> list[bytes]:
+        """Return the items of a list at the non-negative positions in [start, end)."""
+        return self._array[self._head + start : self._head + end]
+
+    def parts(self) -> Iterator[list[bytes]]:
+        """Yield the items of a list in parts of about _PART_BYTES, which depend only on the items."""
+        part: list[bytes] = []
+        size = 0
+        for position in range(self._head, len(self._array)):
+            item = self._array[position]
+            part.append(item)
+            size += len(item) + ELEMENT_BYTES
+            if size >= _PART_BYTES:
+                yield part
+                part, size = [], 0
+        if part:
+            yield part
 
     @classmethod
     def from_contents(cls, mode: Mode, elements: Elements, items: list[bytes]) -> Collection:
         """Return a collection that takes ownership of `elements` and `items`, without copying them."""
         created = cls(mode)
-        created.elements, created.items = elements, items
+        created.elements, created._array = elements, items
         created._rebuild_derived()
         return created
 
@@ -147,7 +204,11 @@ class Collection:
     def copy(self) -> Collection:
         """Return an independent copy."""
         copy = Collection(self.mode)
-        copy.elements, copy.items = self.elements.copy(), self.items.copy()
+        copy.elements, copy._array, copy._head = (
+            self.elements.copy(),
+            self._array.copy(),
+            self._head,
+        )
         copy.by_score, copy.size_bytes = self.by_score.copy(), self.size_bytes
         return copy
 
@@ -244,26 +305,24 @@ class Collection:
         """Insert an item into a list. `position` must not exceed the list's length."""
         if self.undo_log is not None:
             self.undo_log.items.append((self, position, 1, []))
-        self.items.insert(position, item)
+        self._array.insert(self._head + position, item)
         self.size_bytes += len(item) + ELEMENT_BYTES
 
     def pop_at(self, position: int) -> bytes:
-        """Remove and return the list item at `position`."""
-        item = self.items.pop(position)
+        """Remove and return the list item at `position`, which must not be negative."""
+        item = self._array.pop(self._head + position)
         if self.undo_log is not None:
-            at = position if position >= 0 else len(self.items) + 1 + position
-            self.undo_log.items.append((self, at, 0, [item]))
+            self.undo_log.items.append((self, position, 0, [item]))
         self.size_bytes -= len(item) + ELEMENT_BYTES
         return item
 
     def pop_many(self, count: int, *, from_front: bool) -> list[bytes]:
         """Pop up to `count` items from one end of a list, and return them in pop order."""
-        start = 0 if from_front else max(len(self.items) - count, 0)
-        taken = self.items[start : start + count]
+        count = min(count, len(self))
+        start = 0 if from_front else len(self) - count
+        taken = self._splice(start, count, [])
         if self.undo_log is not None:
             self.undo_log.items.append((self, start, 0, taken))
-        del self.items[start : start + count]
-        self.size_bytes -= sum(map(len, taken)) + ELEMENT_BYTES * len(taken)
         return taken if from_front else taken[::-1]
 
     def push(self, items: Sequence[bytes], *, to_front: bool) -> None:
@@ -271,7 +330,7 @@ class Collection:
         added = list(items)
         if to_front:
             added.reverse()
-        self.splice(0 if to_front else len(self.items), 0, added)
+        self.splice(0 if to_front else len(self._array) - self._head, 0, added)
 
     def splice(self, position: int, count: int, items: list[bytes]) -> None:
         """Replace `count` items of a list, starting at `position`, with these items."""
@@ -280,11 +339,29 @@ class Collection:
             self.undo_log.items.append((self, position, len(items), removed))
 
     def _splice(self, position: int, count: int, items: list[bytes]) -> list[bytes]:
-        removed = self.items[position : position + count]
-        self.items[position : position + count] = items
+        start = self._head + position
+        removed = self._array[start : start + count]
+        if position == 0 and len(self._array) > limits.ELEMENTS_MAX:
+            self._replace_head(count, items)
+        else:
+            self._array[start : start + count] = items
+        if self._head and (self._head > len(self) or len(self) <= limits.ELEMENTS_MAX):
+            del self._array[: self._head]
+            self._head = 0
         self.size_bytes += sum(map(len, items)) - sum(map(len, removed))
         self.size_bytes += ELEMENT_BYTES * (len(items) - count)
         return removed
+
+    def _replace_head(self, count: int, items: list[bytes]) -> None:
+        """Replace the first `count` items by resizing the gap, instead of moving all other items."""
+        end = self._head + count
+        self._array[self._head : end] = [b""] * count
+        if end < len(items):
+            extra = len(items) + len(self._array) // 8
+            self._array[:0] = [b""] * extra
+            end += extra
+        self._head = end - len(items)
+        self._array[self._head : end] = items
 
     def undo_elements(self, before: dict[bytes, Element | None]) -> None:
         """Restore each name to its element in `before`. None means that the name was absent."""
@@ -329,7 +406,7 @@ class Collection:
     def encoding(self) -> bytes:
         """The OBJECT ENCODING that Redis would report with its default settings."""
         if self.mode is Mode.LIST:
-            return b"listpack" if _fits_listpack(self.items) else b"quicklist"
+            return b"listpack" if not self.is_long and _fits_listpack(self.items) else b"quicklist"
         count = len(self.elements)
         if self.mode is Mode.SET and count <= _INTSET_MAX and all(map(_is_integer, self.elements)):
             return b"intset"
@@ -344,7 +421,9 @@ class Collection:
     def check(self) -> None:
         """Assert the invariants by recomputing all derived state. Slow; for tests only."""
         assert len(self) > 0, "empty collection was not deleted"
-        assert len(self) <= limits.ELEMENTS_MAX, "too many elements"
+        assert len(self.elements) <= limits.ELEMENTS_MAX, "too many elements"
+        assert len(self.items) <= limits.LONG_LIST_ITEMS_MAX, "too many items"
+        assert not any(self._array[: self._head]), "the gap keeps removed items alive"
         assert not (self.items and self.elements), "list has named elements"
         assert self._names in (None, list(self.elements)), "cached names are stale"
         named = sum(len(name) + _value_bytes(each.value) for name, each in self.elements.items())
@@ -357,6 +436,8 @@ class Collection:
             assert self.by_score == sorted(scored), "scores are out of order"
 
 
+_PART_BYTES: Final = 32 * 1024
+"""The amount of a long list that a snapshot or a digest processes in one step."""
 _BULK_UNDO_DIVISOR: Final = 8
 """If an undo restores more than 1/8 of the elements, the size and order are recomputed from scratch."""
 _CACHED_REMOVALS_MAX: Final = 32

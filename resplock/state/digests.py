@@ -183,6 +183,9 @@ def _join_encoded(encoded: list[msgspec.Raw]) -> Any:
 
 def _batches_of(collection: Collection) -> Iterator[Iterable[Any]]:
     """Yield a collection's items or elements in batches."""
+    if collection.is_long:
+        yield from collection.parts()
+        return
     items, elements = collection.items, list(collection.elements.items())
     for start in range(0, len(items), _RECORDS_PER_STEP):
         yield items[start : start + _RECORDS_PER_STEP]

@@ -644,6 +644,18 @@ class CollectionRecord(msgspec.Struct, frozen=True, array_like=True):
     items: list[bytes]
 
 
+class CollectionPart(CollectionRecord, frozen=True, array_like=True):
+    """One of the consecutive records of a long list, added in snapshot format 4.
+
+    It is also the decoding schema for a whole `CollectionRecord`, which leaves both fields at 0.
+    """
+
+    start: Natural = 0
+    """The position of the first of `items` in the list."""
+    length: Natural = 0
+    """The length of the whole list."""
+
+
 class CachedReply(msgspec.Struct, frozen=True, gc=False, array_like=True):
     """The cached reply to a REQUEST ID, kept until `deadline_ms`.
 

@@ -42,7 +42,14 @@ from resplock.state.collections import Collection, from_record, to_record
 from resplock.state.frozen_table import FrozenTable
 from resplock.state.hold_index import HoldIndex
 from resplock.state.interning import Interner
-from resplock.state.records import CachedReply, CollectionRecord, Hold, Lock, SnapshotHeader
+from resplock.state.records import (
+    CachedReply,
+    CollectionPart,
+    CollectionRecord,
+    Hold,
+    Lock,
+    SnapshotHeader,
+)
 from resplock.state.slotmap import FrozenView
 from resplock.state.table import LockTable
 from resplock.types import LockName
@@ -193,13 +200,24 @@ def _restore_chunk(
                 table.restore_lock(name, intern_lock(lock, interner))
         case CollectionsChunk():
             for record in chunk.items:
-                table.collections.add(record.name, from_record(record))
+                _restore_collection(table, record)
         case CachedRepliesChunk():
             replies.extend(cached for _, cached in chunk.items)
         case WaitersChunk() | BlockedPopsChunk() | DeliveriesChunk() | DisconnectedChunk():
             _restore_client_chunk(table, chunk)
         case _:
             _restore_other_chunk(table, chunk)
+
+
+def _restore_collection(table: LockTable, record: CollectionPart) -> None:
+    """Restore a collection, or append a further part to a long list."""
+    if not record.start:
+        table.collections.add(record.name, from_record(record))
+        return
+    collection = table.collections.get(record.name)
+    if collection is None or len(collection) != record.start:
+        raise CorruptSnapshot("the snapshot cannot be read: a part of a list is missing")
+    table.collections.writable(record.name).push(record.items, to_front=False)
 
 
 def _restore_other_chunk(table: LockTable, chunk: Chunk) -> None:
@@ -281,7 +299,13 @@ def _collection_records(view: FrozenView[Collection]) -> Iterator[CollectionReco
     modify once the view has moved past that slot.
     """
     for name, collection in _records(view):
-        yield to_record(name, collection)
+        if not collection.is_long:
+            yield to_record(name, collection)
+            continue
+        start = 0
+        for items in collection.parts():
+            yield CollectionPart(name, collection.mode, [], items, start, len(collection))
+            start += len(items)
 
 
 def _chunks(kind: Callable[[list[Any]], Chunk], records: Iterable[object]) -> Iterator[bytes]:

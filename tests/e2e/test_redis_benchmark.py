@@ -61,6 +61,24 @@ def test_its_own_tests_of_strings(server: ServerProcess) -> None:
     assert names_of_tests(done) == ["SET", "GET", "INCR", "MSET (10 keys)"]
 
 
+def test_all_default_tests_run_repeatedly_on_a_long_list(server: ServerProcess) -> None:
+    """Use fewer requests than the default, on a list as long as a default run leaves it."""
+    for _ in range(100):
+        server.call("RPUSH", "mylist", *["xxx"] * 1000)
+    for runs in (1, 2):
+        names = names_of_tests(benchmark(server, "-n", "200", "-c", "10", *_without_streams()))
+        assert {"LPUSH", "RPOP", "SADD", "HSET", "SPOP", "MSET (10 keys)"} <= set(names)
+        assert "LRANGE_600 (first 600 elements)" in names
+        assert server.call("LLEN", "mylist") == 100_000 + 200 * runs
+
+
+def _without_streams() -> tuple[str, ...]:
+    """Return no options for version 7.0, and the documented test selection for other versions."""
+    if " 7.0." in run(find_tool("redis-benchmark"), "--version").output:
+        return ()
+    return "-t", "ping,set,get,incr,lpush,rpush,lpop,rpop,sadd,hset,spop,zadd,zpopmin,lrange,mset"
+
+
 def test_it_refuses_nothing_under_contention(server: ServerProcess) -> None:
     """A refusal is a reply: 50 clients that try for ten locks see no error."""
     take = ("LOCK.ACQUIRE", "few:__rand_int__", "__rand_int__", "TTL", "5")

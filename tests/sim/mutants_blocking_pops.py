@@ -43,8 +43,8 @@ def only_the_first_of_several_items_returns(patch: Patch) -> None:
     """Only the first of a disconnected client's items is returned, and the others are lost."""
     real = blocking_pops._return_items
 
-    def return_items(found: Any, items: Sequence[bytes], *, to_front: bool) -> None:
-        real(found, items[:1], to_front=to_front)
+    def return_items(store: Any, found: Any, items: Sequence[bytes], *, to_front: bool) -> None:
+        real(store, found, items[:1], to_front=to_front)
 
     patch.setattr(blocking_pops, "_return_items", return_items)
 

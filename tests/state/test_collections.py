@@ -176,7 +176,6 @@ def test_no_collection_takes_the_place_of_a_lock(script: Script) -> None:
         ("ELEMENTS_MAX", SAdd(A, (b"1", b"2", b"3"))),
         ("ELEMENTS_MAX", HSet(A, (b"1", b"", b"2", b"", b"3", b""))),
         ("ELEMENTS_MAX", ZAdd(A, ((1.0, b"1"), (1.0, b"2"), (1.0, b"3")))),
-        ("ELEMENTS_MAX", ListPush(A, (b"1", b"2", b"3"))),
         ("COLLECTION_BYTES_MAX", HSet(A, (b"1", bytes(200)))),
     ],
 )

@@ -11,9 +11,9 @@ from resplock.resp.arguments import Decimal, Key
 from resplock.resp.command import Group, command
 from resplock.resp.commands.collection_arguments import (
     GLOSSARY,
+    LIST_SIZE_NOTE,
     MOVE_GLOSSARY,
     POP_KEYS,
-    SIZE_LIMIT_NOTE,
 )
 from resplock.resp.flags import WRITE_DENYOOM_SLOW, WRITE_FAST, WRITE_SLOW, Flag
 
@@ -110,7 +110,7 @@ COMMANDS = (
            blocking.
         O(N+M) where N is the number of keys and M the number of elements returned
     """),
-    _command(_MOVE_FLAGS, notes=_BLOCKING_NOTES + SIZE_LIMIT_NOTE, glossary=_MOVE_GLOSSARY)("""
+    _command(_MOVE_FLAGS, notes=_BLOCKING_NOTES + LIST_SIZE_NOTE, glossary=_MOVE_GLOSSARY)("""
         BLMOVE source destination <LEFT | RIGHT> <LEFT | RIGHT> timeout
         Moves an item from one list to another and returns it, blocking until one is available. The source
         list is deleted if it becomes empty.
@@ -120,7 +120,7 @@ COMMANDS = (
         -> nil: The timeout expired. In a transaction or script, the command replies immediately instead of
            blocking.
     """),
-    _command(_MOVE_FLAGS, notes=_BLOCKING_NOTES + SIZE_LIMIT_NOTE, glossary=_MOVE_GLOSSARY)("""
+    _command(_MOVE_FLAGS, notes=_BLOCKING_NOTES + LIST_SIZE_NOTE, glossary=_MOVE_GLOSSARY)("""
         BRPOPLPUSH source destination timeout
         Moves the tail item of one list to the head of another and returns it, blocking until one is
         available. The source list is deleted if it becomes empty.

@@ -5,6 +5,8 @@ from resplock.limits import (
     COLLECTION_BYTES_MAX,
     ELEMENTS_MAX,
     INTEGER_MAX,
+    LONG_LIST_BYTES_MAX,
+    LONG_LIST_ITEMS_MAX,
     PATTERN_BYTES_MAX,
 )
 from resplock.resp.arguments import ANY_INTEGER, Integer, Key, ListLength, Pattern
@@ -13,7 +15,16 @@ from resplock.resp.page_parser import Glossary
 SIZE_LIMIT_NOTE = (
     f"A key can hold at most {ELEMENTS_MAX:,} elements, with a total size of {COLLECTION_BYTES_MAX:,} bytes.",
 )
-"""The size limit note in the documentation of each command that adds elements."""
+"""The size limit note in the documentation of each command that adds elements, except to a list."""
+LIST_SIZE_NOTE = (
+    f"A list can hold at most {LONG_LIST_ITEMS_MAX:,} items and {LONG_LIST_BYTES_MAX:,} bytes.",
+)
+LIST_SCAN_NOTE = (
+    f"Rejected if the list has more than {ELEMENTS_MAX:,} items or {COLLECTION_BYTES_MAX:,} bytes.",
+)
+LIST_RANGE_NOTE = (
+    f"Rejected if it would return more than {ELEMENTS_MAX:,} items or {COLLECTION_BYTES_MAX:,} bytes.",
+)
 RANDOM_COUNT = Integer(
     "The number of distinct elements to return. A negative count allows duplicates.",
     minimum=-ELEMENTS_MAX,

@@ -55,6 +55,8 @@ def blocking_pop(store: Store, operation: ops.BlockingPop, index: int) -> ops.An
         return NULL_BULK if operation.moves else NULL_ARRAY
     if operation.moves:
         return _blmove(store, operation, index)
+    if rejection := lists.pop_error(found[1], operation.count, operation.from_front):
+        return rejection
     result, expires_ms = _pop(store, *found, operation, index)
     if client is None:
         return result
@@ -187,6 +189,8 @@ def _serve_one(store: Store, wait: BlockedPop, index: int) -> bool:
         _unblock_with(store, wait, found)
     elif operation.moves:
         _unblock_with(store, wait, _blmove(store, operation, index))
+    elif rejection := lists.pop_error(found[1], operation.count, operation.from_front):
+        _unblock_with(store, wait, rejection)
     else:
         result, expires_ms = _pop(store, *found, operation, index)
         store.blocked_pops.remove(wait)
@@ -285,7 +289,7 @@ def _return_to_key(store: Store, ticket: int, index: int) -> None:
         return
     size = len(found)
     if isinstance(popped, ops.PoppedItems):
-        _return_items(found, popped.items, to_front=delivery.from_front)
+        _return_items(store, found, popped.items, to_front=delivery.from_front)
     else:
         _return_members(store, name, found, popped.pairs, index)
     if len(found) == size:
@@ -295,13 +299,15 @@ def _return_to_key(store: Store, ticket: int, index: int) -> None:
         strings.expire(store, ops.Expire(name, delivery.expires_ms - store.clock_ms), index)
 
 
-def _return_items(found: Collection, items: Sequence[bytes], *, to_front: bool) -> None:
+def _return_items(
+    store: Store, found: Collection, items: Sequence[bytes], *, to_front: bool
+) -> None:
     """Push items back onto a list in reverse pop order, until the list is full."""
     returned: list[bytes] = []
     size = 0
     for item in reversed(items):
         size += len(item)
-        if elements.growth_error(found, len(returned) + 1, size):
+        if lists.growth_error(store, found, len(returned) + 1, size):
             break
         returned.append(item)
     found.push(returned, to_front=to_front)

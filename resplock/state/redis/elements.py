@@ -98,7 +98,8 @@ def charge_full_scan(store: Store, names: Sequence[LockName], index: int) -> boo
 def full_scan_cost(store: Store, names: Sequence[LockName]) -> int:
     """Return the cost of a full scan of these keys, in units of the key budget (`keys_left`)."""
     found = [store.collections.get(name) for name in names]
-    return len(names) + sum([len(each) for each in found if each is not None]) // ELEMENTS_PER_KEY
+    scanned = sum([len(each) for each in found if each is not None and not each.is_long])
+    return len(names) + scanned // ELEMENTS_PER_KEY
 
 
 KEY_BUDGET_EXHAUSTED: Final = ops.Busy(

@@ -1,6 +1,9 @@
 """Handlers for the non-blocking list commands.
 
 Pure and deterministic. See `elements` for the helpers shared by all collection types.
+
+From feature level RELEASE_0_5 on, a list can be long (`Collection.is_long`). The work of one command stays
+within the limits of the other types, so commands that would scan or return more than that are rejected.
 """
 
 from __future__ import annotations
@@ -8,9 +11,15 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any, Final
 
+from resplock import levels, limits
 from resplock import operations as ops
-from resplock.limits import SCRIPT_CHANGE_STEPS
-from resplock.state.collections import Collection
+from resplock.state.collections import (
+    ELEMENT_BYTES,
+    LIST_FULL,
+    LIST_TOO_LONG,
+    RANGE_TOO_LONG,
+    Collection,
+)
 from resplock.state.redis import elements
 from resplock.state.redis.strings import DONE, NULL_ARRAY, NULL_BULK, ZERO
 from resplock.state.store import Store
@@ -18,6 +27,37 @@ from resplock.types import LockName
 
 _NO_SUCH_KEY: Final = ops.Rejected("no such key")
 _OUT_OF_RANGE: Final = ops.Rejected("index out of range")
+
+
+def growth_error(
+    store: Store, collection: Collection, added: int, added_bytes: int
+) -> ops.Rejected | None:
+    """Return an error if adding `added` items and `added_bytes` bytes would exceed a limit, else None."""
+    if store.feature_level < levels.RELEASE_0_5:
+        return elements.growth_error(collection, added, added_bytes)
+    size = collection.size_bytes + added_bytes + ELEMENT_BYTES * added
+    if len(collection) + added > limits.LONG_LIST_ITEMS_MAX or size > limits.LONG_LIST_BYTES_MAX:
+        return LIST_FULL
+    return None
+
+
+def _range_error(collection: Collection, start: int, end: int) -> ops.Rejected | None:
+    """Return an error if the items in [start, end) are too many or too large for one reply, else None."""
+    if not collection.is_long:
+        return None
+    if end - start > limits.ELEMENTS_MAX:
+        return RANGE_TOO_LONG
+    size = sum(map(len, collection.item_range(start, end)))
+    return RANGE_TOO_LONG if size > limits.COLLECTION_BYTES_MAX else None
+
+
+def pop_error(collection: Collection, count: int | None, from_front: bool) -> ops.Rejected | None:
+    """Return an error if one command may not pop `count` elements, else None. Only a long list has one."""
+    if count is None:
+        return None
+    length = len(collection)
+    start = 0 if from_front else max(length - count, 0)
+    return _range_error(collection, start, min(start + count, length))
 
 
 def _lpush_or_rpush(store: Store, operation: ops.ListPush, index: int) -> ops.Answer:
@@ -28,7 +68,7 @@ def _lpush_or_rpush(store: Store, operation: ops.ListPush, index: int) -> ops.An
     if operation.if_present and not len(collection):
         return ZERO
     items = operation.items
-    if rejection := elements.growth_error(collection, len(items), sum(map(len, items))):
+    if rejection := growth_error(store, collection, len(items), sum(map(len, items))):
         return rejection
     collection.push(items, to_front=operation.to_front)
     elements.finish_write(store, operation.name, collection, index)
@@ -42,6 +82,8 @@ def _lpop_or_rpop(store: Store, operation: ops.ListPop, index: int) -> ops.Answe
         return collection
     if not len(collection):
         return NULL_BULK if operation.count is None else NULL_ARRAY
+    if rejection := pop_error(collection, operation.count, operation.from_front):
+        return rejection
     count = 1 if operation.count is None else operation.count
     items = pop_items(store, operation.name, collection, count, operation.from_front, index)
     return ops.Bulk(items[0]) if operation.count is None else ops.Values(items)
@@ -53,7 +95,7 @@ def pop_items(
     """Pop and return up to `count` items from one end of a list."""
     items = collection.pop_many(count, from_front=from_front)
     if items:
-        store.uncharged_steps += SCRIPT_CHANGE_STEPS * len(items)
+        store.uncharged_steps += limits.SCRIPT_CHANGE_STEPS * len(items)
         elements.finish_write(store, name, collection, index)
     return tuple(items)
 
@@ -67,7 +109,7 @@ def _lset(store: Store, operation: ops.LSet, index: int) -> ops.Answer:
         return _NO_SUCH_KEY
     if not -len(collection) <= operation.position < len(collection):
         return _OUT_OF_RANGE
-    if rejection := elements.growth_error(collection, 0, len(operation.item)):
+    if rejection := growth_error(store, collection, 0, len(operation.item)):
         return rejection
     collection.splice(operation.position % len(collection), 1, [operation.item])
     elements.finish_write(store, operation.name, collection, index)
@@ -81,9 +123,11 @@ def _linsert(store: Store, operation: ops.LInsert, index: int) -> ops.Answer:
         return collection
     if not len(collection):
         return ZERO
+    if collection.is_long:
+        return LIST_TOO_LONG
     if operation.pivot not in collection.items:
         return ops.Number(-1)
-    if rejection := elements.growth_error(collection, 1, len(operation.item)):
+    if rejection := growth_error(store, collection, 1, len(operation.item)):
         return rejection
     collection.insert(
         collection.items.index(operation.pivot) + (not operation.is_before), operation.item
@@ -97,6 +141,8 @@ def _lrem(store: Store, operation: ops.LRem, index: int) -> ops.Answer:
     collection = elements.lookup_write(store, operation.name, "list", index)
     if isinstance(collection, ops.WrongType):
         return collection
+    if collection.is_long:
+        return LIST_TOO_LONG
     size, count = len(collection), operation.count
     positions = _search(
         collection.items, operation.item, size, abs(count) or size, from_front=count >= 0
@@ -114,7 +160,12 @@ def _ltrim(store: Store, operation: ops.LTrim, index: int) -> ops.Answer:
     if isinstance(collection, ops.WrongType):
         return collection
     start, end = elements.index_range(len(collection), operation.first, operation.last)
-    if end - start < len(collection):
+    removed = len(collection) - (end - start)
+    if collection.is_long:
+        if removed > limits.ELEMENTS_MAX:
+            return RANGE_TOO_LONG
+        store.uncharged_steps += limits.SCRIPT_CHANGE_STEPS * removed
+    if removed:
         collection.splice(end, len(collection) - end, [])
         collection.splice(0, start, [])
         elements.finish_write(store, operation.name, collection, index)
@@ -134,13 +185,13 @@ def _lmove(store: Store, operation: ops.LMove, index: int) -> ops.Answer:
     )
     if isinstance(destination, ops.WrongType):
         return destination
-    item = collection.items[0 if operation.from_front else -1]
+    item = collection.item_at(0 if operation.from_front else -1)
     if destination is not collection and (
-        rejection := elements.growth_error(destination, 1, len(item))
+        rejection := growth_error(store, destination, 1, len(item))
     ):
         return rejection
-    collection.pop_at(0 if operation.from_front else -1)
-    destination.insert(0 if operation.to_front else len(destination.items), item)
+    collection.pop_many(1, from_front=operation.from_front)
+    destination.push((item,), to_front=operation.to_front)
     elements.finish_write(store, target, destination, index)
     if destination is not collection:
         elements.finish_write(store, source, collection, index)
@@ -166,7 +217,7 @@ def _lindex(store: Store, query: ops.LIndex) -> ops.Answer:
         return collection
     if collection is None or not -len(collection) <= query.position < len(collection):
         return NULL_BULK
-    return ops.Bulk(collection.items[query.position])
+    return ops.Bulk(collection.item_at(query.position))
 
 
 def _lrange(store: Store, query: ops.LRange) -> ops.Answer:
@@ -174,9 +225,12 @@ def _lrange(store: Store, query: ops.LRange) -> ops.Answer:
     collection = elements.lookup_read(store, query.name, "list")
     if isinstance(collection, ops.WrongType):
         return collection
-    items = collection.items if collection is not None else []
-    start, end = elements.index_range(len(items), query.first, query.last)
-    return ops.Values(tuple(items[start:end]))
+    if collection is None:
+        return ops.Values(())
+    start, end = elements.index_range(len(collection), query.first, query.last)
+    if rejection := _range_error(collection, start, end):
+        return rejection
+    return ops.Values(tuple(collection.item_range(start, end)))
 
 
 def _lpos(store: Store, query: ops.LPos) -> ops.Answer:
@@ -184,6 +238,8 @@ def _lpos(store: Store, query: ops.LPos) -> ops.Answer:
     collection = elements.lookup_read(store, query.name, "list")
     if isinstance(collection, ops.WrongType):
         return collection
+    if collection is not None and collection.is_long:
+        return LIST_TOO_LONG
     items = collection.items if collection is not None else []
     positions = _lpos_matches(items, query)
     if query.count is not None:

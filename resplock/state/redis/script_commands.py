@@ -307,7 +307,8 @@ class ScriptContext:
     def _charge_scan(self, name: LockName) -> None:
         assert self._run is not None, "collection commands need a feature level that counts steps"
         found = self.ledger.collections.get(name)
-        self._run.spend(len(found or ()) // limits.SCRIPT_SEARCHED_PER_STEP)
+        scanned = min(len(found or ()), limits.ELEMENTS_MAX)  # no command scans more of a long list
+        self._run.spend(scanned // limits.SCRIPT_SEARCHED_PER_STEP)
 
     def _charge_rewrite(self, count: int) -> None:
         if self._run is not None:

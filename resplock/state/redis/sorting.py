@@ -16,7 +16,7 @@ from resplock.operations import Answer, Rejected, Sort, SortRo, Values, WrongTyp
 from resplock.redis.sorted_sets import parse_decimal_score
 from resplock.redis.sorting import SELF_PATTERN, parse_pattern
 from resplock.state import releases
-from resplock.state.collections import Collection
+from resplock.state.collections import LIST_TOO_LONG, Collection
 from resplock.state.records import Mode
 from resplock.state.redis import elements
 from resplock.state.redis.strings import ELEMENTS_PER_KEY, WRONG_TYPE, store_items
@@ -82,7 +82,7 @@ QUERY_HANDLERS: Final[dict[type[Any], Callable[[Store, Any], Answer]]] = {SortRo
 def _lookup_count(store: Store, query: SortRo) -> int:
     """Return the number of lookups for BY and GET. A hash field counts double: it takes twice as long."""
     found = store.collections.get(query.name)
-    size = len(found) if found is not None else 0
+    size = len(found) if found is not None and not found.is_long else 0
     start, end = _limit_range(query, size)
     by_pattern = query.by_pattern or b""
     lookups = size * _lookup_cost(by_pattern) if b"*" in by_pattern else 0
@@ -107,6 +107,8 @@ def _sort_result(store: Store, query: SortRo) -> list[bytes | None] | WrongType 
     collection = store.collections.get(query.name)
     if collection is None or lock.mode not in _SORTABLE:
         return WRONG_TYPE
+    if collection.is_long:
+        return LIST_TOO_LONG
     if _lookup_count(store, query) > SORT_LOOKUPS_MAX:
         return _TOO_MANY_LOOKUPS
     ordered = _sorted_elements(store, query, collection)

@@ -39,6 +39,7 @@ from resplock.redis.strings import DECIMAL_CONTEXT, NOT_FINITE_ERROR, parse_deci
 from resplock.state import releases
 from resplock.state.collections import (
     ELEMENT_BYTES,
+    LIST_TOO_LONG,
     MODES,
     Collection,
     ElementValues,
@@ -563,11 +564,13 @@ def _copy(store: Store, operation: ops.Copy, index: int) -> ops.Answer:
 
 def copy_key(
     store: Store, name: LockName, hold: Hold, destination: LockName, index: int, *, if_absent: bool
-) -> ops.Number | ops.WrongType | ops.Busy | None:
+) -> ops.Number | ops.WrongType | ops.Busy | ops.Rejected | None:
     """Copy the value and expiry of `name` to `destination` as a new grant. Return None, or the answer on
     failure.
     """
     elements = store.collections.get(name)
+    if elements is not None and elements.is_long:
+        return LIST_TOO_LONG
     if elements is not None and not _charge_copy(store, elements):
         return _BUSY
     rejection = _clear_destination(
@@ -830,6 +833,8 @@ def _dump_collection(store: Store, name: LockName) -> ops.Bulk | ops.WrongType:
     found = store.collections.get(name)
     if found is None:
         return WRONG_TYPE
+    if found.is_long:
+        raise CommandError(LIST_TOO_LONG.text)
     if found.size_bytes - ELEMENT_BYTES * len(found) > ARGUMENT_BYTES_MAX:
         raise CommandError(_TOO_LONG_TO_RESTORE)
     payload = dump_collection(found)
