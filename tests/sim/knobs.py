@@ -179,6 +179,15 @@ class Knobs:
     pioneers: int = 0
     """The number of clients that use new commands during a rolling upgrade (see `pioneers`)."""
 
+    has_long_list: bool = False
+    """Whether a client grows a list past the size limits, which are scaled down (see `long_lists`)."""
+
+    has_small_list_parts: bool = False
+    """Whether snapshots and digests split the long list into parts of four items.
+
+    This is never drawn: the compiled build inlines the part size, and a seed must run alike in both builds.
+    """
+
     has_failures: bool = False
     """Whether some commands raise an internal error (see `poison_commands`)."""
 
@@ -274,7 +283,7 @@ def draw_all(world: World) -> Knobs:
     knobs = draw_disk_images(world.rng("has images"), knobs)
     rng = world.rng("workers")
     if knobs.is_old or rng.random() < 0.7:
-        return knobs
+        return draw_long_list(world.rng("long list"), knobs)
     members = world.rng("members").choice((0, 8))
     libraries = world.rng("libraries").choice((0, 4))
     return replace(knobs, workers=rng.choice((3, 9)), members=members, libraries=libraries)
@@ -304,6 +313,17 @@ def draw_upgrade_from_0_4(rng: random.Random, knobs: Knobs) -> Knobs:
         return knobs
     faults = knobs.faults | {"update": int(UPGRADE_INTERVAL * rng.choice((1, 3)))}
     return replace(knobs, starts_at_0_4=True, faults=faults)
+
+
+def draw_long_list(rng: random.Random, knobs: Knobs) -> Knobs:
+    """Sometimes add a long list, most often during an upgrade from 0.4.0.
+
+    The scaled-down limits apply to all collections, so the run must have no other workload that uses one.
+    """
+    share = 0.7 if knobs.starts_at_0_4 else 0.1
+    if rng.random() >= share or knobs.oldest_level < levels.RELEASE_0_4 or knobs.has_failures:
+        return knobs
+    return replace(knobs, has_long_list=True, snapshot_entries=min(knobs.snapshot_entries, 200))
 
 
 def draw_stale_disk(rng: random.Random, knobs: Knobs) -> Knobs:

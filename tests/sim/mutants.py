@@ -68,6 +68,7 @@ from tests.sim import (  # noqa: F401 - importing these modules registers their 
     mutants_indexes,
     mutants_leases,
     mutants_lock_table,
+    mutants_long_lists,
     mutants_replies,
     mutants_resync,
     mutants_skips,

@@ -52,6 +52,7 @@ from tests.sim.entry import AppliedEntry as Applied
 from tests.sim.history import HoldEvent, kind_of, tag_of
 from tests.sim.library_scripts import HASHES, SORTED_SETS, is_library_key
 from tests.sim.linearizable import NEVER
+from tests.sim.long_lists import LONG_LIST, LongListChecker
 from tests.sim.model_check import ModelChecker
 from tests.sim.poison_commands import InjectedError, is_poison_key
 from tests.sim.queue_workers import KEYS, items_of
@@ -107,7 +108,8 @@ class SafetyChecker:
         # The state machine, as seen on the first replica to apply each entry.
         knobs = simulation.knobs
         others = (knobs.pioneers, knobs.has_failures, knobs.workers, knobs.members, knobs.libraries)
-        self.locks = ModelChecker(simulation.history.keys, has_others=any(others))
+        has_others = any(others) or knobs.has_long_list
+        self.locks = ModelChecker(simulation.history.keys, has_others=has_others)
         self._attribution = attribution.AttributionChecker(
             self._caller_of, is_always_known=knobs.oldest_level >= levels.RELEASE_0_4
         )
@@ -123,6 +125,7 @@ class SafetyChecker:
         self._stamps: dict[int, int] = {}
         self.coverage: Counter[str] = Counter()
         """Coverage counts for each type of operation, result, wait outcome and event."""
+        self._long_list = LongListChecker(self.coverage) if knobs.has_long_list else None
         self.degraded_until = 0
         """The last time at which any server's state machine was unusable."""
         self._blocked: dict[int, int | None] = {}
@@ -389,6 +392,8 @@ class SafetyChecker:
     def watch(self, process: Process, table: LockTable, meta: SnapshotMeta) -> None:
         """Check a state machine that was loaded from `meta`, and observe every entry that it applies."""
         self._check_restored(process, table, meta)
+        if self._long_list is not None:
+            self._long_list.check_restored(process.id, table, meta.index)
         for caller in self._simulation.poison_clients:
             caller.checks.check(process.id, table, 0, meta.index, meta.index)
             caller.inject_bug(process, table)
@@ -427,6 +432,8 @@ class SafetyChecker:
         last = first + max(len(entry.operations), 1) - 1
         for caller in self._simulation.poison_clients:
             caller.applied(process, table, first, last)
+        if self._long_list is not None:
+            self._long_list.check_applied(process.id, table, entry, last)
         if first > self.applied_first:
             self._apply_first(process, table, entry)
             self._stamps[last] = table.last_version
@@ -491,6 +498,9 @@ class SafetyChecker:
             events = [
                 each for each in entry.events if getattr(each, "name", b"") not in UPGRADE_KEYS
             ]
+            entry = dataclasses.replace(entry, events=events)
+        if simulation.list_clients:
+            events = [each for each in entry.events if getattr(each, "name", b"") != LONG_LIST]
             entry = dataclasses.replace(entry, events=events)
         if simulation.library_clients:
             simulation.libraries.rules.check_entry(entry, table)

@@ -34,6 +34,7 @@ from tests.sim.host import Host, Process
 from tests.sim.knobs import Knobs
 from tests.sim.library_scripts import is_library_key
 from tests.sim.linearizable import NEVER
+from tests.sim.long_lists import LONG_LIST, SCALED_LIMITS, SCALED_PART_SIZE, LongListClient
 from tests.sim.network import Network
 from tests.sim.safety import SafetyChecker
 from tests.sim.transfer import Transfers
@@ -117,6 +118,7 @@ class Simulation:
         self.upgrade_clients = [
             upgrade_clients.UpgradeClient(self, number) for number in range(self.knobs.pioneers)
         ]
+        self.list_clients = [LongListClient(self)] if self.knobs.has_long_list else []
         self.world.note("sim", f"seed {seed}: {self.knobs}")
 
     # --- hosts ------------------------------------------------------------------------------------
@@ -191,6 +193,7 @@ class Simulation:
             *self.user_clients,
             *self.library_clients,
             *self.upgrade_clients,
+            *self.list_clients,
         )
         yield from self.poison_clients
 
@@ -341,6 +344,7 @@ class Simulation:
             name: tuple(chain.from_iterable((hold.owner, hold.version) for hold in lock.holds))
             for name, lock in table.locks
             if name not in others
+            and name != LONG_LIST
             and not is_library_key(name)
             and not poison_commands.is_poison_key(name)
         }
@@ -389,6 +393,8 @@ def _override_limits(knobs: Knobs, world: World) -> Iterator[None]:
         (limits, "RESYNC_COOLDOWN_MS", 0),
         (limits, "CONSISTENCY_CHECK_LEAD_MS", 200),
         (snapshot_transfer, "SNAPSHOT_CHUNK_BYTES_MAX", knobs.snapshot_chunk_bytes),
+        *(SCALED_LIMITS if knobs.has_long_list else ()),
+        *((SCALED_PART_SIZE,) if knobs.has_small_list_parts else ()),
     ]
     before = [(module, name, getattr(module, name)) for module, name, _ in wanted]
     try:

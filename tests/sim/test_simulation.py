@@ -18,6 +18,7 @@ from tests.sim import campaign
 from tests.sim.elements import script_reply
 from tests.sim.knobs import FAULTS, Knobs, draw, draw_all
 from tests.sim.library_scripts import NAMES, is_success
+from tests.sim.mutants_long_lists import LONG_LISTS
 from tests.sim.mutants_stale_disks import IMAGES
 from tests.sim.mutation import ACL_USERS, LIBRARIES, PAUSES, QUEUES, STRINGS, WORKERS
 from tests.sim.simulation import Report, Simulation, simulate
@@ -72,6 +73,16 @@ def test_clients_with_keys_and_scripts_meet_everything_too() -> None:
     assert wanted - set(met) == set()
     assert met["SetString"] > 200
     assert met["Eval"] > 80
+
+
+def test_a_long_list_survives_an_upgrade_and_restarts() -> None:
+    knobs = replace(
+        draw(World(6).rng("knobs")), **LONG_LISTS, healed=10 * S, compare_every_ms=1_500
+    )
+    report = Simulation(6, knobs=knobs).run()
+    assert report.violation == ""
+    wanted = {"list full at 8 items", "list full at 40 items", "long list restored"}
+    assert wanted - set(report.coverage) == set()
 
 
 def test_clients_that_wait_for_lists_meet_everything_too() -> None:
