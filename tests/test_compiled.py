@@ -18,7 +18,7 @@ ROOT = Path(__file__).parent.parent
 TESTS = """
 import sys, pytest
 from resplock import compiled
-compiled.use_sources = lambda: None
+compiled.use_pure_python = lambda: None
 import resplock.raft.core, resplock.resp.parser, resplock.script.compiler, resplock.state.table
 for part in (resplock.raft.core, resplock.resp.parser, resplock.script.compiler, resplock.state.table):
     assert not part.__file__.endswith(".py"), part.__file__

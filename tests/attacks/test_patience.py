@@ -19,7 +19,7 @@ DEADLINES = {
     "limits.UNREAD_MS_MAX": 400,
     "limits.CLIENTS_BYTES_MAX": 24 << 20,
     "server.clients.registry._CHARGED_BYTES_MAX": 4 << 20,
-    "server.clients.registry._SWEEP_EVERY_S": SWEEP_S,
+    "server.clients.registry._SWEEP_INTERVAL_S": SWEEP_S,
 }
 
 

@@ -21,7 +21,7 @@ import sys
 from resplock import compiled
 form, program, first, count, is_shown = sys.argv[1:]
 if form == "compiled":
-    compiled.use_sources = lambda: None  # tests/__init__.py would have the sources
+    compiled.use_pure_python = lambda: None  # tests/__init__.py would have the sources
 from tests.differential.child import main
 main(form, program, range(int(first), int(first) + int(count)), is_shown == "shown")
 """

@@ -78,7 +78,7 @@ class TestOneNameTwice:
             double.options += (
                 "--cluster=" + ",".join(f"{id}={place}" for id, place in places.items()),
             )
-        double.begin()
+        double.spawn()
         eventually(lambda: named.id in double.log(), "it says something")
         double.exits_within(3 * ELECTION_TIMEOUT_MS / 1000)
         assert view(cluster) == before
@@ -182,7 +182,7 @@ class TestAnotherCluster:
         before = view(cluster)
         lost = make_stranger("n9")
         lost.options += (f"--cluster={cluster.list},n9={lost.address}",)
-        lost.begin()
+        lost.spawn()
         eventually(lambda: "the cluster already exists, but without" in lost.log(), "it says so")
         lost.exits_within(2 * ELECTION_TIMEOUT_MS / 1000)
         assert view(cluster) == before
@@ -212,8 +212,8 @@ class TestAnotherCluster:
         one, two = make_stranger("m1"), make_stranger("m2")
         one.options += (f"--cluster=m1={one.address},m2={two.address}",)
         two.options += (f"--cluster=m1={one.address},m2={two.address},m3=127.0.0.1:1@2",)
-        one.begin()
-        two.begin()
+        one.spawn()
+        two.spawn()
         one.wait_for_log("m2 was started with a different --cluster")
         two.wait_for_log("m1 was started with a different --cluster")
         assert not START_LINE.search(one.log() + two.log())
