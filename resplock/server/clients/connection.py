@@ -300,7 +300,9 @@ class Connection(asyncio.Protocol):
 
     def _run_unmonitored(self, commands: Sequence[list[bytes]]) -> None:
         """Implement `_run`, without feeding the commands to MONITOR clients."""
-        self.outstanding_commands = None if self._outstanding else commands
+        earlier = self._outstanding
+        if not earlier:
+            self.outstanding_commands = commands
         can_propose = self._may_propose()
         batch: list[Operation] = []
         done = 0
@@ -328,6 +330,8 @@ class Connection(asyncio.Protocol):
             if self._is_worth_caching(commands, done):
                 self._fast_path.cache_command(commands[done - 1], batch[-1])
             self._run_batch(batch)
+        if 0 < earlier < self._outstanding:
+            self.outstanding_commands = None  # they now come from several reads
         if done < len(commands) and not self.is_closed:
             self._backlog.extend(commands[done:])
 

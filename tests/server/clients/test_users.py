@@ -172,6 +172,31 @@ def test_commands_on_their_way_are_checked_again(
 
 
 @pytest.mark.parametrize(
+    ("second", "rules", "is_done"),
+    [(b"MULTI", "-hset", True), (b"MULTI", "-set", False), (b"HSET h f v", "-hset", False)],
+)
+def test_a_command_in_flight_is_checked_again_after_a_later_read(
+    server: FakeServer, second: bytes, rules: str, is_done: bool
+) -> None:
+    client, admin = server.connect(), server.connect()
+    call(server, admin, "ACL SETUSER u on nopass +@all ~* &*")
+    call(server, client, "AUTH u x")
+    client.send(array(b"SET", b"k", b"v"))
+    client.send(array(*second.split()))
+    before = client.connection.acl_index
+    seen = []
+    check = server.engine.on_users_changed
+
+    def record() -> None:
+        check()
+        seen.append(client.connection.acl_index)
+
+    server.engine.on_users_changed = record
+    call(server, admin, f"ACL SETUSER u {rules}")
+    assert (seen[0] == before) == is_done
+
+
+@pytest.mark.parametrize(
     ("rules", "queued", "is_done"),
     [
         ("-hset", b"SET k v", True),
