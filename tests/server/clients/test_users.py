@@ -181,19 +181,12 @@ def test_a_command_in_flight_is_checked_again_after_a_later_read(
     client, admin = server.connect(), server.connect()
     call(server, admin, "ACL SETUSER u on nopass +@all ~* &*")
     call(server, client, "AUTH u x")
+    admin.send(array(b"ACL", b"SETUSER", b"u", rules.encode()))
     client.send(array(b"SET", b"k", b"v"))
     client.send(array(*second.split()))
     before = client.connection.acl_index
-    seen = []
-    check = server.engine.on_users_changed
-
-    def record() -> None:
-        check()
-        seen.append(client.connection.acl_index)
-
-    server.engine.on_users_changed = record
-    call(server, admin, f"ACL SETUSER u {rules}")
-    assert (seen[0] == before) == is_done
+    server.engine.answer(1)
+    assert (client.connection.acl_index == before) == is_done
 
 
 @pytest.mark.parametrize(
