@@ -22,6 +22,9 @@ SETTINGS = {
     "PATH": f"{ROOT}/.venv/bin:{os.environ['PATH']}:{ROOT}/.tools/bin",
     "TERM": "dumb",
     "COLUMNS": "200",
+    # `make test ARGS=...` exports both, and the examples' `make run` would pass them to the server.
+    "MAKEFLAGS": "",
+    "ARGS": "",
 }
 """The environment of the commands."""
 

@@ -87,8 +87,6 @@ BEFORE = {
     "resplock restore --empty": "rm -r var/lib/resplock",
     "LOCK.GET orders/42": "redis-cli -p 7379 HSET orders/42 285475da-9152-4c83-822a-67ee2f116a79:52 1",
     "observe()": "redis-cli -p 7379 LOCK.ACQUIRE scheduler me META 1 candidate web-1",
-    # A server that was just killed holds its data directory until the kernel has torn it down.
-    "make run": "[ ! -e data/lock ] || flock --wait 15 data/lock true",
 }
 """What readers have done before an example, by a part of its command."""
 
