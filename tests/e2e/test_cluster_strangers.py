@@ -160,7 +160,7 @@ class TestWrongSettings:
             for option in stopped.options
         )
         stopped.start()
-        assert "--cluster differs from the cluster's members" in stopped.log()
+        eventually(lambda: "--cluster differs from the cluster's members" in stopped.log())
         cluster.wait_until_healthy()
         assert "n9" not in dict(view(cluster)[1])
 

@@ -14,6 +14,7 @@ from tests.e2e.conftest import MakeServer
 from tests.e2e.corruption import write_ahead_log
 from tests.e2e.ports import Ports
 from tests.e2e.process import COMMAND, ProcessResult, ServerProcess, run, unprivileged
+from tests.e2e.waiting import eventually
 from tests.write_ahead_log import end, flip_bit, truncate_half
 
 
@@ -159,7 +160,7 @@ class TestPort:
         port = ports.take()
         with socket.create_server(("127.0.0.1", port + 10_000)):
             server = make_server(port=port).start()
-            assert "the peer port is not available, using another one" in server.log()
+            eventually(lambda: "the peer port is not available, using another one" in server.log())
             done = serve(tmp_path / "data", f"--peer-port={port + 10_000}")
         refused(done, f"127.0.0.1:{port + 10_000}", "choose a different --peer-port")
         ports.release()

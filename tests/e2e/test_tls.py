@@ -392,7 +392,7 @@ class TestCertificatesThatChange:
         port = ports.take()
         flags = (f"--tls-port={port}", *files.flags, "--tls-auth-clients=no")
         server = make_server(*flags, port=ports.take()).start()
-        assert "the TLS certificate has expired" in server.log()
+        eventually(lambda: "the TLS certificate has expired" in server.log())
         careful = {"ssl_ca_certs": str(files.client_files.authority), "retry": ONCE}
         with (
             redis.Redis("localhost", port, ssl=True, **careful) as client,

@@ -33,7 +33,9 @@ class Exact(Parser):
 NARROW = {
     "ARGUMENTS_MAX": 10,
     "ARGC_BY_HEADER": {header: count for header, count in ARGC_BY_HEADER.items() if count <= 10},
-    "LINES_BY_HEADER": {header: span for header, span in LINES_BY_HEADER.items() if span <= 1 + 2 * 10},
+    "LINES_BY_HEADER": {
+        header: span for header, span in LINES_BY_HEADER.items() if span <= 1 + 2 * 10
+    },
     "ARGUMENT_BYTES_MAX": 1050,
     "COMMAND_BYTES_MAX": 3000,
     "WINDOW_BYTES": 3000,
