@@ -381,8 +381,8 @@ def a_snapshot_forgets_what_is_watched(patch: Patch) -> None:
 def a_key_is_said_to_be_gone_while_others_share_it(patch: Patch) -> None:
     """A client that waits for the `del` event retries too early, and then waits forever."""
 
-    def _tell_deletion(self: Store, name: LockName, may_be_gone: bool) -> None:
-        if may_be_gone:
+    def _tell_deletion(self: Store, name: LockName, emits_del: bool) -> None:
+        if emits_del:
             self.events.append(LockEvent("del", name, b"", 0))
 
     patch.setattr(Store, "_emit_del_event", _tell_deletion)
