@@ -77,7 +77,7 @@ async def test_a_server_that_was_let_in_and_then_sends_garbage(kind: ConnectionK
         for number in range(25):
             rng = random.Random(f"{SEED}/{kind}/{number}")
             evil.set_members()
-            evil.set_members(one)  # it dials anew, without a pause
+            evil.set_members(one)  # reconnects immediately
             await evil.linked(one)
             session = evil.peers.link(one.id).sending
             assert session is not None

@@ -84,7 +84,7 @@ async def test_who_may_not_hear_all_hears_of_open_locks(cluster: FakeCluster) ->
 
 async def test_the_reason_of_a_refusal_is_told(events: LockEvents, cluster: FakeCluster) -> None:
     cluster.refusal = Rejected("no permissions to access a channel")
-    events.set_event_rate(NARROW_ABOVE_PER_S + 1)  # which makes it subscribe anew
+    events.set_event_rate(NARROW_ABOVE_PER_S + 1)  # triggers a resubscribe
     cluster.events.put_nowait(None)
     await eventually(lambda: events.for_lock(b"a").refusal)
     assert events.for_lock(b"a").refusal == "no permissions to access a channel"

@@ -119,7 +119,7 @@ async def test_the_leader_is_asked(tmp_path: Path) -> None:
         await asking.fetch_from_leader()
         assert core.log_report().watermarks == MARKS
         leader.peers.close()
-        await asking.fetch_from_leader()  # nobody answers
+        await asking.fetch_from_leader()  # the leader does not reply
 
 
 @on_uvloop

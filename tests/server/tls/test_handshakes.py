@@ -210,7 +210,7 @@ def test_any_bytes_after_the_handshake(data: bytes) -> None:
 
 
 def test_a_damaged_record_and_a_write_in_the_same_turn() -> None:
-    """The connection is lost, as if its socket broke. The writer must go on serving other clients."""
+    """The connection is lost, as if its socket broke. The writer must keep serving other clients."""
     port = Port()
     client = Client(port)
     client.connect()
