@@ -27,6 +27,7 @@
 #   make bench             Throughput of one node, compared with Redis with `appendfsync always`.
 #   make bench-cluster     The same with three nodes.
 #   make bench-far         Three nodes with high-latency links, in network namespaces. Needs root.
+#   make bench-layouts     Latency across sites and regions, for each choice of leader. Needs root.
 #   make bench-failover    Downtime when the leader is killed, is paused or transfers leadership.
 #   make bench-stability   Spurious elections under full load.
 #   make bench-waiting     Cost of waiters, mass expiry and subscribers.
@@ -39,7 +40,7 @@
 # Every target creates .venv if it is missing, and updates it when pyproject.toml changes. Targets that need the
 # compiled build recompile first, if a source has changed and a C compiler is available.
 
-.PHONY: run console compile test test-all test-tools test-rare test-checkers test-update drills check format fuzz sim compat recipes conformance redis-suites packages test-packages bench bench-cluster bench-far bench-failover bench-stability bench-waiting bench-extras bench-client bench-complexity scale
+.PHONY: run console compile test test-all test-tools test-rare test-checkers test-update drills check format fuzz sim compat recipes conformance redis-suites packages test-packages bench bench-cluster bench-far bench-layouts bench-failover bench-stability bench-waiting bench-extras bench-client bench-complexity scale
 .DEFAULT_GOAL := run
 
 BIN := .venv/bin
@@ -164,6 +165,9 @@ bench-cluster: $(COMPILED)
 bench-far: $(COMPILED)
 	@scripts/fetch-gcc
 	$(BIN)/python -m bench.far $(ARGS)
+
+bench-layouts: $(COMPILED)
+	$(BIN)/python -m bench.layouts $(ARGS)
 
 bench-failover: $(COMPILED)
 	$(BIN)/python -m bench.failover $(ARGS)

@@ -8,6 +8,8 @@ from __future__ import annotations
 
 import ctypes
 import fcntl
+import heapq
+import itertools
 import os
 import select
 import struct
@@ -15,8 +17,7 @@ import subprocess
 import sys
 import threading
 import time
-from collections import deque
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from pathlib import Path
 from types import TracebackType
@@ -37,9 +38,12 @@ _DESTINATION_LAST_BYTE = 19
 class SlowLinks:
     """A context manager that creates `count` namespaces, numbered from 1, and deletes them on exit."""
 
-    def __init__(self, count: int, delay_s: float) -> None:
-        """`delay_s` is the one-way delay between any two namespaces."""
+    def __init__(
+        self, count: int, delay_s: float, delays_s: Mapping[tuple[int, int], float] | None = None
+    ) -> None:
+        """`delay_s` is the one-way delay between two namespaces, unless `delays_s` has one for that pair."""
         self._delay_s = delay_s
+        self._delays_s = {frozenset(pair): delay for pair, delay in (delays_s or {}).items()}
         self._names = [f"bench{os.getpid()}n{number}" for number in range(1, count + 1)]
         self._devices: dict[int, int] = {}
         self._stopped = threading.Event()
@@ -113,17 +117,19 @@ class SlowLinks:
                 _ip("netns", "delete", name)
 
     def _relay_packets(self) -> None:
-        """Relay packets until exit. The delay is constant, so packets stay in order."""
-        under_way: deque[tuple[float, int, bytes]] = deque()
-        devices = list(self._devices.values())
+        """Relay packets until exit. A link's delay is constant, so its packets stay in order."""
+        under_way: list[tuple[float, int, int, bytes]] = []
+        serials = itertools.count()
+        numbers = {device: number for number, device in self._devices.items()}
+        devices = list(numbers)
         while not self._stopped.is_set():
             wait_s = 0.1
             while under_way:
-                due, device, packet = under_way[0]
+                due, _, device, packet = under_way[0]
                 wait_s = due - time.monotonic()
                 if wait_s > 0:
                     break
-                under_way.popleft()
+                heapq.heappop(under_way)
                 os.write(device, packet)
                 wait_s = 0.1
             for readable in select.select(devices, (), (), wait_s)[0]:
@@ -134,7 +140,9 @@ class SlowLinks:
                     else None
                 )
                 if to is not None:
-                    under_way.append((time.monotonic() + self._delay_s, to, packet))
+                    pair = frozenset((numbers[readable], numbers[to]))
+                    due = time.monotonic() + self._delays_s.get(pair, self._delay_s)
+                    heapq.heappush(under_way, (due, next(serials), to, packet))
 
 
 def _enter(namespace: int) -> None:

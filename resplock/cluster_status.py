@@ -11,6 +11,7 @@ from typing import Any, TypeAlias
 import msgspec
 
 from resplock.addresses import PEER_PORT_OFFSET, split_host
+from resplock.limits import LEADER_PRIORITY_DEFAULT
 
 NodeStatus: TypeAlias = dict[str, Any]
 """The reply to RAFT.STATUS, by field."""
@@ -50,6 +51,7 @@ class NodeRow(msgspec.Struct):
     lag: int | None = None
     link: str = ""
     version: str = "-"
+    priority: int | None = None
 
 
 class ClusterStatus:
@@ -98,6 +100,18 @@ class ClusterStatus:
             return text
         newest = max(with_log, key=lambda each: (each["last_log_term"], each["last_log_index"]))
         return f"{text}; {newest['id']} has the newest log among the reachable nodes"
+
+    @property
+    def handover(self) -> str:
+        """Why a node with a higher priority than the leader does not lead yet; empty if there is none."""
+        leader = self._statuses.get(self.leader_id or "")
+        if not isinstance(leader, dict):
+            return ""
+        if "handover" in leader:
+            return leader["handover"] or ""
+        if any((row.priority or 0) > LEADER_PRIORITY_DEFAULT for row in self.rows()):
+            return f"{self.leader_id} runs a release that ignores leader priorities"
+        return ""
 
     @property
     def upgrade(self) -> str:
@@ -184,5 +198,6 @@ def _build_row(
     row.role = "removed" if status["removed"] else status["role"]
     row.term, row.commit = status["term"], status["commit_index"]
     row.applied = status["last_applied"]
+    row.priority = status.get("leader_priority", LEADER_PRIORITY_DEFAULT)  # missing up to 0.4
     row.version = status.get("version", _FIRST_RELEASE)
     return row

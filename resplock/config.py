@@ -49,6 +49,7 @@ class Settings(msgspec.Struct, frozen=True, kw_only=True):
     """The TLS client port to advertise; 0 means `tls_port`."""
     announce_cluster: bool = False
     retry_safe_prefix: str = ""
+    leader_priority: int = limits.LEADER_PRIORITY_DEFAULT
     leader_lease: bool = False
     requirepass: str = ""
     protected_mode: bool = True

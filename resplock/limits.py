@@ -451,6 +451,20 @@ CLOCK_SLEW_INTERVAL_MS: Final = 2_000
 rate. Locks that compare deadlines with TIME expire early by at most that fraction.
 """
 ELECTION_TIMEOUT_MS_DEFAULT: Final = 500
+LEADER_PRIORITY_DEFAULT: Final = 1
+LEADER_PRIORITY_MAX: Final = 1_000
+LEADER_PROBATION_MS = 10_000
+"""How long a voter with a higher priority must be healthy and caught up before the leader hands over."""
+LEADER_PROBATION_MS_MIN = 500
+"""The same for a leader with priority 0."""
+LEADER_PROBATION_MS_MAX = 600_000
+"""The limit up to which the probation doubles after each failed handover or short tenure."""
+LEADER_TENURE_MS_MIN: Final = 300_000
+"""A node that loses leadership sooner than this has had a short tenure."""
+LEADER_BACKOFF_RESET_MS: Final = 3_600_000
+"""After this long without a failed handover or short tenure, a node's probation is back to normal."""
+LEADER_PIN_MS = 300_000
+"""How long priorities are ignored after an operator has transferred leadership."""
 MEMBERSHIP_CHANGE_MS_MAX: Final = 10_000
 """Timeout for the leader to complete a membership change."""
 NODE_GONE_MS = 3_000

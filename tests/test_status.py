@@ -55,6 +55,22 @@ class TestHealthy:
             "n3    follower  10.0.0.3:7379     4       7        7  12345  0.1.0    up",
         ]
 
+    def test_priorities_are_shown_if_any_is_not_the_default(self) -> None:
+        answers = {
+            "n1": answer("n1", leader_priority=20, version="0.5.0"),
+            "n2": answer("n2", "leader", peers=[], version="0.4.0"),
+            "n3": answer("n3", leader_priority=0, version="0.5.0"),
+        }
+        assert lines(cluster_of(answers)) == [
+            "NODE  ROLE      ADDRESS        TERM  COMMIT  APPLIED  LAG  PRIORITY  VERSION  LINK",
+            "n1    follower  10.0.0.1:7379     4     100       99    -        20  0.5.0",
+            "n2    leader    10.0.0.2:7379     4     100       99    -         1  0.4.0",
+            "n3    follower  10.0.0.3:7379     4     100       99    -         0  0.5.0",
+        ]
+        assert cluster_of(answers).handover == "n2 runs a release that ignores leader priorities"
+        answers["n2"]["handover"] = "the leader's reason"
+        assert cluster_of(answers).handover == "the leader's reason"
+
     def test_an_unusual_peer_port_is_shown(self) -> None:
         peer_ports = (17379, 18000, 0)
         members = [

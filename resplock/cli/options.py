@@ -13,6 +13,7 @@ from typing import Any, Literal, get_args, get_origin
 import click
 import msgspec
 
+from resplock import limits
 from resplock.addresses import check_node_id, parse_address, parse_cluster
 from resplock.cli import secret_files, sources
 from resplock.cli.parameters import CONTEXT, ExpandedPath, Keyword, Option, secret_file
@@ -284,6 +285,14 @@ SHARED = (
         metavar="PREFIX",
         help="Make SET NX idempotent for keys with this prefix: if the key already has the given value, "
         "reply OK. Safe only if every client uses unique values.",
+    ),
+    setting(
+        "leader_priority",
+        REPLICATION,
+        type=click.IntRange(0, limits.LEADER_PRIORITY_MAX),
+        metavar="N",
+        help="Leadership moves to the healthy node with the highest priority. A node with priority 0 leads "
+        "only until a node with a higher priority has caught up.",
     ),
     setting(
         "leader_lease",

@@ -23,8 +23,9 @@ from resplock.cluster_status import (
     NodeStatuses,
     StatusUnavailable,
 )
+from resplock.limits import LEADER_PRIORITY_DEFAULT
 
-_NUMERIC_COLUMNS = ("TERM", "COMMIT", "APPLIED", "LAG")
+_NUMERIC_COLUMNS = ("TERM", "COMMIT", "APPLIED", "LAG", "PRIORITY")
 _HEADER = ("NODE", "ROLE", "ADDRESS", *_NUMERIC_COLUMNS, "VERSION", "LINK")
 
 
@@ -41,6 +42,7 @@ def status(target: Target, as_json: bool) -> None:
     """Show the status of a cluster's nodes.
 
     Finds the members through any one node, and queries each of them. LAG and LINK are the leader's view.
+    PRIORITY is shown if any node has a --leader-priority other than 1.
     Below the table are the build, unhealthy nodes with suggested actions, diverged nodes, and the progress of
     a rolling upgrade.
 
@@ -75,6 +77,7 @@ def report(cluster: ClusterStatus, answers: NodeStatuses) -> dict[str, Any]:
         "summary": cluster.headline,
         "divergence": cluster.divergence or None,
         "upgrade": cluster.upgrade or None,
+        "handover": cluster.handover or None,
         "nodes": [_node_report(row, answers[row.id]) for row in cluster.rows()],
     }
 
@@ -89,6 +92,7 @@ def _node_report(row: NodeRow, answer: NodeStatus | StatusUnavailable) -> dict[s
         "commit_index": row.commit,
         "last_applied": row.applied,
         "lag": row.lag,
+        "leader_priority": row.priority,
         "link": row.link or None,
         "version": None if error else row.version,
         **{field: reply.get(field) or None for field in ("build", "state", "message", "advice")},
@@ -109,6 +113,8 @@ def _print_table(cluster: ClusterStatus) -> None:
         click.echo(f"\n{cluster.divergence}")
     if cluster.upgrade:
         click.echo(f"\n{cluster.upgrade}")
+    if cluster.handover:
+        click.echo(f"\n{cluster.handover}")
 
 
 def _query_members(entry: NodeStatus, target: Target) -> NodeStatuses:
@@ -134,6 +140,8 @@ def table(rows: Sequence[NodeRow]) -> Iterator[tuple[str, str | None]]:
     """Yield each line of the table with its color."""
     cells = [_HEADER, *(_cells(row) for row in rows)]
     widths = [max(map(len, column)) for column in zip(*cells, strict=True)]
+    if all(row.priority in (None, LEADER_PRIORITY_DEFAULT) for row in rows):
+        widths[_HEADER.index("PRIORITY")] = 0
     yield _format_row(_HEADER, widths), None
     colors = {"leader": "green", "down": "red"}
     for row, shown in zip(rows, cells[1:], strict=True):
@@ -141,16 +149,17 @@ def table(rows: Sequence[NodeRow]) -> Iterator[tuple[str, str | None]]:
 
 
 def _cells(row: NodeRow) -> tuple[str, ...]:
-    numbers = (row.term, row.commit, row.applied, row.lag)
+    numbers = (row.term, row.commit, row.applied, row.lag, row.priority)
     shown = ("-" if number is None else str(number) for number in numbers)
     return (row.id, row.role, row.address, *shown, row.version, row.link)
 
 
 def _format_row(cells: Sequence[str], widths: Sequence[int]) -> str:
-    """Format the cells as a line, with numbers right-aligned and text left-aligned."""
+    """Format the cells as a line, with numbers right-aligned. Omit the columns of width 0."""
     numbers = range(_HEADER.index(_NUMERIC_COLUMNS[0]), _HEADER.index(_NUMERIC_COLUMNS[-1]) + 1)
     padded = [
         cell.rjust(width) if column in numbers else cell.ljust(width)
         for column, (cell, width) in enumerate(zip(cells, widths, strict=True))
+        if width
     ]
     return "  ".join(padded).rstrip()

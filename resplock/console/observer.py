@@ -179,7 +179,9 @@ class Observer:
         cluster = ClusterStatus(entry, answers)
         view.headline, view.can_decide = cluster.headline, cluster.has_quorum
         view.advice = [
-            line for line in (*cluster.advice(), cluster.divergence, cluster.upgrade) if line
+            line
+            for line in (*cluster.advice(), cluster.divergence, cluster.upgrade, cluster.handover)
+            if line
         ]
         if isinstance(answers.get(cluster.leader_id or ""), dict) and cluster.leader_id in members:
             self._nodes.prefer(members[cluster.leader_id])

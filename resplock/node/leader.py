@@ -18,6 +18,7 @@ from resplock.node.clock import ReplicatedClock
 from resplock.node.contended_fast_path import ContendedFastPath
 from resplock.node.failure_detector import FailureDetector
 from resplock.node.forwarded_outcomes import origins_of
+from resplock.node.leader_priority import PriorityPolicy
 from resplock.node.membership import MembershipManager, PendingRequest
 from resplock.node.messages import (
     AclOutdated,
@@ -46,6 +47,7 @@ class Leader:
         "_clock_is_proposed",
         "_fast_path",
         "_peers",
+        "_priorities",
         "_proposed_ms",
         "_reads",
         "_recovery",
@@ -71,6 +73,7 @@ class Leader:
         admission: Admission,
         upgrade: Upgrade,
         recovery: Recovery,
+        priorities: PriorityPolicy,
     ) -> None:
         self.core = core
         self.table = table
@@ -81,8 +84,9 @@ class Leader:
         self._admission = admission
         self.upgrade = upgrade
         self._recovery = recovery
+        self._priorities = priorities
         self.clock = ReplicatedClock()
-        self.membership_manager = MembershipManager(core, upgrade, requests.replies)
+        self.membership_manager = MembershipManager(core, upgrade, priorities, requests.replies)
         self.failure_detector = FailureDetector(core.id, requests.incarnation)
         self._fast_path = ContendedFastPath(core, requests.pipeline, requests.reads, table)
         self._clock_is_proposed = False
@@ -247,6 +251,8 @@ class Leader:
                 pending.request = with_leader(pending.request, self.core.leader_id)
                 if isinstance(pending.request, (CheckConsistency, SkipCommand)):
                     self._recovery.submit(pending, pending.request)
+                    if isinstance(pending.request, CheckConsistency) and pending.request.trusted:
+                        self._priorities.pin_leader()  # the others resync from the leader
                 else:
                     self.membership_manager.submit(pending)
             requests.clear()

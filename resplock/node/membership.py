@@ -32,6 +32,7 @@ from resplock.node.admin_requests import (
     TransferLeadership,
 )
 from resplock.node.batches import Client, Replies
+from resplock.node.leader_priority import PriorityPolicy
 from resplock.node.upgrade import Upgrade
 from resplock.operations import Done
 from resplock.raft import configurations
@@ -74,9 +75,12 @@ class PendingRequest:
 class MembershipManager:
     """Proposes membership changes while this node is the leader."""
 
-    __slots__ = ("_core", "_replies", "_requests", "_seen", "_upgrade", "is_due")
+    __slots__ = ("_core", "_priorities", "_replies", "_requests", "_seen", "_upgrade", "is_due")
 
-    def __init__(self, core: RaftCore, upgrade: Upgrade, replies: Replies) -> None:
+    def __init__(
+        self, core: RaftCore, upgrade: Upgrade, priorities: PriorityPolicy, replies: Replies
+    ) -> None:
+        self._priorities = priorities
         self._core = core
         self._upgrade = upgrade
         self._replies = replies
@@ -90,6 +94,11 @@ class MembershipManager:
         pending.was_sent, pending.deadline_ms, pending.has_started = True, None, False
         self._requests.append(pending)
         self.is_due = True
+
+    @property
+    def has_requests(self) -> bool:
+        """Whether an operator request is in progress."""
+        return bool(self._requests)
 
     def on_member_seen(self, member: Member) -> None:
         """Record the identity that a server presented in a handshake."""
@@ -148,12 +157,17 @@ class MembershipManager:
 
         After a successful transfer, this node is no longer the leader, and the reply comes from elsewhere.
         """
-        core = self._core
+        core, priorities = self._core, self._priorities
         if transfer.is_done(core.id):
+            if transfer.id == core.id and not core.is_transferring:
+                priorities.pin_leader()
             return Done()
         if not pending.has_started:
             pending.has_started = True
-            rejection = core.transfer(transfer.id)
+            rejection = core.transfer(transfer.id or core.transferee or priorities.best_successor())
+            # A node that is unable to lead transfers on its own initiative.
+            if rejection is None and (transfer.id is not None or priorities.own.is_eligible):
+                priorities.pin_leader()
             return (
                 None if rejection is None else CommandError(f"not transferred: {rejection.value}")
             )

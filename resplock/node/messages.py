@@ -21,6 +21,7 @@ from resplock.limits import (
     APPLY_ERROR_CHARACTERS_MAX,
     ARGUMENTS_MAX,
     BATCH_COMMANDS_MAX,
+    LEADER_PRIORITY_MAX,
     PEER_COMMANDS_BYTES_MAX,
     READS_FORWARDED_MAX,
 )
@@ -104,6 +105,23 @@ class AclOutdated(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=8)
 
     serial: Natural
     acl_index: Natural
+
+
+class LeaderPriority(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=21):
+    """Announces the sender's `--leader-priority`. Only for nodes that support level RELEASE_0_5."""
+
+    priority: Annotated[int, Meta(ge=0, le=LEADER_PRIORITY_MAX)]
+    is_eligible: bool
+    """Whether the sender could lead now: it is healthy, has applied its log, and is not shutting down."""
+
+
+class PinLeadership(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=22):
+    """Tells the receiver that an operator chose it as the leader of `term`, regardless of priorities.
+
+    Only for nodes that support level RELEASE_0_5.
+    """
+
+    term: Natural
 
 
 class FanoutRequest(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=6):
@@ -222,6 +240,8 @@ NodeMessage: TypeAlias = (
     | CheckVerdict
     | ResyncRequest
     | ResyncCancel
+    | LeaderPriority
+    | PinLeadership
 )
 """The messages that a `Node` sends and receives."""
 FanoutMessage: TypeAlias = FanoutRequest | FanoutReply

@@ -12,7 +12,7 @@ from typing import NamedTuple, final
 
 from resplock import levels, limits
 from resplock.errors import CommandError
-from resplock.node.admin_requests import AdminRequest
+from resplock.node.admin_requests import AdminRequest, TransferLeadership
 from resplock.node.admission import Admission
 from resplock.node.applier import Applier
 from resplock.node.backlog import RULES_CHANGED, unchanged
@@ -20,6 +20,7 @@ from resplock.node.batches import Client, Replies
 from resplock.node.client_requests import ClientRequests
 from resplock.node.forwarder import Forwarder
 from resplock.node.leader import Leader
+from resplock.node.leader_priority import PriorityPolicy
 from resplock.node.membership import PendingRequest
 from resplock.node.messages import (
     AclOutdated,
@@ -29,8 +30,10 @@ from resplock.node.messages import (
     ForwardAdminRequest,
     ForwardCommands,
     ForwardQueries,
+    LeaderPriority,
     NodeMessage,
     NotProposed,
+    PinLeadership,
     Results,
     ResyncCancel,
     ResyncRequest,
@@ -133,7 +136,12 @@ class Node:
         self.upgrade = upgrade = Upgrade(core, settings.newest_level, settings.upgrade_after_ms)
         self.recovery = Recovery(core, table, snapshot.index, settings, peers, requests, upgrade)
         admission = Admission(core, upgrade, lambda: self.is_log_caught_up)
-        self._leader = Leader(core, table, peers, requests, admission, upgrade, self.recovery)
+        self.priorities = PriorityPolicy(
+            core, peers, settings.leader_priority, settings.election_timeout_ms
+        )
+        self._leader = Leader(
+            core, table, peers, requests, admission, upgrade, self.recovery, self.priorities
+        )
         self._forwarder = Forwarder(core, table, settings, peers, requests, admission)
         self.applier = Applier(
             core, table, snapshot.term, requests, self.recovery, self._leader, self._forwarder
@@ -203,6 +211,8 @@ class Node:
 
     def submit_admin(self, client: Client, request: AdminRequest) -> None:
         """Submit an operator request. `take_replies` returns its result."""
+        if isinstance(request, TransferLeadership):
+            self.priorities.on_transfer_requested(request.id)
         self.backlog.requests.append(PendingRequest(client, request))
 
     # --- peers -----------------------------------------------------------------------------------
@@ -259,6 +269,7 @@ class Node:
         self.link_down(peer)
         previous = self._peers.connect(peer, incarnation, level, release)
         self.upgrade.on_link_up(peer, level, release)
+        self.priorities.on_link_up(self._peers.links[peer])
         if previous != incarnation:
             self._leader.failure_detector.on_restart(peer, previous)
             self.recovery.on_peer_restarted(self._now_ms)
@@ -271,6 +282,7 @@ class Node:
             self.upgrade.on_link_down(peer)
             self.core.report_link_down(peer)
             self._forwarder.link_down(peer)
+            self.priorities.on_link_down(peer)
 
     def member_seen(self, member: Member) -> None:
         """Record the identity that a server presented in a handshake. Call this before `link_up`."""
@@ -291,6 +303,10 @@ class Node:
                 self._forwarder.on_acl_outdated(serial, acl_index)
             case ForwardCommands() | ForwardQueries() | ForwardAdminRequest():
                 self._leader.on_forwarded_request(link, message)
+            case LeaderPriority():
+                self.priorities.on_announcement(peer, message)
+            case PinLeadership(term):
+                self.priorities.pin(term)
             case (
                 DigestRequest() | DigestReply() | CheckVerdict() | ResyncRequest() | ResyncCancel()
             ):
@@ -353,6 +369,10 @@ class Node:
         clock_ms = core.clock_ms if core.is_leader else core.leader_clock_ms
         self._is_preparing = self.recovery.health.is_intact and self.table.prepare_timers(clock_ms)
         self.recovery.tick(now_ms, self.applier.has_long_entry)
+        if self.priorities.is_active:
+            self.priorities.tick(
+                now_ms, self._could_lead, self._leader.membership_manager.has_requests
+            )
         if core.is_leader and not core.is_degraded and not self.is_loading:
             self._leader.expire_failed_nodes(now_ms)
             self.recovery.check_consistency(now_ms, clock_ms)
@@ -634,6 +654,14 @@ class Node:
         if self.core.is_leader:
             return not self.is_loading and not self.core.is_degraded
         return self._forwarder.can_forward
+
+    @property
+    def _could_lead(self) -> bool:
+        """Whether this node has a usable, current state and log, so that it could serve as the leader."""
+        core = self.core
+        if self.not_ready_reason is not None or core.is_degraded or core.has_stale_log:
+            return False
+        return self.is_caught_up
 
     def reject_if_unavailable(self, now_ms: int) -> None:
         """Reject the queued requests once no leader has been available for two election timeouts."""

@@ -457,6 +457,7 @@ class Server:
         )
         node_settings = NodeSettings(
             snapshot_entries=settings.snapshot_entries,
+            leader_priority=settings.leader_priority,
             election_timeout_ms=settings.election_timeout_ms,
             retry_safe_prefix=os.fsencode(settings.retry_safe_prefix),
             redirects=settings.on_follower == "redirect",

@@ -307,7 +307,12 @@ class Engine:
         self._turn()  # a new cluster can raise its feature level only now
 
     async def transfer_leadership(self) -> None:
-        """Transfer leadership before stopping, if this node is the leader and there is another voter."""
+        """Transfer leadership before stopping, if this node is the leader and there is another voter.
+
+        From now on, this node is not a target for handovers.
+        """
+        self.node.priorities.mark_stopping()
+        self.schedule()
         if not self.node.core.is_leader or len(self._configuration.voters) < 2:
             return
         done = self._loop.create_future()
@@ -371,6 +376,7 @@ class Engine:
         """Poll for background work: log state changes, maintain recovery state, and start due snapshots."""
         self.cluster_log.poll()
         self.recovery.poll()
+        self.cluster_log.log_handovers(self.node.priorities.unlogged)
         self.on_tick()
         self.snapshots.applied_ns += self._applied_ns
         self._applied_ns = 0

@@ -18,7 +18,7 @@ from resplock.server.reporting import logs
 
 logger = structlog.get_logger()
 
-_ADJUSTABLE = ("log_level", "maxclients", "timeout")
+_ADJUSTABLE = ("leader_priority", "log_level", "maxclients", "timeout")
 """Settings that CONFIG SET can also change. A reload overrides them only if the configured value changed."""
 RELOADABLE = (
     *_ADJUSTABLE,
@@ -77,6 +77,8 @@ class Reloader:
         self._settings = replace(self._settings, **values)
         context.change_settings(values)
         context.clients.auth.set_password(context.settings.requirepass)
+        if "leader_priority" in values:
+            context.engine.node.priorities.set_priority(values["leader_priority"])
         if "log_level" in values:
             logs.set_level(values["log_level"])
         if "maxclients" in values:

@@ -26,6 +26,7 @@ from resplock.operations import (
 from resplock.raft.config import RaftConfig
 from resplock.raft.core import RaftCore
 from resplock.raft.entries import Configuration, Entry, EntryKind, Member
+from resplock.raft.messages import TimeoutNow
 from resplock.state.snapshots import TableSnapshot, restore
 from resplock.state.table import LockTable
 from resplock.types import Index, LockName, NodeId, lock_name
@@ -256,6 +257,9 @@ class Trio:
         self.isolated: set[str] = set()
         """The servers whose messages are dropped in both directions, although their links are up."""
         self.drops_entries = False
+        self.drops_entries_to: set[str] = set()
+        """The servers that receive heartbeats, but no entries."""
+        self.drops_timeout_now = False
         for server in self.servers.values():
             self.link(server)
 
@@ -307,7 +311,10 @@ class Trio:
             while server.outbox:
                 message = server.outbox.popleft()
                 moved = True
-                if self.drops_entries and getattr(message, "entries", ()):
+                drops_entries = self.drops_entries or message.to_id in self.drops_entries_to
+                if drops_entries and getattr(message, "entries", ()):
+                    continue
+                if self.drops_timeout_now and isinstance(message, TimeoutNow):
                     continue
                 if message.to_id in self.servers and not {name, message.to_id} & self.isolated:
                     self.servers[message.to_id].node.step(message)

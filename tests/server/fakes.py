@@ -31,6 +31,8 @@ from resplock.errors import CommandError
 from resplock.limits import OUTPUT_PAUSE_BYTES
 from resplock.node import Client, NodeSettings
 from resplock.node.admin_requests import AdminRequest
+from resplock.node.leader_priority import PriorityPolicy
+from resplock.node.peers import PeerLinks
 from resplock.node.proposal_counters import ProposalCounters
 from resplock.node.upgrade import Upgrade
 from resplock.operations import (
@@ -253,6 +255,7 @@ class FakeEngine:
             last_index=0,
             configuration=Configuration(voters=(Member(NodeId("n1"), "0" * 32),)),
             status=lambda: SimpleNamespace(role="leader", peers=()),
+            voting_peers=[],
         )
         self.node = SimpleNamespace(
             core=core,
@@ -266,6 +269,7 @@ class FakeEngine:
             pending_disconnects=0,
             applier=SimpleNamespace(applied_configuration=core.configuration),
             upgrade=Upgrade(core, levels.NEWEST, -1),
+            priorities=PriorityPolicy(core, PeerLinks(core), 1, 500),
             recovery=SimpleNamespace(
                 checker=SimpleNamespace(last=None, finished_ms=0),
                 health=SimpleNamespace(failure=None),

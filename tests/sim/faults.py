@@ -61,6 +61,8 @@ class FaultInjector:
             "membership": self.change_membership,
             "rolling-restart": self.restart_all,
             "transfer": self.transfer,
+            "crash-loop": simulation.priorities.crash_preferred_leader,
+            "pin": simulation.priorities.transfer_as_operator,
             "update": self.upgrade,
             "corrupt": self.corrupt_state,
         }

@@ -198,6 +198,7 @@ class Process:
             knobs.snapshot_entries,
             election_timeout_ms,
             knobs.redirects,
+            leader_priority=simulation.priorities.priority_of(host.id, host.release),
             newest_level=host.release,
             upgrade_after_ms=_UPGRADE_AFTER_MS,
             consistency_check_interval_ms=knobs.compare_every_ms,
@@ -284,6 +285,7 @@ class Process:
         rate = self.host.clock.rate_permille
         self.world.after(self.simulation.knobs.tick * 1000 // rate, self.call, self._tick)
         self.node.tick(self.mono_ms())
+        self.simulation.priorities.check_handovers(self)
         self._store_staleness()
         if self.node.is_partitioned:
             self._close_onclose_connections()

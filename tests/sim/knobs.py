@@ -100,6 +100,8 @@ class Knobs:
     lease: bool = False
     has_other_settings: float = 0.0
     """The probability that a server starts without leases. If nonzero, election timeouts also vary."""
+    leader_priorities: tuple[int, ...] = (1,)
+    """The priorities of n1, n2 and so on, repeated as needed."""
     redirects: bool = False
     snapshot_entries: int = 200
     stream_breaks: float = 0.0
@@ -281,6 +283,7 @@ def draw_all(world: World) -> Knobs:
     if knobs.has_failures:
         knobs = replace(knobs, has_skip_snapshots=world.rng("has-skip-snapshots").random() < 0.5)
     knobs = draw_disk_images(world.rng("has images"), knobs)
+    knobs = draw_leader_priorities(world.rng("leader priorities"), knobs)
     rng = world.rng("workers")
     if knobs.is_old or rng.random() < 0.7:
         return draw_long_list(world.rng("long list"), knobs)
@@ -324,6 +327,15 @@ def draw_long_list(rng: random.Random, knobs: Knobs) -> Knobs:
     if rng.random() >= share or knobs.oldest_level < levels.RELEASE_0_4 or knobs.has_failures:
         return knobs
     return replace(knobs, has_long_list=True, snapshot_entries=min(knobs.snapshot_entries, 200))
+
+
+def draw_leader_priorities(rng: random.Random, knobs: Knobs) -> Knobs:
+    """Sometimes give the servers different priorities, with a crash loop or with operators' transfers."""
+    if rng.random() < 0.85 or knobs.servers < 2:
+        return knobs
+    priorities = rng.choice(((2, 1, 0), (0, 1, 1), (0, 0, 1), (1, 3, 3, 2, 0), (5, 1, 1, 1, 1)))
+    faults = rng.choice(({}, {"crash-loop": 500 * MS}, {"pin": 5 * S}))
+    return replace(knobs, leader_priorities=priorities, faults=knobs.faults | faults)
 
 
 def draw_stale_disk(rng: random.Random, knobs: Knobs) -> Knobs:

@@ -66,6 +66,7 @@ from tests.sim import (  # noqa: F401 - importing these modules registers their 
     mutants_feature_levels,
     mutants_forwarding,
     mutants_indexes,
+    mutants_leader_priority,
     mutants_leases,
     mutants_lock_table,
     mutants_long_lists,

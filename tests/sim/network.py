@@ -204,6 +204,7 @@ class Network:
         session = sender.sessions.get(peer)
         if session is None:
             return
+        sender.simulation.priorities.check_message(session.peer_of(sender), message)
         data = node_messages.encode(message)
         self.world.trace.update(data)
         if self.uses_codec:

@@ -32,6 +32,7 @@ from tests.sim.faults import FaultInjector, Operator
 from tests.sim.history import Call, History
 from tests.sim.host import Host, Process
 from tests.sim.knobs import Knobs
+from tests.sim.leader_priorities import LIMITS, LeaderPriorities
 from tests.sim.library_scripts import is_library_key
 from tests.sim.linearizable import NEVER
 from tests.sim.long_lists import LONG_LIST, SCALED_LIMITS, SCALED_PART_SIZE, LongListClient
@@ -95,6 +96,7 @@ class Simulation:
         )
         self.safety = SafetyChecker(self)
         self.transfers = Transfers(self)
+        self.priorities = LeaderPriorities(self)
         self._incarnations = 0
         self.rate_max = (1000 + self.knobs.drift_permille) / 1000
         ids = [NodeId(f"n{number + 1}") for number in range(self.knobs.servers)]
@@ -201,6 +203,8 @@ class Simulation:
         self._heal()
         self._check_liveness()
         self._converge()
+        if self.priorities.await_preferred_leader():
+            self._converge()
         self._check_all()
 
     def _heal(self) -> None:
@@ -390,6 +394,7 @@ def _override_limits(knobs: Knobs, world: World) -> Iterator[None]:
         (limits, "NODE_GONE_MS", knobs.node_gone_ms),
         (limits, "HOLDS_INDEXED_MIN", world.rng("hold index").choice((2, 2, 3, 32))),
         (limits, "HOLDS_PER_BLOCK", world.rng("hold blocks").choice((1, 2))),
+        *((limits, name, value) for name, value in LIMITS.items()),
         (limits, "RESYNC_COOLDOWN_MS", 0),
         (limits, "CONSISTENCY_CHECK_LEAD_MS", 200),
         (snapshot_transfer, "SNAPSHOT_CHUNK_BYTES_MAX", knobs.snapshot_chunk_bytes),

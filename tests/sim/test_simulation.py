@@ -18,6 +18,7 @@ from tests.sim import campaign
 from tests.sim.elements import script_reply
 from tests.sim.knobs import FAULTS, Knobs, draw, draw_all
 from tests.sim.library_scripts import NAMES, is_success
+from tests.sim.mutants_leader_priority import CRASH_LOOP
 from tests.sim.mutants_long_lists import LONG_LISTS
 from tests.sim.mutants_stale_disks import IMAGES
 from tests.sim.mutation import ACL_USERS, LIBRARIES, PAUSES, QUEUES, STRINGS, WORKERS
@@ -126,6 +127,12 @@ def test_clients_whose_permissions_change_meet_everything_too() -> None:
     assert answers["Number(value=1)"] > 100
     assert answers[str(RULES_CHANGED)] > 20, "commands that were checked by former rules"
     assert sum(count for answer, count in answers.items() if "ACL failure in script" in answer) > 20
+
+
+def test_leadership_returns_to_a_preferred_node_that_crashes_in_a_loop() -> None:
+    report = Simulation(1, knobs=replace(draw(World(1).rng("knobs")), **CRASH_LOOP)).run()
+    assert report.violation == ""
+    assert report.coverage["handovers"] >= 3
 
 
 def test_keys_get_other_names_among_all_that() -> None:

@@ -5,7 +5,7 @@ import { el, formatCount, renderList, setText } from "./dom.js";
 import { tile } from "./locks.js";
 import { subscribe } from "./overview.js";
 
-const COLUMNS = ["Node", "Role", "Address", "Lag", "Version", "Clients", "Memory", "Link"];
+const COLUMNS = ["Node", "Role", "Address", "Lag", "Priority", "Version", "Clients", "Memory", "Link"];
 const RATES = {
   acquisitions: "granted",
   refusals: "rejected",
@@ -78,6 +78,7 @@ function nodeRow() {
       status.role,
       status.address,
       lag,
+      String(status.priority ?? "–"),
       status.version,
       formatCount(clients),
       memory || "–",

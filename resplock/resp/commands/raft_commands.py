@@ -80,6 +80,9 @@ COMMANDS = (
         - build (bulk string): The build identifier, as shown by `resplock --version`.
         - tables (map or nil): On the leader, the result of the last consistency check, with the fields
           described above. Nil on other nodes, and before the first check.
+        - leader_priority (integer): This node's `--leader-priority`.
+        - handover (bulk string or nil): On the leader, why a node with a higher priority does not lead yet;
+          otherwise nil.
     """),
     _status_command("""
         RAFT.PROPOSALS
@@ -116,10 +119,13 @@ COMMANDS = (
         -> simple string: OK.
         Depends on the round-trip time between nodes.
     """),
-    _leader_command("""
+    _leader_command(f"""
         RAFT.TRANSFER [id]
         Transfers leadership to another node.
-        * id: The new leader. Defaults to the most up-to-date node.
+
+        The new leader then ignores `--leader-priority` for {limits.LEADER_PIN_MS // 60_000} minutes, or until
+        a priority changes.
+        * id: The new leader. Defaults to the caught-up node with the highest priority.
         -> simple string: OK, once the other node is the leader.
         Depends on the round-trip time between nodes.
     """),

@@ -14,6 +14,7 @@ _SAVE_FLAGS = (Flag.ADMIN, Flag.NOSCRIPT, Flag.NO_ASYNC_LOADING)
 MUTABLE_PARAMETERS = (
     "acllog-max-len",
     "latency-monitor-threshold",
+    "leader-priority",
     "loglevel",
     "maxclients",
     "slowlog-log-slower-than",

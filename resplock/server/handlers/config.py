@@ -71,6 +71,10 @@ def _set_timeout(context: ServerContext, seconds: int) -> None:
     context.clients.timeout_s = seconds
 
 
+def _set_leader_priority(context: ServerContext, priority: int) -> None:
+    context.engine.node.priorities.set_priority(priority)
+
+
 def _set_keepalive(context: ServerContext, seconds: int) -> None:
     """Set the TCP keepalive interval. As in Redis, only new connections are affected."""
     context.clients.keepalive_s = seconds
@@ -145,6 +149,10 @@ SETTINGS: dict[str, Setting] = {
     "latency-monitor-threshold": Setting(
         lambda context: context.engine.observer.threshold_ms,
         _integer(0, limits.CONFIG_INTEGER_MAX, _set_latency_threshold),
+    ),
+    "leader-priority": Setting(
+        lambda context: context.engine.node.priorities.own.priority,
+        _integer(0, limits.LEADER_PRIORITY_MAX, _set_leader_priority),
     ),
     "loglevel": Setting(_show_log_level, _prepare_log_level),
     "maxclients": Setting(lambda context: context.clients.maxclients, _prepare_maxclients),

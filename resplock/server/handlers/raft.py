@@ -68,6 +68,8 @@ def raft_status(context: ServerContext, connection: Connection, _: LocalCall) ->
         "advice": condition.advice,
         "build": build.description(),
         "tables": _consistency_status(context, connection),
+        "leader_priority": context.engine.node.priorities.own.priority,
+        "handover": context.engine.node.priorities.status(),
     }
 
 

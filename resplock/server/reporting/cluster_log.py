@@ -5,10 +5,12 @@ I/O layer; it only logs.
 
 from __future__ import annotations
 
+from collections import deque
 from typing import assert_never
 
 import structlog
 
+from resplock.node.leader_priority import Handover
 from resplock.raft.core import RaftCore
 from resplock.raft.events import (
     CaughtUp,
@@ -48,6 +50,14 @@ class ClusterLog:
                     "--election-timeout-ms and release on all nodes",
                     others=without_promise,
                 )
+
+    def log_handovers(self, handovers: deque[Handover]) -> None:
+        """Log and remove the leadership transfers that priorities have caused."""
+        while handovers:
+            logger.info(
+                "transferring leadership to a node with a higher priority",
+                **handovers.popleft()._asdict(),
+            )
 
     def _log_event(self, event: RaftEvent) -> None:
         match event:

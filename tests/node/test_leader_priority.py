@@ -1,0 +1,248 @@
+"""Leader priorities on three nodes, with the real delays and a simulated clock."""
+
+from __future__ import annotations
+
+import pytest
+from msgspec.structs import replace
+
+from resplock import levels, limits
+from resplock.node import NotReadyReason
+from resplock.node.admin_requests import AdminRequest, CheckConsistency, TransferLeadership
+from resplock.node.messages import LeaderPriority, PinLeadership, decode, encode
+from resplock.operations import Done, Granted
+from resplock.raft.messages import PeerError
+from resplock.types import NodeId
+from tests.node.servers import Caller, Trio, acquire, led_by_n1
+
+PROBATION_MS = limits.LEADER_PROBATION_MS
+SLACK_MS = 2_000
+"""Covers the intervals between the leader's checks, and the transfer."""
+
+
+def set_priorities(trio: Trio, **priorities: int) -> None:
+    for id, priority in priorities.items():
+        trio[id].settings = replace(trio[id].settings, leader_priority=priority)
+        trio[id].node.priorities.set_priority(priority)
+    trio.pass_time(20)
+
+
+def leader(trio: Trio) -> str | None:
+    cores = [server.node.core for server in trio.servers.values() if server.node.core.is_leader]
+    return max(cores, key=lambda core: core.term).id if cores else None
+
+
+def wait_for(trio: Trio, ids: set[str], limit_ms: int) -> int:
+    """Pass time until one of these nodes leads, and return how long that took."""
+    for elapsed_ms in range(0, limit_ms, 100):
+        if leader(trio) in ids:
+            return elapsed_ms
+        trio.pass_time(100)
+    raise AssertionError(f"{leader(trio)} still leads")
+
+
+def restart(trio: Trio, id: str) -> None:
+    """Crash a node, and restart it once another one leads."""
+    trio.isolated = {id}
+    trio.update(id, levels.NEWEST)
+    wait_for(trio, set(trio.servers) - {id}, 5_000)
+    trio.isolated = set()
+
+
+def request(trio: Trio, at: str, admin_request: AdminRequest) -> list[object]:
+    operator = Caller()
+    trio[at].node.submit_admin(operator, admin_request)
+    trio.pass_time(200)
+    return list(operator.take())
+
+
+def test_default_priorities_send_nothing_and_change_nothing(trio: Trio) -> None:
+    trio["n2"].node.priorities.mark_stopping()
+    assert trio["n2"].node.take_messages() == []
+    trio.pass_time(2 * PROBATION_MS)
+    assert (leader(trio), trio["n1"].node.core.term) == ("n1", 1)
+    assert not any(server.node.priorities.is_active for server in trio.servers.values())
+
+
+@pytest.mark.parametrize("priority", [0, 7])
+def test_equal_priorities_change_nothing(trio: Trio, priority: int) -> None:
+    set_priorities(trio, n1=priority, n2=priority, n3=priority)
+    trio.pass_time(2 * PROBATION_MS)
+    assert (leader(trio), trio["n1"].node.core.term) == ("n1", 1)
+    assert trio["n1"].node.priorities.status() is None
+
+
+def test_leadership_moves_straight_to_the_highest_priority(trio: Trio) -> None:
+    set_priorities(trio, n2=2, n3=3)
+    trio.pass_time(1_000)
+    assert trio["n1"].node.priorities.status() == (
+        "n3 has a higher leader priority than n1, but it must stay healthy for another 9 s"
+    )
+    assert wait_for(trio, {"n3"}, PROBATION_MS + SLACK_MS) >= PROBATION_MS - 1_000
+    assert trio["n3"].node.core.term == 2
+
+
+def test_priority_zero_hands_over_promptly(trio: Trio) -> None:
+    set_priorities(trio, n1=0)
+    wait_for(trio, {"n2", "n3"}, SLACK_MS)
+
+
+def test_priority_zero_leads_when_only_it_has_the_newest_entry(trio: Trio) -> None:
+    set_priorities(trio, n3=0)
+    trio.isolated = {"n2"}
+    client = Caller()
+    trio["n1"].node.submit(client, [acquire("a")])
+    trio.pass_time(200)
+    assert isinstance(client.take()[0], Granted)
+    trio.isolated = {"n1"}
+    trio.unlink(trio["n1"])
+    wait_for(trio, {"n3"}, 5_000)
+    wait_for(trio, {"n2"}, SLACK_MS)
+    assert trio["n2"].node.core.last_index == trio["n3"].node.core.last_index
+
+
+@pytest.mark.parametrize("problem", ["stopping", "not ready", "stale", "silent", "lagging"])
+def test_a_node_that_cannot_lead_is_passed_over(trio: Trio, problem: str) -> None:
+    set_priorities(trio, n2=2, n3=3)
+    trio.pass_time(PROBATION_MS // 2)
+    node = trio["n3"].node
+    if problem == "stopping":
+        node.priorities.mark_stopping()
+    elif problem == "not ready":
+        node.not_ready_reason = NotReadyReason("deleted", "", "")
+    elif problem == "stale":
+        node.core.mark_stale()
+        trio.drops_entries_to = {"n3"}
+    elif problem == "silent":
+        trio.isolated = {"n3"}
+    else:
+        trio.drops_entries_to = {"n3"}
+        trio["n1"].node.submit(Caller(), [acquire("a")])
+    wait_for(trio, {"n2"}, PROBATION_MS)
+    trio.pass_time(PROBATION_MS + SLACK_MS)
+    assert (leader(trio), trio["n2"].node.core.term) == ("n2", 2)
+    assert "down, unhealthy or not caught up" in trio["n2"].node.priorities.status()
+
+
+def test_only_a_lasting_apply_backlog_makes_a_node_ineligible(trio: Trio) -> None:
+    set_priorities(trio, n3=2)
+    server = trio["n3"]
+    core, priorities = server.node.core, server.node.priorities
+    core.is_suspended = True
+    trio["n1"].node.submit(Caller(), [acquire("a")])
+    trio.pass_time(400)
+    assert core.apply_lag
+    assert priorities.own.is_eligible
+    trio.pass_time(1_000)
+    assert not priorities.own.is_eligible
+    core.is_suspended = False
+    wait_for(trio, {"n3"}, PROBATION_MS + SLACK_MS)
+
+
+def test_a_diverged_node_announces_that_it_cannot_lead(trio: Trio) -> None:
+    set_priorities(trio, n3=3)
+    trio.pass_time(100)
+    node = trio["n3"].node
+    node.recovery.health.mark_diverged("test")
+    node.tick(trio["n3"].now_ms)
+    assert ("n1", LeaderPriority(3, False)) in node.take_messages()
+
+
+def test_each_short_tenure_doubles_the_probation_whichever_node_leads(trio: Trio) -> None:
+    set_priorities(trio, n3=2)
+    for probation_ms in (PROBATION_MS, 2 * PROBATION_MS, 4 * PROBATION_MS):
+        assert wait_for(trio, {"n3"}, probation_ms + SLACK_MS) >= probation_ms - SLACK_MS
+        trio.pass_time(100)
+        restart(trio, "n3")
+    trio.pass_time(SLACK_MS)
+    assert "recently lost leadership" in trio[leader(trio)].node.priorities.status()
+    set_priorities(trio, n3=3)
+    wait_for(trio, {"n3"}, PROBATION_MS + SLACK_MS)
+
+
+def test_a_full_tenure_resets_the_probation(trio: Trio) -> None:
+    set_priorities(trio, n3=2)
+    wait_for(trio, {"n3"}, PROBATION_MS + SLACK_MS)
+    restart(trio, "n3")
+    wait_for(trio, {"n3"}, 2 * PROBATION_MS + SLACK_MS)
+    trio.pass_time(100)
+    for server in trio.servers.values():
+        server.now_ms += limits.LEADER_TENURE_MS_MIN
+    trio.pass_time(100)
+    restart(trio, "n3")
+    wait_for(trio, {"n3"}, PROBATION_MS + SLACK_MS)
+
+
+def test_a_failed_handover_doubles_the_probation(trio: Trio) -> None:
+    set_priorities(trio, n3=2)
+    first = trio["n1"]
+    trio.pass_time(PROBATION_MS - 1_000)
+    trio.drops_timeout_now = True
+    trio.pass_time(1_000 + SLACK_MS)
+    assert (len(first.node.priorities.unlogged), leader(trio)) == (1, "n1")
+    trio.drops_timeout_now = False
+    assert wait_for(trio, {"n3"}, 2 * PROBATION_MS + SLACK_MS) >= 2 * PROBATION_MS - SLACK_MS
+
+
+@pytest.mark.parametrize(("at", "target"), [("n1", "n2"), ("n2", "n2"), ("n3", None)])
+def test_an_operators_transfer_is_pinned_for_a_while(
+    trio: Trio, at: str, target: NodeId | None
+) -> None:
+    set_priorities(trio, n1=2, n3=0)
+    trio.pass_time(SLACK_MS)
+    assert request(trio, at, TransferLeadership(target)) == [Done()]
+    trio.pass_time(2 * PROBATION_MS + SLACK_MS)
+    assert leader(trio) == "n2"
+    assert "an operator's transfer keeps" in trio["n2"].node.priorities.status()
+    for server in trio.servers.values():
+        server.now_ms += limits.LEADER_PIN_MS
+    wait_for(trio, {"n1"}, SLACK_MS)
+
+
+@pytest.mark.parametrize(
+    ("at", "admin_request", "pinned"),
+    [
+        ("n1", TransferLeadership(NodeId("n1")), "n1"),
+        ("n2", TransferLeadership(NodeId("n1")), "n1"),
+        ("n1", CheckConsistency(NodeId("n2")), "n2"),
+    ],
+)
+def test_a_new_priority_ends_the_pin(
+    trio: Trio, at: str, admin_request: AdminRequest, pinned: str
+) -> None:
+    set_priorities(trio, n3=2)
+    request(trio, at, admin_request)
+    trio.pass_time(PROBATION_MS + SLACK_MS)
+    assert leader(trio) == pinned
+    set_priorities(trio, n3=3)
+    wait_for(trio, {"n3"}, SLACK_MS)
+
+
+@pytest.mark.parametrize("second", ["n2", "n3"])
+def test_a_stopping_leader_chooses_by_priority_and_pins_nothing(trio: Trio, second: str) -> None:
+    set_priorities(trio, **{"n1": 3, second: 2})
+    trio.pass_time(SLACK_MS)
+    trio["n1"].node.priorities.mark_stopping()
+    assert request(trio, "n1", TransferLeadership()) == [Done()]
+    assert leader(trio) == second
+    trio.update("n1", levels.NEWEST)
+    wait_for(trio, {"n1"}, 2 * PROBATION_MS + SLACK_MS)
+
+
+def test_an_old_peer_is_sent_nothing_and_has_the_default_priority() -> None:
+    trio = led_by_n1()
+    trio.update("n2", levels.RELEASE_0_4)
+    set_priorities(trio, n1=0, n3=0)
+    wait_for(trio, {"n2"}, SLACK_MS)
+    assert request(trio, "n1", TransferLeadership(NodeId("n2"))) == [Done()]
+    assert not trio["n2"].node.priorities.is_active
+
+
+def test_wire_format() -> None:
+    for message, data in (
+        (LeaderPriority(2, True), b"\x93\x15\x02\xc3"),
+        (PinLeadership(7), b"\x92\x16\x07"),
+    ):
+        assert (encode(message), decode(data)) == (data, message)
+    for priority in (-1, limits.LEADER_PRIORITY_MAX + 1):
+        with pytest.raises(PeerError):
+            decode(encode(LeaderPriority(priority, True)))
