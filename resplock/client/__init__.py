@@ -19,6 +19,7 @@
     async_runtime.py  the asyncio runtime
     connectors.py     node selection and failover
     discovery.py      finding the other nodes of a cluster                                (pure)
+    history.py        querying the lock history, for the CLI and the console              (pure)
 
 A hold is one owner's claim on a lock. A rule is a generator that yields effects (send a command, sleep) and
 is resumed with their results. The sync and asyncio classes therefore share all logic, and tests need neither
