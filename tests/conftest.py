@@ -1,6 +1,8 @@
 """Hypothesis profiles and pytest hooks for all tests."""
 
+import gc
 import os
+from collections.abc import Iterator
 
 import pytest
 from hypothesis import HealthCheck, settings
@@ -29,6 +31,18 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
     for item in items:
         if _REDIS_FIXTURES & set(getattr(item, "fixturenames", ())):
             item.add_marker(pytest.mark.needs_redis)
+
+
+@pytest.fixture(scope="module", autouse=True)
+def _short_gc_pauses() -> Iterator[None]:
+    """Hide the objects of earlier modules from the garbage collector.
+
+    With the whole suite loaded, a full collection stops the test process for 200 ms or more. That delays the
+    lock renewals of clients that run in this process.
+    """
+    gc.freeze()
+    yield
+    gc.collect()
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:

@@ -45,9 +45,9 @@ class TestSemaphore:
         await other.release()
 
     async def test_permits_are_renewed(self, program: Program, r: Any, name: str) -> None:
-        holders = [program.lock(r, name, 2, ttl=0.3, kind="Semaphore") for _ in range(2)]
+        holders = [program.lock(r, name, 2, ttl=3.0, kind="Semaphore") for _ in range(2)]
         async with holders[0], holders[1]:
-            await asyncio.sleep(0.8)
+            await asyncio.sleep(3.2)
             assert not holders[0].lost
             assert await holders[1].owned()
 

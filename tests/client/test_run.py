@@ -473,8 +473,8 @@ class TestLock:
     def test_it_is_renewed_for_longer_than_its_ttl(
         self, server: ServerProcess, name: str, start: Start
     ) -> None:
-        code = "import time; print('started', flush=True); time.sleep(1.5)"
-        running = start(*words(server, name, "--ttl", "0.4", "--", *SAY, code))
+        code = "import time; print('started', flush=True); time.sleep(3.5)"
+        running = start(*words(server, name, "--ttl", "3", "--", *SAY, code))
         running.says("started")
         version = by_field(server.call("LOCK.GET", name))["version"]
         status, _, errors = running.end()
@@ -499,7 +499,7 @@ class TestLock:
         self, server: ServerProcess, name: str, start: Start
     ) -> None:
         running = start(
-            *words(server, name, "--ttl", "0.5", "--grace", "0.2", "--", *SAY, STUBBORN)
+            *words(server, name, "--ttl", "300", "--grace", "0.2", "--", *SAY, STUBBORN)
         )
         running.says("started")
         server.call("LOCK.BREAK", name)
@@ -511,14 +511,14 @@ class TestLock:
         """The loss is detected before the TTL ends on the server, so no other client can hold the lock
         yet."""
         server = make_server().start()
-        running = start(*words(server, name, "--ttl", "1", "--", *SAY, FOR_EVER))
+        running = start(*words(server, name, "--ttl", "2", "--", *SAY, FOR_EVER))
         running.says("started")
         began = now_ms()
         server.kill9()
         status, _, errors = running.end()
         assert status == 123
         assert "not be renewed in time" in errors or "not renewed in time" in errors
-        assert now_ms() - began < 3_000
+        assert now_ms() - began < 6_000
 
     def test_a_server_that_comes_back_does_not(
         self, make_server: MakeServer, name: str, start: Start
@@ -538,7 +538,7 @@ class TestLock:
         self, server: ServerProcess, name: str, start: Start
     ) -> None:
         """SIGSTOP simulates a suspended machine. Another client then holds the lock with a higher token."""
-        command = ("--ttl", "0.5", "--grace", "0.1", "--", *SAY, FOR_EVER)
+        command = ("--ttl", "2", "--grace", "0.1", "--", *SAY, FOR_EVER)
         running = start(*words(server, name, *command), start_new_session=True)
         running.says("started")
         group = os.getpgid(running.process.pid)

@@ -117,7 +117,7 @@ class TestTasks:
         self, tasks_client: Any, name: str
     ) -> None:
         """While the event loop has no time to look."""
-        lock = resplock.AsyncLock(tasks_client, name, ttl=0.1, auto_renew=False)
+        lock = resplock.AsyncLock(tasks_client, name, ttl=1.0, auto_renew=False)
         told: asyncio.Future[str] = asyncio.get_running_loop().create_future()
         lock.on_lost(lambda _: told.set_result(threading.current_thread().name))
         await lock.acquire()

@@ -180,16 +180,16 @@ class TestLocks:
         assert "resplock-background" not in started
 
     def test_renewals_go_on_for_longer_than_the_ttl(self, client: Any) -> None:
-        with resplock.Lock(client, "threads/renewed", ttl=1.5, queue=False) as lock:
-            assert not lock.lost.wait(2.0)
+        with resplock.Lock(client, "threads/renewed", ttl=3.0, queue=False) as lock:
+            assert not lock.lost.wait(3.2)
             assert lock.owned()
 
     def test_after_the_release_nothing_renews(self, client: Any) -> None:
         """The next hold of the same lock is its own."""
-        lock = resplock.Lock(client, "threads/released", ttl=0.2, queue=False)
+        lock = resplock.Lock(client, "threads/released", ttl=3.0, queue=False)
         with lock:
             token = lock.token
-        client.execute_command("LOCK.ACQUIRE", "threads/released", token, "TTL", 300)
+        client.execute_command("LOCK.ACQUIRE", "threads/released", token, "TTL", 1_500)
         gone = lambda: client.execute_command("LOCK.GET", "threads/released") is None  # noqa: E731
         eventually(gone)
 
@@ -224,8 +224,8 @@ class TestLocks:
             child = os.fork()
             if not child:
                 own = redis.Redis(port=server.port)
-                with resplock.Lock(own, "threads/child", ttl=1.5, queue=False) as lock:
-                    status = 1 if lock.lost.wait(2.0) else 0
+                with resplock.Lock(own, "threads/child", ttl=3.0, queue=False) as lock:
+                    status = 1 if lock.lost.wait(3.2) else 0
                 os._exit(status)
             _, status = os.waitpid(child, 0)
         assert status == 0

@@ -83,6 +83,21 @@ class ClusterNode(ServerProcess):
             return None
         return {name: _as_text(value) for name, value in by_field(reply).items()}
 
+    def call_when_available(self, *words: object) -> Any:
+        """Send a command until the reply is not CLUSTERDOWN, and return that reply.
+
+        A node replies CLUSTERDOWN for a short time after a restart or a leader change.
+        """
+        reply = None
+
+        def is_available() -> bool:
+            nonlocal reply
+            reply = self.call(*words)
+            return not (isinstance(reply, ErrorReply) and reply.startswith("CLUSTERDOWN"))
+
+        eventually(is_available, f"{self.id} accepts {words[0]}")
+        return reply
+
     def wait_for_log(self, text: str, deadline_s: float = DEADLINE_S) -> None:
         """Wait until the node's log contains `text`."""
         eventually(lambda: text in self.log(), f"{self.id} logs {text!r}", deadline_s=deadline_s)
@@ -177,6 +192,17 @@ class Cluster:
             if node.paused:
                 node.resume()
         self.start()
+
+    def move_leadership(self, id: str) -> None:
+        """Transfer leadership to a node, retrying if a transfer times out."""
+
+        def leads() -> bool:
+            leader = self.leader()
+            if leader.id != id:
+                leader.call("RAFT.TRANSFER", id)
+            return leader.id == id
+
+        eventually(leads, f"{id} leads")
 
     def discard(self) -> None:
         """Kill all nodes and release their ports."""

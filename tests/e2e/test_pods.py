@@ -104,5 +104,5 @@ def test_all_pods_move_during_an_update(pods: Cluster, net: Network, tmp_path: P
         return_elsewhere(pods, node, net, is_empty=node.id == "n2")
         assert [each.call("LOCK.CHECK", "kept", version) for each in pods] == [1, 1, 1]
         pods["n1"].call("LOCK.ACQUIRE", f"during {node.id}", "me")
-    assert pods["n2"].call("RAFT.UPGRADE") == "OK"
+    assert pods["n2"].call_when_available("RAFT.UPGRADE") == "OK"
     pods.wait_for_newest_level()

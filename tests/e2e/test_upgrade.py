@@ -143,7 +143,7 @@ def test_all_nodes_are_updated_and_then_the_new_level_is_switched_on(
             install(cluster, node, load, {})
             assert version_of(node) == __version__
             if number < 3:
-                refused = node.call("RAFT.UPGRADE")
+                refused = node.call_when_available("RAFT.UPGRADE")
                 assert isinstance(refused, ErrorReply)
                 assert "not upgraded" in refused
             if number == 2:
@@ -207,20 +207,19 @@ def test_errors_name_the_node_that_holds_the_new_commands_back(from_the_first: C
     )
     eventually(lambda: waits in str(here.call("HSET", "k", "f", "v")), "links to the others")
     for leader in ("n1", "n2"):
-        here.call("RAFT.TRANSFER", leader)
-        eventually(lambda id=leader: cluster.leader().id == id, "the leader")
+        cluster.move_leadership(leader)
         for words, refused in (
             (("HSET", "k", "f", "v"), "HSET needs feature level 13"),
             (("BLPOP", "k", 1), "BLPOP needs feature level 13"),
             (("EVAL", script, 1, "k", "me"), "HINCRBY in a script needs feature level 13"),
             (("EVAL", undeclared, 1, "k"), "did not declare in KEYS; that needs feature level 13"),
         ):
-            error = here.call(*words)
+            error = here.call_when_available(*words)
             assert isinstance(error, ErrorReply)
             assert f"{refused}: {waits}" in error
-    assert here.call("RAFT.UPGRADE") == "OK", "to the newest level that all know"
+    assert here.call_when_available("RAFT.UPGRADE") == "OK", "to the newest level that all know"
     eventually(lambda: levels_of(cluster) == {levels.RELEASE_0_3}, "the level")
-    assert here.call("HSET", "k", "f", "v") == 1
+    assert here.call_when_available("HSET", "k", "f", "v") == 1
 
 
 def ways_to_call(words: list[str], key: str) -> Iterator[list[bytes]]:
@@ -244,8 +243,7 @@ def test_no_call_ends_a_node_that_is_not_updated(from_the_first: Cluster) -> Non
     cluster, updated = from_the_first, from_the_first["n1"]
     for leads in ("n1", "n2"):
         cluster.wait_until_healthy()
-        updated.call("RAFT.TRANSFER", leads)
-        eventually(lambda id=leads: cluster.leader().id == id, "the leader")
+        cluster.move_leadership(leads)
         needs_level = set()
         with Wire(updated.port) as wire:
             for number, each in enumerate(calls.replicated_commands()):
