@@ -50,7 +50,10 @@ class PeerRecord:
     def __init__(self) -> None:
         self.priority: int = limits.LEADER_PRIORITY_DEFAULT
         self.is_eligible = False
-        """Whether the peer is connected and has announced that it can lead. An older peer always can."""
+        """Whether the peer's current process has announced that it can lead. An older peer always can.
+
+        A link reset does not clear this: the peer may have noticed the reset, and announced again, first.
+        """
         self.ready_since_ms: int | None = None
         """On the leader, since when the peer has been eligible and caught up; None if it is not."""
         self.setbacks = 0
@@ -118,15 +121,16 @@ class PriorityPolicy:
         if self.is_active and link.level >= levels.RELEASE_0_5:
             link.send(message)
 
-    def on_link_up(self, link: PeerLink) -> None:
+    def on_link_up(self, link: PeerLink, has_restarted: bool) -> None:
         record = self._records.setdefault(link.peer, PeerRecord())
+        if has_restarted:
+            record.is_eligible = False
         if link.level < levels.RELEASE_0_5:
             record.priority, record.is_eligible = limits.LEADER_PRIORITY_DEFAULT, True
         self.send(link, self.own)
 
     def on_link_down(self, peer: NodeId) -> None:
-        record = self._records[peer]
-        record.is_eligible, record.ready_since_ms = False, None
+        self._records[peer].ready_since_ms = None
 
     def on_announcement(self, peer: NodeId, message: LeaderPriority) -> None:
         """Record a peer's announcement. A new priority is an operator's decision, and ends any delay."""
@@ -245,9 +249,13 @@ class PriorityPolicy:
                 record.ready_since_ms = self._now_ms
 
     def is_caught_up(self, peer: Progress) -> bool:
-        """Return whether a peer responds, and has everything that was committed at the previous check."""
+        """Return whether a peer responds, and has everything that was committed at the previous check.
+
+        PROBE counts: in an idle cluster, a follower stays in that state after a link reset.
+        """
         return (
-            peer.state is PeerState.REPLICATE
+            peer.state is not PeerState.SNAPSHOT
+            and not peer.is_verifying_match
             and peer.match_index >= self._checked_commit
             and is_reachable(self._core, peer)
         )

@@ -269,7 +269,7 @@ class Node:
         self.link_down(peer)
         previous = self._peers.connect(peer, incarnation, level, release)
         self.upgrade.on_link_up(peer, level, release)
-        self.priorities.on_link_up(self._peers.links[peer])
+        self.priorities.on_link_up(self._peers.links[peer], previous != incarnation)
         if previous != incarnation:
             self._leader.failure_detector.on_restart(peer, previous)
             self.recovery.on_peer_restarted(self._now_ms)

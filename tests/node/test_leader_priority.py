@@ -81,6 +81,29 @@ def test_leadership_moves_straight_to_the_highest_priority(trio: Trio) -> None:
     assert trio["n3"].node.core.term == 2
 
 
+def test_clients_of_all_nodes_get_no_errors_during_a_handover(trio: Trio) -> None:
+    set_priorities(trio, n1=0, n3=2)
+    clients = {id: Caller() for id in trio.servers}
+    rounds = SLACK_MS // 10
+    for number in range(rounds):
+        for id, client in clients.items():
+            trio[id].node.submit(client, [acquire(f"{id}/{number}")])
+        trio.pass_time(10)
+    assert leader(trio) == "n3"
+    trio.pass_time(200)
+    for client in clients.values():
+        assert [type(result) for result in client.take()] == [Granted] * rounds
+
+
+def test_a_link_reset_in_an_idle_cluster_does_not_prevent_the_handover(trio: Trio) -> None:
+    """Two nodes share two sessions. Each node resets its link when it notices that one of them has ended."""
+    set_priorities(trio, n3=2)
+    for one, other in ((trio["n3"], trio["n1"]), (trio["n1"], trio["n3"])):
+        one.node.link_up(other.id, other.incarnation, levels.NEWEST, other.release)
+        trio.pass_time(100)
+    wait_for(trio, {"n3"}, PROBATION_MS + SLACK_MS)
+
+
 def test_priority_zero_hands_over_promptly(trio: Trio) -> None:
     set_priorities(trio, n1=0)
     wait_for(trio, {"n2", "n3"}, SLACK_MS)
