@@ -97,12 +97,18 @@ def test_the_page_says_what_is_lost_and_goes_on_by_itself(
     nodes = page.get_by_role("region", name="Nodes")
     banner = page.locator("#banner")
     expect(nodes.locator("tr.leader")).to_have_count(1)
+    cluster["n3"].call("CONFIG", "SET", "leader-priority", 7)
+    expect(nodes.get_by_role("columnheader", name="Priority")).to_be_visible()
+    expect(nodes.locator("td[data-label=Priority]")).to_have_text(["1", "1", "7"])
 
     one, *others = cluster
     for node in others:
         node.kill9()
     expect(page.get_by_text("3 nodes, 1 up; no leader is known")).to_be_visible()
     expect(nodes.locator("tr.down")).to_have_count(2)
+    expect(nodes.locator("td[data-label=Priority]")).to_have_text(
+        ["1", "\N{EN DASH}", "\N{EN DASH}"]
+    )
     expect(banner).to_be_hidden()
 
     one.kill9()
