@@ -10,6 +10,9 @@ Three nodes run on this machine, and clients on each node acquire and release lo
 Timing starts just before the signal is sent, and only clients of the other nodes count. After each
 round, the former leader is restarted on its data directory (or resumed), and the next round starts
 when all nodes have the same log.
+
+With --priorities, the nodes get these leader priorities before each round, and the leader gets the highest.
+Each round then measures the loss of the preferred leader.
 """
 
 from __future__ import annotations
@@ -24,7 +27,7 @@ import signal
 import sys
 import time
 from collections import Counter
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import NamedTuple
 
@@ -78,7 +81,11 @@ class Result(NamedTuple):
 class Rounds:
     """Runs failover rounds on a cluster under load. Each public method returns the outage in seconds."""
 
-    def __init__(self, cluster: Cluster, load: Load, rng: random.Random) -> None:
+    def __init__(
+        self, cluster: Cluster, load: Load, rng: random.Random, priorities: Sequence[int] = ()
+    ) -> None:
+        """priorities: the leader priorities of the nodes, in any order; empty for the default."""
+        self.priorities = sorted(priorities, reverse=True)
         self.cluster = cluster
         self.load = load
         self.rng = rng
@@ -122,12 +129,24 @@ class Rounds:
     def _leader_under_load(self) -> Node:
         """Wait until all nodes have caught up, run the load for a random time, and return the leader."""
         leader = self.cluster.wait_until_healthy()
+        while self.priorities:
+            self._prefer(leader)
+            preferred, leader = leader, self.cluster.wait_until_healthy()
+            if leader is preferred:  # otherwise a handover was already under way
+                break
         self.load.connect()
         self.load.clear_grants()
         self.load.run(self.rng.uniform(*LOAD_BEFORE_S))
         if not self.load.grants:
             raise BenchError(f"no lock was granted before the fault: {self.load.outcomes}")
         return leader
+
+    def _prefer(self, leader: Node) -> None:
+        """Give the leader the highest priority, and the other nodes the remaining ones."""
+        others = [node for node in self.cluster.nodes if node is not leader]
+        for node, priority in zip([leader, *others], self.priorities, strict=True):
+            with Client(node.connect()) as admin:
+                admin.call("CONFIG", "SET", "leader-priority", str(priority))
 
     def _until_grant(self, leader: Node, number: signal.Signals) -> float:
         """Signal the leader, and return the seconds until a client of another node is granted a lock."""
@@ -240,6 +259,9 @@ def parse_options() -> argparse.Namespace:
     parser.add_argument(
         "--seed", type=int, default=1, help="random seed for the fault timing (default: 1)"
     )
+    parser.add_argument(
+        "--priorities", type=int, nargs="+", default=[], metavar="N", help="one for each node"
+    )
     parser.add_argument("--only", choices=list(scenarios(500)))
     parser.add_argument("--json", type=Path, metavar="FILE", help="also write the results to FILE")
     parser.add_argument(
@@ -248,6 +270,8 @@ def parse_options() -> argparse.Namespace:
     options = parser.parse_args()
     if options.rounds < 1 or options.clients < 1 or options.nodes < 3:
         parser.error("--rounds and --clients must be at least 1, --nodes at least 3")
+    if len(options.priorities) not in (0, options.nodes):
+        parser.error(f"--priorities needs {options.nodes} values, one for each node")
     return options
 
 
@@ -261,9 +285,10 @@ def measure_all(options: argparse.Namespace) -> list[Result]:
         print(
             f"{report_header(parent, cluster.version())}; election timeout {timeout_ms} ms; "
             f"{options.clients} clients on each node"
+            + (f"; leader priorities {options.priorities}" if options.priorities else "")
         )
         print(times_header())
-        rounds = Rounds(cluster, load, random.Random(options.seed))
+        rounds = Rounds(cluster, load, random.Random(options.seed), options.priorities)
         for name, kind in scenarios(timeout_ms).items():
             if options.only in (None, name):
                 results.append(measure(kind, rounds, options.rounds))
