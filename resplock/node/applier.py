@@ -14,7 +14,7 @@ from resplock.node.batches import Batch
 from resplock.node.client_requests import ClientRequests
 from resplock.node.forwarder import Forwarder
 from resplock.node.leader import Leader
-from resplock.node.recovery import Recovery
+from resplock.node.recovery import Recovery, TaintedStateError
 from resplock.node.replay import failing_commands, operations_in, record_skips
 from resplock.operations import (
     InDoubt,
@@ -55,10 +55,6 @@ _NO_COMMANDS: _Applied = (None, (), ())
 _SKIPPED_ERROR = CommandError(
     "the command had no effect: it caused an internal error on every node, so it was skipped"
 )
-
-
-class _TaintedStateError(Exception):
-    """This node has applied a command that a committed SKIP entry leaves out."""
 
 
 @final
@@ -143,7 +139,7 @@ class Applier:
         skipped: Sequence[int] = ()
         if self.core.skips:
             if (taint := self._taint_before(entry)) is not None:
-                raise _TaintedStateError(
+                raise TaintedStateError(
                     f"it has applied the skipped command at log index {taint.first}"
                 )
             if self._long_entry is None:
@@ -230,7 +226,7 @@ class Applier:
     def _on_apply_error(self, entry: Entry, error: Exception) -> None:
         """Stop applying entries after an internal error. The state may be partially modified."""
         skipped = failing_commands(error, entry, self.table)
-        if isinstance(error, _TaintedStateError):
+        if isinstance(error, TaintedStateError):
             skipped = self._taint_before(entry)
         self._long_entry = None
         self._recovery.on_apply_error(entry, skipped, error)

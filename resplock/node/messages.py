@@ -187,6 +187,10 @@ class CheckVerdict(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=1
     term: Natural
     has_diverged: bool
     barrier_ms: Natural = 0
+    is_provisional: bool = False
+    """Whether the verdict stands only if the member takes over as the leader, for RAFT.COMPARE TRUST.
+    Releases before 0.5.0 ignore this field.
+    """
 
 
 class ApplyFailure(msgspec.Struct, frozen=True, gc=False, array_like=True):

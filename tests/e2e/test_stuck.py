@@ -41,11 +41,11 @@ SKIPPED = (
 
 
 @contextmanager
-def with_tracebacks(*nodes: ServerProcess, error: str = "KeyError: 'planted'") -> Iterator[None]:
+def with_tracebacks(*nodes: ServerProcess) -> Iterator[None]:
     """Expect these nodes to log an error with its traceback."""
     yield
     for node in nodes:
-        assert error in node.log()
+        assert "KeyError: 'planted'" in node.log()
         node.log_file.write_text(node.log().replace("Traceback", "traceback"))
 
 
@@ -176,7 +176,7 @@ def test_a_skipped_command_does_not_survive_in_a_snapshot(make_cluster: MakeClus
     assert not isinstance(n3.call("RAFT.SNAPSHOT"), ErrorReply)
     for node in (n3, n1, n2):
         node.kill9()
-    with with_tracebacks(n1, n2), with_tracebacks(n3, error="it has applied the skipped command"):
+    with with_tracebacks(n1, n2):
         for node in (n1, n2):
             node.through = THROUGH
             node.start()
@@ -185,6 +185,7 @@ def test_a_skipped_command_does_not_survive_in_a_snapshot(make_cluster: MakeClus
         eventually(lambda: n1.call("SET", "poison", "first", "NX") == "OK", "a grant")
         n3.start()
         n3.wait_for_log("resynced the state from the leader's snapshot")
+        assert "it has applied the skipped command" in n3.log()
         for _ in range(2):
             cluster.wait_until_healthy()
             assert n1.call("RAFT.TRANSFER", "n3") == "OK"

@@ -208,6 +208,34 @@ def with_unfit_n3() -> Trio:
     return trio
 
 
+def test_a_trusted_node_that_fails_to_take_over_is_still_diverged() -> None:
+    trio = with_unfit_n3()
+    health = trio["n3"].node.recovery.health
+    health.is_unverified_copy = True
+    trio.drops_timeout_now = True
+    operator = Caller()
+    trio["n1"].node.submit_admin(operator, CheckConsistency(NodeId("n3")))
+    trio.pass_time(2_000)
+    [reply] = operator.take()
+    assert isinstance(reply, CommandError)
+    assert reply.text.endswith("did not take over in time")
+    assert is_degraded(trio["n3"])
+    assert health.is_unverified_copy
+
+
+def test_a_trusted_node_that_cannot_take_over_is_not_told(monkeypatch: pytest.MonkeyPatch) -> None:
+    trio = with_unfit_n3()
+    monkeypatch.setattr(trio["n1"].node.core, "transferee", "n2")
+    operator = Caller()
+    trio["n1"].node.submit_admin(operator, CheckConsistency(NodeId("n3")))
+    trio["n1"].turn()
+    trio.deliver_all()
+    [reply] = operator.take()
+    assert isinstance(reply, CommandError)
+    assert reply.text.endswith("already in progress")
+    assert is_degraded(trio["n3"])
+
+
 def test_nothing_is_answered_from_its_table() -> None:
     trio = with_unfit_n3()
     node = trio["n3"].node

@@ -96,6 +96,16 @@ def test_a_node_with_a_tainted_snapshot_resyncs(bug: Bug, level: int, restarts: 
     check_recovery(trio, "n3")
 
 
+def test_a_tainted_state_is_not_logged_as_an_internal_error(bug: Bug) -> None:
+    trio = with_tainted_snapshot(bug, levels.NEWEST)
+    health = trio.update("n3", levels.NEWEST).node.recovery.health
+    reconnect(trio, "n3")
+    pass_until(trio, lambda: bool(health.unlogged))
+    reason, error = health.unlogged[0]
+    assert reason.startswith("it has applied the skipped command at log index ")
+    assert error is None
+
+
 def stop_snapshots(trio: Trio, patch: pytest.MonkeyPatch) -> None:
     patch.setattr(trio, "send_snapshot", lambda server, to: None)
 

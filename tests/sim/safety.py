@@ -20,7 +20,7 @@ from typing import TYPE_CHECKING
 import msgspec
 
 from resplock import levels
-from resplock.node.applier import _TaintedStateError
+from resplock.node.recovery import TaintedStateError
 from resplock.operations import (
     Answer,
     Blocked,
@@ -190,7 +190,7 @@ class SafetyChecker:
         if core.is_degraded:
             self.degraded_until = self._world.now
             error = process.node.recovery.health.error
-            if error is not None and not isinstance(error, InjectedError | _TaintedStateError):
+            if error is not None and not isinstance(error, InjectedError | TaintedStateError):
                 raise Violation(f"{process.id} failed: {type(error).__name__}: {error}") from error
         elif self._simulation.poison_clients and not canary.is_intact(process.node.table):
             raise Violation(f"I21: {process.id} continues with a partially modified state machine")

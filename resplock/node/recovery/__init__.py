@@ -6,7 +6,7 @@ which an import-linter contract enforces. A node has one `Recovery`, and each ca
     Node              receive, tick, check_consistency, on_peer_restarted, try_resume, run_barriers;
                       to replace the state: start_resync, on_peer_state_loaded, finish_rebuild, set_table
     Leader            submit, step_down, barriers.next_ms
-    Applier           on_apply_error
+    Applier           on_apply_error, TaintedStateError
     SnapshotManager   needs_snapshot, may_take_snapshot, offer_snapshot, on_snapshot_*
     the runtime       take_resync_recipients, take_resynced_snapshot, may_send_snapshot, hasher.work;
                       needs_rebuild, start_rebuild, abort_rebuild
@@ -30,6 +30,6 @@ the state must be replaced, it returns True and `Node` switches the table. A res
 from resplock.node.recovery.consistency_check import CheckResult
 from resplock.node.recovery.coordinator import Recovery
 from resplock.node.recovery.rebuild import StateRebuild
-from resplock.node.recovery.taint import find_taint
+from resplock.node.recovery.taint import TaintedStateError, find_taint
 
-__all__ = ["CheckResult", "Recovery", "StateRebuild", "find_taint"]
+__all__ = ["CheckResult", "Recovery", "StateRebuild", "TaintedStateError", "find_taint"]

@@ -152,8 +152,6 @@ class ConsistencyChecker:
         id = request.trusted
         if id in (None, self._core.id):
             return
-        if id in self._peers.links:
-            self._peers.links[id].send(CheckVerdict(self._core.term, False))
         rejection = self._core.transfer(id)
         if rejection is not None:
             self._queued_requests.remove(pending)
@@ -161,6 +159,9 @@ class ConsistencyChecker:
                 f"not compared: {id} must become the leader first, but {rejection.value}"
             )
             self.replies.append((pending.client, [error]))
+        elif id in self._peers.links:
+            # A diverged node does not accept leadership.
+            self._peers.links[id].send(CheckVerdict(self._core.term, False, is_provisional=True))
 
     def fail_requests(self, reason: str) -> None:
         """Fail all pending requests, because this node cannot hash its own state.

@@ -33,6 +33,7 @@ from resplock.node.peers import PeerLink, PeerLinks
 from resplock.node.pipeline import Pipeline
 from resplock.node.reads import Reads
 from resplock.node.recovery.apply_barriers import ApplyBarriers
+from resplock.node.recovery.taint import TaintedStateError
 from resplock.node.waiters import Waiters
 from resplock.raft.core import RaftCore
 from resplock.raft.entries import Entry, SkippedRange, SnapshotMeta
@@ -61,6 +62,8 @@ class StateHealth:
         "_suspended_by",
         "_suspended_ms",
         "_waiters",
+        "_waived_reason",
+        "_waived_until",
         "divergence_reason",
         "error",
         "failed_ms",
@@ -100,6 +103,10 @@ class StateHealth:
         """Whether the snapshot has arrived, and is about to replace the local state."""
         self.divergence_reason = ""
         """The reason why the state is considered diverged; empty if it is not."""
+        self._waived_reason = ""
+        """The `divergence_reason` that a provisional verdict has cleared; empty if there is none."""
+        self._waived_until = 0
+        """The Raft tick at which that reason applies again, unless this node has become the leader."""
         self.is_unverified_copy = False
         """Whether the state was copied from a peer and no consistency check has verified it since. The
         runtime persists this flag.
@@ -153,6 +160,13 @@ class StateHealth:
         """Handle the current leader's verdict on this node's state."""
         if (leader.peer, message.term) != (self._core.leader_id, self._core.term):
             return
+        if message.is_provisional:
+            reason = self.divergence_reason or self._waived_reason
+            self.clear_diverged()
+            # One election timeout for the transfer, and one for the election.
+            self._waived_until = self._core.now + 2 * self._core.config.election_ticks
+            self._waived_reason = reason
+            return
         if not message.has_diverged:
             self.clear_diverged()
             self.is_unverified_copy = False
@@ -177,8 +191,16 @@ class StateHealth:
         """Clear the diverged flag. The state is usable again unless an apply error remains."""
         self._barriers.cancel(_BARRIER)
         self._awaits_snapshot = self._has_snapshot = False
-        self.divergence_reason = ""
+        self.divergence_reason = self._waived_reason = ""
         self._update_core_flags()
+
+    def _expire_waiver(self) -> None:
+        """Mark the state as diverged again if the transfer that a provisional verdict enabled has failed."""
+        if self._core.is_leader:
+            self._waived_reason = ""
+        elif self._core.now >= self._waived_until:
+            reason, self._waived_reason = self._waived_reason, ""
+            self.mark_diverged(reason)
 
     def _suspend(self, _: int) -> None:
         self._awaits_snapshot = True
@@ -207,7 +229,10 @@ class StateHealth:
             entry.first, entry.last, skipped, cause, never_applied, skipped_count
         )
         self.error, self.failed_ms, self.is_intact = error, 0, False
-        self.unlogged.append((str(self.failure), error))
+        if isinstance(error, TaintedStateError):  # expected, so it is logged without a traceback
+            self.unlogged.append((str(error), None))
+        else:
+            self.unlogged.append((str(self.failure), error))
         if never_applied:
             self.unapplied_from = entry.first
         self._update_core_flags()
@@ -296,6 +321,8 @@ class StateHealth:
         self._now_ms = now_ms
         if self.failure is not None and not self.failed_ms:
             self.failed_ms = now_ms
+        if self._waived_reason:
+            self._expire_waiver()
         core = self._core
         if core.is_leader or self._has_snapshot:
             return

@@ -29,6 +29,10 @@ from resplock.raft.skips import SkipTracker
 from resplock.state.table import LockTable
 
 
+class TaintedStateError(Exception):
+    """This node has applied a command that a committed SKIP entry leaves out."""
+
+
 def find_taint(table: LockTable, index: int, skips: SkipTracker, end: int) -> SkippedRange | None:
     """Return commands that `table` contains although an entry up to `end` skips them, or None.
 
