@@ -49,7 +49,7 @@ _RUNBOOK = "docs/runbooks.md#a-majority-has-lost-data"
 _PEER_DOWN_ERRORS = (
     *("not connected yet", "connect call failed", "connection refused", "no route to host"),
     *("the peer closed the connection", "connection reset", "unreachable"),
-    "connect or handshake timed out",
+    *("timed out", "broken pipe", "host is down", "connection abort", "the peer restarted"),
 )
 """Connection errors that mean only that the peer is down or unreachable, not that it rejects this node."""
 

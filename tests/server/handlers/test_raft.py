@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import asyncio
+import errno
+import os
 from types import SimpleNamespace
 from typing import Any
 
@@ -380,6 +382,10 @@ class TestHealth:
             ("connection refused", "start the missing nodes: "),
             ("the peer closed the connection", "start the missing nodes: "),
             ("connect or handshake timed out", "start the missing nodes: "),
+            *(
+                (os.strerror(code), "start the missing nodes: ")
+                for code in (errno.ETIMEDOUT, errno.EPIPE, errno.EHOSTDOWN, errno.ECONNABORTED)
+            ),
             (
                 "certificate verification failed: expired",
                 "restore connectivity between the nodes: ",
