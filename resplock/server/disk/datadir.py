@@ -13,6 +13,7 @@ I/O layer.
       unapplied            (resplock.server.recovery.rebuild)
       promise              (resplock.server.lease_promise)
       claimed              (resplock.server.membership_conflict)
+      damaged-N/           quarantined data (resplock.server.bootstrap)
 
 The UUID distinguishes a server from one that was started under the same ID after its data was deleted. A
 directory without an identity is initialized only if nothing in it could be another node's data.
@@ -75,6 +76,10 @@ _KNOWN_NAMES = frozenset(
         "differences",
         "unapplied",
         "unapplied.new",
+        "promise",
+        "promise.new",
+        "claimed",
+        "claimed.new",
     ]
 )
 IGNORED_NAMES = frozenset({"lost+found"})
@@ -131,9 +136,10 @@ class DataDirectory:
         with storage_errors(path, "use it as the data directory"):
             make_directory(path)
             names = set(os.listdir(path))
-        if "identity" not in names and names - _KNOWN_NAMES - IGNORED_NAMES:
+        foreign = names - _KNOWN_NAMES - IGNORED_NAMES - _quarantine_names(path)
+        if "identity" not in names and foreign:
             raise StorageError(
-                f"{path}: contains {_format_names(names - _KNOWN_NAMES - IGNORED_NAMES)}, which "
+                f"{path}: contains {_format_names(foreign)}, which "
                 "resplock did not create. Give resplock a directory of its own."
             )
         lock_fd = _acquire_lock(path)
@@ -237,12 +243,21 @@ def _crc(identity: Identity) -> int:
     return zlib.crc32(msgspec.json.encode(msgspec.structs.replace(identity, crc32=0)))
 
 
+def _quarantine_names(path: Path) -> set[str]:
+    return {each.name for each in path.glob("damaged-[0-9]*")}
+
+
 def _initialize(path: Path, node_id: NodeId) -> None:
     """Create a new node's files, with the identity file last. Safe to repeat after a crash."""
     if (path / "cluster").exists():
         raise StorageError(
             f"{path}: belongs to a cluster but has no identity file. Restore the file `identity` from a "
             f"backup. {REJOIN_ADVICE}"
+        )
+    if quarantined := _quarantine_names(path):
+        raise StorageError(
+            f"{path}: has corrupt data in {_format_names(quarantined)}, but no identity file. "
+            f"{REJOIN_ADVICE}"
         )
     if (path / "log").exists():
         if not _is_pristine(path):

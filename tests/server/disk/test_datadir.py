@@ -84,6 +84,18 @@ def test_of_something_else_is_refused_and_left_alone(tmp_path: Path) -> None:
     assert os.listdir(tmp_path) == ["letters.txt"]
 
 
+@pytest.mark.parametrize("name", ["promise", "promise.new", "claimed", "stale", "damaged-1"])
+def test_own_files_do_not_hide_that_the_identity_is_missing(tmp_path: Path, name: str) -> None:
+    for each in ("cluster", name):
+        (tmp_path / each).touch()
+    assert "has no identity file" in refusal(tmp_path)
+
+
+def test_quarantined_data_is_not_adopted_by_a_new_node(tmp_path: Path) -> None:
+    (tmp_path / "damaged-2").mkdir()
+    assert "has corrupt data in 'damaged-2', but no identity file" in refusal(tmp_path)
+
+
 def test_that_is_a_file_is_refused(tmp_path: Path) -> None:
     (tmp_path / "file").touch()
     assert "is not a directory" in refusal(tmp_path / "file")
