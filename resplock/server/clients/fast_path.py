@@ -13,6 +13,7 @@ from typing import Any, final
 from resplock.operations import Operation, Query
 from resplock.resp.repeated_command import (
     PREFIX_BYTES,
+    SHORT_PREFIX_BYTES,
     RepeatedCommand,
     cache_template,
 )
@@ -54,7 +55,10 @@ class FastPath:
 
     def find(self, data: bytes) -> RepeatedCommand | None:
         """Return the cached command whose prefix matches `data`, or None."""
-        return self._cache.get(data[:PREFIX_BYTES])
+        repeated = self._cache.get(data[:PREFIX_BYTES])
+        if repeated is None and self._cache:
+            return self._cache.get(data[:SHORT_PREFIX_BYTES])
+        return repeated
 
     def decode(self, repeated: RepeatedCommand, data: bytes, db: int) -> list[Operation] | None:
         """Return the operations that `data` encodes as repetitions of a cached command.
