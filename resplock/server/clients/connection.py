@@ -156,6 +156,8 @@ class Connection(asyncio.Protocol):
         self._yielding = False  # waiting for the next turn
         self._yield_at = PIPELINE_DEPTH_MAX  # yield when `commands_run` reaches this
         self.was_authenticated = False
+        self.limit_message = ""
+        """The error text if only `max-connections` kept the client from being authenticated as `default`."""
         self.access = registry.auth.default
         """The permissions of the client's user, which is `default` before AUTH."""
         self.acl_index = self.access.acl_index
@@ -746,18 +748,23 @@ class Connection(asyncio.Protocol):
         self.transaction, self.watched_keys, self.watch_failed = None, {}, False
         self._update_mode()
         self.set_access(self._registry.auth.default)
-        self.authenticated = self.parser.authenticated = self._registry.auth.allows_anonymous
+        self._registry.authenticate_anonymously(self)
 
     def authenticate(self, access: Access) -> None:
         """Mark the client as authenticated with the given permissions."""
         self.authenticated = self.parser.authenticated = self.was_authenticated = True
         self.set_access(access)
 
+    def unauthenticated_error(self, text: str) -> CommandError:
+        """Return the error for a command that needs authentication: NOAUTH with `text`, or BUSY."""
+        if self.limit_message:
+            return CommandError(self.limit_message, "BUSY")
+        return CommandError(text, "NOAUTH")
+
     def set_access(self, access: Access) -> None:
         """Switch to a user's permissions."""
-        previous_user = self.user_name
         self.access, self.acl_index = access, access.acl_index
-        self._registry.user_changed(self, previous_user)
+        self._registry.user_changed(self)
         self._update_sender()
         self._fast_path.set_access(access)
 

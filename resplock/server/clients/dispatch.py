@@ -102,7 +102,7 @@ class Dispatcher:
         if self._startup_gate:
             self._startup_gate.check(command)
         if not connection.authenticated and Flag.NO_AUTH not in command.flags:
-            raise CommandError("Authentication required.", "NOAUTH")
+            raise connection.unauthenticated_error("Authentication required.")
         if not command.is_batchable:
             connection.end_turn()  # binding can be slow, even for a queued or rejected command
         check_command(self._engine, command)

@@ -24,7 +24,7 @@ from resplock.addresses import is_loopback, join_host
 from resplock.config import Settings
 from resplock.errors import CommandError
 from resplock.node import Node
-from resplock.operations import Moved
+from resplock.operations import Moved, User
 from resplock.resp.replies import Encoder
 from resplock.resp.values import ErrorValue
 from resplock.server.clients.access import check_connection_limit
@@ -122,7 +122,9 @@ class Clients:
         self._connections: dict[int, Connection] = {}
         self._activity: dict[int, _Activity] = {}
         self._count_by_user: Counter[bytes] = Counter()
-        """The number of connections per user name. Has no zero entries."""
+        """The number of authenticated connections per user name. Has no zero entries."""
+        self._counted_as: dict[int, bytes] = {}
+        """The user name under which each authenticated connection is counted, by connection ID."""
         self._loop = asyncio.get_running_loop()
         self._sweep_timer: asyncio.TimerHandle | None = None
         self._to_sweep: list[Connection] = []
@@ -154,8 +156,7 @@ class Clients:
         """Resume delayed commands. Clients that have not authenticated may now need a password."""
         for connection in self:
             if not connection.was_authenticated:
-                connection.authenticated = self.auth.allows_anonymous
-                connection.parser.authenticated = self.auth.allows_anonymous
+                self.authenticate_anonymously(connection)
         self._node_mode_changed()
 
     def _set_event_collection(self, enabled: bool) -> None:
@@ -221,12 +222,17 @@ class Clients:
         connection.attachment.serial = self.new_serial()
         connection.id = self._first_id + connection.attachment.serial
         connection.created_ms = now_ms()
-        connection.authenticated = connection.parser.authenticated = self.auth.allows_anonymous
+        self.authenticate_anonymously(connection)
         if self.settings.tls_auth_clients_user == "cn":
-            self._authenticate_by_certificate(connection, transport)
+            try:
+                self._authenticate_by_certificate(connection, transport)
+            except CommandError as error:
+                self.connections_rejected += 1
+                self.warn("client rejected: its user has reached max-connections", connection)
+                return ErrorValue(error.code, error.text)
         self._connections[connection.id] = connection
         self._activity[connection.id] = _Activity(connection.created_ms)
-        self._count(connection.user_name, 1)
+        self.user_changed(connection)
         self.traffic.add(connection)
         connection.node_mode_changed()
         if self._drained is not None:  # accepted just as shutdown started
@@ -253,7 +259,7 @@ class Clients:
         """Remove a closed connection."""
         if self._connections.pop(connection.id, None) is not None:
             del self._activity[connection.id]
-            self._count(connection.user_name, -1)
+            self.user_changed(connection)
             self._closed_command_count += connection.commands_run
             self.pubsub.remove(connection)
             self.lock_events.remove(connection)
@@ -262,16 +268,22 @@ class Clients:
             if not self._connections and self._drained is not None and not self._drained.done():
                 self._drained.set_result(None)
 
-    def user_changed(self, connection: Connection, previous: bytes) -> None:
-        """Move a connection from the count of the user named `previous` to the count of its current user."""
-        if connection.id in self._connections:
-            self._count(previous, -1)
-            self._count(connection.user_name, 1)
+    def user_changed(self, connection: Connection) -> None:
+        """Count a connection toward its current user, if it is open and authenticated."""
+        previous = self._counted_as.pop(connection.id, None)
+        if previous is not None:
+            self._count_by_user[previous] -= 1
+            if not self._count_by_user[previous]:
+                del self._count_by_user[previous]
+        if connection.authenticated and connection.id in self._connections:
+            self._counted_as[connection.id] = connection.user_name
+            self._count_by_user[connection.user_name] += 1
 
-    def _count(self, user: bytes, change: int) -> None:
-        self._count_by_user[user] += change
-        if not self._count_by_user[user]:
-            del self._count_by_user[user]
+    def _check_connection_limit(self, connection: Connection, user: User) -> None:
+        """Raise BUSY if the user's other connections already reach its `max-connections`."""
+        if user.quotas.connections:
+            is_counted = self._counted_as.get(connection.id) == user.name
+            check_connection_limit(user, self._count_by_user[user.name] - is_counted)
 
     def get(self, client_id: int) -> Connection | None:
         """Return the connection with this id, or None."""
@@ -294,18 +306,34 @@ class Clients:
             if self._failed_logins.try_acquire(now_ms()):
                 record_failed_login(connection, user)
             raise
-        if access.user.quotas.connections:
-            others = self._count_by_user[user] - (connection.user_name == user)
-            check_connection_limit(access.user, others)
+        self._check_connection_limit(connection, access.user)
         connection.authenticate(access)
+
+    def authenticate_anonymously(self, connection: Connection) -> None:
+        """Authenticate a client as `default` if that user needs no password and is below `max-connections`.
+
+        A client over the limit stays connected, because it may be about to authenticate as another user.
+        """
+        is_allowed, connection.limit_message = self.auth.allows_anonymous, ""
+        if is_allowed:
+            try:
+                self._check_connection_limit(connection, self.auth.default.user)
+            except CommandError as error:
+                is_allowed, connection.limit_message = False, error.text
+        connection.authenticated = connection.parser.authenticated = is_allowed
+        self.user_changed(connection)
 
     def _authenticate_by_certificate(
         self, connection: Connection, transport: asyncio.Transport
     ) -> None:
-        """Authenticate a client as the user in its certificate's CN, if that user exists and is enabled."""
+        """Authenticate a client as the user in its certificate's CN, if that user exists and is enabled.
+
+        Raises BUSY if the user has too many connections.
+        """
         name = common_name(transport.get_extra_info("peercert") or {})
         user = self.auth.get(name.encode())
         if user is not None and user.is_enabled:
+            self._check_connection_limit(connection, user)
             connection.authenticate(self.auth.access(user))
 
     def record_denial(

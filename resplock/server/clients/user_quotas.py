@@ -59,8 +59,8 @@ class UserQuotas:
         self._waiters_max = waiters_max
         self._locks: dict[LockName, _Reservation] = {}
         """Reservations for keys that did not exist at the time of the request."""
-        self._queue_entries: dict[LockName, _Reservation] = {}
-        """Reservations for queue entries, by lock."""
+        self._queue_entries: dict[tuple[LockName, bytes], _Reservation] = {}
+        """Reservations for queue entries, by lock and owner. An owner has at most one entry in a queue."""
         self._locks_pruned_at: _Progress | None = None
         self._queue_entries_pruned_at: _Progress | None = None
 
@@ -81,11 +81,12 @@ class UserQuotas:
                 return f"{self._locks_max} locks per node"
             self._locks.update(dict.fromkeys(new, reservation))
         if self._waiters_max and len(new) < len(names) and _may_enqueue(operation):
-            if len(self._queue_entries) >= self._waiters_max:
+            key = names[0], reservation.owner
+            if key not in self._queue_entries and len(self._queue_entries) >= self._waiters_max:
                 self._prune_queue_entries(table, _Progress.of(node))
-            if len(self._queue_entries) >= self._waiters_max:
-                return f"{self._waiters_max} queue entries per node"
-            self._queue_entries[names[0]] = reservation
+                if len(self._queue_entries) >= self._waiters_max:
+                    return f"{self._waiters_max} queue entries per node"
+            self._queue_entries[key] = reservation
         return ""
 
     def _prune_locks(self, table: LockTable, progress: _Progress) -> None:
@@ -102,9 +103,9 @@ class UserQuotas:
         if progress == self._queue_entries_pruned_at:
             return
         self._queue_entries_pruned_at = progress
-        for name, (owner, sequence) in list(self._queue_entries.items()):
+        for (name, owner), (_, sequence) in list(self._queue_entries.items()):
             if table.queues.find_waiter((name,), owner) is None and sequence < progress.replied:
-                del self._queue_entries[name]
+                del self._queue_entries[name, owner]
 
 
 def _owner_of(operation: ops.Operation) -> bytes:

@@ -50,7 +50,7 @@ def hello(context: ServerContext, connection: Connection, call: LocalCall) -> An
     if values["password"] is not None:
         context.clients.authenticate(connection, values["username"], values["password"])
     if not connection.authenticated:
-        raise CommandError(_HELLO_NOAUTH, "NOAUTH")
+        raise connection.unauthenticated_error(_HELLO_NOAUTH)
     if values["name"] is not None:
         connection.set_name(values["name"])
     if values["protover"] is not None:

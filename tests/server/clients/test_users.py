@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
@@ -12,6 +13,7 @@ from structlog.testing import capture_logs
 
 from resplock import levels
 from resplock.operations import Del, Eval, Exec, KeepAlive
+from resplock.server.clients import registry
 from tests.server.fakes import FakeClient, FakeServer, array
 
 
@@ -107,6 +109,58 @@ def test_limits(server: FakeServer, rule: str, allowed: int, exceeding: str) -> 
         assert call(server, client, "PING") == b"PONG"
     reply = call(server, client if allowed else other, exceeding)
     assert str(reply).startswith("BUSY user 'u' is limited to ")
+
+
+def test_max_connections_applies_to_clients_that_need_no_password(server: FakeServer) -> None:
+    first = server.connect()
+    call(server, first, "ACL SETUSER u on nopass +@all")
+    call(server, first, "ACL SETUSER default max-connections=1")
+    second = server.connect()
+    busy = "BUSY user 'default' is limited to 1 connections"
+    for line in ("SET a b", "HELLO 2"):
+        assert str(call(server, second, line)).startswith(busy)
+    assert call(server, second, "AUTH u x") == b"OK"
+    call(server, second, "RESET")
+    assert str(call(server, second, "GET a")).startswith(busy)
+    call(server, first, "RESET")
+    assert call(server, first, "GET a") is None
+    call(server, first, "QUIT")
+    assert call(server, server.connect(), "GET a") is None
+
+
+def test_clients_that_have_not_logged_in_do_not_count_as_connections(server: FakeServer) -> None:
+    call(server, server.connect(), "ACL SETUSER default >secret max-connections=2")
+    clients = [server.connect() for _ in range(3)]
+    assert call(server, clients[0], "AUTH secret") == b"OK"
+    assert str(call(server, clients[1], "AUTH secret")).startswith("BUSY")
+
+
+def test_max_connections_applies_to_certificates(monkeypatch: pytest.MonkeyPatch) -> None:
+    server = FakeServer(tls_auth_clients_user="cn")
+    server.engine.raise_level(levels.NEWEST)
+    call(server, server.connect(), "ACL SETUSER u on +@all max-connections=1")
+    monkeypatch.setattr(registry, "common_name", lambda certificate: "u")
+    first, second = server.connect(), server.connect()
+    assert call(server, first, "ACL WHOAMI") == b"u"
+    assert second.received.startswith(b"-BUSY user 'u' is limited to 1 connections")
+    assert not second.open
+    call(server, first, "QUIT")
+    assert call(server, server.connect(), "ACL WHOAMI") == b"u"
+
+
+def test_max_waiters_counts_each_waiter_of_a_lock(server: FakeServer) -> None:
+    node = server.engine.node
+    node.resolved, node.backlog = 1, SimpleNamespace(batch=SimpleNamespace(operations=[]))
+    client = server.connect()
+    for line in ("ACL SETUSER u on nopass +@all ~* max-waiters=2", "AUTH u x", "SET held 1"):
+        assert call(server, client, line) == b"OK"
+
+    def is_rejected(owner: str) -> bool:
+        return str(call(server, client, f"LOCK.ENQUEUE held {owner}")).startswith("BUSY")
+
+    assert [is_rejected(owner) for owner in "abca"] == [False, False, True, False]
+    call(server, client, "LOCK.CANCEL held b")
+    assert [is_rejected(owner) for owner in "cd"] == [False, True]
 
 
 def test_the_audit_trail_has_no_password(server: FakeServer, log: list[Any]) -> None:
