@@ -112,6 +112,14 @@ groups:
           summary: "{{ $labels.instance }} is close to its client limit."
           runbook: docs/runbooks.md#resplockmanyclients
 
+      - alert: ResplockMemoryHigh
+        expr: resplock_memory_used_bytes / (resplock_memory_limit_bytes > 0) > 0.8
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "The data on {{ $labels.instance }} uses more than 80% of the memory limit."
+          runbook: docs/runbooks.md#resplockmemoryhigh
+
       - alert: ResplockClientsRefused
         expr: increase(resplock_rejected_connections_total[5m]) > 0
         labels: {severity: warning}

@@ -36,6 +36,10 @@ _DIVERGENCE_ADVICE = (
     "`resplock compare` shows each node's data; for recovery steps, see docs/runbooks.md: "
     "ResplockTablesDiffer"
 )
+_MEMORY_STATES = {
+    "full": "; commands that add data are rejected, see docs/runbooks.md: ResplockMemoryHigh",
+    "unenforced": "; the limit is not enforced, see docs/memory.md",
+}
 _NO_LEADER: NodeStatus = {"leader_id": None, "term": 0}
 
 
@@ -118,6 +122,25 @@ class ClusterStatus:
         """The leader's message about an unfinished rolling upgrade; empty if there is none."""
         leader = self._statuses.get(self.leader_id or "")
         return (leader.get("upgrade") or "") if isinstance(leader, dict) else ""
+
+    @property
+    def memory(self) -> str:
+        """The size of the data and its limit, as the leader reports them; empty if unknown."""
+        leader = self._statuses.get(self.leader_id or "")
+        if not isinstance(leader, dict) or "memory_used" not in leader:
+            return ""
+        used, limit = leader["memory_used"], leader["memory_limit"]
+        share = f" of {limit / 2**20:.1f} MiB ({used / limit:.0%})" if limit else ", no limit"
+        return (
+            f"data: {used / 2**20:.1f} MiB{share}{_MEMORY_STATES.get(leader['memory_state'], '')}"
+        )
+
+    @property
+    def memory_warning(self) -> str:
+        """`memory` if the data has reached the limit; otherwise empty."""
+        leader = self._statuses.get(self.leader_id or "")
+        is_over = isinstance(leader, dict) and leader.get("memory_state") in _MEMORY_STATES
+        return self.memory if is_over else ""
 
     @property
     def divergence(self) -> str:

@@ -54,6 +54,8 @@ class Settings(msgspec.Struct, frozen=True, kw_only=True):
     requirepass: str = ""
     protected_mode: bool = True
     maxclients: int = limits.CLIENTS_MAX
+    maxmemory: int | None = None
+    """The limit on the estimated size of the data, in bytes; 0 for none, and None to derive it."""
     timeout: int = 0
     """Seconds after which an idle connection is closed; 0 means never."""
     snapshot_entries: int = 0

@@ -202,6 +202,10 @@ WATCHED_MAX = 65_536
 """Keys whose changes are tracked for WATCH. The least recently watched key is evicted first, which aborts the
 transactions that watch it.
 """
+MEMORY_LIMIT_BYTES_MAX: Final = 1 << 59
+MEMORY_RESERVE_DIVISOR: Final = 10
+MEMORY_RESERVE_BYTES_MIN = 1 << 20
+"""Commands that keep or free a lock may exceed the memory limit by a tenth, and at least by this much."""
 
 # --- commands ------------------------------------------------------------------------------------
 
@@ -494,6 +498,9 @@ RESYNC_COOLDOWN_MS = 24 * 3600 * 1000
 """A node that diverges again within this time after a resync is only reported, not resynced, because the node
 itself is faulty.
 """
+MEMORY_DEFERRED_BYTES_MAX: Final = 1 << 20
+MEMORY_DEFERRED_COMMANDS_MAX = 32
+"""A new cluster logs its default memory limits once it has this much data, or more unapplied commands."""
 DIFF_KEYS_MAX = 10_000
 DIFF_BYTES_MAX = 64 << 20
 """Limits on the diverged keys (count and bytes) for which a node saves both versions when it resyncs."""

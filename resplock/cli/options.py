@@ -19,10 +19,11 @@ from resplock.cli import secret_files, sources
 from resplock.cli.parameters import CONTEXT, ExpandedPath, Keyword, Option, secret_file
 from resplock.cli.settings_file import read_file
 from resplock.cli.text_files import QUOTES
-from resplock.cli.units import Duration
+from resplock.cli.units import Duration, Size
 from resplock.cli.usage import SectionedCommand, SectionOption
 from resplock.config import Settings
 from resplock.errors import ConfigError
+from resplock.limits import MEMORY_LIMIT_BYTES_MAX
 
 SETTINGS_CONTEXT = {"auto_envvar_prefix": sources.ENVIRONMENT_PREFIX, **CONTEXT}
 """The context settings of commands that take a server's settings."""
@@ -322,6 +323,14 @@ SHARED = (
         type=click.IntRange(1, 1_000_000),
         metavar="N",
         help="Maximum number of client connections.",
+    ),
+    setting(
+        "maxmemory",
+        CLIENTS,
+        type=Size(0, MEMORY_LIMIT_BYTES_MAX),
+        metavar="SIZE",
+        help="Reject commands that add data once the data reaches this size, such as 512mb; 0 disables "
+        "the limit. The default is less than a third of the container's or the machine's memory.",
     ),
     setting(
         "timeout",

@@ -43,8 +43,8 @@ def status(target: Target, as_json: bool) -> None:
 
     Finds the members through any one node, and queries each of them. LAG and LINK are the leader's view.
     PRIORITY is shown if any node has a --leader-priority other than 1.
-    Below the table are the build, unhealthy nodes with suggested actions, diverged nodes, and the progress of
-    a rolling upgrade.
+    Below the table are the build, the size of the data, unhealthy nodes with suggested actions, diverged
+    nodes, and the progress of a rolling upgrade.
 
     The exit status is 0 if the cluster has a leader and a quorum, and 1 otherwise.
     """
@@ -96,6 +96,7 @@ def _node_report(row: NodeRow, answer: NodeStatus | StatusUnavailable) -> dict[s
         "link": row.link or None,
         "version": None if error else row.version,
         **{field: reply.get(field) or None for field in ("build", "state", "message", "advice")},
+        **{field: reply.get(field) for field in ("memory_used", "memory_limit", "memory_state")},
         "error": error,
     }
 
@@ -107,6 +108,8 @@ def _print_table(cluster: ClusterStatus) -> None:
         click.secho(line, fg=color)
     for number, line in enumerate(cluster.builds()):
         click.echo(line if number else f"\n{line}")
+    if cluster.memory:
+        click.echo(cluster.memory)
     for line in cluster.advice():
         click.echo(f"\n{line}")
     if cluster.divergence:

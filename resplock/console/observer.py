@@ -180,15 +180,19 @@ class Observer:
         view.headline, view.can_decide = cluster.headline, cluster.has_quorum
         view.advice = [
             line
-            for line in (*cluster.advice(), cluster.divergence, cluster.upgrade, cluster.handover)
+            for line in (
+                *cluster.advice(),
+                cluster.divergence,
+                cluster.upgrade,
+                cluster.handover,
+                cluster.memory_warning,
+            )
             if line
         ]
         if isinstance(answers.get(cluster.leader_id or ""), dict) and cluster.leader_id in members:
             self._nodes.prefer(members[cluster.leader_id])
         for row, (_, info) in zip(cluster.rows(), polled, strict=True):
-            view.nodes.append(
-                NodeView(row, info.get("connected_clients"), info.get("used_memory_human", ""))
-            )
+            view.nodes.append(NodeView(row, info.get("connected_clients"), _memory_text(info)))
             if "instantaneous_ops_per_sec" in info:
                 sample.commands[row.id] = info["instantaneous_ops_per_sec"]
             if row.lag is not None:
@@ -236,3 +240,12 @@ def _decode(value: Any) -> Any:
             return [_decode(each) for each in value]
         case _:
             return value
+
+
+def _memory_text(info: dict[str, Any]) -> str:
+    """Format a node's resident memory, and its data against the limit if it has one."""
+    resident: str = info.get("used_memory_human", "")
+    if not info.get("maxmemory_effective"):
+        return resident
+    used, limit = info["used_memory_estimate_human"], info["maxmemory_effective_human"]
+    return f"{resident} (data {used} of {limit})"

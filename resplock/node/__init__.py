@@ -51,6 +51,7 @@ arrives in order and at most once.
     forwarder.py             the follower's role: forwarding requests to the leader
     admission.py             rejecting commands that an older member could not apply
     client_requests.py       the queues that hold requests until they are answered
+    memory_limits.py         logging the voters' memory limits
     backlog.py               commands that are not yet proposed or forwarded
     batches.py               the commands of one log entry, with their clients
     pipeline.py              in-flight batches

@@ -22,6 +22,7 @@ from resplock.limits import (
     ARGUMENTS_MAX,
     BATCH_COMMANDS_MAX,
     LEADER_PRIORITY_MAX,
+    MEMORY_LIMIT_BYTES_MAX,
     PEER_COMMANDS_BYTES_MAX,
     READS_FORWARDED_MAX,
 )
@@ -232,6 +233,14 @@ class ResyncCancel(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=1
     term: Natural
 
 
+class MemoryLimit(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=20):
+    """Announces the sender's `maxmemory`; 0 for none. Only for nodes that support level RELEASE_0_5."""
+
+    limit_bytes: Annotated[int, Meta(ge=0, le=MEMORY_LIMIT_BYTES_MAX)] = 0
+    is_default: bool = False
+    """Whether the limit was derived from the available memory, instead of being set by an operator."""
+
+
 NodeMessage: TypeAlias = (
     ForwardCommands
     | ForwardQueries
@@ -239,6 +248,7 @@ NodeMessage: TypeAlias = (
     | Results
     | NotProposed
     | AclOutdated
+    | MemoryLimit
     | DigestRequest
     | DigestReply
     | CheckVerdict

@@ -22,6 +22,7 @@ from resplock.node.forwarder import Forwarder
 from resplock.node.leader import Leader
 from resplock.node.leader_priority import PriorityPolicy
 from resplock.node.membership import PendingRequest
+from resplock.node.memory_limits import MemoryLimitTracker
 from resplock.node.messages import (
     AclOutdated,
     CheckVerdict,
@@ -31,6 +32,7 @@ from resplock.node.messages import (
     ForwardCommands,
     ForwardQueries,
     LeaderPriority,
+    MemoryLimit,
     NodeMessage,
     NotProposed,
     PinLeadership,
@@ -135,6 +137,7 @@ class Node:
         self._peers = peers = PeerLinks(core)
         self.upgrade = upgrade = Upgrade(core, settings.newest_level, settings.upgrade_after_ms)
         self.recovery = Recovery(core, table, snapshot.index, settings, peers, requests, upgrade)
+        self.memory_limits = MemoryLimitTracker(core, peers, self.backlog, settings.memory_limit)
         admission = Admission(core, upgrade, lambda: self.is_log_caught_up)
         self.priorities = PriorityPolicy(
             core, peers, settings.leader_priority, settings.election_timeout_ms
@@ -171,6 +174,10 @@ class Node:
         """
         self.backlog.batch.add(client, [operation])
         self.backlog.batch.may_block = True
+
+    def set_memory_limit(self, limit: MemoryLimit) -> None:
+        """Change this node's `maxmemory`. It takes effect once the leader has logged it."""
+        self.memory_limits.set_own(limit)
 
     def client_id(self, serial: int) -> ClientId:
         """Return the cluster-wide ID of a local client. A `serial` must never be reused."""
@@ -275,11 +282,13 @@ class Node:
             self.recovery.on_peer_restarted(self._now_ms)
         self.core.report_link_up(peer, previous == incarnation)
         self._forwarder.link_up(peer)
+        self.memory_limits.announce(self._peers.links[peer])
 
     def link_down(self, peer: NodeId) -> None:
         """Stop using a broken link. The outcome of its outstanding requests is unknown."""
         if self._peers.disconnect(peer):
             self.upgrade.on_link_down(peer)
+            self.memory_limits.on_link_down(peer)
             self.core.report_link_down(peer)
             self._forwarder.link_down(peer)
             self.priorities.on_link_down(peer)
@@ -311,6 +320,8 @@ class Node:
                 DigestRequest() | DigestReply() | CheckVerdict() | ResyncRequest() | ResyncCancel()
             ):
                 self.recovery.receive(link, message)
+            case MemoryLimit():
+                self.memory_limits.on_announcement(peer, message)
 
     def on_acl_change(
         self,
@@ -356,6 +367,7 @@ class Node:
             self._next_tick_ms = now_ms + self.settings.tick_ms
         if now_ms >= self._next_tick_ms:
             self.core.tick()
+            self.memory_limits.invalidate()
             self._leader.membership_manager.is_due = True
             self._next_tick_ms = max(
                 self._next_tick_ms + self.settings.tick_ms, now_ms + self.settings.tick_ms // 2
@@ -399,6 +411,8 @@ class Node:
         if self.is_loading or self.not_ready_reason is not None or self.core.is_degraded:
             self.backlog.enforce_limit()
         elif replacement is None:  # new state may have other users: `on_acl_change` must run first
+            if self.memory_limits.is_due:
+                self.memory_limits.submit_if_changed(self.table.memory)
             leader.propose_backlog(stamp_ms, unix_ms)
 
     def _watch_leadership(self, now_ms: int) -> None:
@@ -411,6 +425,7 @@ class Node:
             leader.step_down()
         if term:
             self._forwarder.requeue_idempotent()
+            self.memory_limits.invalidate()
             leader.on_elected(now_ms)
 
     def _submit_disconnects(self) -> None:

@@ -8,6 +8,7 @@ from __future__ import annotations
 import msgspec
 
 from resplock import levels, limits
+from resplock.node.messages import MemoryLimit
 
 
 class NodeSettings(msgspec.Struct, frozen=True):
@@ -31,6 +32,9 @@ class NodeSettings(msgspec.Struct, frozen=True):
 
     consistency_check_interval_ms: int = limits.CONSISTENCY_CHECK_INTERVAL_MS
     """The interval between consistency checks while this node is the leader; 0 for no periodic checks."""
+    memory_limit: MemoryLimit | None = None
+    """The initial `maxmemory`; None to announce nothing. It reaches `apply` only through the log; see
+    `memory_limits`."""
 
     @property
     def tick_ms(self) -> int:

@@ -96,6 +96,24 @@ class RecordOrigins(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=
     origins: tuple[BatchOrigin, ...] = ()
 
 
+class NodeMemoryLimit(msgspec.Struct, frozen=True, gc=False, array_like=True):
+    """One node's `maxmemory`. `is_default` is true if it was derived from the available memory."""
+
+    node: NodeId
+    limit_bytes: Annotated[int, Meta(ge=1, le=limits.MEMORY_LIMIT_BYTES_MAX)]
+    is_default: bool = False
+
+
+class SetMemoryLimits(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=19):
+    """Replace the memory limits of all voters. Needs feature level RELEASE_0_5.
+
+    The voters in `unknown`, which are not connected to the leader, keep their current limits.
+    """
+
+    voters: tuple[NodeMemoryLimit, ...]
+    unknown: tuple[NodeId, ...] = ()
+
+
 InternalOperation: TypeAlias = (
     ExpireOverdue
     | SetUnixOffset
@@ -105,4 +123,5 @@ InternalOperation: TypeAlias = (
     | AddRejections
     | ReportDeliveries
     | RecordOrigins
+    | SetMemoryLimits
 )

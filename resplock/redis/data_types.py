@@ -95,6 +95,7 @@ _LEVEL_BY_TYPE: Final[dict[type[Any], int]] = {
             *(ops.ZRankWithScore, ops.ScanElements, ops.SortRo),
         ),
         levels.RELEASE_0_4: (ops.AcquireExtended,),
+        levels.RELEASE_0_5: (ops.SetMemoryLimits,),
     }.items()
     for kind in kinds
 }

@@ -61,6 +61,11 @@ ERROR_CODES: dict[str, ErrorCode] = {
             "Retry after a delay.",
         ),
         ErrorCode(
+            "OOM",
+            "The data has reached the memory limit, and the command would add more. It had no effect.",
+            "Release locks, delete keys or raise `maxmemory`, then retry.",
+        ),
+        ErrorCode(
             "LOADING",
             "The node is starting and has not caught up with the log yet.",
             "Retry after a delay, or use another node.",

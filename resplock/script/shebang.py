@@ -11,8 +11,9 @@ from typing import Final
 from resplock.script.errors import BadShebang
 
 NO_WRITES: Final = "no-writes"
-FLAGS: Final = (NO_WRITES, "allow-oom", "allow-stale", "no-cluster", "allow-cross-slot-keys")
-"""The flags that Redis accepts. Only `no-writes` has an effect here."""
+ALLOW_OOM: Final = "allow-oom"
+FLAGS: Final = (NO_WRITES, ALLOW_OOM, "allow-stale", "no-cluster", "allow-cross-slot-keys")
+"""The flags that Redis accepts. Only `no-writes` and `allow-oom` have an effect here."""
 NAME: Final = re.compile(rb"[A-Za-z0-9_]+")
 """Matches a valid library or function name."""
 INVALID_NAME_ERROR: Final = (

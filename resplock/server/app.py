@@ -46,6 +46,7 @@ from resplock.server.handlers.memory import resident_bytes
 from resplock.server.health import DataPaths
 from resplock.server.lease_promise import LeasePromise
 from resplock.server.membership_conflict import MembershipConflictDetector
+from resplock.server.memory_limit import configured_limit
 from resplock.server.peers import Identity, Peers
 from resplock.server.reload import Reloader
 from resplock.server.reporting import logs
@@ -460,6 +461,7 @@ class Server:
             leader_priority=settings.leader_priority,
             election_timeout_ms=settings.election_timeout_ms,
             retry_safe_prefix=os.fsencode(settings.retry_safe_prefix),
+            memory_limit=configured_limit(settings.maxmemory),
             redirects=settings.on_follower == "redirect",
             upgrade_after_ms=1000 * settings.upgrade_after,
         )

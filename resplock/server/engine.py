@@ -52,6 +52,7 @@ from resplock.raft.ready import Ready
 from resplock.server.clocks import now_ms, unix_ms
 from resplock.server.disk.log import Log
 from resplock.server.disk.snapshot_job import SnapshotJob
+from resplock.server.memory_limit import MemoryLog
 from resplock.server.peers import Peers
 from resplock.server.peers.snapshots import SnapshotTransfers
 from resplock.server.recovery import RecoveryJobs
@@ -126,6 +127,7 @@ class Engine:
         self.snapshots = SnapshotJob(node, log, fatal)
         self.recovery = RecoveryJobs(node, log, self.snapshots, self.schedule, fatal)
         self.cluster_log = ClusterLog(node.core)
+        self._memory_log = MemoryLog(node)
         self.transfers = SnapshotTransfers(peers, log.snapshot_directory, self, fatal)
         self.latencies = CommitLatency()
         self.syncs = DurationHistogram()
@@ -364,6 +366,7 @@ class Engine:
         if self._is_idle or stamp_ms >= self._next_poll_ms:
             self._next_poll_ms = stamp_ms + _POLL_INTERVAL_MS
             self._poll()
+            self._memory_log.poll(stamp_ms)
         if (
             self._disconnects_done is not None
             and not self.node.pending_disconnects

@@ -18,7 +18,7 @@ from resplock.server.reporting import logs
 
 logger = structlog.get_logger()
 
-_ADJUSTABLE = ("leader_priority", "log_level", "maxclients", "timeout")
+_ADJUSTABLE = ("leader_priority", "log_level", "maxclients", "maxmemory", "timeout")
 """Settings that CONFIG SET can also change. A reload overrides them only if the configured value changed."""
 RELOADABLE = (
     *_ADJUSTABLE,
@@ -83,5 +83,7 @@ class Reloader:
             logs.set_level(values["log_level"])
         if "maxclients" in values:
             context.clients.maxclients = context.clients.cap_maxclients(values["maxclients"])
+        if "maxmemory" in values:
+            context.set_maxmemory(values["maxmemory"])
         if "timeout" in values:
             context.clients.timeout_s = values["timeout"]

@@ -15,7 +15,20 @@ from collections import OrderedDict
 
 import msgspec
 
-from resplock.operations import BlockingPop, BlockingPopResult, ClientId, CollectionType, Popped
+from resplock.operations import (
+    BlockingPop,
+    BlockingPopResult,
+    ClientId,
+    CollectionType,
+    Popped,
+    PoppedItems,
+)
+from resplock.state.memory import (
+    SCORED_ELEMENT_OVERHEAD,
+    STRING_OVERHEAD,
+    MemoryMeter,
+    waiter_bytes,
+)
 from resplock.state.multimap import ClientMultiMap
 from resplock.state.timers import Timers
 from resplock.types import LockName, Natural
@@ -28,6 +41,11 @@ class BlockedPop(msgspec.Struct, frozen=True, gc=False, array_like=True):
     client: ClientId
     operation: BlockingPop
     deadline_ms: Natural
+
+    @property
+    def memory_bytes(self) -> int:
+        """The wait's estimated size; see `memory`."""
+        return waiter_bytes(self.operation.names)
 
 
 class Delivery(msgspec.Struct, frozen=True, gc=False, array_like=True):
@@ -52,11 +70,22 @@ class Delivery(msgspec.Struct, frozen=True, gc=False, array_like=True):
         """The reply for the client."""
         return BlockingPopResult(self.name, self.item, self.ticket, self.popped)
 
+    @property
+    def memory_bytes(self) -> int:
+        """The delivery's estimated size; see `memory`."""
+        size, popped = waiter_bytes(()) + len(self.name) + len(self.item), self.popped
+        if isinstance(popped, PoppedItems):
+            size += sum([STRING_OVERHEAD + len(item) for item in popped.items])
+        elif popped is not None:
+            size += sum([SCORED_ELEMENT_OVERHEAD + len(member) for member, _ in popped.pairs])
+        return size
+
 
 class BlockedPops:
     """All blocked pops and pending deliveries."""
 
     __slots__ = (
+        "_memory",
         "_queues",
         "by_client",
         "deliveries",
@@ -66,7 +95,8 @@ class BlockedPops:
         "waits",
     )
 
-    def __init__(self) -> None:
+    def __init__(self, memory: MemoryMeter) -> None:
+        self._memory = memory
         self.waits: dict[int, BlockedPop] = {}
         """The blocked pops by ticket, in log order."""
         self._queues: dict[tuple[CollectionType, LockName], OrderedDict[int, None]] = {}
@@ -90,6 +120,7 @@ class BlockedPops:
     def add(self, wait: BlockedPop) -> None:
         """Add a wait, which must be newer than all others."""
         self.waits[wait.ticket] = wait
+        self._memory.used_bytes += wait.memory_bytes
         for name in wait.operation.sources:
             queue = self._queues.setdefault((wait.operation.kind, name), OrderedDict())
             queue[wait.ticket] = None
@@ -101,6 +132,7 @@ class BlockedPops:
     def remove(self, wait: BlockedPop) -> None:
         """Remove a wait from the queues of all its keys."""
         del self.waits[wait.ticket]
+        self._memory.used_bytes -= wait.memory_bytes
         for name in set(wait.operation.sources):
             queue = self._queues[wait.operation.kind, name]
             del queue[wait.ticket]
@@ -134,6 +166,9 @@ class BlockedPops:
 
     def put_delivery(self, delivery: Delivery) -> None:
         """Add a delivery, or replace the delivery with the same ticket."""
+        if (replaced := self.deliveries.get(delivery.ticket)) is not None:
+            self._memory.used_bytes -= replaced.memory_bytes
+        self._memory.used_bytes += delivery.memory_bytes
         self.deliveries[delivery.ticket] = delivery
         self.by_client.add(delivery.client, delivery.ticket)
 
@@ -142,6 +177,7 @@ class BlockedPops:
         delivery = self.deliveries.pop(ticket, None)
         if delivery is not None:
             self.by_client.remove(delivery.client, ticket)
+            self._memory.used_bytes -= delivery.memory_bytes
         return delivery
 
     def check(self) -> None:

@@ -13,6 +13,7 @@ from msgspec.structs import astuple
 
 from resplock.operations import AcquireOptions, ClientId, ExtendedOptions, User
 from resplock.state.blocked_pops import BlockedPop, Delivery
+from resplock.state.memory import MemoryLimits
 from resplock.state.records import CachedReply, CollectionPart, Lock, QueueEntry, SnapshotHeader
 from resplock.state.script_clock import ScriptClock
 from resplock.types import LockName, Natural
@@ -122,6 +123,12 @@ class SkippedChunk(msgspec.Struct, frozen=True, array_like=True, tag=21):
     items: list[Natural]
 
 
+class MemoryLimitsChunk(msgspec.Struct, frozen=True, array_like=True, tag=30):
+    """The memory limits, as the only item. Added in format 4."""
+
+    items: list[MemoryLimits]
+
+
 Chunk: TypeAlias = (
     ScriptsChunk
     | LocksChunk
@@ -136,6 +143,7 @@ Chunk: TypeAlias = (
     | BlockedPopsChunk
     | DeliveriesChunk
     | UsersChunk
+    | MemoryLimitsChunk
     | SkippedChunk
 )
 
@@ -150,6 +158,7 @@ TITLES: Final[dict[type[Chunk], str]] = {
     DisconnectedChunk: "clients that have disconnected",
     CachedRepliesChunk: "remembered answers",
     WatchedChunk: "watched keys",
+    MemoryLimitsChunk: "memory limits",
     MeanHoldTimesChunk: "mean hold times",
 }
 """Display names for the parts of the state other than keys.

@@ -24,6 +24,7 @@ from resplock.errors import CommandError
 from resplock.operations import CollectionType, Rejected
 from resplock.redis.rdb_values import dump_sorted_set, dump_words
 from resplock.redis.strings import parse_int64
+from resplock.state import memory
 from resplock.state.records import CollectionRecord, Element, Mode
 from resplock.state.slotmap import FrozenView, SlotMap
 from resplock.types import LockName
@@ -99,6 +100,13 @@ class CollectionUndoLog:
         self.items: list[tuple[Collection, int, int, list[bytes]]] = []
         """List splices, as (collection, position, number of inserted items, removed items)."""
 
+    @property
+    def touches_existing(self) -> bool:
+        """Whether any change updated or removed an element or an item, instead of only adding one."""
+        return any(before is not None for _, _, before in self.elements) or any(
+            bool(removed) for _, _, _, removed in self.items
+        )
+
     def clear(self) -> None:
         """Discard the undo records, because the changes are final."""
         self.keys.clear()
@@ -115,6 +123,7 @@ class Collection:
         "_names",
         "_removals_left",
         "by_score",
+        "charged_bytes",
         "elements",
         "generation",
         "mode",
@@ -136,6 +145,8 @@ class Collection:
         """The (score, member) pairs of a sorted set, ascending."""
         self.size_bytes = 0
         """The approximate size of the contents in bytes."""
+        self.charged_bytes = 0
+        """The `memory_bytes` that the memory estimate includes for this collection; 0 if it is not stored."""
         self.generation = 0
         """The copy-on-write generation: the count of `Collections.freeze` calls when this was stored."""
         self.undo_log: CollectionUndoLog | None = None
@@ -182,6 +193,17 @@ class Collection:
         if part:
             yield part
 
+    @property
+    def memory_bytes(self) -> int:
+        """The estimated size of the collection, without its key; see `memory`."""
+        if self.mode is Mode.LIST:
+            overhead = memory.LIST_ITEM_OVERHEAD
+        elif self.mode is Mode.SORTED_SET:
+            overhead = memory.SCORED_ELEMENT_OVERHEAD
+        else:
+            overhead = memory.ELEMENT_OVERHEAD
+        return memory.COLLECTION_OVERHEAD + self.size_bytes + overhead * len(self)
+
     @classmethod
     def from_contents(cls, mode: Mode, elements: Elements, items: list[bytes]) -> Collection:
         """Return a collection that takes ownership of `elements` and `items`, without copying them."""
@@ -210,6 +232,7 @@ class Collection:
             self._head,
         )
         copy.by_score, copy.size_bytes = self.by_score.copy(), self.size_bytes
+        copy.charged_bytes = self.charged_bytes
         return copy
 
     def names(self) -> list[bytes]:
@@ -495,7 +518,8 @@ _INTSET_MAX: Final = 512
 class Collections:
     """All collections, by key name."""
 
-    def __init__(self) -> None:
+    def __init__(self, meter: memory.MemoryMeter) -> None:
+        self._memory = meter
         self._by_name: SlotMap[Collection] = SlotMap()
         self._generation = 0
         self.undo_log: CollectionUndoLog | None = None
@@ -524,15 +548,30 @@ class Collections:
         assert name not in slot, "key already has a collection"
         collection.generation = self._generation
         slot[name] = collection
+        self._charge(collection, collection.memory_bytes)
         if self.undo_log is not None:
             self.undo_log.keys.append((name, None))
 
     def remove(self, name: LockName) -> Collection:
         """Remove and return a collection. The caller must not modify it."""
         collection = self._by_name.writable(name).pop(name)
+        self._charge(collection, 0)
         if self.undo_log is not None:
             self.undo_log.keys.append((name, collection))
         return collection
+
+    def recharge(self, collection: Collection) -> None:
+        """Update the memory estimate after a collection has changed. Does nothing if it is not stored."""
+        if collection.charged_bytes:
+            self._charge(collection, collection.memory_bytes)
+
+    def _charge(self, collection: Collection, size: int) -> None:
+        self._memory.used_bytes += size - collection.charged_bytes
+        collection.charged_bytes = size
+
+    def recount_memory(self) -> int:
+        """Return the estimated size of all collections; for tests."""
+        return sum([collection.memory_bytes for _, collection in self._by_name])
 
     def undo(self, keys: int, elements: int, items: int) -> None:
         """Roll back the undo log until only `keys`, `elements` and `items` records of each kind remain."""
@@ -541,16 +580,19 @@ class Collections:
         for name, collection in reversed(changes.keys[keys:]):
             slot = self._by_name.writable(name)
             if collection is None:
-                del slot[name]
+                self._charge(slot.pop(name), 0)
             else:
                 slot[name] = collection
+                self._charge(collection, collection.memory_bytes)
         before: dict[Collection, dict[bytes, Element | None]] = {}
         for changed, element, earlier in reversed(changes.elements[elements:]):
             before.setdefault(changed, {})[element] = earlier
         for changed, earlier_elements in before.items():
             changed.undo_elements(earlier_elements)
+            self.recharge(changed)
         for changed, position, count, removed in reversed(changes.items[items:]):
             changed.undo_items(position, count, removed)
+            self.recharge(changed)
         del changes.keys[keys:], changes.elements[elements:], changes.items[items:]
 
     def freeze(self) -> FrozenView[Collection]:

@@ -15,10 +15,12 @@ from resplock.state.chunks import (
     DisconnectedChunk,
     LibrariesChunk,
     MeanHoldTimesChunk,
+    MemoryLimitsChunk,
     ScriptsChunk,
     WaitersChunk,
     WatchedChunk,
 )
+from resplock.state.memory import NO_LIMITS
 from resplock.state.table import LockTable
 
 
@@ -65,6 +67,8 @@ class FrozenTable:
             LibrariesChunk: [each.source for each in table.libraries],  # see limits.LIBRARIES_MAX
         }
         """All remaining records, by snapshot chunk type."""
+        if table.memory.limits != NO_LIMITS:  # older releases have no digest for this part
+            self.lists[MemoryLimitsChunk] = [table.memory.limits]
 
     def close(self) -> None:
         """Release the view, so that the state machine stops copying on write for it."""

@@ -47,6 +47,8 @@ class Indexable(Protocol):
     def permits(self) -> int: ...
     @property
     def kind(self) -> int: ...
+    @property
+    def memory_bytes(self) -> int: ...
 
 
 Item = TypeVar("Item", bound=Indexable)
@@ -69,7 +71,15 @@ class HoldIndex(Sequence[Item]):
     shared.
     """
 
-    __slots__ = ("_blocks", "_count", "_ends_ms", "_shards", "_starts", "permits_by_kind")
+    __slots__ = (
+        "_blocks",
+        "_count",
+        "_ends_ms",
+        "_shards",
+        "_starts",
+        "memory_bytes",
+        "permits_by_kind",
+    )
 
     _blocks: list[_Block[Item]]
     _count: int
@@ -81,6 +91,8 @@ class HoldIndex(Sequence[Item]):
     """The owner index: the keys per `lookup_key`, sharded by CRC. Only cooldown holds can have several."""
     permits_by_kind: dict[int, int]
     """The total permits of each `kind` of hold that is present."""
+    memory_bytes: int
+    """The total estimated size of the holds."""
 
     def __init__(self, holds: Iterable[Item]) -> None:
         """Build an index of `holds`, which must not be empty."""
@@ -98,6 +110,7 @@ class HoldIndex(Sequence[Item]):
         ]
         self._ends_ms = [min(block.ends_ms) for block in self._blocks]
         self.permits_by_kind = _sum_permits(holds)
+        self.memory_bytes = _sum_bytes(holds)
         by_owner: dict[bytes, list[int]] = {}
         for key, hold in zip(keys, holds, strict=True):
             by_owner.setdefault(hold.lookup_key, []).append(key)
@@ -166,6 +179,7 @@ class HoldIndex(Sequence[Item]):
         copy._starts = self._starts
         copy._shards = self._shards
         copy.permits_by_kind = self.permits_by_kind
+        copy.memory_bytes = self.memory_bytes
         return copy
 
     def _replace(self, key: int, hold: Item) -> None:
@@ -178,6 +192,8 @@ class HoldIndex(Sequence[Item]):
         if (old := block.holds[position]).lookup_key != hold.lookup_key:
             self._unregister(key, old)
             self._register(key, hold)
+        else:
+            self.memory_bytes += hold.memory_bytes - old.memory_bytes
         if block.ends_ms[position] == self._ends_ms[block_index]:
             self._ends_ms[block_index] = min(ends_ms)
         elif ends_ms[position] < self._ends_ms[block_index]:
@@ -242,6 +258,7 @@ class HoldIndex(Sequence[Item]):
 
     def _add_to_totals(self, hold: Item, change: int) -> None:
         self._count += change
+        self.memory_bytes += change * hold.memory_bytes
         totals = self.permits_by_kind = self.permits_by_kind.copy()
         kind = hold.kind
         if permits := totals.pop(kind, 0) + change * hold.permits:
@@ -283,6 +300,14 @@ class HoldIndex(Sequence[Item]):
         for owner, keys in by_owner.items():
             assert self._keys_of(owner) == tuple(keys), "the hold index has the wrong keys"
         assert self.permits_by_kind == _sum_permits(self), "permit count is incorrect"
+        assert self.memory_bytes == _sum_bytes(list(self)), "size of the holds is incorrect"
+
+
+def _sum_bytes(holds: Sequence[Item]) -> int:
+    total = 0
+    for hold in holds:
+        total += hold.memory_bytes
+    return total
 
 
 def _sum_permits(holds: Iterable[Item]) -> dict[int, int]:
@@ -336,6 +361,11 @@ def due(holds: Sequence[Item], until_ms: int) -> list[Item]:
 def permits_by_kind(holds: Sequence[Item]) -> dict[int, int]:
     """Return the total permits of each `kind` of hold that is present. The caller must not modify it."""
     return holds.permits_by_kind if type(holds) is HoldIndex else _sum_permits(holds)
+
+
+def memory_bytes(holds: Sequence[Item]) -> int:
+    """Return the total estimated size of these holds."""
+    return holds.memory_bytes if type(holds) is HoldIndex else _sum_bytes(holds)
 
 
 def without_shared_blocks(holds: Sequence[Item], others: Sequence[Item]) -> Sequence[Item]:

@@ -22,6 +22,7 @@ from typing import Any
 
 from resplock.limits import PRIORITY_MAX
 from resplock.operations import ClientId
+from resplock.state.memory import MemoryMeter
 from resplock.state.multimap import ClientMultiMap, MultiMap
 from resplock.state.records import QueueEntry
 from resplock.state.timers import Timers
@@ -113,9 +114,10 @@ def log_index_of(key: int) -> int:
 class WaitQueues:
     """All waiters, and the queue of each lock that has any."""
 
-    __slots__ = ("_by_lock", "by_client", "by_owner", "entries", "timers")
+    __slots__ = ("_by_lock", "_memory", "by_client", "by_owner", "entries", "timers")
 
-    def __init__(self) -> None:
+    def __init__(self, memory: MemoryMeter) -> None:
+        self._memory = memory
         self.entries: dict[int, QueueEntry] = {}
         """All waiters, keyed and ordered by log index."""
         self._by_lock: dict[LockName, WaitQueue] = {}
@@ -175,11 +177,13 @@ class WaitQueues:
             self.entries = dict(sorted(self.entries.items()))
 
     def track(self, waiter: QueueEntry) -> None:
+        self._memory.used_bytes += waiter.memory_bytes
         self.timers.add(waiter.index, waiter.ends_ms)
         if (client := waiter.client) is not None:
             self.by_client.add(client, waiter.index)
 
     def untrack(self, waiter: QueueEntry) -> None:
+        self._memory.used_bytes -= waiter.memory_bytes
         self.timers.remove(waiter.index, waiter.ends_ms)
         if (client := waiter.client) is not None:
             self.by_client.remove(client, waiter.index)

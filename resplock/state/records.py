@@ -30,7 +30,7 @@ from msgspec.structs import asdict, replace
 from resplock import limits
 from resplock.limits import INTEGER_MAX, OWNER_BYTES_MAX, OWNER_QUOTED_BYTES_MAX
 from resplock.operations import AcquireOptions, Answer, ClientId, Metadata
-from resplock.state import hold_index
+from resplock.state import hold_index, memory
 from resplock.state.hold_index import earliest_end_ms
 from resplock.types import LockName, Natural, TimestampMs
 
@@ -167,6 +167,14 @@ class Hold(msgspec.Struct, frozen=True, gc=False, array_like=True):
         """The key under which `hold_index.lookup` finds the hold: its owner."""
         return self.owner
 
+    @property
+    def memory_bytes(self) -> int:
+        """The hold's estimated size; see `memory`."""
+        size = memory.HOLD_OVERHEAD + len(self.owner)
+        if self.terms is not None:
+            size += memory.TERMS_OVERHEAD
+        return size + memory.metadata_bytes(self.metadata) if self.metadata else size
+
 
 def new_hold(
     now: EntryTime,
@@ -254,6 +262,11 @@ class CooldownHold(msgspec.Struct, frozen=True, gc=False, array_like=True):
     def lookup_key(self) -> bytes:
         """The key under which `hold_index.lookup` finds the cooldown hold."""
         return _cooldown_key(self.owner, is_released=self.is_released)
+
+    @property
+    def memory_bytes(self) -> int:
+        """The cooldown hold's estimated size; see `memory`."""
+        return memory.HOLD_OVERHEAD + len(self.owner)
 
 
 def _cooldown_key(owner: bytes, *, is_released: bool) -> bytes:
@@ -364,6 +377,18 @@ class Lock(msgspec.Struct, frozen=True, gc=False, array_like=True):
 def plain_lock(hold: Hold) -> Lock:
     """Return a plain lock with this hold."""
     return Lock((hold,), hold.deadline_ms)
+
+
+def lock_bytes(name: LockName, lock: Lock) -> int:
+    """Return the estimated size of a key, without its elements and waiters; see `memory`."""
+    size = memory.KEY_OVERHEAD + len(name)
+    if lock.mode >= Mode.HASH:  # the hold shares its owner with the oldest element
+        return size + memory.HOLD_OVERHEAD
+    size += hold_index.memory_bytes(lock.holds)
+    extra = lock.extra
+    if extra is not None and extra.cooldowns:
+        size += hold_index.memory_bytes(extra.cooldowns)
+    return size
 
 
 NO_EXTRA = LockExtra()
@@ -622,6 +647,12 @@ class QueueEntry(msgspec.Struct, frozen=True, gc=False, array_like=True):
         options = self.options
         return options.client if self.ticket or options.on_close else None
 
+    @property
+    def memory_bytes(self) -> int:
+        """The waiter's estimated size, which covers the holds that it may become; see `memory`."""
+        per_hold = len(self.owner) + memory.metadata_bytes(self.metadata)
+        return memory.waiter_bytes(self.names) + len(self.request) + per_hold * len(self.names)
+
 
 class Element(msgspec.Struct, frozen=True, gc=False, array_like=True):
     """A hash field, set member or sorted set member. `value` is the field's value or the member's score.
@@ -676,6 +707,14 @@ class CachedReply(msgspec.Struct, frozen=True, gc=False, array_like=True):
     def names(self) -> tuple[LockName, ...]:
         """All requested locks."""
         return (self.name, *self.other_names)
+
+    @property
+    def memory_bytes(self) -> int:
+        """The reply's estimated size; see `memory`. Its key in the cache repeats the owner and the ID."""
+        size = memory.CACHED_REPLY_OVERHEAD + 2 * (len(self.owner) + len(self.request))
+        for name in self.other_names:
+            size += memory.STRING_OVERHEAD + len(name)
+        return size + len(self.name)
 
 
 class Totals(msgspec.Struct, array_like=True):

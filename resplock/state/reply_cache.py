@@ -20,6 +20,7 @@ from collections.abc import Sequence
 
 from resplock import limits
 from resplock.operations import Answer
+from resplock.state.memory import MemoryMeter
 from resplock.state.multimap import MultiMap
 from resplock.state.records import CachedReply
 from resplock.state.slotmap import SlotMap
@@ -29,9 +30,10 @@ from resplock.types import LockName
 class ReplyCache:
     """The cached reply for each (owner, REQUEST ID) pair."""
 
-    __slots__ = ("_by_owner", "_index", "_sequence", "queue", "replies")
+    __slots__ = ("_by_owner", "_index", "_memory", "_sequence", "queue", "replies")
 
-    def __init__(self) -> None:
+    def __init__(self, memory: MemoryMeter) -> None:
+        self._memory = memory
         self.replies: SlotMap[CachedReply] = SlotMap()
         self._by_owner: MultiMap[bytes, bytes] = MultiMap()  # REQUEST IDs
         self.queue: OrderedDict[LockName, CachedReply] = OrderedDict()  # oldest first
@@ -74,6 +76,7 @@ class ReplyCache:
         slot[key] = cached
         self._by_owner.add(cached.owner, cached.request)
         self.queue[key] = cached
+        self._memory.used_bytes += cached.memory_bytes
         self._index, self._sequence = cached.index, cached.sequence
 
     def evict_expired(self, timestamp_ms: int, limit: int) -> int:
@@ -99,7 +102,7 @@ class ReplyCache:
     def _evict(self, owner: bytes, request: bytes) -> None:
         key = request_key(owner, request)
         del self.replies.writable(key)[key]
-        del self.queue[key]
+        self._memory.used_bytes -= self.queue.pop(key).memory_bytes
         self._by_owner.remove(owner, request)
 
 

@@ -29,6 +29,7 @@ from resplock.state.chunks import (
     LibrariesChunk,
     LocksChunk,
     MeanHoldTimesChunk,
+    MemoryLimitsChunk,
     ScriptClockChunk,
     ScriptsChunk,
     SkippedChunk,
@@ -217,7 +218,9 @@ def _restore_collection(table: LockTable, record: CollectionPart) -> None:
     collection = table.collections.get(record.name)
     if collection is None or len(collection) != record.start:
         raise CorruptSnapshot("the snapshot cannot be read: a part of a list is missing")
-    table.collections.writable(record.name).push(record.items, to_front=False)
+    collection = table.collections.writable(record.name)
+    collection.push(record.items, to_front=False)
+    table.collections.recharge(collection)
 
 
 def _restore_other_chunk(table: LockTable, chunk: Chunk) -> None:
@@ -234,6 +237,9 @@ def _restore_other_chunk(table: LockTable, chunk: Chunk) -> None:
             table.users.restore(chunk.items, chunk.changed_at)
         case ScriptClockChunk():
             table.script_clock = chunk.clock
+        case MemoryLimitsChunk():
+            for limits in chunk.items:
+                table.memory.restore(limits)
         case WatchedChunk():
             table.watched.update(chunk.items)
         case SkippedChunk():

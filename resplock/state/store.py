@@ -20,6 +20,7 @@ from __future__ import annotations
 from bisect import bisect_left
 from collections import OrderedDict
 from collections.abc import Iterable, Sequence
+from typing import Final
 
 from resplock import levels, limits
 from resplock.operations import (
@@ -36,6 +37,7 @@ from resplock.state.collections import Collections
 from resplock.state.hold_index import HoldIndex, earliest_end_ms, without_shared_blocks
 from resplock.state.interning import Interner
 from resplock.state.libraries import Libraries
+from resplock.state.memory import HOLD_OVERHEAD, KEY_OVERHEAD, MemoryMeter
 from resplock.state.multimap import ClientMultiMap, HoldKey, MultiMap
 from resplock.state.queues import WaitQueues, sort_key
 from resplock.state.rates import Rates
@@ -52,6 +54,7 @@ from resplock.state.records import (
     SnapshotHeader,
     Totals,
     earlier_deadline,
+    lock_bytes,
     with_indexes,
     with_replaced_hold,
     with_waiters_flag,
@@ -72,6 +75,7 @@ _WAITER_EVENTS = ("queued", "cancelled")
 """The kinds of events that concern a waiter instead of a hold."""
 _HOLD_END_EVENTS = ("released", "expired", "broken", "deleted")
 """The kinds of events that report the end of a hold."""
+_PLAIN_OVERHEAD: Final = KEY_OVERHEAD + HOLD_OVERHEAD
 
 Slot = dict[LockName, Lock]
 """The locks of one hash slot."""
@@ -87,11 +91,12 @@ class Store:
 
     def __init__(self) -> None:
         self.locks: SlotMap[Lock] = SlotMap()
-        self.collections = Collections()
+        self.memory = MemoryMeter()
+        self.collections = Collections(self.memory)
         """The elements of all hashes, sets, sorted sets and lists."""
-        self.blocked_pops = BlockedPops()
-        self.queues = WaitQueues()
-        self.reply_cache = ReplyCache()
+        self.blocked_pops = BlockedPops(self.memory)
+        self.queues = WaitQueues(self.memory)
+        self.reply_cache = ReplyCache(self.memory)
         self.scripts = ScriptCache()
         self.libraries = Libraries()
         self.users = Users()
@@ -237,8 +242,11 @@ class Store:
         slot = self.locks.writable(name)
         after_ms = after.next_deadline_ms
         before_ms = before.next_deadline_ms if before is not None else 0
+        if (stored := slot.get(name)) is not None:
+            self.memory.used_bytes -= lock_bytes(name, stored)
         if after.holds or after.extra != NO_EXTRA:
             slot[name] = after
+            self.memory.used_bytes += lock_bytes(name, after)
         elif before is not None:
             del slot[name]
         is_held, was_held = bool(after.holds), before is not None and bool(before.holds)
@@ -322,8 +330,13 @@ class Store:
             self.timers.add(name, lock.next_deadline_ms)
         else:
             self.persistent_by_db[name[0]] += 1
+        hold = lock.holds[0]
         if lock.extra is None:
-            self.owners.add(lock.holds[0].owner, name)
+            self.owners.add(hold.owner, name)
+        if lock.extra is None and not hold.metadata:  # `lock_bytes`, inlined for the hot path
+            self.memory.used_bytes += _PLAIN_OVERHEAD + len(name) + len(hold.owner)
+        else:
+            self.memory.used_bytes += lock_bytes(name, lock)
         self.locks_by_db[name[0]] += 1
 
     def remove_plain(self, slot: Slot, name: LockName, lock: Lock) -> None:
@@ -332,8 +345,13 @@ class Store:
             self.timers.remove(name, lock.next_deadline_ms)
         else:
             self.persistent_by_db[name[0]] -= 1
+        hold = lock.holds[0]
         if lock.extra is None:
-            self.owners.remove(lock.holds[0].owner, name)
+            self.owners.remove(hold.owner, name)
+        if lock.extra is None and not hold.metadata:
+            self.memory.used_bytes -= _PLAIN_OVERHEAD + len(name) + len(hold.owner)
+        else:
+            self.memory.used_bytes -= lock_bytes(name, lock)
         del slot[name]
         self.locks_by_db[name[0]] -= 1
 
@@ -481,6 +499,17 @@ class Store:
                 self.owners.add(hold.owner, name)
             self._index_on_close(name, hold)
 
+    def recount_memory(self) -> int:
+        """Compute `memory.used_bytes` from the records. Slow; for tests only."""
+        return (
+            sum([lock_bytes(name, lock) for name, lock in self.locks])
+            + self.collections.recount_memory()
+            + sum([waiter.memory_bytes for waiter in self.queues.entries.values()])
+            + sum([wait.memory_bytes for wait in self.blocked_pops.waits.values()])
+            + sum([each.memory_bytes for each in self.blocked_pops.deliveries.values()])
+            + sum([cached.memory_bytes for cached in self.reply_cache.queue.values()])
+        )
+
     def check(self) -> None:
         """Assert the invariants by recomputing all derived state. Slow; for tests only."""
         assert len(self.watched) <= limits.WATCHED_MAX, "too many keys are watched"
@@ -518,6 +547,7 @@ class Store:
                 "ONCLOSE index is incorrect"
             )
         self.queues.check()
+        assert self.memory.used_bytes == self.recount_memory(), "memory estimate is incorrect"
         disconnected = set(self.disconnected_waiters)
         assert self.disconnected_waiters == sorted(disconnected), (
             "disconnected waiters are out of order"

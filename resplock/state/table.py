@@ -19,7 +19,7 @@ from msgspec.structs import replace
 from resplock import levels, limits
 from resplock import operations as ops
 from resplock.operations import KEEP_TTL, Acquire, Granted, Held, KeepAlive, LoggedQuery, Release
-from resplock.state import acquire, disconnects, releases, users
+from resplock.state import acquire, disconnects, oom, releases, users
 from resplock.state.collections import MODES
 from resplock.state.grants import NO_OPTIONS, can_be_granted, confirm_hold, extend, names_of
 from resplock.state.records import CachedReply, Hold, Lock, Mode, confirmed, plain_lock, renewed
@@ -66,6 +66,7 @@ class LockTable(Store):
             ops.RevokeUndelivered: self.revoke_undelivered,
             ops.AddRejections: self.add_rejections,
             ops.RecordOrigins: _no_op,
+            ops.SetMemoryLimits: self.set_memory_limits,
             **{kind: partial(handler, self) for kind, handler in strings.HANDLERS.items()},
             **{kind: partial(handler, self) for kind, handler in data_types.HANDLERS.items()},
             **{kind: partial(handler, self) for kind, handler in keyspace.HANDLERS.items()},
@@ -281,13 +282,19 @@ class LockTable(Store):
     def _apply_operation(self, operation: ops.Operation, index: int) -> ops.Answer:
         """Execute one operation. For speed, the most frequent types bypass the `handlers` lookup."""
         self.applying_index = index
-        if type(operation) is Acquire:
-            return self.acquire(operation, index)
         if type(operation) is Release:
             return self.release(operation, index)
+        memory = self.memory
+        is_full = memory.used_bytes >= memory.threshold_bytes
+        if type(operation) is Acquire and not is_full:
+            return self.acquire(operation, index)
         if type(operation) is LoggedQuery:
             return transactions.evaluate_logged_query(self, operation, index)
-        outcome = self.handlers[type(operation)](operation, index)
+        handler = self.handlers[type(operation)]
+        if is_full and type(operation) in oom.MAY_GROW:
+            outcome = oom.apply_at_limit(self, handler, operation, index)
+        else:
+            outcome = handler(operation, index)
         if self.blocked_pops.ready_keys:
             blocking_pops.serve_blocked_clients(self, index)
         return outcome
@@ -539,6 +546,10 @@ class LockTable(Store):
 
     def set_unix_offset(self, operation: ops.SetUnixOffset, index: int) -> ops.Done:
         self.adjust_unix_time(operation.offset_ms)
+        return _DONE
+
+    def set_memory_limits(self, operation: ops.SetMemoryLimits, index: int) -> ops.Done:
+        self.memory.set_limits(self.memory.limits.voters_after(operation))
         return _DONE
 
     def add_rejections(self, operation: ops.AddRejections, index: int) -> ops.Done:

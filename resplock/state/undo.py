@@ -2,10 +2,10 @@
 
 Pure and deterministic: all replicas roll back the same changes and end in the same state.
 
-An `UndoLog` is opened for each transaction and for each script that needs the interpreter. While it is open,
-the previous value of every modified record is saved. Other commands bypass it and have no overhead. Updates
-to mean hold times and cached REQUEST replies are hard to reverse and rarely read in the meantime, so they are
-buffered and applied at the end.
+An `UndoLog` is opened for each transaction, for each script that needs the interpreter, and at the memory
+limit (`oom`). While it is open, the previous value of every modified record is saved. Other commands bypass
+it and have no overhead. Updates to mean hold times and cached REQUEST replies are hard to reverse and rarely
+read in the meantime, so they are buffered and applied at the end.
 
 Invariant: after `roll_back`, the state is identical to the state at the savepoint, including the order of
 elements. The only exception is that newly cached scripts stay cached.
@@ -84,6 +84,11 @@ class BufferedReplyCache(ReplyCache):
             owner, request, index, timestamp_ms, names[0], outcome, tuple(names[1:])
         )
 
+    @property
+    def buffered_bytes(self) -> int:
+        """The estimated size of the buffered replies; see `memory`."""
+        return sum([cached.memory_bytes for cached in self.buffered.values()])
+
     def flush(self) -> None:
         """Write the buffered replies to the underlying cache, in order."""
         for each in self.buffered.values():
@@ -150,6 +155,7 @@ class UndoLog:
         "collections",
         "flushed_scripts",
         "hold_times",
+        "in_transaction",
         "locks",
         "reply_cache",
         "waiters",
@@ -160,6 +166,7 @@ class UndoLog:
         self.hold_times = BufferedHoldTimes(store.hold_times)
         self.reply_cache = BufferedReplyCache(store.reply_cache)
         self.collections = CollectionUndoLog()
+        self.in_transaction = False
         self.waiters: list[tuple[QueueEntry | None, QueueEntry | None]] = []
         """Changes to waiters, as (before, after) pairs."""
         self.change_numbers: list[tuple[LockName, int]] = []

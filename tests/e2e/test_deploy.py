@@ -58,6 +58,10 @@ FIRING = {
         "resplock_acquisitions_total": "0+9x60",
     },
     "ResplockManyClients": {"resplock_clients": "95x60", "resplock_clients_max": "100x60"},
+    "ResplockMemoryHigh": {
+        "resplock_memory_used_bytes": "85x60",
+        "resplock_memory_limit_bytes": "100x60",
+    },
     "ResplockClientsRefused": {"resplock_rejected_connections_total": "0+1x60"},
     "ResplockCertificateExpires": {"resplock_tls_certificate_days_left": "13x60"},
     "ResplockUpdateUnfinished": {

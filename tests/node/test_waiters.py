@@ -34,6 +34,7 @@ from resplock.operations import (
     encode_batch,
 )
 from resplock.state.blocked_pops import BlockedPops
+from resplock.state.memory import MemoryMeter
 from resplock.types import LockName, NodeId
 from tests.node.servers import name
 
@@ -95,7 +96,7 @@ class Fixture:
         return SimpleNamespace(
             is_waiting=lambda _, ticket: ticket in tickets,
             unconfirmed_version=lambda _, ticket: 0,
-            blocked_pops=BlockedPops(),
+            blocked_pops=BlockedPops(MemoryMeter()),
         )
 
     def blocks(self, somebody: Somebody, ticket: int, *, is_applied: bool = True) -> None:

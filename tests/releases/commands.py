@@ -130,6 +130,7 @@ class Commands:
         union = inspect.type_info(operations.Operation)
         assert isinstance(union, inspect.UnionType)
         self.kinds = {each.cls.__name__: each for each in union.types}
+        self.kinds.pop("SetMemoryLimits", None)  # a small limit would reject most other operations
         self.often = [self.kinds[name] for name in _FREQUENT for _ in range(8)]
         self.usual = [each for name, each in self.kinds.items() if name not in _RARE]
         self.steps = [each for name, each in self.kinds.items() if name not in _NEVER_WITHIN]

@@ -508,7 +508,7 @@ def a_snapshot_forgets_the_requests(patch: Patch) -> None:
     """I9: a repeated REQUEST has a second effect on this replica."""
 
     def change(table: LockTable) -> None:
-        table.reply_cache = ReplyCache()
+        table.reply_cache = ReplyCache(table.memory)
 
     mutate_restored(patch, change)
 

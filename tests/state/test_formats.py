@@ -65,6 +65,7 @@ from resplock.operations import (
     LTrim,
     MSet,
     NodeGone,
+    NodeMemoryLimit,
     Operation,
     Persist,
     Publish,
@@ -84,6 +85,7 @@ from resplock.operations import (
     ScriptLoad,
     Selector,
     SetIf,
+    SetMemoryLimits,
     SetRange,
     SetString,
     SetUnixOffset,
@@ -217,6 +219,7 @@ OPERATIONS: list[Operation] = [
     RecordOrigins((BatchOrigin(NodeId("n2"), 3, 7, 2, (0, 1)), BatchOrigin(NodeId("n2"), 3, 8, 5))),
     SetIf(ORDERS, b"worker-a", b"worker-b", False, 30_000, 0, True),
     AcquireExtended(ORDERS, b"worker-a", 30_000, b"req-1", HOST, HOLD_OPTIONS),
+    SetMemoryLimits((NodeMemoryLimit(NodeId("n1"), 1024, is_default=True),), (NodeId("n2"),)),
 ]
 """Every operation, with a value in every field."""
 
@@ -298,7 +301,7 @@ SNAPSHOT_0_1_0 = [
     ),
 ]
 BATCH_WRITTEN = bytes.fromhex(
-    "dc00529701c40a006f72646572732f3432c408776f726b65722d61cd7530c4057265712d319192c404686f7374c4"
+    "dc00539701c40a006f72646572732f3432c408776f726b65722d61cd7530c4057265712d319192c404686f7374c4"
     "057765622d319acd138807c30402c3c3cd0384c293a26e3203119701c40a006f72646572732f3432c408776f726b"
     "65722d61cd7530c40090c09402c40a006f72646572732f3432c408776f726b65722d61079503c40a006f72646572"
     "732f3432c408776f726b65722d6107cdea609504c408776f726b65722d61ff9192c40a006f72646572732f343207"
@@ -343,6 +346,7 @@ BATCH_WRITTEN = bytes.fromhex(
     "070292000195a26e32030805909863c40a006f72646572732f3432c408776f726b65722d61c408776f726b65722d"
     "62c2cd753000c3976ec40a006f72646572732f3432c408776f726b65722d61cd7530c4057265712d319192c40468"
     "6f7374c4057765622d319ccd138807c30402c3c3cd0384c293a26e320311cdea60c3"
+    "93139193a26e31cd0400c391a26e32"
 )
 SNAPSHOT_WRITTEN = SNAPSHOT_0_1_0
 """What the present code writes."""

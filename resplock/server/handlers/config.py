@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import re
 from collections.abc import Callable
 from typing import Any, TypeAlias
 
@@ -65,6 +66,27 @@ def _prepare_maxclients(context: ServerContext, text: str) -> Change:
 
 def _set_maxclients(context: ServerContext, maximum: int) -> None:
     context.clients.maxclients = maximum
+
+
+_MEMORY_VALUE = re.compile(r"([0-9]{1,20})(b|[kmg]b?|)")
+_MEMORY_UNITS = {"": 1, "b": 1} | {
+    prefix + suffix: base**power
+    for power, prefix in enumerate("kmg", 1)
+    for suffix, base in (("", 1000), ("b", 1024))
+}
+
+
+def _prepare_maxmemory(context: ServerContext, text: str) -> Change:
+    """Validate a size with Redis's units, where 1k is 1000 bytes and 1kb is 1024 bytes."""
+    match = _MEMORY_VALUE.fullmatch(text.lower())
+    if match is None:
+        raise ValueError("argument must be a memory value")
+    size = int(match[1]) * _MEMORY_UNITS[match[2]]
+    if size > limits.MEMORY_LIMIT_BYTES_MAX:
+        raise ValueError(
+            f"argument must be between 0 and {limits.MEMORY_LIMIT_BYTES_MAX} inclusive"
+        )
+    return lambda: context.set_maxmemory(size)
 
 
 def _set_timeout(context: ServerContext, seconds: int) -> None:
@@ -156,7 +178,9 @@ SETTINGS: dict[str, Setting] = {
     ),
     "loglevel": Setting(_show_log_level, _prepare_log_level),
     "maxclients": Setting(lambda context: context.clients.maxclients, _prepare_maxclients),
-    "maxmemory": Setting(lambda _: 0),
+    "maxmemory": Setting(
+        lambda context: context.engine.node.memory_limits.own.limit_bytes, _prepare_maxmemory
+    ),
     "maxmemory-policy": Setting(lambda _: "noeviction"),
     "node-id": Setting(lambda context: context.settings.node_id),
     "notify-keyspace-events": Setting(lambda _: "AKE", _prepare_events),

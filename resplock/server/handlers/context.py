@@ -18,6 +18,7 @@ from resplock.server.clients.registry import Clients
 from resplock.server.clocks import now_ms, unix_ms
 from resplock.server.engine import Engine
 from resplock.server.health import DataPaths, Health, HealthTracker, assess
+from resplock.server.memory_limit import configured_limit
 from resplock.server.peers import Hello, Identity, LinkStatus
 from resplock.server.tls import TlsReloader
 from resplock.server.topology import ClusterView, Topology
@@ -125,6 +126,11 @@ class ServerContext:
         """Override settings by field name, for all later operations."""
         self.settings = msgspec.structs.replace(self.settings, **values)
         self.clients.settings = msgspec.structs.replace(self.clients.settings, **values)
+
+    def set_maxmemory(self, maxmemory: int | None) -> None:
+        """Change this node's memory limit, in bytes; 0 for none, and None for the default."""
+        self.engine.node.set_memory_limit(configured_limit(maxmemory))
+        self.engine.schedule()
 
     def view(self, connection: Connection | None = None) -> ClusterView:
         """Return this node's view of the cluster, with addresses that `connection` can reach."""

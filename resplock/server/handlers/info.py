@@ -24,6 +24,7 @@ from resplock.server.clocks import now_ms, unix_ms
 from resplock.server.handlers.connection import REDIS_VERSION, redis_mode
 from resplock.server.handlers.context import ServerContext
 from resplock.server.handlers.memory import clients_bytes, peak_bytes, resident_bytes, system_bytes
+from resplock.server.memory_limit import effective_limit_bytes, memory_state
 from resplock.server.reporting import logs
 from resplock.server.reporting.histogram import DurationHistogram
 from resplock.server.reporting.observer import Observer
@@ -131,7 +132,9 @@ def _blocked_clients(context: ServerContext) -> Fields:
 
 def _memory(context: ServerContext) -> Fields:
     resident, peak, system = resident_bytes(), peak_bytes(), system_bytes()
-    table = context.engine.node.table
+    node = context.engine.node
+    table, own_bytes = node.table, node.memory_limits.own.limit_bytes
+    enforced = table.memory.limits.enforced
     return {
         "used_memory": resident,
         "used_memory_human": _format_bytes(resident),
@@ -147,8 +150,14 @@ def _memory(context: ServerContext) -> Fields:
         "number_of_cached_scripts": len(table.scripts.sources()),
         "number_of_functions": table.libraries.function_count,
         "number_of_libraries": len(table.libraries),
-        "maxmemory": 0,
-        "maxmemory_human": "0B",
+        "used_memory_estimate": table.memory.used_bytes,
+        "used_memory_estimate_human": _format_bytes(table.memory.used_bytes),
+        "maxmemory": own_bytes,
+        "maxmemory_human": _format_bytes(own_bytes),
+        "maxmemory_effective": effective_limit_bytes(node),
+        "maxmemory_effective_human": _format_bytes(effective_limit_bytes(node)),
+        "maxmemory_node": "" if enforced is None else enforced.node,
+        "maxmemory_state": memory_state(node),
         "maxmemory_policy": "noeviction",
         "mem_fragmentation_ratio": "1.00",
         **_cached_totals(context, _client_memory),

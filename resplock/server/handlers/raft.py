@@ -24,6 +24,7 @@ from resplock.server.clients.connection import Connection
 from resplock.server.clients.dispatch import REPLIES_LATER
 from resplock.server.clocks import now_ms
 from resplock.server.handlers.context import Handler, ServerContext
+from resplock.server.memory_limit import effective_limit_bytes, memory_state
 from resplock.server.peers import Unreachable
 from resplock.server.topology import NodeView
 from resplock.types import NodeId, key_of
@@ -70,6 +71,9 @@ def raft_status(context: ServerContext, connection: Connection, _: LocalCall) ->
         "tables": _consistency_status(context, connection),
         "leader_priority": context.engine.node.priorities.own.priority,
         "handover": context.engine.node.priorities.status(),
+        "memory_used": context.engine.node.table.memory.used_bytes,
+        "memory_limit": effective_limit_bytes(context.engine.node),
+        "memory_state": memory_state(context.engine.node),
     }
 
 

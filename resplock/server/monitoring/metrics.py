@@ -26,6 +26,7 @@ from prometheus_client.metrics_core import (
 from resplock import __version__, build, compiled, levels
 from resplock.server.handlers import ServerContext
 from resplock.server.handlers.memory import clients_bytes, resident_bytes
+from resplock.server.memory_limit import effective_limit_bytes
 from resplock.server.reporting import logs
 from resplock.server.reporting.histogram import DurationHistogram
 
@@ -72,6 +73,7 @@ class NodeMetrics:
         yield from _peers(context)
         yield from _consistency(context)
         yield from _locks(context)
+        yield from _memory(context)
         yield from _clients(context)
         yield from _process(self._started_unix_ms)
 
@@ -224,6 +226,18 @@ def _locks(context: ServerContext) -> Iterator[Metric]:
     counters = table.totals.counters()
     for name, help_text in _LOCK_COUNTER_HELP.items():
         yield _counter(name, help_text, counters[name])
+
+
+def _memory(context: ServerContext) -> Iterator[Metric]:
+    node = context.engine.node
+    memory = node.table.memory
+    yield _gauge("memory_used_bytes", "Estimated size of the data, in bytes.", memory.used_bytes)
+    yield _gauge(
+        "memory_limit_bytes",
+        "The cluster's memory limit, or this node's if none is enforced, in bytes; 0 for none.",
+        effective_limit_bytes(node),
+    )
+    yield _gauge("memory_full", "Whether commands that add data are rejected.", memory.is_full)
 
 
 def _clients(context: ServerContext) -> Iterator[Metric]:

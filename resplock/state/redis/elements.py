@@ -162,6 +162,7 @@ def _record_release(store: Store, name: LockName, element: bytes, gone: Element)
 
 def finish_write(store: Store, name: LockName, collection: Collection, index: int) -> None:
     """Update a key after its elements changed: create it if it is new, or delete it if it is empty."""
+    store.collections.recharge(collection)
     lock = store.locks.get(name)
     if not len(collection):
         if lock is not None:

@@ -99,7 +99,7 @@ def _run(
     budget = limits.SCRIPT_STEPS_MAX + limits.SCRIPT_KEY_STEPS * len(operation.names)
     budget += steps_for_elements(store, operation.names)
     budget = min(budget, limits.SCRIPT_TOTAL_STEPS_MAX)
-    if store.undo is not None:  # inside a transaction, which has one shared step budget
+    if store.undo is not None and store.undo.in_transaction:  # it has one shared step budget
         budget = min(budget, store.script_steps_left)
     # Charge the whole budget now and refund the unused steps later, because a `DryRun` may abort the script.
     store.script_steps_left -= budget

@@ -112,6 +112,8 @@ def execute(
         return _ABORTED
     savepoint = store.savepoint()
     if savepoint is not None:
+        assert store.undo is not None, "changes are not being recorded"
+        store.undo.in_transaction = True
         outcome = _run_steps(store, operation.steps, index, apply_step)
         if isinstance(outcome, ops.Rejected):
             undo.roll_back(store, savepoint)

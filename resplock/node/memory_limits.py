@@ -1,0 +1,129 @@
+"""Gets each voter's `maxmemory` into the log, where `apply` can obey it (see `resplock.state.oom`).
+
+Pure. Each node announces its limit to its peers. The leader logs the limits of all voters whenever they
+differ from the logged ones. A voter that is disconnected keeps its logged limit, so that the data still fits
+when it returns.
+
+A new cluster with only default limits logs them once they begin to matter, so that its first log entries and
+fencing tokens do not depend on when the announcements arrive.
+
+Invariants:
+
+- nothing is logged below feature level RELEASE_0_5, and nothing is sent to an older peer;
+- while the limits are deferred, a leader proposes commands only if the data is small and few are unapplied.
+"""
+
+from __future__ import annotations
+
+from typing import final
+
+from resplock import levels, limits
+from resplock.node.backlog import Backlog
+from resplock.node.messages import MemoryLimit
+from resplock.node.peers import PeerLink, PeerLinks
+from resplock.operations import Exec, NodeMemoryLimit, SetMemoryLimits
+from resplock.raft.core import RaftCore
+from resplock.state.memory import MemoryMeter
+from resplock.types import NodeId
+
+
+@final
+class MemoryLimitTracker:
+    """This node's memory limit, and the limits that connected peers have announced."""
+
+    __slots__ = (
+        "_announced",
+        "_backlog",
+        "_core",
+        "_defer_below_bytes",
+        "_is_configured",
+        "_peers",
+        "is_due",
+        "own",
+    )
+
+    def __init__(
+        self, core: RaftCore, peers: PeerLinks, backlog: Backlog, own: MemoryLimit | None
+    ) -> None:
+        self._core = core
+        self._peers = peers
+        self._backlog = backlog
+        self.own = MemoryLimit() if own is None else own
+        self._is_configured = own is not None
+        self._announced: dict[NodeId, MemoryLimit] = {}
+        self.is_due = True
+        """Whether a leader must call `submit_if_changed` before it proposes commands."""
+        self._defer_below_bytes = 0
+        """The size of the data at which deferred limits are logged; 0 if none are known to be deferred."""
+
+    def set_own(self, limit: MemoryLimit) -> None:
+        """Change this node's limit, and announce it."""
+        self.own, self._is_configured = limit, True
+        self.invalidate()
+        for link in self._peers.links.values():
+            self.announce(link)
+
+    def announce(self, link: PeerLink) -> None:
+        """Send this node's limit to a peer, unless its release could not decode the message."""
+        if self._is_configured and link.level >= levels.RELEASE_0_5:
+            link.send(self.own)
+
+    def on_announcement(self, peer: NodeId, limit: MemoryLimit) -> None:
+        """Record a peer's limit."""
+        self._announced[peer] = limit
+        self.invalidate()
+
+    def on_link_down(self, peer: NodeId) -> None:
+        """Forget a peer's announcement, because it may come back with another limit."""
+        self._announced.pop(peer, None)
+
+    def invalidate(self) -> None:
+        """Compare the limits again, because the voters, the feature level or the leader may have changed."""
+        self.is_due, self._defer_below_bytes = True, 0
+
+    def submit_if_changed(self, memory: MemoryMeter) -> None:
+        """On the leader, put the voters' limits ahead of the backlog if they differ from the logged ones."""
+        if self._defer_below_bytes and self._may_defer(memory):
+            return
+        backlog, operation = self._backlog, self._current_limits()
+        logged = memory.limits
+        if (
+            self._core.configuration.level < levels.RELEASE_0_5
+            or logged.voters_after(operation) == logged.voters
+        ):
+            self.is_due = False
+            return
+        if not logged.voters and all(voter.is_default for voter in operation.voters):
+            smallest_bytes = min([voter.limit_bytes for voter in operation.voters])
+            self._defer_below_bytes = min(smallest_bytes // 4, limits.MEMORY_DEFERRED_BYTES_MAX)
+            if self._may_defer(memory):
+                return
+        self._defer_below_bytes = 0
+        is_pending = backlog.batch.has_operation(SetMemoryLimits) or backlog.pipeline.has_operation(
+            SetMemoryLimits
+        )
+        if not is_pending and backlog.can_dispatch():
+            backlog.batch.prepend(operation)
+
+    def _may_defer(self, memory: MemoryMeter) -> bool:
+        """Return whether the data is small, and the unapplied commands are too few to make it large."""
+        if memory.used_bytes >= self._defer_below_bytes:
+            return False
+        operations = self._backlog.batch.operations
+        if not operations:
+            return True
+        commands = self._core.last_index - self._core.applied_index
+        for operation in operations:
+            commands += len(operation.steps) if type(operation) is Exec else 1
+        return commands <= limits.MEMORY_DEFERRED_COMMANDS_MAX
+
+    def _current_limits(self) -> SetMemoryLimits:
+        voters: list[NodeMemoryLimit] = []
+        unknown: list[NodeId] = []
+        for member in self._core.configuration.voters:
+            limit = self.own if member.id == self._core.id else self._announced.get(member.id)
+            if limit is None:
+                unknown.append(member.id)
+            elif limit.limit_bytes:
+                voters.append(NodeMemoryLimit(member.id, limit.limit_bytes, limit.is_default))
+        return SetMemoryLimits(tuple(voters), tuple(unknown))

@@ -1,0 +1,125 @@
+"""The default for `maxmemory`, and the report of the data's size against the limit.
+
+I/O layer. See `resplock.state.oom` for the enforcement.
+"""
+
+from __future__ import annotations
+
+import os
+import resource
+from collections.abc import Iterator
+from pathlib import Path
+
+import structlog
+
+from resplock import levels
+from resplock.node import Node
+from resplock.node.messages import MemoryLimit
+
+logger = structlog.get_logger()
+
+_PROCESS_BYTES = 256 << 20
+"""Memory set aside for everything but the data: the interpreter, the log's caches, and client buffers."""
+_COPIES = 3
+"""A node that installs a snapshot holds two copies of the data. The third share covers fragmentation."""
+_SHARE_MIN_DIVISOR = 16
+"""The default is at least this fraction of the available memory, even in a very small container."""
+_CGROUP_FILES = {"": "memory.max", "memory": "memory.limit_in_bytes"}
+"""The file with the limit, by controller: empty for cgroup v2."""
+
+
+def configured_limit(maxmemory: int | None) -> MemoryLimit:
+    """Return this node's limit for a `maxmemory` setting, where None selects the default."""
+    if maxmemory is None:
+        return MemoryLimit(default_limit_bytes(available_bytes()), is_default=True)
+    return MemoryLimit(maxmemory)
+
+
+def default_limit_bytes(available: int) -> int:
+    """Return the limit that is safe for a process that may use `available` bytes."""
+    return max((available - _PROCESS_BYTES) // _COPIES, available // _SHARE_MIN_DIVISOR, 1)
+
+
+def available_bytes(root: Path = Path("/")) -> int:
+    """Return the smallest of the physical memory, the cgroup limits and the resource limits."""
+    found = [os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE"), *_cgroup_limits(root)]
+    for kind in (resource.RLIMIT_AS, resource.RLIMIT_DATA):
+        soft, _ = resource.getrlimit(kind)
+        if soft != resource.RLIM_INFINITY:
+            found.append(soft)
+    return min(found)
+
+
+def _cgroup_limits(root: Path) -> Iterator[int]:
+    """Yield the memory limits of this process's cgroup and its ancestors; see cgroups(7).
+
+    A container may see only its own cgroup, at the root of the mount, so missing directories are normal.
+    """
+    for line in _read(root / "proc/self/cgroup").splitlines():
+        controllers, _, path = line.partition(":")[2].partition(":")
+        for controller in _CGROUP_FILES.keys() & controllers.split(","):
+            group = Path(path.lstrip("/"))
+            for each in (group, *group.parents):
+                text = _read(root / "sys/fs/cgroup" / controller / each / _CGROUP_FILES[controller])
+                if text.strip().isdecimal():  # "max" means no limit
+                    yield int(text)
+
+
+def _read(path: Path) -> str:
+    try:
+        return path.read_text(errors="replace")
+    except OSError:
+        return ""
+
+
+def memory_state(node: Node) -> str:
+    """Return `ok`, `full` if commands that add data are rejected, or `unenforced` if they are accepted
+    although the data exceeds this node's limit.
+    """
+    memory = node.table.memory
+    if memory.is_full:
+        return "full"
+    return "unenforced" if 0 < node.memory_limits.own.limit_bytes <= memory.used_bytes else "ok"
+
+
+def effective_limit_bytes(node: Node) -> int:
+    """Return the cluster's limit, or this node's own if none is enforced; 0 if there is neither."""
+    return node.table.memory.limit_bytes or node.memory_limits.own.limit_bytes
+
+
+class MemoryLog:
+    """Logs changes of `memory_state`, at most once per interval, because the data hovers at the limit."""
+
+    _INTERVAL_MS = 10_000
+
+    def __init__(self, node: Node) -> None:
+        self._node = node
+        self._state = "ok"
+        self._next_ms = 0
+
+    def poll(self, now_ms: int) -> None:
+        """Log the state if it differs from the last logged one."""
+        node = self._node
+        state = memory_state(node)
+        if state == self._state or now_ms < self._next_ms or not node.is_caught_up:
+            return
+        self._state, self._next_ms = state, now_ms + self._INTERVAL_MS
+        log = logger.bind(
+            used_bytes=node.table.memory.used_bytes, limit_bytes=effective_limit_bytes(node)
+        )
+        if state == "ok":
+            log.info("the data is below the memory limit again")
+        elif state == "full":
+            log.warning("memory limit reached: rejecting commands that add data")
+        elif node.table.feature_level < levels.RELEASE_0_5:
+            log.warning(
+                "the data exceeds maxmemory, which is not enforced until the upgrade completes"
+            )
+        elif node.memory_limits.own.is_default:
+            log.warning(
+                "the data exceeds the default maxmemory, which is not enforced: set --maxmemory"
+            )
+        else:
+            log.warning(
+                "the data exceeds this node's maxmemory, which the leader has not enforced yet"
+            )
