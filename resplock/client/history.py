@@ -229,6 +229,11 @@ def describe_gap(
     when = (
         f"Before {end}" if not start else f"At {end}" if start == end else f"From {start} to {end}"
     )
+    return f"{when}, {explain_gap(gap, escape)}"
+
+
+def explain_gap(gap: Gap, escape: Callable[[bytes], str]) -> str:
+    """Return what is missing and why: the sentence of `describe_gap` without its times."""
     what = f"records may be missing ({escape(gap.reason.encode())})"
     if gap.reason in _GAPS:
         what = _GAPS[gap.reason].format(
@@ -237,7 +242,7 @@ def describe_gap(
             else "",
             like=f" like {escape(gap.pattern)}" if gap.pattern else "",
         )
-    return f"{when}, {what}" + (f" (about {gap.records:,})." if gap.records else ".")
+    return what + (f" (about {gap.records:,})." if gap.records else ".")
 
 
 def describe_nodes(nodes: dict[str, str]) -> list[str]:
