@@ -585,6 +585,8 @@ class Node:
 
     def _set_table(self, table: LockTable) -> None:
         table.collects_events = self.table.collects_events
+        if self.table.journal is not None:
+            self.table.journal.move_to(table)
         self.table = self.applier.table = self._forwarder.table = table
         self.recovery.set_table(table)
         self._leader.set_table(table)

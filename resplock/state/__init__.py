@@ -18,6 +18,7 @@ Modules marked "derived" hold state that is not stored in snapshots.
     blocked_pops.py  clients blocked in BLPOP and similar commands, and their pending deliveries
 
     redis/           Redis commands: strings, keys, collections, scripts, transactions
+    journal/         the observer that feeds the lock history
     views/           LOCK.GET and LOCK.LIST
 
     slotmap.py       a dict partitioned by hash slot, with copy-on-write views

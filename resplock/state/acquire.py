@@ -69,7 +69,7 @@ def acquire_or_queue(store: Store, operation: Acquisition, index: int) -> ops.An
     if all(is_free_for(store, name, options) for name in names):
         return grant(store, names, operation, index, ticket=index if _may_block(options) else 0)
     if not _may_queue(options):
-        return _reject(store, names, options)
+        return _reject(store, names, operation.owner, options)
     return _enqueue(store, names, operation, index)
 
 
@@ -128,8 +128,14 @@ def _extend_all(
     return replace(outcomes[0], ttl_ms=ttl_ms, waiters=count_waiters(store, names))
 
 
-def _reject(store: Store, names: Sequence[LockName], options: ops.AcquireOptions) -> ops.Held:
+def _reject(
+    store: Store, names: Sequence[LockName], owner: bytes, options: ops.AcquireOptions
+) -> ops.Held:
     store.totals.refusals += 1
+    if store.journal is not None:
+        for name in names:
+            if not is_free_for(store, name, options):
+                store.journal.rejected(store, name, owner, store.locks.get(name))
     return held_reply(store, names, options)
 
 

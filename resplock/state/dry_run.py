@@ -160,6 +160,9 @@ class ReadOnlyOwners(MultiMap[bytes, LockName]):
     def has(self, key: bytes, member: LockName) -> bool:
         return self._inner.has(key, member)
 
+    def count(self, key: bytes) -> int:
+        return self._inner.count(key)
+
 
 class ReadOnlyClients(ClientMultiMap[Any]):
     """A read-only view of an index of holds or waiters by client."""
@@ -239,6 +242,7 @@ class DryRun(LockTable):
         collect deltas.
         """
         self.feature_level = self._table.feature_level
+        self.journal = self._table.journal
         self.last_version = self._table.last_version
         self.unix_offset_ms = self._table.unix_offset_ms
         self.script_clock = self._table.script_clock
@@ -296,7 +300,13 @@ class DryRun(LockTable):
         raise WouldChange
 
     def remove_holds(
-        self, name: LockName, lock: Lock, gone: list[Hold], cooldowns: Sequence[CooldownHold] = ()
+        self,
+        name: LockName,
+        lock: Lock,
+        removed: list[Hold],
+        cooldowns: Sequence[CooldownHold],
+        end: str,
+        reason: bytes = b"",
     ) -> Lock:
         raise WouldChange
 

@@ -74,6 +74,8 @@ def expire_plain(store: Store, slot: Slot, name: LockName, lock: Lock) -> None:
     """Expire the hold of a plain lock, which by definition has no waiters."""
     store.remove_plain(slot, name, lock)
     store.totals.expired += 1
+    if store.journal is not None:
+        store.journal.hold_ended(name, lock.holds[0], lock.mode, "expired", b"")
     if store.collects_events or store.watched:
         hold = lock.holds[0]
         store.add_event("expired", name, hold.owner, hold.version)
@@ -133,7 +135,7 @@ def _expire_holds(store: Store, name: LockName, lock: Lock, overdue: list[Hold])
     """End holds whose TTL or claim deadline has passed."""
     overdue.sort(key=lambda hold: (hold.ends_ms, hold.version))
     expired = [hold for hold in overdue if hold.ends_ms == hold.deadline_ms]
-    store.remove_holds(name, lock, overdue, cooldowns_after_loss(store, lock, expired))
+    store.remove_holds(name, lock, overdue, cooldowns_after_loss(store, lock, expired), "expired")
     for hold in overdue:
         if hold.ends_ms == hold.deadline_ms:
             store.totals.expired += 1
@@ -266,7 +268,7 @@ def end_as_released(
 
     cooldowns: the cooldown hold that it leaves behind, if any.
     """
-    store.remove_holds(name, lock, [hold], cooldowns)
+    store.remove_holds(name, lock, [hold], cooldowns, reason.decode() or "released")
     store.totals.releases += 1
     store.add_event("released", name, hold.owner, hold.version, reason)
 
@@ -306,7 +308,8 @@ def break_lock(store: Store, operation: Break, index: int) -> Broken | NotHeld |
         removed = [named]
     else:
         return Stale(name, operation.version, lock.holds[0].version)
-    store.remove_holds(name, lock, removed, cooldowns_after_loss(store, lock, removed))
+    cooldowns = cooldowns_after_loss(store, lock, removed)
+    store.remove_holds(name, lock, removed, cooldowns, "broken", operation.reason)
     for hold in removed:
         store.totals.broken += 1
         store.add_event("broken", name, hold.owner, hold.version, operation.reason)

@@ -36,6 +36,7 @@ from resplock.state.blocked_pops import BlockedPops
 from resplock.state.collections import Collections
 from resplock.state.hold_index import HoldIndex, earliest_end_ms, without_shared_blocks
 from resplock.state.interning import Interner
+from resplock.state.journal.journal import Journal
 from resplock.state.libraries import Libraries
 from resplock.state.memory import HOLD_OVERHEAD, KEY_OVERHEAD, MemoryMeter
 from resplock.state.multimap import ClientMultiMap, HoldKey, MultiMap
@@ -153,6 +154,8 @@ class Store:
         """The feature level, which selects the rules that `apply` follows; see `levels`."""
         self.collects_events = False
         """Whether `events` are collected. Local to this node."""
+        self.journal: Journal | None = None
+        """The observer for the lock history, or None if there is no history. Local to this node."""
         self.list_sorts = ListSorts()
         """The sorted names that LOCK.LIST caches between pages. Local to this node."""
         self.scan_sorts = ScanSorts()
@@ -279,18 +282,27 @@ class Store:
         self._index_on_close(name, hold)
         self.totals.acquisitions += 1
         self.add_event("acquired", name, hold.owner, hold.version)
+        if self.journal is not None:
+            self.journal.hold_granted(name, hold.owner)
 
     def remove_holds(
         self,
         name: LockName,
         lock: Lock,
         removed: list[Hold],
-        cooldowns: Sequence[CooldownHold] = (),
+        cooldowns: Sequence[CooldownHold],
+        end: str,
+        reason: bytes = b"",
     ) -> Lock:
         """Remove holds from a lock, and return the updated lock. The caller emits an event for each hold.
 
         cooldowns: the cooldown holds that the removed holds leave behind.
+        end, reason: how the holds end, for the journal.
         """
+        if self.journal is not None:
+            if lock.has_waiters:
+                self.journal.waits.charge_queue(self, name)
+            self.journal.holds_ending(name, lock, removed, end, reason)
         if lock.mode >= Mode.HASH:
             self.collections.remove(name)
         for hold in removed:
@@ -338,6 +350,8 @@ class Store:
         else:
             self.memory.used_bytes += lock_bytes(name, lock)
         self.locks_by_db[name[0]] += 1
+        if self.journal is not None:
+            self.journal.hold_granted(name, lock.holds[0].owner)
 
     def remove_plain(self, slot: Slot, name: LockName, lock: Lock) -> None:
         """Remove a lock that `add_plain` could have added."""
@@ -358,6 +372,8 @@ class Store:
     def add_waiter(self, waiter: QueueEntry) -> None:
         """Add a new waiter to the queues of its locks."""
         for name in waiter.names:
+            if self.journal is not None:
+                self.journal.waits.charge_queue(self, name)
             if not self.queues.count(name):
                 lock = self.locks.get(name)
                 self.put(name, lock, with_waiters_flag(lock or FREE_LOCK, has_waiters=True))
@@ -377,6 +393,9 @@ class Store:
 
     def remove_waiter(self, waiter: QueueEntry) -> None:
         """Remove a waiter from the queues of its locks."""
+        if self.journal is not None:
+            for name in waiter.names:
+                self.journal.waits.charge_queue(self, name)
         self.queues.remove(waiter)
         if self.undo is not None:
             self.undo.waiters.append((waiter, None))

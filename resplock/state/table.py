@@ -18,7 +18,16 @@ from msgspec.structs import replace
 
 from resplock import levels, limits
 from resplock import operations as ops
-from resplock.operations import KEEP_TTL, Acquire, Granted, Held, KeepAlive, LoggedQuery, Release
+from resplock.operations import (
+    KEEP_TTL,
+    Acquire,
+    Granted,
+    Held,
+    KeepAlive,
+    LoggedQuery,
+    Release,
+    Renew,
+)
 from resplock.state import acquire, disconnects, oom, releases, users
 from resplock.state.collections import MODES
 from resplock.state.grants import NO_OPTIONS, can_be_granted, confirm_hold, extend, names_of
@@ -113,6 +122,8 @@ class LockTable(Store):
             client = clients[position] if position < client_count else b""
             self.sender = self.interner.intern(client) if client else b""
             outcomes.append(self._apply_operation(operation, first + position))
+        if self.journal is not None:
+            self.journal.open_entry = 0
         if self.on_applied is not None:
             self.on_applied(first, timestamp_ms, operations, outcomes)
         return outcomes
@@ -158,6 +169,8 @@ class LockTable(Store):
                 yield
             if len(outcomes) % limits.OPERATIONS_PER_YIELD == 0:
                 yield
+        if self.journal is not None:
+            self.journal.open_entry = 0
         if self.on_applied is not None:
             self.on_applied(first, timestamp_ms, operations, outcomes)
         return outcomes
@@ -166,6 +179,8 @@ class LockTable(Store):
         """Start an entry: set the clock, reset the budgets, and process the expiries that are due."""
         assert timestamp_ms >= self.clock_ms, "replicated clock must not go backward"
         self.applying_index = 0
+        if self.journal is not None:
+            self.journal.open_entry = first
         self.sender = b""
         self.set_clock(timestamp_ms)
         if self.ended_waits or self.events:
@@ -283,7 +298,10 @@ class LockTable(Store):
         """Execute one operation. For speed, the most frequent types bypass the `handlers` lookup."""
         self.applying_index = index
         if type(operation) is Release:
-            return self.release(operation, index)
+            outcome = self.release(operation, index)
+            if outcome is not _RELEASED and self.journal is not None:
+                self.journal.command_applied(operation, outcome)
+            return outcome
         memory = self.memory
         is_full = memory.used_bytes >= memory.threshold_bytes
         if type(operation) is Acquire and not is_full:
@@ -295,12 +313,16 @@ class LockTable(Store):
             outcome = oom.apply_at_limit(self, handler, operation, index)
         else:
             outcome = handler(operation, index)
+        if type(operation) is Renew and self.journal is not None:
+            self.journal.command_applied(operation, outcome)
         if self.blocked_pops.ready_keys:
             blocking_pops.serve_blocked_clients(self, index)
         return outcome
 
     def acquire(self, operation: Acquire, index: int) -> ops.Answer:
         """Apply LOCK.ACQUIRE or LOCK.ENQUEUE, with fast paths for free and plain locks."""
+        if self.journal is not None:
+            self.journal.owners.add(self, operation.owner)
         if operation.request:
             return self.acquire_idempotently(operation, index)
         name = operation.name
@@ -316,11 +338,15 @@ class LockTable(Store):
             releases.expire_plain(self, slot, name, lock)
             return self.grant(slot, operation, index)
         if lock.holds[0].owner != operation.owner:
+            if self.journal is not None:
+                self.journal.rejected(self, name, operation.owner, lock)
             return self.reject(name, lock)
         return extend(self, name, lock, lock.holds[0], operation, counts_reentry=True)
 
     def acquire_all(self, operation: ops.AcquireAll, index: int) -> ops.Answer:
         """Apply LOCK.MACQUIRE: acquire all of the locks or none of them."""
+        if self.journal is not None:
+            self.journal.owners.add(self, operation.owner)
         if operation.request:
             return self.acquire_idempotently(operation, index)
         return acquire.acquire_or_queue(self, operation, index)
@@ -429,6 +455,8 @@ class LockTable(Store):
         self.hold_times.observe(name, self.clock_ms - hold.acquired_ms)
         self.remove_plain(slot, name, lock)
         self.totals.releases += 1
+        if self.journal is not None:
+            self.journal.hold_ended(name, hold, Mode.EXCLUSIVE, "released", b"")
         if self.collects_events or self.watched:
             self.add_event("released", name, hold.owner, hold.version)
         return _RELEASED
@@ -443,6 +471,8 @@ class LockTable(Store):
 
     def renew(self, operation: ops.Renew, index: int) -> ops.Answer:
         """Apply LOCK.RENEW, with a fast path for a plain lock."""
+        if self.journal is not None:
+            self.journal.owners.add(self, operation.owner)
         name = operation.name
         slot = self.locks.writable(name)
         lock = slot.get(name)
@@ -485,6 +515,8 @@ class LockTable(Store):
     ) -> Generator[None, None, ops.KeepAliveResult | ops.Rejected]:
         if rejection := self._keep_alive_limit_error(operation, self.feature_level):
             return rejection
+        if self.journal is not None:
+            self.journal.owners.add(self, operation.owner)
         sort = IncrementalSort(list(self.owners.unordered_members(operation.owner)))
         while not sort.sort_next_run():
             yield
@@ -518,6 +550,9 @@ class LockTable(Store):
             for name, version in operation.versions
             if self._current_hold(name, operation.owner, version, index) is None
         )
+        if lost and self.journal is not None:
+            for name, version in operation.versions:
+                self.journal.late(name, operation.owner, version, "renew", self.now.unix_ms)
         return ops.KeepAliveResult(renewed, lost)
 
     def _keep_alive_one(self, name: LockName, operation: KeepAlive, index: int) -> bool:
@@ -602,7 +637,10 @@ class LockTable(Store):
             type(step) in LARGE_REPLY_HANDLERS
         ):  # transactions do their own accounting of reply bytes
             return LARGE_REPLY_HANDLERS[type(step)](self, step, index)
-        return self.handlers[type(step)](step, index)
+        outcome = self.handlers[type(step)](step, index)
+        if self.journal is not None:
+            self.journal.command_applied(step, outcome)
+        return outcome
 
     # --- string keys -----------------------------------------------------------------------------
 
@@ -630,6 +668,8 @@ class LockTable(Store):
         ):
             return strings.set_string(self, operation, index)
         self.totals.refusals += 1
+        if self.journal is not None:
+            self.journal.rejected(self, operation.name, operation.value, lock)
         return strings.ZERO if operation.returns_count else strings.NULL_BULK
 
     def delete(self, operation: ops.Del, index: int) -> ops.Number:

@@ -115,6 +115,7 @@ class Savepoint:
         "hold_time_samples",
         "is_outermost",
         "items",
+        "journal_records",
         "keys",
         "last_change_number",
         "last_version",
@@ -134,6 +135,7 @@ class Savepoint:
         self.script_clock: ScriptClock | None = store.script_clock
         self.libraries: Libraries = store.libraries
         self.events = len(store.events)
+        self.journal_records = 0 if store.journal is None else len(store.journal.deferred)
         self.ended_waits = len(store.ended_waits)
         self.ready_keys = len(store.blocked_pops.ready_keys)
         self.locks = len(undo.locks.before)
@@ -208,6 +210,8 @@ def release_savepoint(store: Store, savepoint: Savepoint) -> None:
     for name, held_ms in undo.hold_times.observed:
         store.hold_times.observe(name, held_ms)
     undo.reply_cache.flush()
+    if store.journal is not None and store.journal.deferred:
+        store.journal.commit_deferred()
 
 
 def roll_back(store: Store, savepoint: Savepoint) -> None:
@@ -240,5 +244,7 @@ def roll_back(store: Store, savepoint: Savepoint) -> None:
     )
     store.script_clock = savepoint.script_clock
     del store.events[savepoint.events :]
+    if store.journal is not None:
+        del store.journal.deferred[savepoint.journal_records :]
     del store.ended_waits[savepoint.ended_waits :]
     del store.blocked_pops.ready_keys[savepoint.ready_keys :]

@@ -519,7 +519,7 @@ def a_snapshot_forgets_a_lock(patch: Patch) -> None:
 
     def change(table: LockTable) -> None:
         for name, lock in [each for each in table.locks if each[1].holds][:1]:
-            table.remove_holds(name, lock, list(lock.holds))
+            table.remove_holds(name, lock, list(lock.holds), (), "deleted")
 
     mutate_restored(patch, change)
 

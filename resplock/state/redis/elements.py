@@ -130,6 +130,8 @@ def put(
     collection.put(element, Element(value, version, store.now.unix_ms, store.sender))
     store.totals.acquisitions += 1
     store.add_event("acquired", name, element, version)
+    if store.journal is not None:
+        store.journal.hold_granted(name, element)
     return True
 
 
@@ -139,6 +141,8 @@ def remove(store: Store, name: LockName, collection: Collection, element: bytes)
     if gone is None:
         return False
     _record_release(store, name, element, gone)
+    if store.journal is not None:
+        store.journal.element_removed(name, element, gone, collection.mode, "released")
     return True
 
 
@@ -149,6 +153,8 @@ def remove_ranked(
     gone = collection.remove_ranked(start, end)
     for member, element in gone:
         _record_release(store, name, member, element)
+        if store.journal is not None:
+            store.journal.element_removed(name, member, element, collection.mode, "deleted")
     if gone:
         finish_write(store, name, collection, index)
     return gone

@@ -26,3 +26,7 @@ NATIVE_BY_SHAPE: Final[dict[bytes, NativeScript]] = {
     for source, native in NATIVE_SCRIPTS
 }
 """Native implementations by script shape."""
+ACTIONS: Final[dict[NativeScript, str]] = {
+    native: "release" if "'del'" in source else "renew" for source, native in NATIVE_SCRIPTS
+}
+"""What a native script attempts if its owner has lost the lock, for the lock history."""

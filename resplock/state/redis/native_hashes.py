@@ -79,6 +79,8 @@ def acquire(store: Store, operation: Eval, index: int) -> ScriptReply | None:
     except CommandError:
         return None
     if is_mine is False:
+        if store.journal is not None:
+            store.journal.rejected(store, name, holder, store.locks.get(name))
         pttl = strings.execute(store, _parse_command(name, b"PTTL"), index)
         assert isinstance(pttl, Number)
         return ScriptReply(b":%d\r\n" % pttl.value)
@@ -182,6 +184,8 @@ def _release_last_hold(store: Store, operation: Eval, index: int) -> bool:
     store.collections.remove(name)
     store.hold_times.observe(name, store.clock_ms - hold.acquired_ms)
     store.totals.releases += 1
+    if store.journal is not None:
+        store.journal.hold_ended(name, hold, Mode.HASH, "released", b"")
     if store.collects_events:
         store.add_event("deleted", name, holder, hold.version)
         pubsub.publish(store, Publish(key_of(channel), message, publish[0] in b"sS"))

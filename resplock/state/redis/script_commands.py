@@ -121,6 +121,7 @@ class ScriptContext:
         user = operation.user
         self._permissions = store.users.permissions(user) if user else None
         self._messages = 0
+        self.first_command = self.last_command = b""
         self._unix_offset_ms = store.unix_offset_ms
         self._level = store.feature_level
         self._commands = _COMMANDS_BY_LEVEL[self._level]
@@ -188,7 +189,9 @@ class ScriptContext:
             run.spend(steps)
 
     def _call(self, argv: list[bytes]) -> Reply:
-        grammar = self._commands.get(argv[0].upper())
+        self.last_command = argv[0].upper()
+        self.first_command = self.first_command or self.last_command
+        grammar = self._commands.get(self.last_command)
         if grammar is None:
             return self._call_special(argv)
         arity = grammar.arity

@@ -29,7 +29,7 @@ from resplock.script.shebang import NO_WRITES
 from resplock.state import undo
 from resplock.state.libraries import Libraries
 from resplock.state.redis import elements
-from resplock.state.redis.native import NATIVE_BY_SHAPE
+from resplock.state.redis.native import ACTIONS, NATIVE_BY_SHAPE
 from resplock.state.redis.script_commands import ScriptContext, steps_for_elements
 from resplock.state.store import Store
 from resplock.types import key_of
@@ -63,7 +63,17 @@ def eval_script(store: Store, operation: ops.Eval, index: int) -> ops.ScriptRepl
     # Native scripts skip the per-command ACL checks, so restricted users need the interpreter.
     native = None if operation.user else NATIVE_BY_SHAPE.get(program.fingerprint)
     if native is not None and flags is None and not operation.read_only:
-        done = native(store, operation, index)
+        journal = store.journal
+        if journal is None:
+            done = native(store, operation, index)
+        else:
+            journal.script_arguments = operation.arguments
+            try:
+                done = native(store, operation, index)
+            finally:
+                journal.script_arguments = ()
+            if journal.lost and done is not None:
+                journal.late_script(store, operation, ACTIONS[native])
         if done is not None:
             store.script_steps_left -= limits.SCRIPT_NATIVE_STEPS
             return done
@@ -106,10 +116,18 @@ def _run(
     savepoint = store.savepoint()
     context = ScriptContext(store, operation, read_only, index, budget)
     keys, arguments = [key_of(name) for name in operation.names], list(operation.arguments)
+    journal, totals = store.journal, store.totals
+    changes = totals.acquisitions + totals.releases + totals.renewals
+    if journal is not None:
+        journal.script_arguments = operation.arguments
     try:
         reply, steps = run(keys, arguments, context.call, _dialect(store), context.start)
     finally:
         context.finish()
+        if journal is not None:
+            journal.script_arguments = ()
+    if journal is not None and changes == totals.acquisitions + totals.releases + totals.renewals:
+        journal.script_had_no_effect(store, operation, context.first_command, context.last_command)
     store.script_steps_left += budget - steps
     if savepoint is not None:
         if context.was_aborted(reply):

@@ -157,6 +157,8 @@ def set_string(store: Store, operation: ops.SetString, index: int) -> ops.Answer
             return _retry_set_nx(store, operation, lock, hold)
     if not _condition_is_met(store, operation, exists=hold is not None):
         store.totals.refusals += 1
+        if store.journal is not None and operation.condition == "NX":
+            store.journal.rejected(store, name, operation.value, lock)
         return _condition_failed_reply(operation, hold)
     before = expiring_hold(lock)
     if isinstance(before, ops.WrongType):
@@ -181,6 +183,10 @@ def _set_if(store: Store, operation: ops.SetIf, index: int) -> ops.Answer:
     )
     if (hold is not None and hold.owner == operation.comparison_value) is not operation.is_equal:
         store.totals.refusals += 1
+        if store.journal is not None and operation.is_equal:
+            store.journal.late(
+                operation.name, operation.comparison_value, 0, "renew", store.now.unix_ms
+            )
         return _condition_failed_reply(as_set, hold)
     return set_string(store, as_set, index)
 
@@ -455,6 +461,8 @@ def delete_plain(store: Store, slot: Slot, name: LockName, lock: Lock) -> None:
     store.hold_times.observe(name, store.clock_ms - hold.acquired_ms)
     store.remove_plain(slot, name, lock)
     store.totals.releases += 1
+    if store.journal is not None:
+        store.journal.hold_ended(name, hold, Mode.EXCLUSIVE, "deleted", b"")
     if store.collects_events or store.watched:
         store.add_event("deleted", name, hold.owner, hold.version)
 
@@ -486,7 +494,7 @@ def revoke_all(
     cooldowns: the lock-delays and minimum hold times that outlast the revoked holds.
     """
     removed = list(lock.holds)
-    without = store.remove_holds(name, lock, removed, cooldowns)
+    without = store.remove_holds(name, lock, removed, cooldowns, "deleted", reason)
     for hold in removed:
         store.hold_times.observe(name, store.clock_ms - hold.acquired_ms)
         store.totals.releases += 1
@@ -498,6 +506,8 @@ def delex(store: Store, operation: ops.DelEx, index: int) -> ops.Answer:
     """Apply DELIFEQ or DELEX. A matching value proves ownership, so that case counts as a release."""
     name = operation.name
     lock, hold = expire_and_lookup(store, name, index)
+    if store.journal is not None and operation.is_equal:
+        store.journal.late(name, operation.value, 0, "release", store.now.unix_ms)
     if lock is None or hold is None:
         return ZERO
     if isinstance(hold, ops.WrongType):

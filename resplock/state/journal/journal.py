@@ -1,0 +1,310 @@
+"""`Journal`: the hooks through which the state machine reports to the lock history.
+
+Pure. The state machine knows everything about a hold until it ends, so there is one record per hold, made
+when it ends. Every node applies the same ends with the same timestamps, so each keeps its own history.
+
+Invariants:
+
+- the journal never modifies the state machine;
+- changes that are rolled back leave no record: while an undo log is open, records wait in `deferred`;
+- the records of an entry are handed out only once it is fully applied, because it may yet fail.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from functools import partial
+from itertools import islice
+from typing import TYPE_CHECKING, Final, final
+
+from resplock import operations as ops
+from resplock.state.journal.owners import KnownOwners
+from resplock.state.journal.records import EVERYTHING, LOST, RELEASED, EndedHold, EndedWait, Gap
+from resplock.state.journal.sampling import (
+    Drops,
+    DurationSampler,
+    GapLog,
+    Histogram,
+    PatternLimiter,
+)
+from resplock.state.journal.waits import WaitTracker
+from resplock.state.records import FREE_LOCK, Element, Hold, Lock, Mode, QueueEntry
+from resplock.types import LockName
+
+if TYPE_CHECKING:
+    from resplock.state.store import Store
+
+RECORDS_MAX: Final = 30_000
+"""The number of ended holds that can wait for the recorder."""
+ELEMENTS_MAX: Final = 64
+"""The number of elements that get a record when a whole collection ends."""
+_OWNER_BYTES_MAX: Final = 4096
+"""A longer string value is data, not a lock. Records would keep it in memory."""
+_LOST_LOCKS_MAX: Final = 10_000
+_LOST_PER_LOCK: Final = 16
+_NO_ARGUMENTS: Final[tuple[bytes, ...]] = ()
+_PROBES: Final = (b"EXISTS", b"HGET")
+_REJECTIONS: Final = (b"EXISTS", b"PTTL")
+_OWNER_CHECKS: Final = (b"GET", b"MGET", b"HGET", b"HEXISTS", b"SISMEMBER")
+
+
+@final
+class Journal:
+    """Collects ended holds and waits until the recorder takes them."""
+
+    def __init__(self, store: Store) -> None:
+        self.gaps = GapLog()
+        self.owners = KnownOwners()
+        self.waits = WaitTracker(self.owners, self.gaps)
+        self.hold_times = Histogram()
+        self.lost: dict[LockName, list[EndedHold]] = {}
+        """The most recently lost holds, to recognize late attempts."""
+        self.deferred: list[Callable[[], None]] = []
+        self.open_entry = 0
+        """The first log index of the entry that is being applied; 0 between entries."""
+        self.script_arguments = _NO_ARGUMENTS
+        """The arguments of the running script."""
+        self.is_leader = False
+        self._store = store
+        self._ended: list[EndedHold] = []
+        self._late: dict[tuple[LockName, int], EndedHold] = {}
+        self._sampler = DurationSampler(RELEASED)
+        self._limiter = PatternLimiter()
+        self._overflow = Drops("dropped", RELEASED | LOST)
+        store.journal = self
+        self.waits.track_queues(store)
+
+    def move_to(self, store: Store) -> None:
+        """Follow the node to a state machine that it has received or rebuilt."""
+        before = self._store
+        if self.open_entry:
+            self._ended = [each for each in self._ended if each.index < self.open_entry]
+            self.waits.ended = [each for each in self.waits.ended if each.index < self.open_entry]
+        if not self.open_entry or store.clock_ms > before.clock_ms:
+            self.gaps.declare(Gap("snapshot", EVERYTHING, before.now.unix_ms, store.now.unix_ms))
+        self.open_entry, self.deferred, self.script_arguments = 0, [], _NO_ARGUMENTS
+        self.lost, self._late = {}, {}
+        self._store, before.journal, store.journal = store, None, self
+        self.waits.track_queues(store)
+
+    def take(self) -> tuple[list[EndedHold], list[EndedWait]]:
+        """Return and clear the new and changed records of the fully applied entries."""
+        holds, waits = self._ended + list(self._late.values()), self.waits.ended
+        self._ended, self._late, self.waits.ended = [], {}, []
+        if first := self.open_entry:
+            self._ended = [each for each in holds if each.index >= first]
+            self.waits.ended = [each for each in waits if each.index >= first]
+            holds = [each for each in holds if each.index < first]
+            waits = [each for each in waits if each.index < first]
+        self.gaps.collect(self._sampler.drops)
+        self.gaps.collect(self._overflow)
+        self._limiter.collect(self.gaps, self._store.clock_ms)
+        return holds, waits
+
+    def commit_deferred(self) -> None:
+        """Record the changes of a script or transaction, which can no longer be rolled back."""
+        deferred, self.deferred = self.deferred, []
+        for record in deferred:
+            record()
+
+    # --- holds -----------------------------------------------------------------------------------
+
+    def hold_granted(self, name: LockName, owner: bytes) -> None:
+        """Note a grant, which may end a poller's wait."""
+        if self.lost:
+            self._supersede(name, owner)
+        if self.waits.pollers and name in self.waits.pollers:
+            store = self._store
+            if store.undo is None:
+                self.waits.grant(store, name, owner, store.sender)
+            else:
+                self.deferred.append(partial(self.waits.grant, store, name, owner, store.sender))
+
+    def holds_ending(
+        self, name: LockName, lock: Lock, holds: Sequence[Hold], end: str, reason: bytes
+    ) -> None:
+        """Record the ends of some of a lock's holds, or of a collection, before they are removed."""
+        if lock.mode < Mode.HASH:
+            for hold in holds:
+                # A hold that ends before its TTL was granted to a waiter that never claimed it.
+                is_unclaimed = end == "expired" and hold.ends_ms != hold.deadline_ms
+                self.hold_ended(name, hold, lock.mode, "unclaimed" if is_unclaimed else end, reason)
+            return
+        for hold in self.open_holds(name, lock):
+            self.hold_ended(name, hold, lock.mode, end, reason)
+        collection = self._store.collections.get(name)
+        if collection is not None and len(collection.elements) > ELEMENTS_MAX:
+            self._overflow.add(lock.holds[0].acquired_at, self._store.now.unix_ms)
+
+    def open_holds(self, name: LockName, lock: Lock) -> Sequence[Hold]:
+        """Return a lock's holds, or a collection's oldest elements as holds."""
+        collection = self._store.collections.get(name) if lock.mode >= Mode.HASH else None
+        if collection is None:
+            return lock.holds
+        return [
+            self._as_hold(owner, element, lock.holds[0].modified_at)
+            for owner, element in islice(collection.elements.items(), ELEMENTS_MAX)
+            if owner != b"mode"  # Redisson's read-write lock keeps its mode among the holders.
+        ]
+
+    def element_removed(
+        self, name: LockName, owner: bytes, element: Element, mode: Mode, end: str
+    ) -> None:
+        """Record the removal of a hash field or a member."""
+        if owner != b"mode":
+            self.hold_ended(name, self._as_hold(owner, element, 0), mode, end, b"")
+
+    def _as_hold(self, owner: bytes, element: Element, renewed_at: int) -> Hold:
+        at = element.acquired_at
+        acquired_ms = min(at - self._store.unix_offset_ms, self._store.clock_ms)
+        return Hold(
+            owner,
+            element.version,
+            0,
+            0,
+            acquired_ms,
+            at,
+            max(at, renewed_at),
+            sender=element.sender,
+        )
+
+    def hold_ended(self, name: LockName, hold: Hold, mode: Mode, end: str, reason: bytes) -> None:
+        """Record the end of a hold, if it is sampled.
+
+        Redis libraries release a lock by deleting it. A deletion is therefore a release if its script has the
+        owner as an argument, or if it comes from the holder's own connection.
+        """
+        store = self._store
+        if end != "released":
+            owner = hold.owner
+            if len(owner) > _OWNER_BYTES_MAX or (len(owner) == 1 and _is_redisson_helper(name)):
+                return
+            if end == "deleted" and (
+                owner in self.script_arguments or (store.sender and store.sender == hold.sender)
+            ):
+                end = "released"
+        if store.undo is None:
+            self._record(name, hold, mode, end, reason, store.last_version)
+        else:
+            record = partial(self._record, name, hold, mode, end, reason, store.last_version)
+            self.deferred.append(record)
+
+    def _record(
+        self, name: LockName, hold: Hold, mode: Mode, end: str, reason: bytes, end_version: int
+    ) -> None:
+        store = self._store
+        clock_ms = store.clock_ms
+        unix_ms, held_ms = clock_ms + store.unix_offset_ms, clock_ms - hold.acquired_ms
+        self.hold_times.record(held_ms)
+        is_lost = end != "released"
+        if is_lost:
+            if not self._limiter.admits(name, clock_ms, hold.acquired_at, unix_ms):
+                return
+        elif not self._sampler.admits(held_ms, clock_ms, hold.acquired_at, unix_ms):
+            return
+        if len(self._ended) >= RECORDS_MAX:
+            self._overflow.add(hold.acquired_at, unix_ms)
+            return
+        record = EndedHold(
+            name,
+            hold,
+            mode,
+            self.owners.is_opaque_hold(hold, mode),
+            end,
+            reason,
+            store.sender if end in ("broken", "deleted") else b"",
+            unix_ms,
+            held_ms,
+            store.applying_index or self.open_entry,
+            end_version,
+        )
+        self._ended.append(record)
+        if is_lost:
+            if len(self.lost) >= _LOST_LOCKS_MAX:
+                self.lost = dict(islice(self.lost.items(), _LOST_LOCKS_MAX // 4, None))
+            self.lost[name] = [record, *self.lost.pop(name, [])[: _LOST_PER_LOCK - 1]]
+
+    # --- waits -----------------------------------------------------------------------------------
+
+    def wait_ended(self, waiter: QueueEntry, outcome: str) -> None:
+        """Record the end of a queued wait."""
+        store = self._store
+        index = store.applying_index or self.open_entry
+        if store.undo is None:
+            self.waits.end_queued(store, waiter, outcome, index)
+        else:
+            self.deferred.append(partial(self.waits.end_queued, store, waiter, outcome, index))
+
+    def rejected(self, store: Store, name: LockName, owner: bytes, lock: Lock | None) -> None:
+        """Note an attempt that found the lock held. `store` may be a dry run, here and below."""
+        if self.lost:
+            self._supersede(name, owner)
+        if self.is_leader:
+            self.waits.reject(store, name, owner, FREE_LOCK if lock is None else lock)
+
+    # --- late attempts ---------------------------------------------------------------------------
+
+    def late(self, name: LockName, owner: bytes, version: int, action: str, unix_ms: int) -> None:
+        """Note a failed command, if it refers to a lost hold: by fencing token if given, else by owner."""
+        records = self.lost.get(name)
+        if records is None:
+            return
+        for record in records:
+            hold = record.hold
+            if version:
+                if hold.version != version or (owner and hold.owner != owner):
+                    continue
+            elif hold.owner != owner or record.is_superseded:
+                continue
+            if unix_ms != record.late_last_at:  # A dry run and the log can report the same attempt.
+                record.late_count += 1
+            record.late_first_at = record.late_first_at or unix_ms
+            record.late_last_at, record.late_action = unix_ms, action
+            self._late[name, hold.version] = record
+            return
+
+    def command_applied(self, operation: ops.Operation, answer: ops.Answer) -> None:
+        """Note a LOCK.RELEASE or LOCK.RENEW that failed."""
+        if not isinstance(answer, (ops.NotHeld, ops.NotOwner, ops.Stale)):
+            return
+        if isinstance(operation, (ops.Release, ops.Renew)):
+            action = "release" if isinstance(operation, ops.Release) else "renew"
+            unix_ms = self._store.now.unix_ms
+            self.late(operation.name, operation.owner, operation.version, action, unix_ms)
+
+    def late_script(self, store: Store, script: ops.Eval | ops.FCall, action: str) -> None:
+        """Note a script that has the owner of a lost hold as an argument."""
+        for name in script.names:
+            for record in self.lost.get(name, []):
+                if not record.is_superseded and record.hold.owner in script.arguments:
+                    self.late(name, b"", record.hold.version, action, store.now.unix_ms)
+
+    def script_had_no_effect(
+        self, store: Store, script: ops.Eval | ops.FCall, first: bytes, last: bytes
+    ) -> None:
+        """Classify an interpreted script that changed nothing, by its first and last command.
+
+        An acquire script probes the key, and gives up if it exists. A release or renewal gives up after
+        reading the owner.
+        """
+        if last in _OWNER_CHECKS:
+            self.late_script(store, script, "script")
+        elif first in _PROBES and last in _REJECTIONS and script.names:
+            lock = store.locks.get(script.names[0])
+            position = int(
+                lock is not None and lock.mode is Mode.HASH
+            )  # Redisson passes the TTL first.
+            if lock is not None and position < len(script.arguments):
+                self.rejected(store, script.names[0], script.arguments[position], lock)
+
+    def _supersede(self, name: LockName, owner: bytes) -> None:
+        records = self.lost.get(name)
+        if records is not None:
+            for record in records:
+                if record.hold.owner == owner:
+                    record.is_superseded = True
+
+
+def _is_redisson_helper(name: bytes) -> bool:
+    """Return whether a key is one of those that Redisson keeps beside each lock."""
+    return b"redisson_unlock_latch:" in name or b":rwlock_timeout:" in name

@@ -1,0 +1,102 @@
+"""The records that the journal hands to the recorder. Pure. Times are Unix milliseconds."""
+
+from __future__ import annotations
+
+from typing import Final
+
+import msgspec
+
+from resplock.state.records import Hold, Mode
+from resplock.types import LockName
+
+MINUTE_MS: Final = 60_000
+
+# The kinds of records that a gap affects, as bits.
+RELEASED: Final = 1
+LOST: Final = 2
+WAITS: Final = 4
+RANKING: Final = 8
+EVERYTHING: Final = RELEASED | LOST | WAITS | RANKING
+
+
+class Holder(msgspec.Struct, frozen=True, gc=False):
+    """A holder that others waited for. `is_opaque`: the owner may be a string value, and so a secret."""
+
+    owner: bytes
+    is_opaque: bool
+    sender: bytes
+    version: int
+
+
+class EndedHold(msgspec.Struct, gc=False):
+    """A hold that has ended. The `late_*` fields grow while its former holder keeps using it.
+
+    - `end_version`: the highest fencing token issued by then, which orders the end among all grants.
+    - `by`: the sender of the command that broke or deleted the hold.
+    - `is_superseded`: the owner has asked for the lock again, so its commands refer to a newer hold.
+    """
+
+    name: LockName
+    hold: Hold
+    mode: Mode
+    is_opaque: bool
+    end: str
+    reason: bytes
+    by: bytes
+    ended_at: int
+    held_ms: int
+    index: int
+    end_version: int
+    late_count: int = 0
+    late_first_at: int = 0
+    late_last_at: int = 0
+    late_action: str = ""
+    is_superseded: bool = False
+
+
+class EndedWait(msgspec.Struct, frozen=True, gc=False):
+    """A wait that has ended. `attempts` counts a polling client's rejections, and is 0 for a queued wait."""
+
+    name: LockName
+    owner: bytes
+    is_opaque: bool
+    sender: bytes
+    started_at: int
+    waited_ms: int
+    attempts: int
+    outcome: str
+    behind: Holder | None
+    index: int
+
+
+class Contention(msgspec.Struct):
+    """The waiting for one lock in one minute so far, by either queued or polling clients."""
+
+    minute: int
+    name: LockName
+    is_polling: bool
+    caused_ms: dict[bytes, int] = {}
+    """The waiting time that each holder caused, by client name or owner."""
+    holders: dict[bytes, Holder] = {}
+    waited_ms: int = 0
+    waits: int = 0
+    longest_ms: int = 0
+    is_dirty: bool = True
+
+
+class Gap(msgspec.Struct, gc=False, array_like=True):
+    """A declaration that records of these `kinds` that ended from `from_ms` to `to_ms` may be missing.
+
+    - `since_ms`: none of them started earlier than this.
+    - `threshold_ms`: all of them are shorter than this; 0 if their length does not matter.
+    - `pattern`: all of their lock names have this `sampling.pattern_of`; empty if they can have any.
+    """
+
+    reason: str
+    kinds: int
+    from_ms: int
+    to_ms: int
+    since_ms: int = 0
+    count: int = 0
+    threshold_ms: int = 0
+    pattern: bytes = b""
