@@ -692,6 +692,9 @@ FIXED_SIZE = {
     "starts a background job, or reads a fixed part of its result; `make scale` measures snapshots": """
         SAVE, BGSAVE, BGREWRITEAOF, RAFT.SNAPSHOT, RAFT.READ, RAFT.COMPARE
     """,
+    "runs in a thread, under a time limit; `python -m bench.history` measures a full store": """
+        LOCK.HISTORY, LOCK.WAITS
+    """,
     "stops the node on purpose": "SHUTDOWN, DEBUG SLEEP",
 }
 """The commands that have no size to vary, grouped by reason. HELP commands are included implicitly."""

@@ -45,7 +45,7 @@ def compile(pattern: bytes) -> Matcher:  # named as in `re`
     `PATTERN_BYTES_MAX` bytes long.
     """
     assert len(pattern) <= PATTERN_BYTES_MAX
-    elements = _parse(pattern)
+    elements = parse(pattern)
     if not pattern or elements == [None]:
         return lambda _text: True
     segments = _literal_segments(elements)
@@ -59,7 +59,7 @@ def compile(pattern: bytes) -> Matcher:  # named as in `re`
     return _segment_matcher(segments)
 
 
-def _parse(pattern: bytes) -> list[frozenset[int] | None]:
+def parse(pattern: bytes) -> list[frozenset[int] | None]:
     """Parse a pattern into elements: the set of bytes allowed at each position, or None for a star."""
     elements: list[frozenset[int] | None] = []
     pos, end = 0, len(pattern)

@@ -587,6 +587,18 @@ SNAPSHOT_PART_BYTES: Final = 256 * 1024
 """Snapshot bytes per RAFT.READ reply. Reading them takes less than 1 ms."""
 FANOUT_TIMEOUT_MS: Final = 500
 """How long a command about the clients of all nodes waits for the other nodes' replies."""
+HISTORY_QUERIES_MAX: Final = 8
+"""Concurrent LOCK.HISTORY and LOCK.WAITS commands per node. Further ones get BUSY."""
+HISTORY_SCAN_MS = 300
+"""How long a node searches its history for one page."""
+HISTORY_STATEMENT_MS = 1_000
+"""A search or ranking that is still running after this time is interrupted."""
+HISTORY_ANSWER_MS = 3_000
+"""How long a history query waits for a node's file, including the time in its queue."""
+HISTORY_OPEN_CLOSE_MS = 2_000
+"""How long startup and shutdown wait for the history file."""
+HISTORY_QUEUED_RECORDS_MAX = 60_000
+"""Records that can wait for the history file. Further ones are dropped."""
 HTTP_REQUEST_BYTES_MAX: Final = 16 << 10
 """Size of a request to the monitoring port."""
 HTTP_CONNECTIONS_MAX = 64

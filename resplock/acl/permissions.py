@@ -186,6 +186,13 @@ class Permissions:
         """Return whether any selector allows reading the key, regardless of the command."""
         return any(checker.allows_key(KeyAccess(key, True, False)) for checker in self._checkers)
 
+    @cached_property
+    def readable_patterns(self) -> tuple[bytes, ...] | None:
+        """The patterns of the keys for which `may_read` is true; None if that is all keys."""
+        rules = [rule for each in self._checkers for rule in each.selector.keys if rule.reads]
+        patterns = tuple(dict.fromkeys([rule.pattern for rule in rules]))
+        return None if b"*" in patterns else patterns
+
     def may_read_all(self, command: AclCommand | bytes) -> bool:
         """Return whether the user may read all keys with `command`. Scripts pass the command's name."""
         return any(

@@ -347,6 +347,21 @@ SHARED = (
         help="Take a snapshot and compact the log every N commands; 0 scales N with the size of the state.",
     ),
     setting(
+        "history_days",
+        STORAGE,
+        type=click.IntRange(0, 366),
+        metavar="DAYS",
+        help="Keep the lock history for this many days; 0 disables the history and deletes its file.",
+    ),
+    setting(
+        "history_max_size",
+        STORAGE,
+        type=Size(1 << 20, 1 << 40),
+        metavar="SIZE",
+        help="Maximum size of the lock history's file. It also never uses more than 10% of the free disk "
+        "space.",
+    ),
+    setting(
         "election_timeout_ms",
         REPLICATION,
         type=Duration("milliseconds", 50, 60_000),

@@ -13,6 +13,7 @@ Pure. The modules, in the order in which a command passes through them:
       arguments.py        argument types
       flags.py            command flags
       reply_schemas.py    reply schemas of the LOCK commands
+      history_schemas.py  reply schemas of LOCK.HISTORY and LOCK.WAITS
       error_codes.py      error codes
     binder.py             generates the binders, which turn argv into an Operation, Query or LocalCall
       validation.py       the integer parsers and error factories that binders use

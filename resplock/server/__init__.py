@@ -11,6 +11,7 @@ with `disk`. The reply returns through `clients`.
     disk/        the Raft log, snapshots and the data directory
     peers/       connections to the other nodes
     tls/         TLS for client and peer connections
+    history/     the lock history: ended holds and waits, in SQLite
     monitoring/  metrics and health checks over HTTP
     reporting/   logging, the slow log, latencies and error counts
 

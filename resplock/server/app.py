@@ -44,6 +44,7 @@ from resplock.server.engine import Engine
 from resplock.server.handlers import LocalHandlers, ServerContext
 from resplock.server.handlers.memory import resident_bytes
 from resplock.server.health import DataPaths
+from resplock.server.history.lifecycle import History
 from resplock.server.lease_promise import LeasePromise
 from resplock.server.membership_conflict import MembershipConflictDetector
 from resplock.server.memory_limit import configured_limit
@@ -192,6 +193,7 @@ class Server:
             if self._is_new(cluster):
                 node.upgrade.skip_delay()
             peers.open(self._identity, engine)
+        history = History(node, self._settings, self._directory.path, self._directory.uuid)
         if node.core.is_sole_voter:
             node.member_seen(self._identity.member)
             await engine.elect_self()
@@ -208,6 +210,7 @@ class Server:
             startup_memory_bytes=resident_bytes(),
             port=ports.port,
             peers=peers,
+            history=history.recorder,
             tls=self._tls,
             paths=DataPaths(self._directory.path, bootstrap.find_quarantine(self._directory.path)),
         )
@@ -216,6 +219,7 @@ class Server:
         clients.dispatcher.handle_in_transaction = handlers.handle_in_transaction
         engine.on_fanout = handlers.fanout.receive
         engine.on_users_changed = partial(self._on_users_changed, clients, node)
+        history.attach(engine, clients)
         has_users = bootstrap.has_users(self._directory.path)
         if has_users or not node.core.is_sole_voter:
             clients.startup_gate.start(has_users=has_users)
@@ -244,6 +248,7 @@ class Server:
                 each.publish_changes()
             self._refresh_permissions(clients, node)
             context.condition.poll()
+            history.poll()
             known = (node.applier.applied_configuration, node.core.configuration)
             self._persist_voter_count(max(len(each.voters) for each in known))
             if node.core.now >= node.core.config.previous_promise_ticks:
@@ -271,6 +276,7 @@ class Server:
             engine.stop()
             clients.stop()
             watchdog.stop()
+            history.stop()
             await engine.transfers.close()
             await watermark_store.close()
 

@@ -170,6 +170,8 @@ class Engine:
         """Called when the ACL users or their rules have changed, before any further reply is sent."""
         self.on_log_report: Callable[[], None] = _no_op
         """Called after a peer's `LogReport` is received, before any message from that peer is processed."""
+        self.on_resync: Callable[[], None] = _no_op
+        """Called when the leader's snapshot has replaced an unusable state, before any entry is applied."""
         self.on_events_lost: Callable[[], None] = _no_op
         """Called when events were lost: a snapshot has replaced entries, or publishing has failed."""
 
@@ -410,6 +412,7 @@ class Engine:
             if (resynced := node.recovery.take_resynced_snapshot()) is not None:
                 self.recovery.finish_resync(resynced)
                 self._users_changed_at = _UNKNOWN
+                self.on_resync()
                 self.on_events_lost()
             self.latencies.record_started(node.proposals.added, start_ns)
             self._drain_ready()

@@ -197,6 +197,8 @@ class Store:
             time_offset_ms = min(self.time_offset_ms, offset_ms)
             has_keys = any(self.locks_by_db)
             self.script_clock = ScriptClock(time_offset_ms, self.clock_ms) if has_keys else None
+        if self.journal is not None:
+            self.journal.clock_stepped(self.now.unix_ms, self.clock_ms + offset_ms)
         self.unix_offset_ms = offset_ms
         self.now = EntryTime(self.clock_ms, self.clock_ms + offset_ms)
 

@@ -207,6 +207,15 @@ SHUTDOWN = {"save": None, "now": False, "force": False, "abort": False}
 MASTER = {"master_name": b"m"}
 HELLO = dict.fromkeys(("protover", "username", "password", "name"))
 
+HISTORY_FILTERS = {
+    "key": b"k",
+    "match": b"k*",
+    "owner": b"o*",
+    "from_ms": 1,
+    "to_ms": 2,
+    "cursor": 3,
+    "count": 4,
+}
 CALLS: list[tuple[str, str, dict[str, Any]]] = [
     ("PING", "PING", {"message": None}),
     ("ping hi", "PING", {"message": b"hi"}),
@@ -384,6 +393,16 @@ CALLS: list[tuple[str, str, dict[str, Any]]] = [
     ("PUBSUB SHARDNUMSUB a", "PUBSUB SHARDNUMSUB", {"channels": (b"a",)}),
     ("LOCK.WATCH a b", "LOCK.WATCH", {"owners": (b"a", b"b")}),
     ("LOCK.UNWATCH", "LOCK.UNWATCH", {"owners": ()}),
+    (
+        "LOCK.HISTORY KEY k MATCH k* OWNER o* FROM 1 TO 2 LOST CURSOR 3 COUNT 4",
+        "LOCK.HISTORY",
+        HISTORY_FILTERS | {"lost": True},
+    ),
+    (
+        "LOCK.WAITS KEY k MATCH k* FROM 1 TO 2 LIST OWNER o* CURSOR 3 COUNT 4",
+        "LOCK.WAITS",
+        HISTORY_FILTERS | {"list": True},
+    ),
     ("PUBSUB CHANNELS", "PUBSUB CHANNELS", {"pattern": None}),
     ("PUBSUB CHANNELS a*", "PUBSUB CHANNELS", {"pattern": b"a*"}),
     ("PUBSUB HELP", "PUBSUB HELP", NOTHING),

@@ -4,7 +4,7 @@ from functools import partial
 
 from resplock import limits
 from resplock import operations as ops
-from resplock.resp import reply_schemas
+from resplock.resp import history_schemas, reply_schemas
 from resplock.resp.arguments import (
     Block,
     Conflict,
@@ -102,6 +102,32 @@ _GLOSSARY = Glossary(
         ),
         "COUNT": Integer(minimum=1, maximum=limits.LIST_COUNT_MAX, cached=True),
     },
+)
+
+_HISTORY_FLAGS = (Flag.NOSCRIPT, *LOADING_STALE, Flag.NO_MULTI)
+_HISTORY_GLOSSARY = Glossary(
+    """
+    * KEY (default any): Only this lock.
+    * MATCH (default any): Only locks whose key matches this glob pattern.
+    * FROM (default the oldest record): Only records that ended at or after this time.
+    * TO (default now): Only records that started at or before this time.
+    * CURSOR (default 0): The cursor returned by the previous call, or 0 for the first page.
+    * COUNT (default 100): The number of records to return.
+    """,
+    {
+        "KEY": Text(maximum=limits.KEY_BYTES_MAX),
+        "MATCH": Pattern(),
+        "OWNER": Pattern(),
+        "FROM": Integer(field="from_ms", unit="unix milliseconds", unix_time=True),
+        "TO": Integer(field="to_ms", unit="unix milliseconds", unix_time=True),
+        "CURSOR": Integer(),
+        "COUNT": Integer(minimum=1, maximum=limits.LIST_COUNT_MAX),
+    },
+)
+_HISTORY_NOTE = (
+    "The node asks all other nodes and merges their answers, so the command needs no leader. It covers only "
+    "the keys of the selected database that the user may read. Addresses are nil unless the user may call "
+    "CLIENT LIST. As with SCAN, a page can be short or empty even though the cursor is not 0."
 )
 
 _EXTENDED_OPTIONS = (ops.ExtendedOptions, ops.AcquireExtended)
@@ -321,6 +347,48 @@ COMMANDS = (
     _command(ops.GetStats, READ_FAST, shapes=(reply_schemas.STATS,))("""
         LOCK.STATS
         Returns cluster-wide lock statistics.
+    """),
+    _command(
+        flags=_HISTORY_FLAGS,
+        shapes=(history_schemas.HOLDS,),
+        glossary=_HISTORY_GLOSSARY,
+        notes=(_HISTORY_NOTE,),
+        errors=("BUSY",),
+        categories=("read",),
+        since="0.5.0",
+    )("""
+        LOCK.HISTORY [KEY key] [MATCH glob] [OWNER glob] [FROM unix-ms] [TO unix-ms] [LOST] [CURSOR cursor]
+            [COUNT n]
+        Returns past holds of locks, newest grant first: who held each lock, when, and how the hold ended.
+
+        With KEY and without LOST, the current holds are included too. One hold was granted after another had
+        ended if its `version` is greater than the other's `end_version`. Use that instead of the times, which
+        come from the clocks of different leaders.
+        * OWNER (default any): Only holds whose owner matches this glob pattern. A masked owner also matches
+          its whole original value.
+        * LOST: Only holds that ended without a release.
+        O(N) where N is the number of records examined for a page, which is bounded by a time limit
+        Tips: nondeterministic_output
+    """),
+    _command(
+        flags=_HISTORY_FLAGS,
+        shapes=(history_schemas.RANKING, history_schemas.WAITS),
+        glossary=_HISTORY_GLOSSARY,
+        notes=(_HISTORY_NOTE,),
+        errors=("BUSY",),
+        categories=("read",),
+        since="0.5.0",
+    )("""
+        LOCK.WAITS [KEY key] [MATCH glob] [FROM unix-ms] [TO unix-ms] [LIST] [OWNER glob] [CURSOR cursor]
+            [COUNT n]
+        Returns the locks that clients waited for the longest, and the holders that made them wait.
+
+        The ranking covers all minutes that the time range touches, and includes waits in progress. A client
+        that polls is waiting from its first to its last attempt with the same key and token.
+        * LIST: Return the finished waits of 1 second or more instead, latest start first.
+        * OWNER (default any): With LIST, only waits whose owner matches this glob pattern.
+        O(N) where N is the number of records examined, which is bounded by a time limit
+        Tips: nondeterministic_output
     """),
     _command(
         flags=_WATCH_FLAGS,

@@ -183,7 +183,7 @@ class Access:
             command = COMMAND_CATALOG["sort" if isinstance(bound, Sort) else "sort_ro"]
             if not self.permissions.may_read_all(command):
                 raise CommandError(denied)
-        if isinstance(bound, GetLock | ListLocks) and self._hides_addresses:
+        if isinstance(bound, GetLock | ListLocks) and self.hides_addresses:
             bound = replace(bound, hides_addresses=True)
         return replace(bound, user=self.user.name) if isinstance(bound, _CARRY_USER_NAME) else bound
 
@@ -219,7 +219,7 @@ class Access:
         return operation
 
     @property
-    def _hides_addresses(self) -> bool:
+    def hides_addresses(self) -> bool:
         """Whether client addresses must be hidden from the user, who may not call CLIENT LIST."""
         return (
             self.permissions.denial(COMMAND_CATALOG["client|list"], [b"LIST"], (), ()) is not None

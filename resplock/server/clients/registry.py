@@ -101,6 +101,8 @@ class Clients:
         self.errors = ErrorCounts(partial(explain_script_error, engine))
         self.tls_address: Callable[[str], str] = str
         """Maps a node's client address to its TLS address. Set by the server."""
+        self.on_closed: Callable[[Connection], None] | None = None
+        """Called with each admitted connection that has closed. Set by the server."""
         self.tls_encoders = {
             protocol: {**encoders, Moved: self._moved_for_tls(encoders[Moved])}
             for protocol, encoders in self.errors.encoders.items()
@@ -265,6 +267,8 @@ class Clients:
             self.lock_events.remove(connection)
             self.monitors.remove(connection)
             self.liveness.unregister(connection)
+            if self.on_closed is not None:
+                self.on_closed(connection)
             if not self._connections and self._drained is not None and not self._drained.done():
                 self._drained.set_result(None)
 

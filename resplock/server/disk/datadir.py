@@ -74,6 +74,7 @@ _KNOWN_NAMES = frozenset(
         "log.new",
         "snapshots",
         "differences",
+        "history",
         "unapplied",
         "unapplied.new",
         "promise",

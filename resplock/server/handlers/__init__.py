@@ -16,6 +16,7 @@ I/O layer. Each command has one handler. A test compares the handlers with the c
     replication.py   WAIT, WAITAOF
     sentinel.py      SENTINEL ...
     pubsub.py        (P|S)SUBSCRIBE, (P|S)UNSUBSCRIBE, PUBSUB ..., LOCK.WATCH, LOCK.UNWATCH
+    history.py       LOCK.HISTORY, LOCK.WAITS
     transactions.py  MULTI, DISCARD, UNWATCH
 
 Some commands cover the clients of all nodes; `fanout.py` fans them out to the other nodes.
@@ -33,6 +34,7 @@ from resplock.server.handlers import cluster as cluster_handlers
 from resplock.server.handlers import config as config_handlers
 from resplock.server.handlers import connection as connection_handlers
 from resplock.server.handlers import diagnostics as diagnostics_handlers
+from resplock.server.handlers import history as history_handlers
 from resplock.server.handlers import memory as memory_handlers
 from resplock.server.handlers import pubsub as pubsub_handlers
 from resplock.server.handlers import raft as raft_handlers
@@ -67,6 +69,7 @@ HANDLERS: dict[str, Handler] = {
     **sentinel_handlers.HANDLERS,
     **pubsub_handlers.HANDLERS,
     **transaction_handlers.HANDLERS,
+    **history_handlers.HANDLERS,
     **{name: survey.merge for name, survey in FANOUT_COMMANDS.items()},
 }
 """The handler of each local command, by upper-case name."""
@@ -78,11 +81,14 @@ class LocalHandlers:
     def __init__(self, context: ServerContext) -> None:
         self._context = context
         self.fanout = Fanout(context, FANOUT_COMMANDS)
+        self._history = history_handlers.HistoryQueries(context, self.fanout)
 
     def handle(self, connection: Connection, call: LocalCall) -> Any:
         """Run a command, and return the reply value, NO_REPLY or REPLIES_LATER. Raises CommandError."""
         if call.command.name in FANOUT_COMMANDS:
             return self.fanout.run(connection, call)
+        if call.command.name in history_handlers.HANDLERS:
+            return self._history.run(connection, call)
         return self.handle_in_transaction(connection, call)
 
     def handle_in_transaction(self, connection: Connection, call: LocalCall) -> Any:

@@ -18,6 +18,7 @@ from resplock.server.clients.registry import Clients
 from resplock.server.clocks import now_ms, unix_ms
 from resplock.server.engine import Engine
 from resplock.server.health import DataPaths, Health, HealthTracker, assess
+from resplock.server.history.recorder import Recorder
 from resplock.server.memory_limit import configured_limit
 from resplock.server.peers import Hello, Identity, LinkStatus
 from resplock.server.tls import TlsReloader
@@ -96,6 +97,8 @@ class ServerContext:
     startup_memory_bytes: int = 0
     """The process's resident memory at the end of startup, including the loaded state."""
     peers: Transport | None = None
+    history: Recorder | None = None
+    """None if the lock history is disabled."""
     paths: DataPaths = field(default_factory=lambda: DataPaths(Path()))
     rate: Rate = field(init=False)
     """The command rate of this node's clients."""

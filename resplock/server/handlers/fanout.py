@@ -8,7 +8,7 @@ clients cannot do anything either. Inside a transaction, a command covers only t
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from functools import partial
 from typing import Any, NamedTuple, TypeAlias
 
@@ -30,6 +30,7 @@ logger = structlog.get_logger()
 
 LocalStep: TypeAlias = Callable[[ServerContext, LocalCall], Any]
 """Runs a command on this node's clients on behalf of another node. The result must be msgpack-encodable."""
+_Responses: TypeAlias = dict[NodeId, msgspec.Raw]
 
 
 class FanoutCommand(NamedTuple):
@@ -46,10 +47,10 @@ class _PendingFanout:
 
     __slots__ = ("missing", "on_complete", "responses", "timer")
 
-    def __init__(self, missing: set[NodeId], on_complete: Callable[[list[Any]], None]) -> None:
+    def __init__(self, missing: set[NodeId], on_complete: Callable[[_Responses], None]) -> None:
         self.missing = missing
         self.on_complete = on_complete
-        self.responses: list[Any] = []
+        self.responses: _Responses = {}
         self.timer: asyncio.TimerHandle | None = None
 
 
@@ -57,6 +58,8 @@ class Fanout:
     """Fans this node's commands out to the other nodes, and responds to their requests."""
 
     def __init__(self, context: ServerContext, commands: dict[str, FanoutCommand]) -> None:
+        self.responders: dict[bytes, Callable[[list[bytes]], Awaitable[Any]]] = {}
+        """Computes the response to a request from `gather`, by the request's first word."""
         self._context = context
         self._commands = commands
         self._pending: dict[int, _PendingFanout] = {}
@@ -69,31 +72,62 @@ class Fanout:
         if not recipients:
             return merge(context, connection, call, ())
 
-        def finish(responses: list[Any]) -> None:
+        def finish(encoded: _Responses) -> None:
+            if missing := recipients - encoded.keys():
+                logger.info(
+                    "nodes did not respond to a cluster-wide CLIENT or PUBSUB command",
+                    nodes=sorted(missing),
+                )
+            decoded = map(msgspec.msgpack.decode, encoded.values())
+            responses = [response for response in decoded if response is not None]
             connection.finish(
                 partial(_reply, connection, lambda: merge(context, connection, call, responses))
             )
 
         connection.mark_outstanding()
-        self._pending[self._serial] = pending = _PendingFanout(recipients, finish)
-        pending.timer = asyncio.get_running_loop().call_later(
-            limits.FANOUT_TIMEOUT_MS / 1000, self._complete, self._serial
-        )
+        self._await_responses(recipients, finish, limits.FANOUT_TIMEOUT_MS)
         return REPLIES_LATER
+
+    async def gather(self, argv: list[bytes], timeout_ms: int) -> _Responses:
+        """Send a request to the other nodes' `responders`, and return the responses that arrive in time."""
+        recipients = self._send(argv)
+        if not recipients:
+            return {}
+        done: asyncio.Future[_Responses] = asyncio.get_running_loop().create_future()
+        self._await_responses(recipients, done.set_result, timeout_ms)
+        return await asyncio.shield(done)
+
+    def _await_responses(
+        self, recipients: set[NodeId], finish: Callable[[_Responses], None], timeout_ms: int
+    ) -> None:
+        """Call `finish` with the responses to the request that was just sent."""
+        self._pending[self._serial] = pending = _PendingFanout(set(recipients), finish)
+        pending.timer = asyncio.get_running_loop().call_later(
+            timeout_ms / 1000, self._complete, self._serial
+        )
 
     def receive(self, peer_id: NodeId, message: FanoutMessage) -> None:
         """Handle a fan-out request or response from a peer."""
         if isinstance(message, FanoutRequest):
-            response = msgspec.Raw(msgspec.msgpack.encode(self._run_local(message.argv)))
-            self._context.engine.peers.send_node(peer_id, FanoutReply(message.serial, response))
-            self._context.engine.peers.flush()
+            if message.argv[0] in self.responders:
+                self._context.run_in_background(self._respond_later(peer_id, message))
+            else:
+                self._respond(peer_id, message, self._run_local(message.argv))
             return
         pending = self._pending.get(message.serial)
         if pending is not None and peer_id in pending.missing:
             pending.missing.remove(peer_id)
-            pending.responses.append(msgspec.msgpack.decode(message.payload))
+            pending.responses[peer_id] = message.payload.copy()
             if not pending.missing:
                 self._complete(message.serial)
+
+    async def _respond_later(self, peer_id: NodeId, request: FanoutRequest) -> None:
+        self._respond(peer_id, request, await self.responders[request.argv[0]](request.argv))
+
+    def _respond(self, peer_id: NodeId, request: FanoutRequest, response: Any) -> None:
+        payload = msgspec.Raw(msgspec.msgpack.encode(response))
+        self._context.engine.peers.send_node(peer_id, FanoutReply(request.serial, payload))
+        self._context.engine.peers.flush()
 
     def _send(self, argv: list[bytes]) -> set[NodeId]:
         """Send the command to the other nodes, and return the IDs of the nodes that it was sent to."""
@@ -124,12 +158,7 @@ class Fanout:
         pending = self._pending.pop(serial)
         assert pending.timer is not None
         pending.timer.cancel()
-        if pending.missing:
-            logger.info(
-                "nodes did not respond to a cluster-wide CLIENT or PUBSUB command",
-                nodes=sorted(pending.missing),
-            )
-        pending.on_complete([response for response in pending.responses if response is not None])
+        pending.on_complete(pending.responses)
 
 
 def _reply(connection: Connection, merge: Callable[[], Any]) -> None:

@@ -13,6 +13,7 @@ from __future__ import annotations
 import platform
 import resource
 from collections.abc import Iterable, Iterator
+from itertools import accumulate
 from pathlib import Path
 
 from prometheus_client.metrics_core import (
@@ -29,6 +30,7 @@ from resplock.server.handlers.memory import clients_bytes, resident_bytes
 from resplock.server.memory_limit import effective_limit_bytes
 from resplock.server.reporting import logs
 from resplock.server.reporting.histogram import DurationHistogram
+from resplock.state.journal.sampling import Histogram
 
 _BUCKET_BOUNDS_US = [1 << power for power in range(6, 25)]
 """The histogram bucket boundaries, from 64 microseconds to 17 seconds."""
@@ -74,6 +76,7 @@ class NodeMetrics:
         yield from _consistency(context)
         yield from _locks(context)
         yield from _memory(context)
+        yield from _history(context)
         yield from _clients(context)
         yield from _process(self._started_unix_ms)
 
@@ -238,6 +241,35 @@ def _memory(context: ServerContext) -> Iterator[Metric]:
         effective_limit_bytes(node),
     )
     yield _gauge("memory_full", "Whether commands that add data are rejected.", memory.is_full)
+
+
+def _history(context: ServerContext) -> Iterator[Metric]:
+    """Yield the metrics that come from the lock history, if it is enabled."""
+    if (history := context.history) is None:
+        return
+    yield _lock_histogram(
+        "lock_wait_seconds",
+        "Duration of finished waits for a lock, in seconds. Only the leader counts clients that poll.",
+        history.journal.waits.times,
+    )
+    yield _lock_histogram(
+        "lock_hold_seconds",
+        "Time from the grant of a lock to its end, in seconds.",
+        history.journal.hold_times,
+    )
+    yield _labeled(
+        "reason",
+        "history_lost_records",
+        "Total number of records that the lock history did not store, by reason.",
+        sorted(history.lost_records.items()),
+        is_counter=True,
+    )
+
+
+def _lock_histogram(name: str, help_text: str, times: Histogram) -> Metric:
+    bounds = [str(4**power / 1000) for power in range(len(times.counts) - 1)]
+    buckets = list(zip([*bounds, "+Inf"], accumulate(times.counts), strict=True))
+    return HistogramMetricFamily(f"resplock_{name}", help_text, buckets, times.total_ms / 1000)
 
 
 def _clients(context: ServerContext) -> Iterator[Metric]:

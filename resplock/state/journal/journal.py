@@ -52,10 +52,11 @@ _OWNER_CHECKS: Final = (b"GET", b"MGET", b"HGET", b"HEXISTS", b"SISMEMBER")
 class Journal:
     """Collects ended holds and waits until the recorder takes them."""
 
-    def __init__(self, store: Store) -> None:
+    def __init__(self, store: Store, stored_index: int = 0, stored_clock_ms: int = 0) -> None:
+        """stored_index, stored_clock_ms: the last entry whose records an earlier run has stored."""
         self.gaps = GapLog()
         self.owners = KnownOwners()
-        self.waits = WaitTracker(self.owners, self.gaps)
+        self.waits = WaitTracker(self.owners, self.gaps, stored_clock_ms)
         self.hold_times = Histogram()
         self.lost: dict[LockName, list[EndedHold]] = {}
         """The most recently lost holds, to recognize late attempts."""
@@ -65,7 +66,10 @@ class Journal:
         self.script_arguments = _NO_ARGUMENTS
         """The arguments of the running script."""
         self.is_leader = False
+        self.error: Exception | None = None
+        """The last exception in a hook. The recorder then declares a gap, and replaces the journal."""
         self._store = store
+        self._stored_index = stored_index
         self._ended: list[EndedHold] = []
         self._late: dict[tuple[LockName, int], EndedHold] = {}
         self._sampler = DurationSampler(RELEASED)
@@ -195,15 +199,11 @@ class Journal:
         store = self._store
         clock_ms = store.clock_ms
         unix_ms, held_ms = clock_ms + store.unix_offset_ms, clock_ms - hold.acquired_ms
-        self.hold_times.record(held_ms)
-        is_lost = end != "released"
-        if is_lost:
-            if not self._limiter.admits(name, clock_ms, hold.acquired_at, unix_ms):
-                return
-        elif not self._sampler.admits(held_ms, clock_ms, hold.acquired_at, unix_ms):
-            return
-        if len(self._ended) >= RECORDS_MAX:
-            self._overflow.add(hold.acquired_at, unix_ms)
+        is_lost, is_stored = end != "released", self._is_replaying()
+        if is_stored:
+            if not is_lost:
+                return  # A lost hold is still needed, to recognize late attempts.
+        elif not self._admits(name, is_lost, held_ms, hold.acquired_at, unix_ms):
             return
         record = EndedHold(
             name,
@@ -218,11 +218,36 @@ class Journal:
             store.applying_index or self.open_entry,
             end_version,
         )
-        self._ended.append(record)
+        if not is_stored:
+            self._ended.append(record)
         if is_lost:
             if len(self.lost) >= _LOST_LOCKS_MAX:
                 self.lost = dict(islice(self.lost.items(), _LOST_LOCKS_MAX // 4, None))
             self.lost[name] = [record, *self.lost.pop(name, [])[: _LOST_PER_LOCK - 1]]
+
+    def _is_replaying(self) -> bool:
+        return 0 < self.open_entry <= self._stored_index
+
+    def _admits(
+        self, name: LockName, is_lost: bool, held_ms: int, started_at: int, ended_at: int
+    ) -> bool:
+        """Count an ended hold, and return whether it gets a record."""
+        self.hold_times.record(held_ms)
+        clock_ms = self._store.clock_ms
+        if is_lost:
+            if not self._limiter.admits(name, clock_ms, started_at, ended_at):
+                return False
+        elif not self._sampler.admits(held_ms, clock_ms, started_at, ended_at):
+            return False
+        if len(self._ended) >= RECORDS_MAX:
+            self._overflow.add(started_at, ended_at)
+            return False
+        return True
+
+    def clock_stepped(self, from_ms: int, to_ms: int) -> None:
+        """Note a change of the Unix time. After a step back, some times occur twice."""
+        if to_ms < from_ms and not self._is_replaying():
+            self.gaps.declare(Gap("clock", EVERYTHING, to_ms, from_ms, to_ms))
 
     # --- waits -----------------------------------------------------------------------------------
 
@@ -230,6 +255,8 @@ class Journal:
         """Record the end of a queued wait."""
         store = self._store
         index = store.applying_index or self.open_entry
+        if self._is_replaying():
+            return
         if store.undo is None:
             self.waits.end_queued(store, waiter, outcome, index)
         else:

@@ -34,6 +34,7 @@ class EndedHold(msgspec.Struct, gc=False):
     - `end_version`: the highest fencing token issued by then, which orders the end among all grants.
     - `by`: the sender of the command that broke or deleted the hold.
     - `is_superseded`: the owner has asked for the lock again, so its commands refer to a newer hold.
+    - `connection`, `closed_at`: the state of the holder's connection, which the recorder fills in.
     """
 
     name: LockName
@@ -52,6 +53,8 @@ class EndedHold(msgspec.Struct, gc=False):
     late_last_at: int = 0
     late_action: str = ""
     is_superseded: bool = False
+    connection: str = ""
+    closed_at: int = 0
 
 
 class EndedWait(msgspec.Struct, frozen=True, gc=False):
@@ -75,6 +78,8 @@ class Contention(msgspec.Struct):
     minute: int
     name: LockName
     is_polling: bool
+    serial: int
+    """Identifies the record, whose later copies replace the earlier ones."""
     caused_ms: dict[bytes, int] = {}
     """The waiting time that each holder caused, by client name or owner."""
     holders: dict[bytes, Holder] = {}

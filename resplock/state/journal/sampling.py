@@ -10,7 +10,7 @@ from __future__ import annotations
 import re
 from typing import Final, final
 
-from resplock.state.journal.records import LOST, MINUTE_MS, Gap
+from resplock.state.journal.records import LOST, Gap
 
 BURST: Final = 2_000
 """The number of normal records that are kept regardless of their rate or duration."""
@@ -25,7 +25,6 @@ _PATTERN_REFILL_MS: Final = 600
 _PATTERNS_MAX: Final = 256
 """The number of patterns with a limit of their own. All further patterns share one."""
 _PATTERN_BYTES_MAX: Final = 96
-_PATTERNS_DECLARED_MAX: Final = 1_000
 _ID: Final = re.compile(rb"(?<![A-Za-z0-9])[A-Za-z]*[0-9][A-Za-z0-9]*")
 _STAR: Final = 42
 _HASH_MASK: Final = (1 << 52) - 1
@@ -81,24 +80,19 @@ class Drops:
 
 @final
 class GapLog:
-    """Turns drops into gaps: one per minute, reason and pattern."""
+    """The gaps that the recorder has not taken yet."""
 
     def __init__(self) -> None:
-        self.totals: dict[str, int] = {}
-        """The number of dropped records, by reason."""
-        self._gaps: dict[tuple[int, str, int, bytes], Gap] = {}
-        self._changed: list[Gap] = []
+        self._gaps: list[Gap] = []
 
     def declare(self, gap: Gap) -> None:
         """Add a gap that does not come from `Drops`."""
-        self._changed.append(gap)
+        self._gaps.append(gap)
 
     def collect(self, drops: Drops) -> None:
-        """Move the counted drops into their minute's gap."""
+        """Move the counted drops into a gap."""
         if not drops.count:
             return
-        self.totals[drops.reason] = self.totals.get(drops.reason, 0) + drops.count
-        key = (drops.from_ms // MINUTE_MS, drops.reason, drops.kinds, drops.pattern)
         gap = Gap(
             drops.reason,
             drops.kinds,
@@ -109,18 +103,13 @@ class GapLog:
             drops.threshold_ms,
             drops.pattern,
         )
-        if (earlier := self._gaps.get(key)) is not None:
-            gap.count += earlier.count  # The store merges the other fields.
-        elif len(self._gaps) >= _PATTERNS_DECLARED_MAX:
-            del self._gaps[next(iter(self._gaps))]
-        self._gaps[key] = gap
-        self._changed.append(gap)
+        self._gaps.append(gap)
         drops.count = drops.threshold_ms = 0
 
     def take(self) -> list[Gap]:
-        """Return and clear the gaps that are new or have grown."""
-        changed, self._changed = self._changed, []
-        return changed
+        """Return and clear the gaps."""
+        gaps, self._gaps = self._gaps, []
+        return gaps
 
 
 @final

@@ -76,14 +76,18 @@ class _Poller:
 class WaitTracker:
     """The waits in progress, and the records of those that have ended."""
 
-    def __init__(self, owners: KnownOwners, gaps: GapLog) -> None:
+    def __init__(self, owners: KnownOwners, gaps: GapLog, stored_clock_ms: int) -> None:
+        """stored_clock_ms: queued waiting up to this time is already stored."""
         self.ended: list[EndedWait] = []
         self.long_waits: list[tuple[LockName, int, Holder | None]] = []
         """The waits that the last `settle` found to be long, as (lock, milliseconds, holder)."""
         self.pollers: dict[LockName, dict[bytes, _Poller]] = {}
         self.times = Histogram()
+        self.serial = 0
+        """The serial number of the last `Contention`."""
         self._owners = owners
         self._gaps = gaps
+        self._stored_clock_ms = stored_clock_ms
         self._poller_count = 0
         self._queues: dict[LockName, _Queue] = {}
         self._contentions: dict[tuple[int, LockName, bool], Contention] = {}
@@ -107,8 +111,8 @@ class WaitTracker:
             if len(self._queues) >= _QUEUES_MAX:
                 self._untracked_locks.add(0, store.now.unix_ms)
                 return
-            queue = self._queues[name] = _Queue(clock_ms)
-        if clock_ms == queue.charged_ms:
+            queue = self._queues[name] = _Queue(max(clock_ms, self._stored_clock_ms))
+        if clock_ms <= queue.charged_ms:
             return
         if waiters := store.queues.count(name):
             lock = store.locks.get(name) or FREE_LOCK
@@ -275,7 +279,8 @@ class WaitTracker:
         if contention is not None:
             contention.is_dirty = True
         elif len(self._contentions) < _CONTENTIONS_MAX:
-            contention = self._contentions[key] = Contention(key[0], name, is_polling)
+            self.serial += 1
+            contention = self._contentions[key] = Contention(key[0], name, is_polling, self.serial)
         else:
             self._untracked_locks.add(0, at)
         return contention
@@ -315,9 +320,8 @@ class WaitTracker:
                     if waited_ms >= LONG_WAIT_MS and not poller.is_reported:
                         poller.is_reported = True
                         self.long_waits.append((name, waited_ms, self._first_holder(poller.lock)))
-                elif (
-                    is_full
-                ):  # Single attempts, as in deduplication, must not keep real pollers out.
+                elif is_full:
+                    # Single attempts, as in deduplication, must not keep real pollers out.
                     self._untracked_pollers.add(poller.started_at, poller.started_at)
                     self._end_polling(store, name, token, poller, "abandoned")
 
@@ -350,7 +354,8 @@ def _keep_largest(contention: Contention, count: int) -> None:
 
 
 def _copy(each: Contention) -> Contention:
-    copy = Contention(each.minute, each.name, each.is_polling, {**each.caused_ms}, {**each.holders})
+    copy = Contention(each.minute, each.name, each.is_polling, each.serial)
+    copy.caused_ms, copy.holders = each.caused_ms.copy(), each.holders.copy()
     copy.waited_ms, copy.waits, copy.longest_ms = each.waited_ms, each.waits, each.longest_ms
     _keep_largest(copy, _HOLDERS_MAX // 4)
     return copy

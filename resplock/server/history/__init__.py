@@ -1,0 +1,21 @@
+"""The lock history: who held each lock, how the hold ended, and who waited for it.
+
+I/O layer. Every node applies the same log, so each keeps its own history, and nothing is added to the log,
+snapshots or backups. `resplock.state.journal` observes the state machine. Once per second, the recorder hands
+the journal's records to a thread that owns an SQLite file. A query asks all nodes, and merges their answers.
+
+Invariants:
+
+- The event loop never waits for the file. If it is slow, full or corrupt, records are lost.
+- Every record that is missing from an answer is covered by a gap in that answer.
+
+    lifecycle.py  `History`: starts and stops the history, or deletes it if it is disabled
+    recorder.py   `Recorder`: the event loop's side
+    worker.py     the thread, its bounded queue, and the handling of storage errors
+    rows.py       the stored records, queries and answers, which are also what nodes send each other
+    store.py      the schema, writes and retention
+    filters.py    a query's conditions as SQL
+    search.py     pages of holds and waits, and the gaps
+    ranking.py    the most contended locks
+    merge.py      one reply from the answers of all nodes
+"""

@@ -1,0 +1,80 @@
+"""A query's conditions on keys and owners as SQL, so that no Python code runs for each row. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from itertools import groupby, takewhile
+from typing import Final
+
+from resplock import glob
+from resplock.server.history.rows import SEPARATOR, Query, mask, to_text
+
+_RANGES_MAX: Final = 8
+_LAST_CHARACTER: Final = "\uffff"
+
+
+class Filter:
+    """The rows of the selected database that a query asks for, and that its caller may read."""
+
+    def __init__(self, query: Query) -> None:
+        self.parameters: dict[str, object] = {}
+        self.index_ranges: list[tuple[str, list[tuple[str, str]]]] = []
+        """Each item is a column, and inclusive ranges of its values that contain all matching rows."""
+        self._conditions = [f"db = {self.bind(query.db)}"]
+        if query.key is not None:
+            self._conditions.append(f'"key" = {self.bind(to_text(query.key))}')
+        if query.owner is not None:
+            self._require("owner", owner_patterns(query.owner))
+        if query.match is not None:
+            self._require("key", [query.match])
+        if query.readable is not None:
+            # Unlike in MATCH, an empty pattern in an ACL rule matches only the empty key.
+            self._require("key", query.readable)
+        self.sql = " AND ".join(self._conditions)
+
+    def bind(self, value: object) -> str:
+        """Add a parameter, and return its placeholder."""
+        name = f"p{len(self.parameters)}"
+        self.parameters[name] = value
+        return ":" + name
+
+    def _require(self, column: str, patterns: Sequence[bytes]) -> None:
+        """Require that a column matches one of the patterns."""
+        parsed = [glob.parse(pattern) for pattern in patterns]
+        # The unary plus keeps the query planner from choosing an index: `search` does that.
+        tests = [f'+"{column}" GLOB {self.bind("".join(map(_to_glob, each)))}' for each in parsed]
+        self._conditions.append(tests[0] if len(tests) == 1 else f"1 IN ({', '.join(tests)})")
+        prefixes = [_literal_prefix(each) for each in parsed]
+        if 0 < len(prefixes) <= _RANGES_MAX and all(prefixes):
+            ranges = [
+                (prefix, prefix if len(prefix) == len(each) else prefix + _LAST_CHARACTER)
+                for prefix, each in zip(prefixes, parsed, strict=True)
+            ]
+            self.index_ranges.append((column, ranges))
+
+
+def owner_patterns(pattern: bytes) -> list[bytes]:
+    """Return the patterns for the stored owner. A masked owner can also be found by its whole value."""
+    return [pattern, b"".join(b"\\%c" % byte for byte in mask(pattern))]
+
+
+def _literal_prefix(elements: Sequence[frozenset[int] | None]) -> str:
+    literals = takewhile(lambda each: each is not None and len(each) == 1, elements)
+    return to_text(bytes(min(each) for each in literals if each))
+
+
+def _to_glob(element: frozenset[int] | None) -> str:
+    """Translate one element of a Redis pattern to SQLite's GLOB, which has no escape character."""
+    if element is None:
+        return "*"
+    if len(element) == 256:
+        return "?"
+    if len(element) == 1 and element.isdisjoint(b"*?["):
+        return to_text(bytes(element))
+    # In a class, `]` is literal only at the start, `-` only at the end, and `^` anywhere but at the start.
+    parts = ["]" * (ord("]") in element), SEPARATOR, to_text(b"\0") * (0 in element)]
+    ordinary = sorted(element.difference(b"\0]-"))
+    for _, pairs in groupby(enumerate(ordinary), lambda pair: pair[1] - pair[0]):
+        run = [chr(byte) for _, byte in pairs]
+        parts.append(f"{run[0]}-{run[-1]}" if len(run) > 2 else "".join(run))
+    return f"[{''.join(parts)}{'-' * (ord('-') in element)}]"

@@ -1,0 +1,219 @@
+"""Merge the answers of all nodes into the reply to LOCK.HISTORY or LOCK.WAITS.
+
+Pure. Holds and queued waits are on every node, so duplicates are removed, and such a record is missing only
+if every node has a gap for it. Polling waits are known only to the leader of the time, so they add up, and a
+gap on any node that could have been the leader counts.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterable, Mapping, Sequence
+from typing import Any, Final, TypeVar
+
+from msgspec.structs import asdict, replace
+
+from resplock.server.history.rows import (
+    FOREVER,
+    SEPARATOR,
+    Answer,
+    ContentionRow,
+    GapRow,
+    HoldRow,
+    Query,
+    WaitRow,
+    from_text,
+)
+from resplock.state.journal.records import EVERYTHING
+
+Row = TypeVar("Row", HoldRow, WaitRow)
+
+_HOLDERS_MAX: Final = 8
+_ABSENT: Final = ("start", "snapshot")
+"""The reasons of gaps during which the node was not the leader."""
+_LAG: Final = "lag"
+_LAG_MS_MAX: Final = 5_000
+"""A node that is further behind than this does not vouch for a ranking."""
+_GAPS_MAX: Final = 256
+
+
+def merge(query: Query, answers: Mapping[str, Answer], hides_addresses: bool) -> dict[str, Any]:
+    """Return the reply. answers: by node ID."""
+    usable = [each for each in answers.values() if each.status == "ok"]
+    usable.sort(key=lambda each: -each.progress.index)
+    reply: dict[str, Any]
+    if query.kind == "ranking":
+        reply = {"locks": _ranking(usable, query.count), "cursor": 0}
+    else:
+        floor = max((each.floor for each in usable), default=0)
+        page: Sequence[HoldRow | WaitRow]
+        if query.kind == "waits":
+            waits = {row.identity: row for each in usable for row in each.waits}
+            page, cursor = _page(waits.values(), floor, query.count)
+        else:
+            page, cursor = _page(_holds(usable), floor, query.count)
+        name = "waits" if query.kind == "waits" else "holds"
+        reply = {name: [_describe(row, hides_addresses) for row in page], "cursor": cursor}
+    gaps = _coalesce(_gaps(query, usable))
+    reply["complete"] = int(not gaps and len(usable) == len(answers))
+    reply["nodes"] = [{"id": id, "status": answers[id].status} for id in sorted(answers)]
+    reply["gaps"] = [_describe_gap(gap, query.readable is None) for gap in gaps]
+    return reply
+
+
+# --- records -------------------------------------------------------------------------------------
+
+
+def _holds(answers: Sequence[Answer]) -> Iterable[HoldRow]:
+    """Return each hold once, with what any node knows about it. The first node is the most up to date."""
+    holds: dict[object, HoldRow] = {}
+    for answer in answers:
+        for row in answer.holds:
+            known = holds.setdefault(row.identity, row)
+            if known.owner_masked and not row.owner_masked:
+                known.owner, known.owner_masked = row.owner, 0
+            if known.connection is None:
+                known.connection, known.closed_at = row.connection, row.closed_at
+            if row.late_first_at and row.late_last_at:
+                known.late_count = max(known.late_count, row.late_count)
+                known.late_first_at = min(known.late_first_at or FOREVER, row.late_first_at)
+                if row.late_last_at > (known.late_last_at or 0):
+                    known.late_last_at, known.late_action = row.late_last_at, row.late_action
+    for row in answers[0].open_holds if answers else ():
+        holds.setdefault(row.identity, row)
+    return holds.values()
+
+
+def _page(rows: Iterable[Row], floor: int, count: int) -> tuple[list[Row], int]:
+    """Return the first rows of the range that all nodes have searched, and the cursor."""
+    page = sorted((row for row in rows if row.position >= floor), key=lambda row: row.identity)
+    page.sort(key=lambda row: -row.position)
+    if len(page) > count and page[-1].position < (last := page[count - 1].position):
+        return [row for row in page if row.position >= last], last
+    return page, floor
+
+
+def _describe(row: HoldRow | WaitRow, hides_addresses: bool) -> dict[str, Any]:
+    fields = {
+        name: from_text(value) if type(value) is str else value
+        for name, value in asdict(row).items()
+    }
+    del fields["db"]
+    fields.pop("member", None)
+    if hides_addresses:
+        fields.update({name: None for name in ("address", "by_address") if name in fields})
+    return {name: fields[name] for name in ("key", "owner", "owner_masked")} | fields
+
+
+def _ranking(answers: Sequence[Answer], count: int) -> list[dict[str, Any]]:
+    queued: dict[str, ContentionRow] = {}
+    parts: dict[str, list[ContentionRow]] = {}
+    for answer in answers:
+        for row in answer.locks:
+            if row.is_polling:
+                parts.setdefault(row.key, []).append(row)
+            elif row.key not in queued or row.waited_ms > queued[row.key].waited_ms:
+                queued[row.key] = row
+    for key, row in queued.items():
+        parts.setdefault(key, []).append(row)
+    ranked = sorted((-sum(row.waited_ms for row in rows), key) for key, rows in parts.items())
+    return [_describe_lock(key, parts[key]) for _, key in ranked[:count]]
+
+
+def _describe_lock(key: str, rows: Sequence[ContentionRow]) -> dict[str, Any]:
+    caused: Counter[str] = Counter()
+    for row in rows:
+        caused.update(row.holders)
+    holders = []
+    for name, caused_ms in caused.most_common(_HOLDERS_MAX):
+        holder, _, user = name.partition(SEPARATOR)
+        holders.append(
+            {"holder": from_text(holder), "user": from_text(user) or None, "caused_ms": caused_ms}
+        )
+    return {
+        "key": from_text(key),
+        "waited_ms": sum(row.waited_ms for row in rows),
+        "waits": sum(row.waits for row in rows),
+        "longest_ms": max(row.longest_ms for row in rows),
+        "holders": holders,
+    }
+
+
+# --- gaps ----------------------------------------------------------------------------------------
+
+
+def _gaps(query: Query, answers: Sequence[Answer]) -> list[GapRow]:
+    """Return the gaps that no node fills. The first node is the most up to date."""
+    if not answers:
+        return []
+    newest = answers[0].progress
+    is_about_holds = query.kind in ("holds", "lost")
+    local: list[GapRow] = []
+    fillable: list[list[GapRow]] = []
+    for answer in answers:
+        fillable.append([])
+        for gap in answer.gaps:
+            (fillable[-1] if is_about_holds or gap.reason in _ABSENT else local).append(gap)
+    if query.kind == "ranking":
+        # Totals cannot be pieced together, so they are only as good as the best node's.
+        candidates = [
+            gaps
+            for gaps, answer in zip(fillable, answers, strict=True)
+            if answer.progress.at >= min(query.to_ms, newest.at) - _LAG_MS_MAX
+        ]
+        return local + min(candidates, key=lambda gaps: sum(_length_ms(each) for each in gaps))
+    common = fillable[0]
+    for gaps, answer in zip(fillable[1:], answers[1:], strict=True):
+        if answer.progress.index < newest.index:
+            gaps.append(GapRow(0, _LAG, EVERYTHING, "", answer.progress.at, FOREVER))
+        gaps += [each for each in answer.gaps if not is_about_holds and each.reason not in _ABSENT]
+        overlaps = _coalesce(both for a in common for b in gaps if (both := _overlap(a, b)))
+        common = overlaps if len(overlaps) <= _GAPS_MAX else common
+    return local + common
+
+
+def _length_ms(gap: GapRow) -> int:
+    return gap.ended_at - gap.from_ms + 1
+
+
+def _overlap(a: GapRow, b: GapRow) -> GapRow | None:
+    """Return the gap of the records that two nodes may both lack, with the more specific reason."""
+    if a.from_ms > b.ended_at or b.from_ms > a.ended_at or not a.kinds & b.kinds:
+        return None
+    if a.pattern and b.pattern and a.pattern != b.pattern:
+        return None
+    if b.reason != _LAG and _vagueness(b) < _vagueness(a):
+        a, b = b, a
+    return replace(a, from_ms=max(a.from_ms, b.from_ms), ended_at=min(a.ended_at, b.ended_at))
+
+
+def _vagueness(gap: GapRow) -> tuple[bool, int, int]:
+    return not gap.pattern, gap.threshold_ms or FOREVER, gap.kinds.bit_count()
+
+
+def _coalesce(gaps: Iterable[GapRow]) -> list[GapRow]:
+    """Join the overlapping gaps with the same cause, and sort them by time."""
+    joined: list[GapRow] = []
+    latest: dict[tuple[str, int, str], GapRow] = {}
+    for gap in sorted(gaps, key=lambda each: each.from_ms):
+        cause = gap.reason, gap.kinds, gap.pattern
+        last = latest.get(cause)
+        if last is None or gap.from_ms > last.ended_at:
+            latest[cause] = replace(gap)
+            joined.append(latest[cause])
+        else:
+            last.ended_at = max(last.ended_at, gap.ended_at)
+            last.count = max(last.count, gap.count)
+            last.threshold_ms = max(last.threshold_ms, gap.threshold_ms)
+    return joined
+
+
+def _describe_gap(gap: GapRow, sees_all_keys: bool) -> dict[str, Any]:
+    return {
+        "reason": gap.reason,
+        "from": gap.from_ms,
+        "to": gap.ended_at,
+        "count": (gap.count or None) if sees_all_keys else None,
+        "threshold_ms": gap.threshold_ms or None,
+        "pattern": from_text(gap.pattern[1:]) if gap.pattern and sees_all_keys else None,
+    }

@@ -1,0 +1,250 @@
+"""`Recorder`: connects a node's journal to the history file.
+
+I/O layer. Everything here runs on the event loop, and takes time in proportion to the last second's records.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import heapq
+from collections import Counter
+from collections.abc import Iterable
+from typing import Final, Protocol
+
+from resplock import glob, limits
+from resplock.node import Node
+from resplock.operations import unpack_sender
+from resplock.resp.quoting import printable
+from resplock.server.clocks import now_ms, unix_ms
+from resplock.server.history import rows
+from resplock.server.history.filters import owner_patterns
+from resplock.server.history.rows import Answer, HoldRow, Progress, Query
+from resplock.server.history.worker import Batch, Worker
+from resplock.server.reporting.throttled_warnings import ThrottledWarnings
+from resplock.state.journal.journal import Journal
+from resplock.state.journal.records import EVERYTHING, EndedHold, Gap
+from resplock.state.records import Mode
+from resplock.types import lock_name
+
+_FLUSH_INTERVAL_MS: Final = 1_000
+_CLOSED_MAX: Final = 10_000
+"""The number of closed connections that are remembered."""
+_LONG_WAITS_LOGGED_MAX: Final = 10
+"""The number of locks per minute that get a log line of their own."""
+
+
+class ClientConnection(Protocol):
+    """What the recorder needs to know about a connection."""
+
+    address: str
+    created_ms: int
+
+
+class Recorder:
+    """Records one node's history, and answers queries about it."""
+
+    def __init__(self, node: Node, worker: Worker) -> None:
+        self.connections: Iterable[ClientConnection] = ()
+        """The open client connections. Set by the server."""
+        self._node = node
+        self._worker = worker
+        self._warnings = ThrottledWarnings()
+        self._closed: dict[str, tuple[int, int]] = {}
+        """When recently closed connections were opened and closed, by address."""
+        self._lost: Counter[str] = Counter(sampled=0, limit=0)
+        self._logged_locks: set[bytes] = set()
+        self._next_flush_ms = self._next_minute_ms = 0
+        self._flushed = Batch(Progress(), Progress())
+        """The last batch, without its records."""
+        stored = worker.start()
+        self._flushed.until = max(self._progress(), stored, key=lambda each: each.index)
+        self.journal = Journal(node.table, stored.index, stored.clock_ms)
+
+    @property
+    def lost_records(self) -> dict[str, int]:
+        """The number of records that were not stored, by reason."""
+        totals = self._lost.copy()
+        totals.update(self._worker.lost)
+        return totals
+
+    def poll(self) -> None:
+        """Follow leadership changes, and flush the journal once per second."""
+        journal, is_leader = self.journal, self._node.core.is_leader
+        if journal.is_leader and not is_leader:
+            journal.waits.forget_pollers()
+        journal.is_leader = is_leader
+        if now_ms() >= self._next_flush_ms:
+            self._next_flush_ms = now_ms() + _FLUSH_INTERVAL_MS
+            self.flush()
+            while self._worker.problems:
+                message, reason = self._worker.problems.popleft()
+                self._warnings.warn(message, reason=reason)
+            self._warnings.sweep()
+
+    def on_resync(self) -> None:
+        """Discard all records, because the state that the node has just replaced may have been wrong."""
+        self._worker.discard_records()
+        self._restart_journal()
+        self._flushed = Batch(Progress(), self._progress())
+
+    def on_connection_closed(self, connection: ClientConnection) -> None:
+        """Remember a closed connection, whose holds may expire later."""
+        if len(self._closed) >= _CLOSED_MAX:
+            self._closed = dict(list(self._closed.items())[_CLOSED_MAX // 4 :])
+        self._closed[connection.address] = _opened_at(connection), unix_ms()
+
+    def stop(self) -> None:
+        """Write the remaining records, and close the file."""
+        self.journal.waits.forget_pollers()
+        self.flush()
+        self._worker.stop()
+
+    # --- writing ---------------------------------------------------------------------------------
+
+    def flush(self) -> None:
+        """Hand the journal's records to the worker."""
+        last = self._flushed
+        until = max(self._progress(), last.until, key=lambda each: each.index)
+        batch = Batch(last.until, until)
+        batch.has_diverged = bool(self._node.recovery.health.divergence_reason)
+        try:
+            self._collect(batch)
+        except Exception as error:  # noqa: BLE001 (logged below)
+            self.journal.error = error
+        if (failure := self.journal.error) is not None:
+            self._warnings.warn(
+                "failed to record the lock history: internal error (this is a bug, please report it)",
+                exc_info=failure,
+            )
+            batch.gaps.append(Gap("dropped", EVERYTHING, batch.since.at, max(until.at, unix_ms())))
+            self._restart_journal()
+        self._flushed = Batch(last.since, until)
+        self._flushed.has_diverged, self._flushed.has_pollers = (
+            batch.has_diverged,
+            batch.has_pollers,
+        )
+        if batch.records or batch.gaps or self._flushed != last:
+            self._worker.write(batch)
+
+    def _collect(self, batch: Batch) -> None:
+        journal, table = self.journal, self._node.table
+        clock_ms = max(self._node.clock_ms, table.clock_ms)
+        journal.waits.settle(table, clock_ms)
+        batch.holds, batch.waits = journal.take()
+        batch.contentions = journal.waits.take_contentions(clock_ms + table.unix_offset_ms)
+        batch.gaps = journal.gaps.take()
+        batch.has_pollers = bool(journal.waits.pollers)
+        for gap in batch.gaps:
+            if gap.count:
+                self._lost[gap.reason] += gap.count
+        self._note_connections(batch.holds)
+        self._log_long_waits()
+
+    def _restart_journal(self) -> None:
+        before = self.journal
+        self.journal = Journal(self._node.table)
+        self.journal.is_leader, self.journal.open_entry = before.is_leader, before.open_entry
+        self.journal.hold_times, self.journal.waits.times = before.hold_times, before.waits.times
+        self.journal.waits.serial = before.waits.serial
+
+    def _progress(self) -> Progress:
+        table = self._node.table
+        return Progress(self._node.core.applied_index, table.clock_ms, table.now.unix_ms)
+
+    def _note_connections(self, holds: list[EndedHold]) -> None:
+        """Add the state of the connection to the lost holds of this node's clients."""
+        lost = [each for each in holds if each.end != "released" and not each.connection]
+        if not lost:
+            return
+        connections = {each.address: each for each in self.connections}
+        for record in lost:
+            sender = unpack_sender(record.hold.sender)
+            address = "" if sender is None else sender.address.decode()
+            # Ports are reused, so the connection must have existed at the grant or the last renewal.
+            used_at, slack_ms = record.hold.modified_at, 2 * limits.UNIX_OFFSET_DRIFT_MS
+            opened_at, closed_at = self._closed.get(address, (0, 0))
+            if opened_at - slack_ms <= used_at <= closed_at + slack_ms:
+                is_closed = closed_at <= record.ended_at or record.end == "disconnected"
+                record.connection = "closed" if is_closed else "open"
+                record.closed_at = closed_at if is_closed else 0
+            elif address in connections and _opened_at(connections[address]) - slack_ms <= used_at:
+                record.connection = "open"
+
+    def _log_long_waits(self) -> None:
+        """Log the long waits on the leader, which alone sees all of them."""
+        if now_ms() >= self._next_minute_ms:
+            self._next_minute_ms = now_ms() + limits.WARNING_INTERVAL_MS
+            self._logged_locks.clear()
+        for name, waited_ms, holder in (
+            self.journal.waits.long_waits if self.journal.is_leader else ()
+        ):
+            if len(self._logged_locks) < _LONG_WAITS_LOGGED_MAX:
+                self._logged_locks.add(name)
+            fields: dict[str, object] = {"key": printable(name[1:]), "db": name[0]}
+            if holder is not None:
+                label, user = (
+                    printable(rows.from_text(each)) for each in rows.describe_holder(holder)
+                )
+                fields |= {"holder": label, "holder_user": user, "version": holder.version}
+                if sender := unpack_sender(holder.sender):
+                    fields["holder_address"] = printable(sender.address)
+            subject = name.hex() if name in self._logged_locks else ""
+            self._warnings.warn("long wait for a lock", subject, waited_ms=waited_ms, **fields)
+
+    # --- reading ---------------------------------------------------------------------------------
+
+    async def answer(self, query: Query) -> Answer:
+        """Answer a query with everything that this node has applied."""
+        if not self._node.recovery.health.has_valid_state:
+            return Answer("unavailable")
+        self.flush()
+        progress, open_holds = self._progress(), self._open_holds(query)
+        try:
+            async with asyncio.timeout(limits.HISTORY_ANSWER_MS / 1000):
+                answer = await asyncio.wrap_future(self._worker.ask(query))
+        except TimeoutError:
+            return Answer("unavailable")
+        answer.progress, answer.open_holds = progress, open_holds
+        if len(open_holds) >= query.count:
+            answer.floor = max(answer.floor, open_holds[-1].version)
+        return answer
+
+    def _open_holds(self, query: Query) -> list[HoldRow]:
+        """Return a page of the current holds of the query's key, newest first."""
+        if query.kind != "holds" or query.key is None or not _selects_key(query, query.key):
+            return []
+        table, name = self._node.table, lock_name(query.db, query.key)
+        lock = table.locks.get(name)
+        if lock is None or lock.mode is Mode.LIST:
+            return []
+        holds = [
+            (-hold.version, at, hold)
+            for at, hold in enumerate(self.journal.open_holds(name, lock))
+            if hold.version < query.before and hold.acquired_at <= query.to_ms
+        ]
+        heapq.heapify(holds)
+        matchers = [glob.compile(each) for each in owner_patterns(query.owner or b"*")]
+        clock_ms = max(self._node.clock_ms, table.clock_ms)
+        found: list[HoldRow] = []
+        while holds and (len(found) < query.count or found[-1].version == -holds[0][0]):
+            hold = heapq.heappop(holds)[2]
+            is_opaque = self.journal.owners.is_opaque_hold(hold, lock.mode)
+            held_ms = clock_ms - hold.acquired_ms
+            row = rows.hold_row(
+                EndedHold(name, hold, lock.mode, is_opaque, "open", b"", b"", 0, held_ms, 0, 0)
+            )
+            if any(matches(rows.from_text(row.owner)) for matches in matchers):
+                found.append(row)
+        return found
+
+
+def _selects_key(query: Query, key: bytes) -> bool:
+    if query.match is not None and not glob.compile(query.match)(key):
+        return False
+    return query.readable is None or any(
+        glob.compile(pattern)(key) if pattern else not key for pattern in query.readable
+    )
+
+
+def _opened_at(connection: ClientConnection) -> int:
+    return unix_ms() - (now_ms() - connection.created_ms)
