@@ -45,8 +45,6 @@ TEMPLATES_MAX = 8
 """The maximum number of cached commands per client."""
 PREFIX_BYTES = 16
 """The length of the prefix that serves as the cache key. It is long enough to tell `LOCK.A` from `LOCK.R`."""
-SHORT_PREFIX_BYTES: Final = 14
-"""The same for commands such as SET and HSET, in which the key's length starts within PREFIX_BYTES."""
 
 _NO_MATCH = bytes(CHUNK_BYTES_MAX + 1)
 """A sentinel that is too long to be a prefix of any chunk."""
@@ -126,11 +124,9 @@ def cache_template(
 ) -> None:
     """Cache a command and its bound operation as a template for later commands.
 
-    `templates` maps the prefix of each cached command to its template. The command's first argument must be a
-    `Key`.
-
-    A command is not cached if its operation does not start with `name` (such as a multi-key DEL), or if it is
-    tied to its connection: it may block, and then later commands must not run.
+    `templates` maps the first PREFIX_BYTES bytes of each cached command to its template. The command's first
+    argument must be a `Key`. A command is not cached if its operation does not start with `name` (such as a
+    multi-key DEL), or if it is tied to its connection: it may block, and then later commands must not run.
     """
     if sum(map(len, arguments)) - len(arguments[1]) > TEMPLATE_BYTES_MAX:
         return
@@ -139,5 +135,4 @@ def cache_template(
     if len(templates) >= TEMPLATES_MAX:
         templates.clear()
     repeated = RepeatedCommand(arguments, operation)
-    size = PREFIX_BYTES if len(repeated.head) >= PREFIX_BYTES else SHORT_PREFIX_BYTES
-    templates[repeated.head[:size]] = repeated
+    templates[repeated.head[:PREFIX_BYTES]] = repeated

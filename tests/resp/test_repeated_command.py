@@ -19,9 +19,7 @@ from resplock.resp.repeated_command import (
     cache_template,
     is_connection_bound,
 )
-from resplock.server.clients.access import Access, default_user
 from resplock.server.clients.binders import WRITE_BINDERS
-from resplock.server.clients.fast_path import FastPath
 from tests.resp.test_parser import Commands, array, parse
 from tests.resp.test_parser_properties import FRAGMENTS, Exact
 
@@ -248,24 +246,6 @@ def test_is_known_by_its_first_bytes() -> None:
         cache_template(likes, command, *bound([command]))
         assert likes[array(*command)[:PREFIX_BYTES]].name == command[0]
     assert len(likes) == 3
-
-
-@pytest.mark.parametrize(
-    "line",
-    [
-        *("SET k v NX PX 30000", "SET k v", "DEL k", "INCR k", "DECR k", "HSET k f v", "HDEL k f"),
-        *("SADD k m", "SREM k m", "SPOP k", "ZADD k 1 m", "ZREM k m", "LPOP k", "RPOP k 2"),
-        *("SETNX k v", "LOCK.RELEASE k me"),
-    ],
-)
-def test_a_cached_command_is_found_whatever_the_length_of_its_name(line: str) -> None:
-    command = line.encode().split()
-    fast_path = FastPath(Access(default_user(""), None, levels.NEWEST))
-    fast_path.cache_command(command, *bound([command]))
-    commands = alike(command, b"a", b"a longer key")
-    repeated = fast_path.find(encode(commands))
-    assert repeated is not None
-    assert fast_path.decode(repeated, encode(commands), 3) == bound(commands, 3)
 
 
 def test_the_latest_is_known() -> None:

@@ -13,7 +13,6 @@ from typing import Any, final
 from resplock.operations import Operation, Query
 from resplock.resp.repeated_command import (
     PREFIX_BYTES,
-    SHORT_PREFIX_BYTES,
     RepeatedCommand,
     cache_template,
 )
@@ -55,10 +54,7 @@ class FastPath:
 
     def find(self, data: bytes) -> RepeatedCommand | None:
         """Return the cached command whose prefix matches `data`, or None."""
-        repeated = self._cache.get(data[:PREFIX_BYTES])
-        if repeated is None and self._cache:
-            return self._cache.get(data[:SHORT_PREFIX_BYTES])
-        return repeated
+        return self._cache.get(data[:PREFIX_BYTES])
 
     def decode(self, repeated: RepeatedCommand, data: bytes, db: int) -> list[Operation] | None:
         """Return the operations that `data` encodes as repetitions of a cached command.
