@@ -29,6 +29,7 @@ SETTINGS = {
 """The environment of the commands."""
 
 _NAMESPACES = ("unshare", "--net", "--pid", "--fork", "--kill-child", "--mount-proc")
+_LOCK_NAME = re.compile(r"(?:ACQUIRE|--lock) (\S+)")
 _SERVERS = re.compile(r"make run|(\S*/)?resplock (cluster|console|serve)\b")
 _CRON = re.compile(r"(?:[\d*]+ +){5}")
 _OWN = re.compile(r"/(?=(?:tmp|var)/)")
@@ -69,7 +70,7 @@ class Terminal:
         for name in ("tmp", "var/lib", "var/backups"):
             (directory / name).mkdir(parents=True)
         self.do("ip link set lo up")
-        self.do("entries() { redis-cli -p 7379 INFO raft | grep commit_index; }")
+        self.do("state() { redis-cli -p 7379 LOCK.GET $1 | grep -xEA1 'version|waiter_count'; }")
 
     def _read(self) -> None:
         try:
@@ -114,8 +115,9 @@ class Terminal:
         elif _SERVERS.match(command):
             self.serve(command)
         elif command.endswith("&"):
-            self._type(f"before=$(entries); {command}")
-            self.do('until [ "$(entries)" != "$before" ]; do sleep 0.02; done')
+            (lock,) = _LOCK_NAME.findall(command)
+            self._type(f"before=$(state {lock}); {command}")
+            self.do(f'until [ "$(state {lock})" != "$before" ]; do sleep 0.02; done')
         elif self._type(command) and not shown:
             raise AssertionError(f"{command} has failed: {self.text[begin:]}")
 
