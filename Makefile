@@ -12,6 +12,7 @@
 #   make test-checkers     Test the checkers: every simulator mutant, and a cross-check with porcupine.
 #   make test-update       Upgrade compiled 0.3.0 nodes as docs/upgrading.md describes.
 #   make sim               Run 200 simulator seeds, starting at a random seed.
+#   make safety            Check real nodes under faults for ten minutes, with Redis as a control.
 #   make fuzz              Run the property tests with many more examples.
 #   make drills            Run the documented operator procedures and crash drills. Needs root.
 #   make compat            Test Redis clients and lock libraries, and write docs/compatibility.md.
@@ -40,7 +41,7 @@
 # Every target creates .venv if it is missing, and updates it when pyproject.toml changes. Targets that need the
 # compiled build recompile first, if a source has changed and a C compiler is available.
 
-.PHONY: run console compile test test-all test-tools test-rare test-checkers test-update drills check format fuzz sim compat recipes conformance redis-suites packages test-packages bench bench-cluster bench-far bench-layouts bench-failover bench-stability bench-waiting bench-extras bench-client bench-complexity scale
+.PHONY: run console compile test test-all test-tools test-rare test-checkers test-update drills check format fuzz sim safety compat recipes conformance redis-suites packages test-packages bench bench-cluster bench-far bench-layouts bench-failover bench-stability bench-waiting bench-extras bench-client bench-complexity scale
 .DEFAULT_GOAL := run
 
 BIN := .venv/bin
@@ -129,6 +130,10 @@ fuzz: $(DEV_READY)
 
 sim: $(DEV_READY) $(COMPILED)
 	$(BIN)/python -m tests.sim --seeds 200 $(ARGS)
+
+safety: $(DEV_READY) $(COMPILED)
+	@scripts/fetch-redis || true
+	@exec $(BIN)/python -m tests.safety $(ARGS)
 
 compat: $(DEV_READY) $(COMPILED)
 	@scripts/fetch-redis

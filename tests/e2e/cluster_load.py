@@ -62,6 +62,8 @@ _SHORT_WEIGHTS = (10, 2, 2, 0, 4)
 class Session(Thread):
     """One client thread, which runs until it is stopped."""
 
+    rejection_codes = REJECTION_CODES
+
     def __init__(
         self,
         number: int,
@@ -135,7 +137,7 @@ class Session(Thread):
         self.commands += [self._choose(begin + place) for place in range(self._depth)]
         batch = self.commands[begin:]
         try:
-            words = [argv_of(each, _TTLS_MS[each.key]) for each in batch]
+            words = [self._argv(each, _TTLS_MS[each.key]) for each in batch]
             connection.send_packed_command(connection.pack_commands(words))
             for number in range(begin, begin + len(batch)):
                 self._record_reply(number, _read(connection))
@@ -145,6 +147,9 @@ class Session(Thread):
             for number in range(begin, begin + len(batch)):
                 if not self.commands[number].answered:
                     self._set(number, float("inf"), ("unknown",))
+
+    def _argv(self, command: Command, ttl_ms: int) -> tuple[object, ...]:
+        return argv_of(command, ttl_ms)
 
     def _choose(self, number: int) -> Command:
         rng, key = self._rng, self._rng.choice(KEYS)
@@ -162,7 +167,7 @@ class Session(Thread):
         if code == "INDOUBT":
             self._set(number, float("inf"), ("unknown",))
             return
-        if code in REJECTION_CODES:
+        if code in self.rejection_codes:
             self._set(number, returned, ("refused", code))
             return
         outcome = outcome_of(asked.kind, reply)
@@ -195,9 +200,14 @@ def _read(connection: redis.Connection) -> Any:
 class ClusterLoad:
     """Several clients, spread over the nodes."""
 
-    def __init__(self, nodes: Callable[[], Sequence[ClusterNode]], rng: random.Random) -> None:
+    def __init__(
+        self,
+        nodes: Callable[[], Sequence[ClusterNode]],
+        rng: random.Random,
+        session_type: type[Session] = Session,
+    ) -> None:
         self.sessions = [
-            Session(number, nodes, depth, random.Random(rng.getrandbits(64)))
+            session_type(number, nodes, depth, random.Random(rng.getrandbits(64)))
             for number, depth in enumerate(PIPELINE_DEPTHS)
         ]
         for session in self.sessions:

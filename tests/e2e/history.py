@@ -119,19 +119,20 @@ class KeyHistory(NamedTuple):
     last: int
 
 
-def is_linearizable(part: KeyHistory, looked: float = inf) -> bool:
+def is_linearizable(part: KeyHistory, looked: float = inf, states_max: int = 0) -> bool:
     """Return whether one key's history is linearizable.
 
-    Raises Undecided if the search reaches its step limit.
+    Raises Undecided if the search reaches `states_max` steps, by default `STATES_MAX`.
     """
+    states_max = states_max or STATES_MAX
     begin = linearizable.State(last=part.last)
     if part.before:
         owner, version, until = part.before
         hold = linearizable.Hold(owner.encode(), version, until=_us(until))
         begin = linearizable.State((hold,), max(part.last, version))
-    explained = linearizable.is_linearizable(steps_of(part, looked), STATES_MAX, begin)
+    explained = linearizable.is_linearizable(steps_of(part, looked), states_max, begin)
     if explained is None:
-        raise Undecided(f"gave up after {STATES_MAX} states of {len(part.commands)} commands")
+        raise Undecided(f"gave up after {states_max} states of {len(part.commands)} commands")
     return explained
 
 
@@ -180,7 +181,7 @@ def _us(seconds: float) -> int:
 
 def check(history: History) -> None:
     """Raise Violation unless the history is linearizable and its fencing tokens are valid."""
-    _check_versions(history)
+    check_tokens(history)
     for each in by_key(history):
         if not is_linearizable(each, history.looked):
             raise Violation(
@@ -213,11 +214,15 @@ def grants(history: History) -> Iterator[tuple[int, str, str]]:
         yield hold.version, key, hold.owner
 
 
-def _check_versions(history: History) -> None:
+def check_tokens(history: History) -> None:
+    """Raise Violation unless the fencing tokens are unique and increase, across all keys."""
     whose = dict(history.grants_before)
     for version, key, owner in grants(history):
         if whose.setdefault(version, (key, owner)) != (key, owner):
-            raise Violation(f"version {version} is {(key, owner)}'s and {whose[version]}'s")
+            other_key, other_owner = whose[version]
+            raise Violation(
+                f"version {version} is held by {owner} on {key} and by {other_owner} on {other_key}"
+            )
         if version not in history.grants_before and version <= history.highest_before:
             raise Violation(
                 f"version {version} of {key} is new and not above {history.highest_before}, "

@@ -10,6 +10,7 @@ import fcntl
 import json
 import subprocess
 from collections import defaultdict
+from collections.abc import Iterable
 from functools import cache
 from math import inf
 from pathlib import Path
@@ -29,14 +30,19 @@ TTL."""
 
 def check(history: History) -> None:
     """Raise Violation unless every key is linearizable. Raises CannotFetch if porcupine is unavailable."""
-    keys = json.dumps([_encode_key(part, history.looked) for part in by_key(history)])
-    done = subprocess.run([program()], input=keys, capture_output=True, text=True)
-    assert done.returncode == 0, done.stderr
-    verdicts = json.loads(done.stdout)
+    verdicts = check_keys(by_key(history), history.looked)
     if wrong := sorted(key for key, verdict in verdicts.items() if verdict == "Illegal"):
         raise Violation(f"porcupine finds no order for {', '.join(wrong)}")
     if open_ := sorted(key for key, verdict in verdicts.items() if verdict != "Ok"):
         raise Undecided(f"porcupine gave up on {', '.join(open_)}")
+
+
+def check_keys(parts: Iterable[KeyHistory], looked: float) -> dict[str, str]:
+    """Return porcupine's verdict on each key: `Ok`, `Illegal`, or `Unknown` if it ran out of time."""
+    keys = json.dumps([_encode_key(part, looked) for part in parts])
+    done = subprocess.run([program()], input=keys, capture_output=True, text=True)
+    assert done.returncode == 0, done.stderr
+    return json.loads(done.stdout)
 
 
 @cache

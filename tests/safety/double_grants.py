@@ -1,0 +1,52 @@
+"""Find locks that were granted twice, to illustrate a history that a checker has rejected.
+
+A checker only reports that no valid order exists. This module finds the case that is easiest to verify by
+reading the history, and it never decides a verdict.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from itertools import pairwise
+
+from tests.e2e.history import Command, History, by_key
+from tests.safety.results import DoubleGrant, Grant
+from tests.sim.linearizable import EXPIRY_TOLERANCE_US
+
+_ENDING_REPLIES = (("released",), ("broken",), ("unknown",), None)
+
+
+def find(history: History) -> list[DoubleGrant]:
+    """Return the consecutive grants of a lock to two owners whose holds certainly overlapped, by time."""
+    found = [each for part in by_key(history) for each in _find_for_key(part.commands)]
+    return sorted(found, key=lambda each: each.second.replied_s)
+
+
+def _find_for_key(commands: list[Command]) -> Iterator[DoubleGrant]:
+    grants = sorted(filter(Command.granted_version, commands), key=lambda each: each.returned)
+    ends = [
+        each
+        for each in commands
+        if each.kind in ("RELEASE", "BREAK") and each.reply in _ENDING_REPLIES
+    ]
+    # A renewal can shorten a hold, so assume the shortest TTL that any command gave.
+    ttl_s = min((each.ttl for each in commands if each.kind in ("ACQUIRE", "RENEW")), default=0.0)
+    for first, second in pairwise(grants):
+        start = min(first.invoked, second.invoked)
+        if first.owner == second.owner:
+            continue
+        if second.returned >= start + ttl_s - EXPIRY_TOLERANCE_US / 1e6:
+            continue
+        # If the two commands were concurrent, either may have taken effect first.
+        holders = {first.owner} if first.returned < second.invoked else {first.owner, second.owner}
+        if not any(
+            (end.kind == "BREAK" or end.owner in holders)
+            and end.invoked <= second.returned
+            and end.returned >= start
+            for end in ends
+        ):
+            yield DoubleGrant(first.key, ttl_s, _grant(first), _grant(second))
+
+
+def _grant(command: Command) -> Grant:
+    return Grant(command.owner, command.granted_version(), command.invoked, command.returned)

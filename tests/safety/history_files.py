@@ -1,0 +1,58 @@
+"""Raw histories, as gzipped JSON lines.
+
+A history starts with no locks held. Its first line has the locks that were held `after` the last command, as
+`{key: [owner, token]}`, and the time `looked` by which they had been read. Each other line has the fields of
+a `tests.e2e.history.Command`. JSON has no infinity, so an infinite `returned` or `ttl` is omitted.
+"""
+
+from __future__ import annotations
+
+import gzip
+import json
+from math import inf
+from pathlib import Path
+from typing import Any
+
+from tests.e2e.history import Command, History, Hold
+from tests.e2e.load import KINDS
+
+
+def save(history: History, path: Path) -> None:
+    """Write a history, with its commands in the order in which they were sent."""
+    assert not history.before
+    after = {key: [hold.owner, hold.version] for key, hold in history.after.items()}
+    commands = sorted(history.commands, key=lambda each: each.invoked)
+    with gzip.open(path, "wt", compresslevel=3) as file:
+        for record in [{"after": after, "looked": history.looked}, *map(vars, commands)]:
+            finite = {name: value for name, value in record.items() if value != inf}
+            file.write(json.dumps(finite) + "\n")
+
+
+def load(path: Path) -> History:
+    """Read a history, which may be uncompressed. Raises OSError, or ValueError if it is malformed."""
+    with (gzip.open if path.suffix == ".gz" else open)(path, "rt", encoding="utf-8-sig") as file:
+        history = None
+        for number, line in enumerate(file, 1):
+            if not line.strip():
+                continue
+            try:
+                record = json.loads(line)
+                if history is None:
+                    after = {key: Hold(*hold) for key, hold in record["after"].items()}
+                    history = History({}, [], after, looked=record.get("looked", inf))
+                else:
+                    history.commands.append(_command(record))
+            except (AttributeError, KeyError, TypeError, ValueError) as error:
+                raise ValueError(f"line {number}: {type(error).__name__}: {error}") from None
+    if history is None or not history.commands:
+        raise ValueError("the history has no commands")
+    return history
+
+
+def _command(record: dict[str, Any]) -> Command:
+    command = Command(**{**record, "reply": record["reply"] and tuple(record["reply"])})
+    if command.kind not in KINDS:
+        raise ValueError(f"kind must be one of {', '.join(KINDS)}, not {command.kind!r}")
+    if command.returned < command.invoked:
+        raise ValueError("the command returned before it was invoked")
+    return command

@@ -1,0 +1,257 @@
+"""The control: Redis with Sentinel, on the same three hosts and with the same clients.
+
+This is the three-host deployment of the Sentinel manual, with the settings that make it safest:
+
+- Every write is synced before the reply (`appendfsync always`).
+- A primary rejects writes when no replica has acknowledged for a second (`min-replicas-to-write`).
+- Replicas serve no commands, not even reads, and a client asks Sentinel again after any rejection.
+- Kills and pauses affect only the Redis server of a host, never its Sentinel.
+
+Clients do not send WAIT. Redis has no LOCK commands, so a script implements them, with the same replies.
+"""
+
+from __future__ import annotations
+
+import os
+import random
+import re
+import shutil
+import signal
+import subprocess
+from collections.abc import Sequence
+from pathlib import Path
+from types import SimpleNamespace
+from typing import Any
+
+import redis
+from redis.backoff import NoBackoff
+from redis.retry import Retry
+from redis.sentinel import Sentinel
+
+from tests.e2e.cluster import ELECTION_TIMEOUT_MS, STATUS_TIMEOUT_S
+from tests.e2e.cluster_load import KEYS, ClusterLoad, Session
+from tests.e2e.history import Command, Hold, State
+from tests.e2e.network import Network
+from tests.e2e.ports import Ports
+from tests.e2e.waiting import eventually
+from tests.e2e.wire import ConnectionClosed, ErrorReply, Wire, by_field
+from tests.safety.rounds import NODE_IDS, RECOVERY_DEADLINE_S
+from tests.tools import TOOLS
+
+SERVICE = "locks"
+SERVER_SETTINGS = (
+    "appendonly yes",
+    "appendfsync always",
+    "min-replicas-to-write 1",
+    "min-replicas-max-lag 1",
+    "repl-diskless-sync-delay 0",
+)
+SENTINEL_SETTINGS = (
+    f"sentinel down-after-milliseconds {SERVICE} {ELECTION_TIMEOUT_MS}",
+    f"sentinel failover-timeout {SERVICE} 2000",
+)
+
+# The shebang declares a write, so a server that cannot accept writes rejects the script before it runs.
+LOCK_SCRIPT = """#!lua
+local key, kind, owner, given, ttl = KEYS[1], ARGV[1], ARGV[2], tonumber(ARGV[3]), tonumber(ARGV[4])
+local hold = redis.call('HMGET', key, 'owner', 'version')
+local holder, version = hold[1], tonumber(hold[2])
+if kind == 'GET' then
+  return holder and {'owner', holder, 'version', version}
+elseif kind == 'ACQUIRE' then
+  if not holder then
+    version = redis.call('INCR', KEYS[2])
+    redis.call('HSET', key, 'owner', owner, 'version', version)
+  elseif holder ~= owner then
+    return {'status', 'held', 'owner', holder, 'version', version}
+  end
+elseif not holder then
+  return redis.error_reply('NOTHELD the lock is not held')
+elseif kind == 'BREAK' then
+  return redis.call('DEL', key)
+elseif holder ~= owner then
+  return redis.error_reply("NOTOWNER held by '" .. holder .. "' with version " .. version)
+elseif given ~= 0 and given ~= version then
+  return redis.error_reply('STALE the lock is held with version ' .. version .. ', not ' .. given)
+elseif kind == 'RELEASE' then
+  return {'released', redis.call('DEL', key)}
+end
+if ttl > 0 then redis.call('PEXPIRE', key, ttl) end
+return {'status', 'granted', 'version', version}
+"""
+
+
+def script_call(command: Command, ttl_ms: int) -> tuple[object, ...]:
+    """Return the EVAL that is equivalent to a LOCK command."""
+    arguments = command.kind, command.owner, command.version, ttl_ms
+    return "EVAL", LOCK_SCRIPT, 2, command.key, "last-token", *arguments
+
+
+def _program() -> str | None:
+    return shutil.which("redis-server", path=f"{os.environ.get('PATH', '')}{os.pathsep}{TOOLS}")
+
+
+def _version() -> str:
+    output = subprocess.run([_program(), "--version"], capture_output=True, text=True).stdout
+    found = re.search(r"v=([\d.]+)", output)
+    return found[1] if found else "0"
+
+
+def skip_reason() -> str:
+    """Return why the control cannot run on this machine, or an empty string."""
+    if _program() is None:
+        return "redis-server is not installed"
+    if int(_version().partition(".")[0]) < 7:
+        return f"it needs redis-server 7.0 or newer, not {_version()}"
+    return ""
+
+
+class RedisServer:
+    """A redis-server or Sentinel process. Sentinel rewrites the configuration file after a failover."""
+
+    def __init__(
+        self, directory: Path, id: str, host: str, port: int, through: Sequence[str]
+    ) -> None:
+        self.id, self.host, self.port = id, host, port
+        self._directory = directory
+        self._config = directory / "redis.conf"
+        self._command = [*through, _program(), str(self._config)]
+        self._process: subprocess.Popen[bytes] | None = None
+
+    def configure(self, settings: Sequence[str], *flags: str) -> None:
+        (self._directory / "data").mkdir(parents=True)
+        common = (f"bind {self.host}", f"port {self.port}", "protected-mode no", "dir data")
+        self._config.write_text("\n".join([*common, *settings, ""]))
+        self._command += flags
+
+    def spawn(self) -> None:
+        with (self._directory / "log").open("a") as log:
+            self._process = subprocess.Popen(
+                self._command, cwd=self._directory, stdin=subprocess.DEVNULL, stdout=log, stderr=log
+            )
+
+    def kill9(self) -> None:
+        if self._process is not None:
+            self._process.kill()
+            self._process.wait()
+
+    def pause(self) -> None:
+        self._process.send_signal(signal.SIGSTOP)
+
+    def resume(self) -> None:
+        self._process.send_signal(signal.SIGCONT)
+
+    def try_call(self, *words: object) -> Any:
+        """Return a command's reply, or None after an error or a timeout."""
+        try:
+            with Wire(self.port, host=self.host, patience_s=STATUS_TIMEOUT_S) as wire:
+                reply = wire.call(*words)
+        except (OSError, ConnectionClosed):
+            return None
+        return None if isinstance(reply, ErrorReply) else reply
+
+
+class SentinelSession(Session):
+    """A client that connects to the primary that redis-py's Sentinel client finds."""
+
+    rejection_codes = frozenset({"READONLY", "NOREPLICAS", "MASTERDOWN", "LOADING"})
+
+    def _connect(self, _: RedisServer) -> bool:
+        sentinel = self._rng.choice(
+            self._nodes()
+        )  # a partitioned Sentinel may name the old primary
+        options = {"socket_timeout": STATUS_TIMEOUT_S, "retry": Retry(NoBackoff(), 0)}
+        client = Sentinel([(sentinel.host, sentinel.port)], sentinel_kwargs=options)
+        try:
+            host, port = client.discover_master(SERVICE)
+        except redis.RedisError:
+            return False
+        finally:
+            client.sentinels[0].close()
+        return super()._connect(SimpleNamespace(host=host, port=port))
+
+    def _argv(self, command: Command, ttl_ms: int) -> tuple[object, ...]:
+        return script_call(command, ttl_ms)
+
+    def _batch(self) -> None:
+        super()._batch()
+        if self.commands[-1].reply[0] == "refused":
+            self._disconnect()
+
+
+class RedisNodes:
+    """Implements `rounds.System`."""
+
+    def __init__(self, directory: Path, network: Network | None) -> None:
+        self._ports = Ports()
+
+        def make(id: str, name: str) -> RedisServer:
+            host = network.hosts[id] if network else "127.0.0.1"
+            through = network.through[id] if network else ()
+            return RedisServer(directory / name, id, host, self._ports.take(), through)
+
+        self.nodes = [make(id, id) for id in NODE_IDS]
+        self._sentinels = [make(id, f"{id}-sentinel") for id in NODE_IDS]
+
+    def start(self) -> str:
+        primary = self.nodes[0]
+        address = f"{primary.host} {primary.port}"
+        for node in self.nodes:
+            role = [] if node is primary else [f"replicaof {address}"]
+            node.configure([*SERVER_SETTINGS, *role])
+        self.restart(self.nodes)
+        # Sentinel looks for replicas at startup, and then only every ten seconds.
+        eventually(lambda: _has_all_replicas(primary), "replicas", deadline_s=RECOVERY_DEADLINE_S)
+        for sentinel in self._sentinels:
+            monitor = f"sentinel monitor {SERVICE} {address} 2"
+            sentinel.configure([monitor, *SENTINEL_SETTINGS], "--sentinel")
+            sentinel.spawn()
+        self.wait_until_healthy()
+        return _version()
+
+    def restart(self, nodes: list[RedisServer]) -> None:
+        for node in nodes:
+            node.spawn()
+
+    def wait_until_healthy(self) -> None:
+        self.leader()
+
+    def leader(self) -> RedisServer:
+        what = "all Sentinels name one primary, which has both replicas"
+        return eventually(self._healthy_primary, what, deadline_s=RECOVERY_DEADLINE_S)
+
+    def _healthy_primary(self) -> RedisServer | None:
+        ports = set()
+        for sentinel in self._sentinels:
+            view = by_field(sentinel.try_call("SENTINEL", "MASTER", SERVICE) or [])
+            names = "flags", "num-slaves", "num-other-sentinels"
+            if [view.get(name) for name in names] != [b"master", b"2", b"2"]:
+                return None
+            ports.add(int(view["port"]))
+        primary = next((node for node in self.nodes if {node.port} == ports), None)
+        return primary if primary and _has_all_replicas(primary) else None
+
+    def start_clients(self, rng: random.Random) -> ClusterLoad:
+        return ClusterLoad(lambda: self._sentinels, rng, SentinelSession)
+
+    def final_state(self) -> State:
+        primary, state = self.leader(), {}
+        with Wire(primary.port, host=primary.host) as wire:
+            for key in KEYS:
+                owner, version = wire.call("HMGET", key.name, "owner", "version")
+                if owner is not None:
+                    state[key.name] = Hold(owner.decode(), int(version))
+        return state
+
+    def check_logs(self) -> None:
+        """Do nothing, because only the replies of the control matter."""
+
+    def discard(self) -> None:
+        for server in [*self._sentinels, *self.nodes]:
+            server.kill9()
+        self._ports.release()
+
+
+def _has_all_replicas(primary: RedisServer) -> bool:
+    info = primary.try_call("INFO", "replication") or b""
+    return b"role:master" in info and b"min_slaves_good_slaves:2" in info

@@ -1,0 +1,136 @@
+"""How histories are stored and checked, and which double grants are shown."""
+
+from __future__ import annotations
+
+from math import inf
+from pathlib import Path
+
+import pytest
+
+from tests.e2e import porcupine
+from tests.e2e.history import History, Violation, check
+from tests.e2e.test_cluster_history import REFUSED, UNKNOWN, Story, held, simulated
+from tests.safety import campaign, checking, double_grants, history_files
+from tests.safety.results import DoubleGrant, Grant
+
+
+def two_grants(*between: tuple[object, ...], ttl: float = inf, token: int = 5) -> History:
+    """Return a history in which client 1 is granted a lock at 1 s, and client 2 at 5 s."""
+    story = Story(ttl).at(1, 1, "ACQUIRE", "granted", 4)
+    for command in between:
+        story.at(*command)
+    return story.at(5, 2, "ACQUIRE", "granted", token).ends(held(2, token), looked=6)
+
+
+SAFE = two_grants((2, 1, "RELEASE", "released"))
+
+
+class TestDoubleGrants:
+    def test_both_grants_are_reported(self) -> None:
+        first, second = Grant("owner1", 4, 1, 1.5), Grant("owner2", 5, 5, 5.5)
+        assert double_grants.find(two_grants()) == [DoubleGrant("k", inf, first, second)]
+
+    @pytest.mark.parametrize(
+        "history",
+        [
+            two_grants(ttl=10),
+            two_grants((2, 1, "RELEASE", *REFUSED)),
+            two_grants((2, 3, "RELEASE", *UNKNOWN)),
+            two_grants((6, 3, "BREAK", *UNKNOWN)),
+        ],
+        ids=["within the TTL", "rejected release", "release by another owner", "later break"],
+    )
+    def test_a_hold_that_cannot_have_ended(self, history: History) -> None:
+        assert len(double_grants.find(history)) == 1
+        with pytest.raises(Violation):
+            check(history)
+
+    @pytest.mark.parametrize(
+        "history",
+        [
+            SAFE,
+            two_grants(ttl=4.4),
+            two_grants((2, 1, "RELEASE", *UNKNOWN)),
+            two_grants((0, 3, "BREAK", *UNKNOWN)),
+            two_grants((5.2, 3, "BREAK", "broken")),
+        ],
+        ids=["released", "expired", "unknown release", "delayed break", "concurrent break"],
+    )
+    def test_a_hold_that_may_have_ended(self, history: History) -> None:
+        assert double_grants.find(history) == []
+
+    @pytest.mark.parametrize("seed", range(10))
+    def test_a_linearizable_history_has_none(self, seed: int) -> None:
+        assert double_grants.find(simulated(seed)) == []
+
+
+class TestCheck:
+    @pytest.mark.parametrize(
+        ("external", "history", "expected"),
+        [
+            ("Ok", SAFE, ([], 1, 1)),
+            ("Unknown", SAFE, ([], 0, 1)),
+            ("Illegal", SAFE, (["porcupine"], 0, 0)),
+            ("Ok", two_grants(), (["the built-in checker"], 0, 0)),
+        ],
+    )
+    def test_either_checker_can_reject(
+        self, monkeypatch: pytest.MonkeyPatch, external: str, history: History, expected: tuple
+    ) -> None:
+        monkeypatch.setattr(porcupine, "check_keys", lambda *_: {"k": external})
+        result = checking.check(history, uses_porcupine=True)
+        rejected_by = [each.partition(":")[0] for each in result.violations]
+        assert (rejected_by, result.accepted_by_porcupine, result.accepted_by_built_in) == expected
+        assert result.undecided == 0
+
+    def test_a_repeated_token_is_a_violation(self) -> None:
+        result = checking.check(two_grants(token=4), uses_porcupine=False)
+        assert result.violations[0].startswith("fencing tokens")
+        assert len(result.double_grants) == 1
+
+    def test_a_search_at_its_step_limit_is_undecided(self, monkeypatch: pytest.MonkeyPatch) -> None:
+        monkeypatch.setattr(checking, "STATES_MAX", 1)
+        result = checking.check(SAFE, uses_porcupine=False)
+        assert (result.undecided, result.accepted_by_built_in, result.violations) == (1, 0, [])
+
+    def test_keys_after_the_time_limit_are_undecided(self) -> None:
+        result = checking.check(simulated(0), uses_porcupine=False, time_limit_s=0)
+        assert (result.keys, result.undecided) == (3, 3)
+
+
+class TestFiles:
+    @pytest.fixture(autouse=True)
+    def without_porcupine(self, monkeypatch: pytest.MonkeyPatch) -> None:
+        monkeypatch.setattr(checking, "porcupine_skip_reason", lambda: "go is not installed")
+
+    def test_a_history_is_read_back(self, tmp_path: Path) -> None:
+        history = two_grants((2, 1, "RELEASE", *UNKNOWN))
+        history_files.save(history, tmp_path / "history.jsonl.gz")
+        assert history_files.load(tmp_path / "history.jsonl.gz") == history
+
+    @pytest.mark.parametrize(
+        ("history", "status", "text"),
+        [(SAFE, 0, "\nlinearizable\n"), (two_grants(), 1, "k was granted to owner1 at 1.500 s")],
+    )
+    def test_a_saved_history_is_checked_again(
+        self,
+        tmp_path: Path,
+        capsys: pytest.CaptureFixture,
+        history: History,
+        status: int,
+        text: str,
+    ) -> None:
+        history_files.save(history, tmp_path / "history.jsonl.gz")
+        assert campaign.main(["--check", str(tmp_path / "history.jsonl.gz")]) == status
+        assert text in capsys.readouterr().out
+
+    @pytest.mark.parametrize(
+        ("content", "text"),
+        [("", "no commands"), ('\ufeff{"after": {}}\r\n{"kind": "GET"}\r\n', "line 2: KeyError")],
+    )
+    def test_a_malformed_file_is_not_a_violation(
+        self, tmp_path: Path, capsys: pytest.CaptureFixture, content: str, text: str
+    ) -> None:
+        (tmp_path / "history.jsonl").write_text(content, encoding="utf-8")
+        assert campaign.main(["--check", str(tmp_path / "history.jsonl")]) == 2
+        assert text in capsys.readouterr().out

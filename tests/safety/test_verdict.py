@@ -1,0 +1,183 @@
+"""The verdict and the report, for made-up results."""
+
+from __future__ import annotations
+
+import re
+from math import inf
+from xml.etree import ElementTree
+
+import pytest
+
+from tests.safety import report, simulator, verdict
+from tests.safety.results import (
+    Check,
+    DoubleGrant,
+    FaultSpan,
+    Grant,
+    Latency,
+    Round,
+    Run,
+    SimulatorResult,
+    SystemResult,
+)
+from tests.sim import campaign
+from tests.sim.simulation import Report
+
+TWICE = DoubleGrant("long/1", inf, Grant("a", 7, 2.0, 2.1), Grant("b", 7, 4.9, 5.0))
+PROVED_LESS = "this run proved less"
+
+
+def clean_round(number: int = 1) -> Round:
+    return Round(
+        number,
+        duration_s=10,
+        replies=1200,
+        faults=[FaultSpan("isolate", "isolate leader", "n1", 1, 5)],
+        latencies=[Latency(0, 1, 5), Latency(0.25, 1, 9), Latency(6, 2, 90_000)],
+        check=Check(keys=28, accepted_by_porcupine=28, accepted_by_built_in=27),
+        history_file=f"round-{number}/history.jsonl.gz",
+    )
+
+
+def violated_round() -> Round:
+    round = clean_round()
+    round.check = Check(["porcupine: not linearizable"], [TWICE], keys=28)
+    return round
+
+
+@pytest.fixture
+def run() -> Run:
+    """A complete run in which only the control had a violation."""
+    return Run(
+        seed=1,
+        minutes=10,
+        resplock=SystemResult("resplock", "0.5.0 (Git checkout, compiled)", [clean_round()]),
+        control=SystemResult("Redis", "7.2.0", [violated_round()]),
+        simulator=SimulatorResult(range(1, 51), histories=400),
+    )
+
+
+def assert_verdict(run: Run, status: int, *texts: str) -> None:
+    """Assert the exit status, and that both the text and the report contain `texts`."""
+    result, page = verdict.of(run), report.render(run)
+    assert result.status == status
+    for text in texts:
+        assert text in result.text()
+        assert text in page
+
+
+class TestVerdict:
+    def test_a_complete_run(self, run: Run) -> None:
+        assert_verdict(
+            run,
+            0,
+            "PASSED: no violation in resplock. The same test found violations in Redis.",
+            "0.5.0 (Git checkout, compiled): 0 of 1 round had a violation (1 fault, 1,200 completed",
+            "porcupine accepted 28 and the built-in checker 27",
+            "50 seeds from 1: no violation",
+            "long/1 was granted to a at 2.100 s with no TTL, and to b at 5.000 s",
+        )
+        assert verdict.of(run).gaps == []
+
+    def test_a_violation_outweighs_an_error_and_an_interruption(self, run: Run) -> None:
+        run.resplock.rounds += [violated_round(), Round(3, error="OSError")]
+        run.is_interrupted = True
+        assert_verdict(run, 1, "FAILED", "porcupine: not linearizable")
+        assert "A lock that resplock granted twice" in report.render(run)
+
+    def test_a_failed_seed(self, run: Run) -> None:
+        run.simulator.failed = [17]
+        assert_verdict(run, 1, "FAILED", "violations in 17")
+
+    def test_an_incomplete_round_breaks_the_run(self, run: Run) -> None:
+        run.resplock.rounds.append(Round(2, error="n1 exited unexpectedly"))
+        assert_verdict(run, 2, "BROKEN", "round 2 was not completed: n1 exited unexpectedly")
+
+    def test_a_crashed_simulator_breaks_the_run(self, run: Run) -> None:
+        run.simulator.error = "it ended with status -9"
+        assert_verdict(run, 2, "BROKEN", "status -9")
+
+    def test_a_failure_of_the_harness_breaks_the_run(self, run: Run) -> None:
+        run.error = "OSError: No space left on device"
+        assert_verdict(run, 2, "BROKEN", "No space left")
+
+    @pytest.mark.parametrize(("undecided", "status"), [(3, 0), (28, 2)])
+    def test_undecided_histories(self, run: Run, undecided: int, status: int) -> None:
+        run.resplock.rounds[0].check.undecided = undecided
+        assert_verdict(run, status, f"no checker decided: {undecided}.")
+        assert f"undecided for {undecided} of 28 locks" in report.render(run)
+
+    def test_an_interruption_before_the_first_result(self) -> None:
+        assert_verdict(Run(1, 10, is_interrupted=True), 130, "INTERRUPTED", "No round")
+
+    def test_a_control_that_finds_nothing(self, run: Run) -> None:
+        run.control.rounds = [clean_round()]
+        assert_verdict(run, 0, "PASSED, but", "The control found no violation", PROVED_LESS)
+
+    def test_a_skipped_control(self, run: Run) -> None:
+        run.control = SystemResult("Redis", skipped="redis-server is not installed")
+        assert_verdict(run, 0, "did not run (redis-server is not installed)", PROVED_LESS)
+
+    def test_a_broken_control_does_not_fail_the_run(self, run: Run) -> None:
+        run.control.rounds = [Round(1, error="no primary")]
+        assert_verdict(run, 0, "Redis round 1 was not completed: no primary", PROVED_LESS)
+
+    def test_everything_that_was_left_out_is_listed(self, run: Run) -> None:
+        run.no_partitions, run.no_porcupine = "needs root", "go is not installed"
+        run.resplock.version = "0.5.0 (Git checkout, pure Python)"
+        run.resplock.rounds.append(clean_round(2))
+        run.simulator.undecided = 2
+        run.control.rounds[0].check.double_grants = []
+        assert_verdict(
+            run,
+            0,
+            "No partitions were tested: needs root",
+            "not porcupine: go is not installed",
+            "The compiled build was not tested",
+            "1 of the 2 rounds",
+            "undecided: 2 of 400",
+            "no clear example",
+        )
+
+
+class TestReport:
+    def test_the_timeline_shows_faults_latency_and_violations(self, run: Run) -> None:
+        ours, control = map(ElementTree.fromstring, re.findall("<svg.*?</svg>", report.render(run)))
+        fault = control.find("rect[@class='isolate']")
+        assert (fault.get("x"), fault.get("width")) == ("98.0", "200.0")
+        assert control.find("path[@class='twice']").get("d").startswith("M298.0 ")
+        assert ours.find("path[@class='twice']") is None
+        lines = [each.get("points").split() for each in ours.findall("polyline[@class='max']")]
+        assert [len(set(points)) for points in lines] == [2, 1], "an outage interrupts the line"
+        assert lines[1][0].endswith(",30.0"), "a latency above the scale stays in the chart"
+
+    def test_it_refers_only_to_the_histories(self, run: Run) -> None:
+        page = report.render(run)
+        assert set(re.findall(r'(?:href|src)="([^"]*)"', page)) == {"round-1/history.jsonl.gz"}
+        assert not re.search(r"<script|<link|url\(|@import", page)
+
+    def test_text_is_escaped(self, run: Run) -> None:
+        markup = "<img src=x>"
+        run.no_porcupine = run.resplock.version = run.control.rounds[0].error = markup
+        grant = TWICE.first._replace(owner=markup)
+        run.control.rounds[0].check = Check([markup], [TWICE._replace(key=markup, first=grant)])
+        assert "<img" not in report.render(run)
+
+
+class TestSimulatorOutput:
+    @pytest.mark.parametrize("failed", [[], [6]])
+    def test_a_finished_campaign(
+        self, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture, failed: list[int]
+    ) -> None:
+        def simulate(seed: int) -> Report:
+            return Report(seed, "", "lost" if seed in failed else "", histories=10, undecided=1)
+
+        monkeypatch.setattr(campaign, "simulate", simulate)
+        with pytest.raises(SystemExit) as stop:
+            campaign.main(["--start=5", "--seeds=3", "--jobs=1"])
+        result = simulator.parse(range(5, 8), capsys.readouterr().out, stop.value.code)
+        assert result == SimulatorResult(range(5, 8), failed, histories=30, undecided=3)
+
+    def test_a_crash_is_not_a_violation(self) -> None:
+        result = simulator.parse(range(1), "Traceback (most recent call last):\n", 1)
+        assert (result.failed, result.error) == ([], "it ended with status 1")
