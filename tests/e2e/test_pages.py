@@ -29,7 +29,7 @@ COMMENTS = re.findall(
 """The commands in the comments of deploy/."""
 
 ELSEWHERE = {
-    r"^git clone|^make (test|compile)\b": "`.ci/run` does this in a new clone",
+    r"^git clone|^make (test|compile|safety)\b": "`.ci/run` does this in a new clone",
     r"^apt |^systemctl |^pipx? |^uv |new/bin": "`make test-packages` does this, with a package index",
     r"^podman |^docker |^kubectl ": "scripts/test-packages follows the Containerfile instead",
     r"^resplock certs certs": "test_deploy.py starts a server with these certificates",
@@ -43,6 +43,7 @@ ELSEWHERE = {
     r"^export RESPLOCK_TLS=|new-ca.crt|RAFT.REMOVE n3|RAFT.ADD n4|^node-id = ": "tests/drills does this",
     r"^scrape_configs:": "test_deploy.py runs Prometheus with it",
     r"^LOCK.* 7c9e6679|^deadline = ": "what programs do: `make recipes` runs those of examples/",
+    r'"looked": ': "a history, which tests/safety/test_page.py checks",
     r"^defaults\n": "test_load_balancer.py runs HAProxy with it",
     r"RAFT\.(COMPARE TRUST|SKIP) ": "test_compare.py and test_stuck.py do this",
     r" audit ": "a line of the log, which tests/server/clients/test_users.py reads",

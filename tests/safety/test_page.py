@@ -1,0 +1,36 @@
+"""docs/safety.md names tests and rules that exist, and its example history is valid."""
+
+from __future__ import annotations
+
+import re
+from pathlib import Path
+
+from tests.e2e.history import check
+from tests.safety import history_files
+
+DOCS = Path(__file__).parents[2] / "docs"
+PAGE = (DOCS / "safety.md").read_text()
+
+
+def test_every_bug_names_a_test_that_exists() -> None:
+    section = PAGE.partition("## Safety bugs in released versions")[2]
+    rows = re.findall(r"^\| (?!Bug |---).*", section, re.MULTILINE)
+    assert rows
+    for row in rows:
+        link = re.search(r"\[`(\w+)`\]\((\.\./tests/\S+\.py)\) \|$", row)
+        assert link, f"no test is named: {row}"
+        assert f"def {link[1]}(" in (DOCS / link[2]).read_text(), link[0]
+
+
+def test_every_cited_rule_exists() -> None:
+    rules = (DOCS.parent / "tests" / "README.md").read_text()
+    cited = set(re.findall(r"\b[IH]\d+\b", PAGE))
+    assert cited
+    assert [each for each in cited if f"| {each} |" not in rules] == []
+
+
+def test_the_example_history_is_linearizable(tmp_path: Path) -> None:
+    (tmp_path / "history.jsonl").write_text(re.search(r"```json\n(.*?)```", PAGE, re.DOTALL)[1])
+    history = history_files.load(tmp_path / "history.jsonl")
+    assert len(history.commands) == 2
+    check(history)
