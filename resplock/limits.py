@@ -205,7 +205,16 @@ transactions that watch it.
 MEMORY_LIMIT_BYTES_MAX: Final = 1 << 59
 MEMORY_RESERVE_DIVISOR: Final = 10
 MEMORY_RESERVE_BYTES_MIN = 1 << 20
-"""Commands that keep or free a lock may exceed the memory limit by a tenth, and at least by this much."""
+"""Commands that keep or free a lock may exceed the memory limit by 10%, and at least by this much. Half of
+it must exceed what one LOCK.ACQUIRE, SET or native script can add.
+"""
+COMMAND_GROWTH_BYTES_MAX: Final = 8 << 20
+"""More than any command except a script or a transaction can add to the memory estimate."""
+MEMORY_PRESSURE_PERCENT: Final = 75
+REPLY_CACHE_TTL_MS_MIN = 30_000
+"""Replaces `REPLY_CACHE_TTL_MS` while the data exceeds this share of the memory limit. Clients retry within
+15 s.
+"""
 
 # --- commands ------------------------------------------------------------------------------------
 

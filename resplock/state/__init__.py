@@ -31,7 +31,8 @@ Modules marked "derived" hold state that is not stored in snapshots.
     script_cache.py  the script cache, keyed by SHA1
     script_clock.py  the clock that scripts read with TIME
     undo.py          the undo log for scripts and transactions that exceed a limit
-    memory.py        the estimate of the memory that the data uses, and the replicated limit
+    memory.py        the estimate of the memory that the data uses
+    memory_limits.py the record of the voters' memory limits
     oom.py           enforcement of the memory limit
     libraries.py     Redis function libraries
     users.py         ACL users, and their permissions in scripts

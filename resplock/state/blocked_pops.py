@@ -23,15 +23,19 @@ from resplock.operations import (
     Popped,
     PoppedItems,
 )
+from resplock.state.collections import ELEMENT_BYTES
 from resplock.state.memory import (
+    LIST_ITEM_OVERHEAD,
     SCORED_ELEMENT_OVERHEAD,
-    STRING_OVERHEAD,
     MemoryMeter,
-    waiter_bytes,
+    wait_bytes,
 )
 from resplock.state.multimap import ClientMultiMap
 from resplock.state.timers import Timers
 from resplock.types import LockName, Natural
+
+_ITEM_BYTES = LIST_ITEM_OVERHEAD + ELEMENT_BYTES
+_MEMBER_BYTES = SCORED_ELEMENT_OVERHEAD + ELEMENT_BYTES + 8
 
 
 class BlockedPop(msgspec.Struct, frozen=True, gc=False, array_like=True):
@@ -45,7 +49,7 @@ class BlockedPop(msgspec.Struct, frozen=True, gc=False, array_like=True):
     @property
     def memory_bytes(self) -> int:
         """The wait's estimated size; see `memory`."""
-        return waiter_bytes(self.operation.names)
+        return wait_bytes(self.operation.names)
 
 
 class Delivery(msgspec.Struct, frozen=True, gc=False, array_like=True):
@@ -72,12 +76,12 @@ class Delivery(msgspec.Struct, frozen=True, gc=False, array_like=True):
 
     @property
     def memory_bytes(self) -> int:
-        """The delivery's estimated size; see `memory`."""
-        size, popped = waiter_bytes(()) + len(self.name) + len(self.item), self.popped
+        """The delivery's estimated size, which covers the key that it may return to; see `memory`."""
+        size, popped = wait_bytes((self.name,)) + len(self.item), self.popped
         if isinstance(popped, PoppedItems):
-            size += sum([STRING_OVERHEAD + len(item) for item in popped.items])
+            size += sum([_ITEM_BYTES + len(item) for item in popped.items])
         elif popped is not None:
-            size += sum([SCORED_ELEMENT_OVERHEAD + len(member) for member, _ in popped.pairs])
+            size += sum([_MEMBER_BYTES + len(member) for member, _ in popped.pairs])
         return size
 
 

@@ -100,13 +100,6 @@ class CollectionUndoLog:
         self.items: list[tuple[Collection, int, int, list[bytes]]] = []
         """List splices, as (collection, position, number of inserted items, removed items)."""
 
-    @property
-    def touches_existing(self) -> bool:
-        """Whether any change updated or removed an element or an item, instead of only adding one."""
-        return any(before is not None for _, _, before in self.elements) or any(
-            bool(removed) for _, _, _, removed in self.items
-        )
-
     def clear(self) -> None:
         """Discard the undo records, because the changes are final."""
         self.keys.clear()

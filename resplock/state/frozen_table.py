@@ -20,7 +20,7 @@ from resplock.state.chunks import (
     WaitersChunk,
     WatchedChunk,
 )
-from resplock.state.memory import NO_LIMITS
+from resplock.state.memory_limits import NO_LIMITS
 from resplock.state.table import LockTable
 
 

@@ -2,18 +2,23 @@
 
 Pure and deterministic. The limit comes from the log (`SetMemoryLimits`), and the usage is an estimate that is
 equal on all replicas (`memory`), so all replicas reject the same commands. No node's setting or resident
-memory is involved, and an entry that was in flight cannot overshoot the limit by more than one command.
+memory is involved.
 
 Only `apply` knows whether a command adds data, especially a script. So at the limit, each command in
 `MAY_GROW` runs under a savepoint, and is rolled back if the estimate grew. All other commands run as usual.
 
-Some commands must add a little data to keep or free a lock: Redisson's unlock stores its result, and
-python-redis-lock's pushes a wake-up signal. They may use the reserve between the limit and the ceiling.
+There is a reserve between the limit and the ceiling:
+
+- Its lower half is for the command that crosses the limit, and for commands that continue earlier work, such
+  as a reentrant acquire.
+- Its upper half is only for commands that must add a little data to free a lock: Redisson's unlock stores its
+  result, and python-redis-lock's pushes a wake-up signal. Other commands cannot use it up.
 
 Invariants:
 
 - a command that gets -OOM has no effect, except that a new script stays cached;
-- at the limit, a command in `MAY_GROW` grows the data only up to the ceiling.
+- no command grows the data beyond the ceiling, except that a popped item is briefly charged as a `Delivery`;
+- below the limit, a command gets -OOM only if it would exceed the lower half of the reserve.
 """
 
 from __future__ import annotations
@@ -25,19 +30,21 @@ from resplock import operations as ops
 from resplock.script import script_sha1
 from resplock.script.shebang import ALLOW_OOM
 from resplock.state import undo
+from resplock.state.collections import Collection, CollectionUndoLog
 from resplock.state.grants import names_of
 from resplock.state.memory import OUT_OF_MEMORY
-from resplock.state.records import Lock, Mode, lock_bytes
+from resplock.state.records import Element
 from resplock.state.store import Store
 from resplock.types import LockName
 
 _ACQUIRES: Final = (ops.Acquire, ops.AcquireExtended, ops.AcquireAll)
+_PROGRAMS: Final = (ops.Eval, ops.FCall, ops.Exec)
 _MOVES: Final = (ops.Rename, ops.SMove, ops.LMove, ops.BlockingPop)
 MAY_GROW: Final[frozenset[type[Any]]] = frozenset(
     {
         *_ACQUIRES,
         *_MOVES,
-        *(ops.Eval, ops.FCall, ops.Exec),
+        *_PROGRAMS,
         *(ops.SetString, ops.SetIf, ops.MSet, ops.IncrBy, ops.IncrByFloat, ops.Append),
         *(ops.SetRange, ops.Copy, ops.Restore, ops.RestoreCollection, ops.Sort),
         *(ops.HSet, ops.HIncrBy, ops.HIncrByFloat, ops.SAdd, ops.SCombineStore),
@@ -45,6 +52,10 @@ MAY_GROW: Final[frozenset[type[Any]]] = frozenset(
     }
 )
 """The operations that can add data."""
+_CANNOT_OVERSHOOT: Final[frozenset[type[Any]]] = frozenset(
+    {ops.Acquire, ops.AcquireExtended, ops.SetString, *_PROGRAMS}
+)
+"""The operations that need no savepoint below the limit: they add little, or they have their own."""
 
 _ONCE_INFIX: Final = b":once:"
 """Separates the lock's name from the job ID in the success marker of `resplock run --once`."""
@@ -52,39 +63,51 @@ _COUNTER_BYTES_MAX: Final = 20
 """The length of the longest 64-bit integer: how much a counter's value can grow."""
 
 
-def apply_at_limit(
+def apply_guarded(
     store: Store, handler: Callable[[Any, int], ops.Answer], operation: Any, index: int
 ) -> ops.Answer:
-    """Apply an operation in `MAY_GROW` while the data is at the limit, or reject it with -OOM."""
+    """Apply an operation in `MAY_GROW` while the data is at or near the limit, or reject it with -OOM."""
+    memory = store.memory
+    is_full = memory.is_full
+    if not is_full and type(operation) in _CANNOT_OVERSHOOT:
+        return handler(operation, index)
     if type(operation) is ops.BlockingPop and not operation.moves:
         return handler(operation, index)  # deliveries cannot be rolled back, and add no data
-    memory = store.memory
-    before_bytes, ceiling_bytes = memory.used_bytes, memory.settle_ceiling()
-    may_use_reserve = _may_use_reserve(store, operation)
+    before_bytes = memory.used_bytes
+    allowed_bytes = _allowed_bytes(store, operation) if is_full else memory.overshoot_bytes
     savepoint = undo.create_savepoint(store)
     changes = store.undo
     assert changes is not None, "changes are not being recorded"
     outcome = handler(operation, index)
     after_bytes = memory.used_bytes + changes.reply_cache.buffered_bytes
-    if after_bytes > before_bytes:
-        if after_bytes > ceiling_bytes or not (
-            may_use_reserve or _script_may_use_reserve(store, operation, changes)
-        ):
-            undo.roll_back(store, savepoint)
-            outcome = OUT_OF_MEMORY
+    if after_bytes > allowed_bytes and isinstance(operation, _PROGRAMS):
+        allowed_bytes = _allowed_for_program(store, operation, changes, after_bytes - before_bytes)
+    if after_bytes > max(allowed_bytes, before_bytes):
+        undo.roll_back(store, savepoint)
+        outcome = OUT_OF_MEMORY
     undo.release_savepoint(store, savepoint)
     return outcome
 
 
-def _may_use_reserve(store: Store, operation: Any) -> bool:
-    """Return whether a command that is about to run continues earlier work instead of starting new work."""
+def _allowed_bytes(store: Store, operation: Any) -> int:
+    """Return the size that a command, which is about to run at the limit, may grow the data to."""
+    memory = store.memory
+    ceiling_bytes = memory.settle_ceiling()
+    if type(operation) is ops.SetString:
+        if operation.ttl_ms > 0 and _is_once_marker(store, operation.name):
+            return ceiling_bytes
+    elif _continues_work(store, operation):
+        return ceiling_bytes - memory.release_reserve_bytes
+    return memory.used_bytes
+
+
+def _continues_work(store: Store, operation: Any) -> bool:
+    """Return whether a command repeats an acquire of a holder or a waiter, or moves existing data."""
     if isinstance(operation, _ACQUIRES):
         names, owner = names_of(operation), operation.owner
         return store.owners.has(owner, names[0]) or (
             store.queues.find_waiter(names, owner) is not None
         )
-    if type(operation) is ops.SetString:
-        return operation.ttl_ms > 0 and _is_once_marker(store, operation.name)
     if type(operation) is ops.Copy:
         return operation.moves
     return isinstance(operation, _MOVES)
@@ -101,35 +124,61 @@ def _is_once_marker(store: Store, name: LockName) -> bool:
     return False
 
 
-def _script_may_use_reserve(store: Store, operation: Any, changes: undo.UndoLog) -> bool:
-    """Return whether a script or transaction that has just run may keep the data that it added."""
-    kind = type(operation)
-    if kind is not ops.Eval and kind is not ops.FCall and kind is not ops.Exec:
-        return False
-    return _keeps_or_frees(store, changes) or _allows_oom(store, operation)
+def _allowed_for_program(
+    store: Store, operation: Any, changes: undo.UndoLog, growth_bytes: int
+) -> int:
+    """Return the size that a script or transaction, which has just run, may grow the data to.
 
-
-def _keeps_or_frees(store: Store, changes: undo.UndoLog) -> bool:
-    """Return whether the changes removed or updated an existing hold or element.
-
-    Every release and renewal does. Acquiring a new lock does not, even if it sets the TTL of a collection.
+    Every release removes a hold or an element, or changes a counter. A reentrant acquire updates an element.
+    An acquire of a new lock does neither, even if it sets a TTL or increments a fencing token.
     """
-    if changes.collections.touches_existing:
-        return True
+    ceiling_bytes = store.memory.limits.ceiling_bytes
+    if growth_bytes <= _COUNTER_BYTES_MAX:
+        return ceiling_bytes
+    if _removes_hold(store, changes) or _removes_item(store, changes.collections):
+        return ceiling_bytes
+    updates_element = False
+    for (collection, name), before in _elements_before(changes.collections).items():
+        if before is not None:
+            after = collection.elements.get(name)
+            if after is None or _is_decrement(before.value, after.value):
+                return ceiling_bytes
+            updates_element = True
+    if updates_element or _allows_oom(store, operation):
+        return ceiling_bytes - store.memory.release_reserve_bytes
+    return 0
+
+
+def _removes_hold(store: Store, changes: undo.UndoLog) -> bool:
+    """Return whether a key has lost a hold, other than by expiry."""
     # Iterate in reverse, so that each key's oldest saved record wins.
     for name, before in dict(reversed(changes.locks.before)).items():
-        if before is not None and before.holds and _is_kept_or_freed(store, name, before):
+        if before is not None and not 0 < before.next_deadline_ms <= store.clock_ms:
+            after = store.locks.get(name)
+            if (0 if after is None else len(after.holds)) < len(before.holds):
+                return True
+    return False
+
+
+def _removes_item(store: Store, changes: CollectionUndoLog) -> bool:
+    """Return whether a list that existed before has lost an item."""
+    created = {store.collections.get(name) for name, before in changes.keys if before is None}
+    for collection, _, inserted, removed in changes.items:
+        if len(removed) > inserted and collection not in created:
             return True
     return False
 
 
-def _is_kept_or_freed(store: Store, name: LockName, before: Lock) -> bool:
-    after = store.locks.get(name)
-    if after is None:
-        return True
-    if before.mode >= Mode.HASH or after.holds is before.holds:
+def _elements_before(changes: CollectionUndoLog) -> dict[tuple[Collection, bytes], Element | None]:
+    """Return each changed element as it was before its first change; None if it did not exist."""
+    return {(collection, name): before for collection, name, before in reversed(changes.elements)}
+
+
+def _is_decrement(before: bytes | float, after: bytes | float) -> bool:
+    """Return whether a hash field is a counter, such as a reentrancy count, that has decreased."""
+    if not isinstance(before, bytes) or not isinstance(after, bytes):
         return False
-    return lock_bytes(name, after) <= lock_bytes(name, before) + _COUNTER_BYTES_MAX
+    return before.isdigit() and after.isdigit() and (len(after), after) < (len(before), before)
 
 
 def _allows_oom(store: Store, operation: Any) -> bool:

@@ -22,7 +22,7 @@ from typing import Any
 
 from resplock.limits import PRIORITY_MAX
 from resplock.operations import ClientId
-from resplock.state.memory import MemoryMeter
+from resplock.state.memory import MemoryMeter, waiter_bytes
 from resplock.state.multimap import ClientMultiMap, MultiMap
 from resplock.state.records import QueueEntry
 from resplock.state.timers import Timers
@@ -177,13 +177,13 @@ class WaitQueues:
             self.entries = dict(sorted(self.entries.items()))
 
     def track(self, waiter: QueueEntry) -> None:
-        self._memory.used_bytes += waiter.memory_bytes
+        self._memory.used_bytes += waiter_bytes(waiter)
         self.timers.add(waiter.index, waiter.ends_ms)
         if (client := waiter.client) is not None:
             self.by_client.add(client, waiter.index)
 
     def untrack(self, waiter: QueueEntry) -> None:
-        self._memory.used_bytes -= waiter.memory_bytes
+        self._memory.used_bytes -= waiter_bytes(waiter)
         self.timers.remove(waiter.index, waiter.ends_ms)
         if (client := waiter.client) is not None:
             self.by_client.remove(client, waiter.index)

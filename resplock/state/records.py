@@ -170,10 +170,7 @@ class Hold(msgspec.Struct, frozen=True, gc=False, array_like=True):
     @property
     def memory_bytes(self) -> int:
         """The hold's estimated size; see `memory`."""
-        size = memory.HOLD_OVERHEAD + len(self.owner)
-        if self.terms is not None:
-            size += memory.TERMS_OVERHEAD
-        return size + memory.metadata_bytes(self.metadata) if self.metadata else size
+        return memory.hold_bytes(self)
 
 
 def new_hold(
@@ -377,18 +374,6 @@ class Lock(msgspec.Struct, frozen=True, gc=False, array_like=True):
 def plain_lock(hold: Hold) -> Lock:
     """Return a plain lock with this hold."""
     return Lock((hold,), hold.deadline_ms)
-
-
-def lock_bytes(name: LockName, lock: Lock) -> int:
-    """Return the estimated size of a key, without its elements and waiters; see `memory`."""
-    size = memory.KEY_OVERHEAD + len(name)
-    if lock.mode >= Mode.HASH:  # the hold shares its owner with the oldest element
-        return size + memory.HOLD_OVERHEAD
-    size += hold_index.memory_bytes(lock.holds)
-    extra = lock.extra
-    if extra is not None and extra.cooldowns:
-        size += hold_index.memory_bytes(extra.cooldowns)
-    return size
 
 
 NO_EXTRA = LockExtra()
@@ -647,12 +632,6 @@ class QueueEntry(msgspec.Struct, frozen=True, gc=False, array_like=True):
         options = self.options
         return options.client if self.ticket or options.on_close else None
 
-    @property
-    def memory_bytes(self) -> int:
-        """The waiter's estimated size, which covers the holds that it may become; see `memory`."""
-        per_hold = len(self.owner) + memory.metadata_bytes(self.metadata)
-        return memory.waiter_bytes(self.names) + len(self.request) + per_hold * len(self.names)
-
 
 class Element(msgspec.Struct, frozen=True, gc=False, array_like=True):
     """A hash field, set member or sorted set member. `value` is the field's value or the member's score.
@@ -707,14 +686,6 @@ class CachedReply(msgspec.Struct, frozen=True, gc=False, array_like=True):
     def names(self) -> tuple[LockName, ...]:
         """All requested locks."""
         return (self.name, *self.other_names)
-
-    @property
-    def memory_bytes(self) -> int:
-        """The reply's estimated size; see `memory`. Its key in the cache repeats the owner and the ID."""
-        size = memory.CACHED_REPLY_OVERHEAD + 2 * (len(self.owner) + len(self.request))
-        for name in self.other_names:
-            size += memory.STRING_OVERHEAD + len(name)
-        return size + len(self.name)
 
 
 class Totals(msgspec.Struct, array_like=True):

@@ -41,7 +41,7 @@ from resplock.types import LockName
 def expire_due(store: Store, index: int) -> None:
     """Process the expiries and timeouts that are due, within the `store.expiries_left` budget."""
     timestamp_ms = store.clock_ms
-    locks, queues = store.timers, store.queues
+    locks, queues, reply_lead_ms = store.timers, store.queues, store.memory.reply_lead_ms
     while store.expiries_left > 0:
         waiting = len(queues)
         lock_due = locks.due(timestamp_ms)
@@ -56,7 +56,9 @@ def expire_due(store: Store, index: int) -> None:
             break
         store.expiries_left -= limits.WAITER_REMOVAL_COST * (waiting - len(queues))
     if store.expiries_left > 0:
-        store.expiries_left -= store.reply_cache.evict_expired(timestamp_ms, store.expiries_left)
+        store.expiries_left -= store.reply_cache.evict_expired(
+            timestamp_ms + reply_lead_ms, store.expiries_left
+        )
 
 
 def _expire_first_lock(store: Store, due: tuple[int, LockName], index: int) -> int:

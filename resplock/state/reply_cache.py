@@ -3,7 +3,8 @@
 Pure and deterministic. A reply is cached for limits.REPLY_CACHE_TTL_MS on the replicated clock, as long as
 it is among its owner's latest limits.REQUESTS_PER_OWNER and the latest limits.REQUESTS_MAX overall. Releasing
 the hold does not evict the reply: a duplicate of the command may still be in flight through another node, and
-would acquire a lock that no client is waiting for.
+would acquire a lock that no client is waiting for. Near the memory limit, replies expire after
+limits.REPLY_CACHE_TTL_MS_MIN instead, so that they cannot keep a cluster with little data full.
 
 Invariant: an ID has exactly one reply until that reply is evicted.
 
@@ -20,7 +21,7 @@ from collections.abc import Sequence
 
 from resplock import limits
 from resplock.operations import Answer
-from resplock.state.memory import MemoryMeter
+from resplock.state.memory import MemoryMeter, reply_bytes
 from resplock.state.multimap import MultiMap
 from resplock.state.records import CachedReply
 from resplock.state.slotmap import SlotMap
@@ -76,7 +77,7 @@ class ReplyCache:
         slot[key] = cached
         self._by_owner.add(cached.owner, cached.request)
         self.queue[key] = cached
-        self._memory.used_bytes += cached.memory_bytes
+        self._memory.used_bytes += reply_bytes(cached)
         self._index, self._sequence = cached.index, cached.sequence
 
     def evict_expired(self, timestamp_ms: int, limit: int) -> int:
@@ -102,7 +103,7 @@ class ReplyCache:
     def _evict(self, owner: bytes, request: bytes) -> None:
         key = request_key(owner, request)
         del self.replies.writable(key)[key]
-        self._memory.used_bytes -= self.queue.pop(key).memory_bytes
+        self._memory.used_bytes -= reply_bytes(self.queue.pop(key))
         self._by_owner.remove(owner, request)
 
 

@@ -34,11 +34,23 @@ from resplock.operations import (
 from resplock.state.backoff import MeanHoldTimes
 from resplock.state.blocked_pops import BlockedPops
 from resplock.state.collections import Collections
-from resplock.state.hold_index import HoldIndex, earliest_end_ms, without_shared_blocks
+from resplock.state.hold_index import (
+    HoldIndex,
+    earliest_end_ms,
+    memory_bytes,
+    without_shared_blocks,
+)
 from resplock.state.interning import Interner
 from resplock.state.journal.journal import Journal
 from resplock.state.libraries import Libraries
-from resplock.state.memory import HOLD_OVERHEAD, KEY_OVERHEAD, MemoryMeter
+from resplock.state.memory import (
+    HOLD_OVERHEAD,
+    KEY_OVERHEAD,
+    MemoryMeter,
+    hold_bytes,
+    reply_bytes,
+    waiter_bytes,
+)
 from resplock.state.multimap import ClientMultiMap, HoldKey, MultiMap
 from resplock.state.queues import WaitQueues, sort_key
 from resplock.state.rates import Rates
@@ -55,7 +67,6 @@ from resplock.state.records import (
     SnapshotHeader,
     Totals,
     earlier_deadline,
-    lock_bytes,
     with_indexes,
     with_replaced_hold,
     with_waiters_flag,
@@ -77,6 +88,7 @@ _WAITER_EVENTS = ("queued", "cancelled")
 _HOLD_END_EVENTS = ("released", "expired", "broken", "deleted")
 """The kinds of events that report the end of a hold."""
 _PLAIN_OVERHEAD: Final = KEY_OVERHEAD + HOLD_OVERHEAD
+_FIRST_COLLECTION_MODE: Final = Mode.HASH  # cached: the enum lookup is slow on the hot path
 
 Slot = dict[LockName, Lock]
 """The locks of one hash slot."""
@@ -85,6 +97,16 @@ Slot = dict[LockName, Lock]
 def clamp_deadline(time_ms: int) -> int:
     """Clamp a time, which may be in the past, to a valid deadline: at least 1 (0 means never), in 64 bits."""
     return min(max(time_ms, 1), limits.INTEGER_MAX)
+
+
+def lock_bytes(name: LockName, lock: Lock) -> int:
+    """Return the estimated size of a key, without its elements and waiters; see `memory`."""
+    holds, extra = lock.holds, lock.extra
+    if extra is not None and lock.mode >= _FIRST_COLLECTION_MODE:
+        return _PLAIN_OVERHEAD + len(name)  # the hold shares its owner with the oldest element
+    size = KEY_OVERHEAD + len(name)
+    size += hold_bytes(holds[0]) if len(holds) == 1 else memory_bytes(holds)
+    return size + memory_bytes(extra.cooldowns) if extra is not None and extra.cooldowns else size
 
 
 class Store:
@@ -525,10 +547,10 @@ class Store:
         return (
             sum([lock_bytes(name, lock) for name, lock in self.locks])
             + self.collections.recount_memory()
-            + sum([waiter.memory_bytes for waiter in self.queues.entries.values()])
+            + sum([waiter_bytes(waiter) for waiter in self.queues.entries.values()])
             + sum([wait.memory_bytes for wait in self.blocked_pops.waits.values()])
             + sum([each.memory_bytes for each in self.blocked_pops.deliveries.values()])
-            + sum([cached.memory_bytes for cached in self.reply_cache.queue.values()])
+            + sum([reply_bytes(cached) for cached in self.reply_cache.queue.values()])
         )
 
     def check(self) -> None:

@@ -245,7 +245,7 @@ class LockTable(Store):
             return True
         if self.blocked_pops.timers.due(now_ms) is not None:
             return True
-        return 0 < self.reply_cache.next_deadline_ms <= now_ms
+        return 0 < self.reply_cache.next_deadline_ms <= now_ms + self.memory.reply_lead_ms
 
     @property
     def next_expiry_ms(self) -> int:
@@ -257,8 +257,10 @@ class LockTable(Store):
             soonest_ms = end_ms
         if (end_ms := self.blocked_pops.timers.earliest_ms) and not 0 < soonest_ms <= end_ms:
             soonest_ms = end_ms
-        if (end_ms := self.reply_cache.next_deadline_ms) and not 0 < soonest_ms <= end_ms:
-            soonest_ms = end_ms
+        if end_ms := self.reply_cache.next_deadline_ms:
+            end_ms = max(end_ms - self.memory.reply_lead_ms, 1)
+            if not 0 < soonest_ms <= end_ms:
+                soonest_ms = end_ms
         return soonest_ms
 
     def prepare_timers(self, now_ms: int) -> bool:
@@ -303,14 +305,14 @@ class LockTable(Store):
                 self.journal.command_applied(operation, outcome)
             return outcome
         memory = self.memory
-        is_full = memory.used_bytes >= memory.threshold_bytes
-        if type(operation) is Acquire and not is_full:
+        is_guarded = memory.used_bytes >= memory.guard_bytes
+        if type(operation) is Acquire and not is_guarded:
             return self.acquire(operation, index)
         if type(operation) is LoggedQuery:
             return transactions.evaluate_logged_query(self, operation, index)
         handler = self.handlers[type(operation)]
-        if is_full and type(operation) in oom.MAY_GROW:
-            outcome = oom.apply_at_limit(self, handler, operation, index)
+        if is_guarded and type(operation) in oom.MAY_GROW:
+            outcome = oom.apply_guarded(self, handler, operation, index)
         else:
             outcome = handler(operation, index)
         if type(operation) is Renew and self.journal is not None:

@@ -21,6 +21,7 @@ from msgspec.structs import replace
 from resplock.operations import Answer
 from resplock.state.backoff import MeanHoldTimes
 from resplock.state.collections import CollectionUndoLog
+from resplock.state.memory import reply_bytes
 from resplock.state.records import CachedReply, Lock, QueueEntry, Totals
 from resplock.state.reply_cache import ReplyCache, request_key
 from resplock.state.script_clock import ScriptClock
@@ -87,7 +88,7 @@ class BufferedReplyCache(ReplyCache):
     @property
     def buffered_bytes(self) -> int:
         """The estimated size of the buffered replies; see `memory`."""
-        return sum([cached.memory_bytes for cached in self.buffered.values()])
+        return sum([reply_bytes(cached) for cached in self.buffered.values()])
 
     def flush(self) -> None:
         """Write the buffered replies to the underlying cache, in order."""
@@ -124,11 +125,13 @@ class Savepoint:
         "ready_keys",
         "script_clock",
         "totals",
+        "used_bytes",
         "waiters",
     )
 
     def __init__(self, store: Store, undo: UndoLog, *, is_outermost: bool) -> None:
         self.is_outermost = is_outermost
+        self.used_bytes: int = store.memory.used_bytes
         self.totals: Totals = replace(store.totals)
         self.last_version = store.last_version
         self.last_change_number = store.last_change_number

@@ -3,67 +3,144 @@
 from __future__ import annotations
 
 import random
+from collections import Counter
+from pathlib import Path
 from typing import Any
 
 import pytest
 
-from resplock import limits
+from resplock import levels, limits
 from resplock import operations as ops
-from resplock.state import snapshots
+from resplock.state import oom, snapshots
 from resplock.state.memory import OUT_OF_MEMORY
-from resplock.types import NodeId, lock_name
-from tests.sim import library_scripts as library
+from resplock.state.table import LockTable
+from resplock.types import LockName, NodeId, lock_name
+from tests.releases.commands import Commands, scripts_in
 from tests.state.test_undo import Replica, prepared, steps_of
 from tests.state.twin import image
 
-LOCK, OTHER, CHANNEL, LATCH = [lock_name(0, each) for each in (b"l", b"o", b"c", b"latch")]
+LOCK, OTHER, THIRD = [lock_name(0, each) for each in (b"l", b"o", b"t")]
 WAIT = ops.AcquireOptions(wait_ms=60_000, blocking=False)
-SIGNAL_AND_UNLOCK = b"""
-    redis.call('del', KEYS[2]) redis.call('lpush', KEYS[2], 1) return redis.call('del', KEYS[1])
-"""
+RESERVE = limits.MEMORY_RESERVE_BYTES_MIN
+N1, N2 = NodeId("n1"), NodeId("n2")
 
 
 def limit_to(replica: Replica, size: int, *, is_default: bool = False) -> None:
-    replica.apply(ops.SetMemoryLimits((ops.NodeMemoryLimit(NodeId("n1"), size, is_default),)))
+    replica.apply(ops.SetMemoryLimits((ops.NodeMemoryLimit(N1, size, is_default),)))
+
+
+def key(number: int) -> LockName:
+    return lock_name(0, b"key/%d" % number)
 
 
 def script(source: bytes, names: tuple[Any, ...], *arguments: bytes) -> ops.Eval:
     return ops.Eval(script=source, names=names, arguments=arguments)
 
 
-def redisson_unlock(latch: Any = LATCH) -> ops.Eval:
-    return script(
-        library.RELEASE, (LOCK, CHANNEL, latch), b"0", b"9000", b"me", b"PUBLISH", b"9000"
-    )
+def data_of(table: LockTable) -> list[bytes]:
+    """Return the snapshot without the script cache and the ceiling, which a rejected command may change."""
+    copy = snapshots.restore(iter(image(table)))
+    copy.scripts.clear()
+    copy.memory.set_limits(())
+    return image(copy)
 
 
-@pytest.mark.parametrize("seed", range(20))
+@pytest.mark.parametrize("seed", range(10))
 def test_rejected_commands_change_nothing_and_restored_replicas_agree(seed: int) -> None:
     rng = random.Random(seed)
     replica = prepared(rng)
-    limit_to(replica, max(replica.table.memory.used_bytes, 1))
+    limit_to(replica, 1)
     for step in steps_of(rng):
-        before = image(replica.table)
-        restored = snapshots.restore(iter(before))
+        replica.apply()
+        before = data_of(replica.table)
+        restored = snapshots.restore(iter(image(replica.table)))
         assert restored.memory.used_bytes == replica.table.memory.used_bytes
-        restored.apply(replica.index, replica.stamp_ms, [])
-        replica.table.apply(replica.index, replica.stamp_ms, [])
-        before = image(replica.table)
         [expected] = restored.apply(replica.index, replica.stamp_ms, [step])
         [outcome] = replica.apply(step)
         assert (outcome == OUT_OF_MEMORY) == (expected == OUT_OF_MEMORY)
-        if outcome == OUT_OF_MEMORY and not isinstance(step, ops.Eval):
-            assert image(replica.table) == before
+        if outcome == OUT_OF_MEMORY:
+            assert data_of(replica.table) == before
         replica.table.check()
+
+
+@pytest.mark.parametrize("seed", range(4))
+def test_only_the_listed_operations_grow_the_data(seed: int) -> None:
+    """A new operation that adds data must join `MAY_GROW`, or it would bypass the limit."""
+    rng, replica = random.Random(seed), Replica()
+    table, memory = replica.table, replica.table.memory
+    commands = Commands(rng, table, scripts_in(Path(__file__).parent), [])
+    outcomes: Counter[bool] = Counter()
+    for step in range(3_000):
+        if step % 100 == 0:
+            limit_to(replica, max(memory.used_bytes, 1) if step % 200 else 1 << 30)
+            table.check()
+        replica.stamp_ms += rng.choice((0, 0, 1, 300))
+        before_bytes = memory.used_bytes
+        replica.apply()
+        assert memory.used_bytes <= before_bytes, "expiry grew the data"
+        operation, before_bytes = commands.draw(), memory.used_bytes
+        [outcome] = replica.apply(operation)
+        outcomes[outcome == OUT_OF_MEMORY] += 1
+        if outcome == OUT_OF_MEMORY:
+            assert memory.used_bytes == before_bytes >= memory.limit_bytes, operation
+        if type(operation) not in oom.MAY_GROW:
+            assert memory.used_bytes <= before_bytes, operation
+            assert outcome != OUT_OF_MEMORY
+    assert outcomes[True] > 50
+
+
+def test_the_estimate_of_a_long_list_survives_snapshots_and_rollbacks() -> None:
+    replica = Replica()
+    for _ in range(30):
+        replica.apply(ops.ListPush(LOCK, (b"item",) * 1_000, to_front=True))
+    used_bytes = replica.table.memory.used_bytes
+    assert used_bytes > 30_000 * 50
+    assert snapshots.restore(iter(image(replica.table))).memory.used_bytes == used_bytes
+    limit_to(replica, used_bytes)
+    assert replica.apply(ops.ListPush(LOCK, (b"item",), to_front=True)) == [OUT_OF_MEMORY]
+    assert replica.table.memory.used_bytes == used_bytes
+    replica.apply(ops.ListPop(LOCK, from_front=True, count=2))
+    assert replica.apply(ops.ListPush(LOCK, (b"item",), to_front=True)) == [ops.Number(29_999)]
+    replica.apply(ops.Del(LOCK))
+    assert replica.table.memory.used_bytes == 0
 
 
 def test_one_entry_overshoots_by_at_most_one_command_and_deleting_recovers() -> None:
     replica = Replica()
     limit_to(replica, 100_000)
-    names = [lock_name(0, b"%d" % number) for number in range(50)]
-    outcomes = replica.apply(*[ops.SetString(name, bytes(10_000)) for name in names])
+    outcomes = replica.apply(*[ops.SetString(key(number), bytes(10_000)) for number in range(50)])
     assert outcomes == [ops.Done()] * 10 + [OUT_OF_MEMORY] * 40
-    assert replica.apply(ops.Del(names[0]), ops.SetString(OTHER, b"v"))[1] == ops.Done()
+    assert replica.apply(ops.Del(key(0)), ops.SetString(OTHER, b"v"))[1] == ops.Done()
+
+
+KEYS = tuple(map(key, range(20)))
+LARGE_COMMANDS = {
+    "MSET": ops.MSet(KEYS, (bytes(50_000),) * len(KEYS)),
+    "EXEC": ops.Exec(tuple(ops.SetRange(name, 60_000, b"x") for name in KEYS)),
+    "long EXEC": ops.Exec(tuple(ops.SetRange(key(n), 60_000, b"x") for n in range(5_000))),
+    "EXEC with REQUEST": ops.Exec(
+        (
+            ops.Acquire(LOCK, b"me"),
+            *(ops.Acquire(LOCK, b"%d" % number, request=b"r") for number in range(1_000)),
+        )
+    ),
+    "EVAL": script(
+        b"for _, k in ipairs(KEYS) do redis.call('set', k, ARGV[1]) end", KEYS, bytes(50_000)
+    ),
+    "BLPOP": ops.BlockingPop(tuple(map(key, range(1_000))), client=ops.ClientId(N1, 1, 1)),
+}
+
+
+@pytest.mark.parametrize("command", LARGE_COMMANDS.values(), ids=LARGE_COMMANDS)
+def test_one_large_command_cannot_jump_from_below_the_limit_into_the_reserve(command: Any) -> None:
+    replica = Replica()
+    limit_to(replica, 100_000)
+    assert replica.apply(command) == [OUT_OF_MEMORY]
+    assert replica.table.memory.used_bytes == 0
+    replica.table.check()
+    limit_to(replica, 1 << 30)
+    if command is not LARGE_COMMANDS["long EXEC"]:  # it would allocate 300 MB
+        assert replica.apply(command) != [OUT_OF_MEMORY]
 
 
 def test_locks_are_kept_freed_and_handed_over_at_the_limit() -> None:
@@ -86,41 +163,140 @@ def test_locks_are_kept_freed_and_handed_over_at_the_limit() -> None:
     assert replica.apply(ops.SetString(lock_name(0, b"o:once:x"), b"1", 9000)) == [OUT_OF_MEMORY]
 
 
-def test_library_scripts_release_but_do_not_acquire_at_the_limit() -> None:
+def test_a_granted_request_is_repeated_at_the_limit_and_a_rejected_one_is_not_cached() -> None:
     replica = Replica()
-    acquire = script(library.TAKE, (LOCK,), b"9000", b"me")
-    replica.apply(acquire, acquire, ops.SetString(OTHER, b"me"))
+    first, second = (ops.Acquire(name, b"me", 9000, request=name) for name in (LOCK, OTHER))
+    [granted] = replica.apply(first)
     limit_to(replica, 1)
-    outcomes = replica.apply(
-        script(library.RENEW, (LOCK,), b"9000", b"me"),
-        redisson_unlock(),
-        redisson_unlock(lock_name(0, b"second")),
-        script(SIGNAL_AND_UNLOCK, (OTHER, CHANNEL)),
-    )
-    assert [each.resp2 for each in outcomes] == [b":1\r\n", b":0\r\n", b":1\r\n", b":1\r\n"]
-    assert (
-        replica.apply(acquire, script(library.READ, (LOCK,), b"9000", b"me")) == [OUT_OF_MEMORY] * 2
-    )
+    assert replica.apply(first, second) == [granted, OUT_OF_MEMORY]
+    limit_to(replica, 1 << 20)
+    assert isinstance(replica.apply(second)[0], ops.Granted)
+
+
+def test_cached_replies_expire_early_near_the_limit() -> None:
+    replica = Replica()
+    table, start_ms = replica.table, replica.stamp_ms
+    limit_to(replica, 100_000)
+
+    def cycle(number: int) -> Any:
+        owner = b"%d" % number
+        return replica.apply(ops.Acquire(LOCK, owner, request=b"r"), ops.Release(LOCK, owner))[0]
+
+    assert OUT_OF_MEMORY in [cycle(number) for number in range(200)]
+    due_ms = start_ms + limits.REPLY_CACHE_TTL_MS_MIN
+    assert table.next_expiry_ms == due_ms
+    assert (table.is_expiry_due(due_ms - 1), table.is_expiry_due(due_ms)) == (False, True)
+    replica.stamp_ms = due_ms - 1
+    assert isinstance(cycle(0), ops.Lost)
+    replica.stamp_ms = due_ms
+    assert isinstance(cycle(200), ops.Granted)
+    assert table.next_expiry_ms == due_ms + limits.REPLY_CACHE_TTL_MS
+
+
+def leak(replica: Replica, prefix: bytes, first: int) -> None:
+    """Run a script that adds a key, with ever smaller values, until it cannot add even the smallest."""
+    source = prefix + b" redis.call('set', KEYS[2], ARGV[1])"
+    for size in (60_000, 4_000, 0):
+        while replica.apply(script(source, (LOCK, key(first)), bytes(size))) != [OUT_OF_MEMORY]:
+            first += 1
+            assert first % 1_000 < 999, "the script is never rejected"
+
+
+@pytest.mark.parametrize(
+    ("prefix", "reserve_bytes"),
+    [
+        (b"", 0),
+        (b"redis.call('pexpire', KEYS[1], 90000)", 0),
+        (b"redis.call('incr', 'token')", 0),
+        (b"redis.call('hset', KEYS[1], KEYS[2], 1) redis.call('hdel', KEYS[1], KEYS[2])", 0),
+        (b"redis.call('rpush', 'new', 1, 2) redis.call('lpop', 'new')", 0),
+        (b"redis.call('hincrby', KEYS[1], 'count', 1)", RESERVE // 2),
+        (b"#!lua flags=allow-oom\n", RESERVE // 2),
+        (b"redis.call('hincrby', KEYS[1], 'count', -1)", RESERVE),
+    ],
+)
+def test_a_script_gets_the_share_of_the_reserve_that_its_changes_deserve(
+    prefix: bytes, reserve_bytes: int
+) -> None:
+    replica = Replica()
+    replica.apply(ops.HIncrBy(LOCK, b"count", 1_000), ops.IncrBy(lock_name(0, b"token"), 1))
+    limit_to(replica, 1)
+    before_bytes = replica.table.memory.used_bytes
+    leak(replica, prefix, 0)
+    assert reserve_bytes - 1_000 < replica.table.memory.used_bytes - before_bytes <= reserve_bytes
     replica.table.check()
 
 
-def test_scripts_stop_at_the_ceiling() -> None:
+def test_the_expiry_of_a_key_does_not_open_the_reserve(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(limits, "EXPIRATIONS_PER_ENTRY", 0)
     replica = Replica()
-    replica.apply(ops.SetString(LOCK, b"0"))
+    replica.apply(ops.SetString(LOCK, b"me", 10))
     limit_to(replica, 1)
-    ceiling_bytes = replica.table.memory.used_bytes + limits.MEMORY_RESERVE_BYTES_MIN
-    leak = b"redis.call('incr', KEYS[1]) redis.call('set', KEYS[2], ARGV[1])"
-    outcomes = replica.apply(
-        *[script(leak, (LOCK, lock_name(0, b"%d" % each)), bytes(60_000)) for each in range(20)]
+    replica.stamp_ms += 10
+    source = b"redis.call('get', KEYS[1]) redis.call('set', KEYS[2], ARGV[1])"
+    assert replica.apply(script(source, (LOCK, OTHER), bytes(5_000))) == [OUT_OF_MEMORY]
+
+
+def test_functions_and_scripts_by_sha_honor_allow_oom() -> None:
+    replica = Replica()
+    library = b"""#!lua name=lib
+        local function set(keys) return redis.call('set', keys[1], 1) end
+        redis.register_function('plain', set)
+        redis.register_function{function_name='allowed', callback=set, flags={'allow-oom'}}
+    """
+    body = b"\nreturn redis.call('set', KEYS[1], 1)"
+    replica.apply(ops.FunctionLoad(library, False), ops.SetString(LOCK, b"me"))
+    limit_to(replica, 1)
+    loaded = replica.apply(
+        ops.ScriptLoad(b"#!lua" + body), ops.ScriptLoad(b"#!lua flags=allow-oom" + body)
     )
-    assert outcomes.count(OUT_OF_MEMORY) == 3
-    assert replica.table.memory.used_bytes <= ceiling_bytes
+    plain, allowed = (each.resp2.split()[1].upper() for each in loaded)
+    outcomes = replica.apply(
+        ops.FCall(b"plain", (OTHER,)),
+        ops.FCall(b"allowed", (OTHER,)),
+        ops.Eval(plain, (THIRD,), by_sha=True),
+        ops.Eval(allowed, (THIRD,), by_sha=True),
+    )
+    assert outcomes == [OUT_OF_MEMORY, ops.ScriptReply(b"+OK\r\n")] * 2
+
+
+def test_the_ceiling_follows_the_data_down_to_the_limit() -> None:
+    replica = Replica()
+    memory = replica.table.memory
+    replica.apply(*[ops.SetString(name, bytes(60_000)) for name in KEYS])
+    limit_to(replica, 50_000)
+    assert memory.limits.ceiling_bytes == memory.used_bytes + RESERVE
+    replica.apply(*map(ops.Del, KEYS[1:]), ops.SetString(LOCK, b"me"))
+    assert memory.limits.ceiling_bytes == memory.used_bytes + RESERVE
 
 
 def test_a_default_that_is_already_exceeded_waits_for_an_operator() -> None:
     replica = Replica()
     replica.apply(ops.SetString(LOCK, bytes(5000)))
-    limit_to(replica, 1000, is_default=True)
-    assert not replica.table.memory.is_full
+    for size in (1000, 1001):  # a restart may derive a slightly different default
+        limit_to(replica, size, is_default=True)
+        assert not replica.table.memory.is_full
+    assert not snapshots.restore(iter(image(replica.table))).memory.is_full
     limit_to(replica, 1000)
     assert replica.table.memory.is_full
+
+
+def test_each_voters_default_is_judged_when_it_is_first_logged() -> None:
+    replica = Replica()
+    memory = replica.table.memory
+    large, small = ops.NodeMemoryLimit(N1, 10_000, True), ops.NodeMemoryLimit(N2, 1000, True)
+    replica.apply(ops.SetString(LOCK, bytes(5000)), ops.SetMemoryLimits((large,), (N2,)))
+    replica.apply(ops.SetMemoryLimits((large, small)))
+    assert memory.limits.enforced == large
+    replica.apply(ops.SetString(OTHER, bytes(5000)), ops.SetMemoryLimits((large,)))
+    assert memory.is_full
+
+
+def test_a_snapshot_without_limits_has_no_chunk_for_them() -> None:
+    replica = Replica()
+    assert replica.table.feature_level >= levels.RELEASE_0_5
+    before = image(replica.table)
+    limit_to(replica, 1000)
+    assert len(image(replica.table)) == len(before) + 1
+    replica.apply(ops.SetMemoryLimits(()))
+    assert image(replica.table)[1:] == before[1:]

@@ -32,7 +32,7 @@ from resplock import limits
 from resplock import operations as ops
 from resplock.state.blocked_pops import BlockedPop, Delivery
 from resplock.state.collections import Collection
-from resplock.state.memory import OUT_OF_MEMORY
+from resplock.state.memory import OUT_OF_MEMORY, wait_bytes
 from resplock.state.records import Mode
 from resplock.state.redis import elements, lists, multi_pops, strings
 from resplock.state.redis.strings import DONE, NULL_ARRAY, NULL_BULK
@@ -118,7 +118,8 @@ def _block(
     store: Store, operation: ops.BlockingPop, client: ops.ClientId, index: int
 ) -> ops.Answer:
     waits = store.blocked_pops
-    if store.memory.is_full:
+    memory = store.memory
+    if memory.is_full or memory.used_bytes + wait_bytes(operation.names) > memory.overshoot_bytes:
         return OUT_OF_MEMORY
     if waits.queued_count >= limits.WAITERS_MAX:
         return ops.Busy(f"{limits.WAITERS_MAX} places are taken in the queues of all keys together")

@@ -28,11 +28,14 @@ from resplock.script import (
 from resplock.script.shebang import NO_WRITES
 from resplock.state import undo
 from resplock.state.libraries import Libraries
+from resplock.state.memory import OUT_OF_MEMORY
 from resplock.state.redis import elements
 from resplock.state.redis.native import ACTIONS, NATIVE_BY_SHAPE
 from resplock.state.redis.script_commands import ScriptContext, steps_for_elements
 from resplock.state.store import Store
 from resplock.types import key_of
+
+_Outcome: TypeAlias = ops.ScriptReply | ops.Busy | ops.Rejected
 
 _NIL_RESP2: Final = b"$-1\r\n"
 _NIL_RESP3: Final = b"_\r\n"
@@ -46,7 +49,7 @@ _FAILED_COMPILE_STEPS: Final = limits.SCRIPT_TOKEN_STEPS * limits.SCRIPT_TOKENS_
 _BUSY: Final = ops.Busy(f"scripts take more than {limits.SCRIPT_STEPS_PER_ENTRY} steps at once")
 
 
-def eval_script(store: Store, operation: ops.Eval, index: int) -> ops.ScriptReply | ops.Busy:
+def eval_script(store: Store, operation: ops.Eval, index: int) -> _Outcome:
     """Apply EVAL, EVALSHA or their _RO variants. A new script is added to the script cache."""
     if store.script_steps_left <= 0:
         return _BUSY
@@ -102,7 +105,7 @@ def _run(
     read_only: bool,
     index: int,
     run: Callable[..., tuple[Reply, int]],
-) -> ops.ScriptReply | ops.Busy:
+) -> _Outcome:
     """Run a script or function, and roll back its changes if a limit aborts it."""
     if store.keys_left <= 0:
         return elements.KEY_BUDGET_EXHAUSTED
@@ -130,9 +133,12 @@ def _run(
         journal.script_had_no_effect(store, operation, context.first_command, context.last_command)
     store.script_steps_left += budget - steps
     if savepoint is not None:
-        if context.was_aborted(reply):
+        has_overshot = savepoint.is_outermost and store.memory.has_overshot(savepoint.used_bytes, 0)
+        if has_overshot or context.was_aborted(reply):
             undo.roll_back(store, savepoint)
         undo.release_savepoint(store, savepoint)
+        if has_overshot:
+            return OUT_OF_MEMORY
     return encode_reply(reply)
 
 
@@ -164,7 +170,7 @@ def script_exists(store: Store, query: ops.ScriptExists) -> ops.ScriptReply:
 # --- functions -----------------------------------------------------------------------------------
 
 
-def fcall(store: Store, operation: ops.FCall, index: int) -> ops.ScriptReply | ops.Busy:
+def fcall(store: Store, operation: ops.FCall, index: int) -> _Outcome:
     """Apply FCALL or FCALL_RO."""
     if store.script_steps_left <= 0:
         return _BUSY

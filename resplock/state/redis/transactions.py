@@ -34,6 +34,7 @@ from resplock import limits
 from resplock import operations as ops
 from resplock.errors import CommandError
 from resplock.state import queries, releases, undo
+from resplock.state.memory import OUT_OF_MEMORY
 from resplock.state.redis import data_types, elements, sorting
 from resplock.state.store import Store
 from resplock.types import LockName
@@ -112,9 +113,12 @@ def execute(
         return _ABORTED
     savepoint = store.savepoint()
     if savepoint is not None:
-        assert store.undo is not None, "changes are not being recorded"
-        store.undo.in_transaction = True
+        changes = store.undo
+        assert changes is not None, "changes are not being recorded"
+        changes.in_transaction = True
         outcome = _run_steps(store, operation.steps, index, apply_step)
+        if store.memory.has_overshot(savepoint.used_bytes, changes.reply_cache.buffered_bytes):
+            outcome = OUT_OF_MEMORY
         if isinstance(outcome, ops.Rejected):
             undo.roll_back(store, savepoint)
         undo.release_savepoint(store, savepoint)
@@ -138,7 +142,7 @@ def execute(
 def _run_steps(
     store: Store, steps: Sequence[ops.Operation], index: int, apply_step: ApplyStep
 ) -> ops.ExecResult | ops.Rejected:
-    """Run the steps of a transaction. Return EXECABORT if it hits a limit; the caller then rolls back.
+    """Run the steps of a transaction. Return an error if it hits a limit; the caller then rolls back.
 
     The transaction gets fresh budgets, so its success does not depend on other commands in the log entry.
     """
@@ -147,7 +151,10 @@ def _run_steps(
     store.keys_left = limits.KEYS_PER_ENTRY
     bytes_left, steps_left = limits.TRANSACTION_REPLY_BYTES_MAX, limits.TRANSACTION_STEPS_MAX
     results: list[ops.Answer] = []
-    error = ""
+    error, is_too_large = "", False
+    memory = store.memory
+    # A later step may free what an earlier one adds, so only the total at the end must fit.
+    abort_bytes = max(memory.used_bytes, memory.overshoot_bytes) + limits.COMMAND_GROWTH_BYTES_MAX
     for step in steps:
         if bytes_left <= 0 or steps_left <= 0:
             error = _TOO_LONG_REPLIES if bytes_left <= 0 else _TOO_MANY_STEPS
@@ -166,6 +173,9 @@ def _run_steps(
         if type(result) is ops.Busy:
             error = result.reason
             break
+        if memory.used_bytes > abort_bytes:
+            is_too_large = True
+            break
         bytes_left -= _reply_size(step, result)
         results.append(result)
     steps_taken = limits.TRANSACTION_STEPS_MAX - steps_left
@@ -175,7 +185,7 @@ def _run_steps(
     store.reply_bytes_left = answer_bytes_left - limits.TRANSACTION_REPLY_BYTES_MAX + bytes_left
     if error:
         return ops.Rejected(f"Transaction discarded because of: {error}", "EXECABORT")
-    return ops.ExecResult(tuple(results))
+    return OUT_OF_MEMORY if is_too_large else ops.ExecResult(tuple(results))
 
 
 def is_unchanged(store: Store, name: LockName, number: int, index: int) -> bool:
