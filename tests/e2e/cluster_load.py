@@ -82,6 +82,7 @@ class Session(Thread):
         """The send time of the latest command that was granted a new hold."""
         self.failure: Exception | None = None
         self._stopped = Event()
+        self._returns_home = Event()
         self._nodes = nodes
         self._protocol = 2 + number % 2
         self._depth = depth
@@ -92,11 +93,19 @@ class Session(Thread):
     def stop(self) -> None:
         self._stopped.set()
 
+    def return_home(self) -> None:
+        """Reconnect to the node that this client started on, after the current batch."""
+        self._returns_home.set()
+
     def run(self) -> None:
         try:
             nodes = self._nodes()
-            node = nodes[self.number % len(nodes)]
+            node = home = nodes[self.number % len(nodes)]
             while not self._stopped.is_set():
+                if self._returns_home.is_set():
+                    self._returns_home.clear()
+                    self._disconnect()
+                    node = home
                 if self._connection is None and not self._connect(node):
                     node = self._rng.choice(self._nodes())
                     self._stopped.wait(0.02)
@@ -222,6 +231,11 @@ class ClusterLoad:
     def codes(self) -> Counter[str]:
         """The number of replies by error code, with `OK` for successful ones."""
         return sum((session.codes for session in self.sessions), Counter())
+
+    def rebalance(self) -> None:
+        """Spread the clients over the nodes again. After a fault, they may all be on the same one."""
+        for session in self.sessions:
+            session.return_home()
 
     def run_until_replies(self, more: int) -> None:
         """Wait for `more` additional replies."""

@@ -144,6 +144,7 @@ class RoundRunner:
                     until = time.monotonic() - start
                 round.faults.append(FaultSpan(fault.action, fault.name, ids, since, until))
                 system.wait_until_healthy()
+                load.rebalance()  # so that the next partition has clients on both sides
             load.wait_for_grant(RECOVERY_DEADLINE_S)
             load.run_for(QUIET_S)
         finally:
