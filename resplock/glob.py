@@ -12,6 +12,8 @@ shift-and algorithm (Baeza-Yates and Gonnet, "A New Approach to Text Searching",
 of the text at most once.
 """
 
+from __future__ import annotations
+
 from collections.abc import Callable
 from functools import lru_cache
 
@@ -157,9 +159,7 @@ def _shift_and_matcher(elements: list[frozenset[int] | None]) -> Matcher:
         else:
             for byte in element:
                 includes[byte] |= bit
-    transitions = tuple(
-        default_mask & ~refuse | take for take, refuse in zip(includes, excludes, strict=True)
-    )
+    transitions = tuple(default_mask & ~refuse | take for take, refuse in zip(includes, excludes))
     accepted = 1 << positions
     min_length = positions
 

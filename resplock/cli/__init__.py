@@ -3,6 +3,7 @@
     serve.py          resplock serve
     cluster.py        resplock cluster, with supervisor.py
     status.py         resplock status, with node_query.py
+    history.py        resplock history, with history_report.py, history_output.py and times.py
     backup.py         resplock backup
     compare.py        resplock compare, with snapshot_diff.py
     restore.py        resplock restore
@@ -49,6 +50,7 @@ _COMMAND_NAMES = (
     "cluster",
     "compare",
     "console",
+    "history",
     "restart",
     "restore",
     _RUN,
@@ -59,7 +61,7 @@ _COMMAND_NAMES = (
 
 
 class _Main(SourceNamingGroup):
-    """The top-level command group. A client-only installation has only `run`."""
+    """The top-level command group. A client-only installation has only `run` and `history`."""
 
     def list_commands(self, ctx: click.Context) -> list[str]:
         """Return the names of the commands that are installed."""

@@ -44,6 +44,12 @@ def _total(text: str, factors: dict[str, int]) -> Fraction | None:
     return sum((Fraction(number) * factors[unit] for number, unit in terms), Fraction())
 
 
+def duration_ms(text: str) -> int | None:
+    """Return a duration such as `1h30m` in milliseconds, or None if it is malformed or has no unit."""
+    total_ms = _total(text, _MILLISECONDS)
+    return None if total_ms is None else int(total_ms)
+
+
 def _duration(text: str, unit: str) -> Fraction | float:
     """Return a duration as a number of `unit`. Raises BadParameter."""
     total_ms = _total(text, _MILLISECONDS)

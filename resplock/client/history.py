@@ -113,10 +113,10 @@ class Filter(NamedTuple):
     def args(self) -> Args:
         """Return the filter as command arguments."""
         options = zip(("KEY", "MATCH", "OWNER", "FROM", "TO"), self)
-        return tuple(word for option in options if option[1] is not None for word in option)
+        return tuple(word for name, value in options if value is not None for word in (name, value))
 
 
-Record = TypeVar("Record", Hold, Wait, Blocker, Contention)
+Record = TypeVar("Record", bound=NamedTuple)
 
 
 class Search(Generic[Record]):
@@ -189,7 +189,8 @@ def _parse(record_type: type[Record], reply: Any) -> Record:
             values[name] = bool(value)
         elif name == "holders":
             values[name] = [_parse(Blocker, each) for each in value]
-    return record_type(**values)
+    build: Callable[..., Record] = record_type
+    return build(**values)
 
 
 def _parse_gap(reply: Any) -> Gap:

@@ -102,6 +102,8 @@ def test_it_runs_without_the_server(
     run = [bin / "resplock", "run", "--url", url, "--lock", f"a{series}", "--once", "1", "--"]
     assert int(output(*run, "sh", "-c", "echo $RESPLOCK_FENCING_TOKEN")) > 0
     assert output(*run, "echo", "again") == ""
+    history = [bin / "resplock", "history", "--url", url, "--since", "1h", "--owner", "?*"]
+    assert f"  a{series}  " in output(*history)
     assert "Election" in output(bin / "python", "-c", PROGRAM, url)
 
 

@@ -41,6 +41,7 @@ ELSEWHERE = {
     r"from (fastapi|flask|django\.http|celery) import": "tests/client/test_frameworks.py covers this",
     r"^RFencedLock ": "Java, which tests/compat runs",
     r"^export RESPLOCK_TLS=|new-ca.crt|RAFT.REMOVE n3|RAFT.ADD n4|^node-id = ": "tests/drills does this",
+    r"^SELECT version, ": "test_history_command.py runs it on a stopped node's file",
     r"^scrape_configs:": "test_deploy.py runs Prometheus with it",
     r"^LOCK.* 7c9e6679|^deadline = ": "what programs do: `make recipes` runs those of examples/",
     r'"looked": ': "a history, which tests/safety/test_page.py checks",
@@ -57,7 +58,34 @@ SETTINGS = {
 }
 """Settings of the server on port 7379 that the examples of a page need."""
 
+INCIDENT = """
+# A time zone in which it is 14:02:00 now.
+export TZ=UTC-$(date -u +%T -d @$(( (50520 + 86400 - $(date +%s) % 86400) % 86400 )))
+python - <<'END'
+import contextlib, threading, time, redis
+importer, exporter = (
+    redis.Redis("127.0.0.1", 7379, client_name=name, protocol=3, socket_timeout=60).execute_command
+    for name in ("importer", "exporter")
+)
+importer("LOCK.ACQUIRE", "orders/42", "job-7", "TTL", 600000)
+waiter = threading.Thread(target=exporter, args="LOCK.ACQUIRE orders/42 job-8 WAIT 60000".split())
+waiter.start()
+while time.sleep(0.02) or not importer("LOCK.GET", "orders/42")[b"waiter_count"]:
+    pass
+importer("LOCK.RENEW", "orders/42", "job-7", "TTL", 1100)
+waiter.join()
+time.sleep(1.1)
+with contextlib.suppress(redis.ResponseError):
+    importer("LOCK.RENEW", "orders/42", "job-7")
+exporter("LOCK.RELEASE", "orders/42", "job-8")
+END"""
+"""The incident in docs/lock-history.md. Every duration exceeds a second, so that its unit is fixed."""
+
 BEFORE = {
+    "history orders/42 --at 14:02": INCIDENT,
+    "history --open 1s": """
+        printf 'CLIENT SETNAME cron\\nLOCK.ACQUIRE reports/daily job-9 TTL 3600000\\n' | redis-cli -p 7379
+        sleep 1.1""",
     "redis://10.0.0.1": "ip address add 10.0.0.1 dev lo",
     "--scan": "redis-cli -p 7379 MSET orders/42 a orders/43 b",
     "SLOWLOG": "redis-cli -p 7379 DEBUG SLEEP 0.02",

@@ -1,0 +1,227 @@
+"""Answer the questions of `resplock history` from the server's replies. Sends commands through `Execute`.
+
+Invariants: every gap and node status that a reply mentions reaches the report, and holds are ordered by
+fencing token, never by time.
+"""
+
+from __future__ import annotations
+
+import heapq
+from collections.abc import Callable, Iterator
+from dataclasses import dataclass, field
+from typing import Any, NamedTuple
+
+from resplock import glob
+from resplock.client import history
+from resplock.client.commands import Fields, parse_lock_info, text
+from resplock.client.effects import Args
+from resplock.client.history import Contention, Filter, Gap, Hold, Record, Search, Wait
+
+Execute = Callable[[Args], Any]
+"""Sends a command and returns its reply. Raises QueryError."""
+
+LOST_HOLDS_MAX = 20_000
+"""The number of lost holds that are searched for evidence of overlaps."""
+_IDENTITY = ("owner", "user", "client_name", "address")
+_LOOKBACK_MS = 86_400_000
+"""How long before the time range a hold may have ended, for its late attempts in the range to be found."""
+
+
+class QueryError(Exception):
+    """A command failed. The message is for the user."""
+
+
+class OpenHold(NamedTuple):
+    """A current hold, with what LOCK.GET reports in addition to a history record."""
+
+    hold: Hold
+    expires_at: int | None
+    waiter_count: int
+
+
+class Overlap(NamedTuple):
+    """A hold that was used after it was lost, and the next conflicting grant by the time of that use."""
+
+    lost: Hold
+    successor: Hold | None
+
+
+@dataclass
+class Report:
+    """The answer to one question. A list is None if the question does not ask for it."""
+
+    where: Filter
+    holds: list[Hold] | None = None
+    overlaps: list[Overlap] | None = None
+    locks: list[Contention] | None = None
+    waits: list[Wait] | None = None
+    open: list[OpenHold] | None = None
+    nodes: dict[str, str] = field(default_factory=dict)
+    gaps: list[Gap] = field(default_factory=list)
+    omissions: list[str] = field(default_factory=list)
+    """Sentences on what is missing for other reasons than gaps and nodes."""
+    hints: list[str] = field(default_factory=list)
+    """Sentences that help to interpret the answer."""
+
+    @property
+    def is_complete(self) -> bool:
+        """Whether nothing that the question asks for is known to be missing."""
+        return not (self.gaps or self.omissions or set(self.nodes.values()) - {"ok"})
+
+
+class Inquiry:
+    """Builds one report, with at most `limit` entries per list. All methods can raise QueryError."""
+
+    def __init__(self, execute: Execute, where: Filter, limit: int) -> None:
+        self.report = Report(where)
+        self._execute = execute
+        self._where = where
+        self._limit = limit
+
+    def find_holds(self, *, only_lost: bool) -> None:
+        """Find the holds with the highest tokens, and list them in grant order."""
+        where, current = self._where, []
+        if where.key is None and not only_lost:
+            # LOCK.HISTORY includes open holds only for a key. Reading them first misses none that ends.
+            current = self._newest_open_holds()
+        ended = self._run(history.holds(where, self._limit + 1, only_lost=only_lost))
+        merged = {(hold.version, hold.key): hold for hold in [*current, *ended]}
+        newest = [merged[each] for each in sorted(merged, reverse=True)]
+        self.report.holds = self._truncate(newest, "latest holds")[::-1]
+
+    def _newest_open_holds(self) -> list[Hold]:
+        where = self._where
+        if where == Filter():
+            self.report.hints.append("Only ended holds are listed; use --open for current ones.")
+            return []
+        holds = (each.hold for each in self._open_holds(acquired_by_ms=where.to_ms))
+        try:
+            return heapq.nlargest(self._limit + 1, holds, key=lambda hold: hold.version)
+        except QueryError as error:  # unlike the history, LOCK.LIST needs a quorum
+            self.report.omissions.append(f"Locks that are still held are missing: {error}.")
+            return []
+
+    def find_open(self, *, acquired_by_ms: int | None) -> None:
+        """Find the oldest current holds."""
+        holds = self._open_holds(acquired_by_ms=acquired_by_ms)
+        oldest = heapq.nsmallest(self._limit + 1, holds, key=lambda each: each.hold.version)
+        self.report.open = self._truncate(oldest, "oldest holds")
+
+    def _open_holds(self, *, acquired_by_ms: int | None) -> Iterator[OpenHold]:
+        is_wanted = glob.compile(self._where.owner or b"*")
+        for lock in map(parse_lock_info, self._current_locks()):
+            for holder in lock.get("holders") or [lock]:
+                if holder["owner"] is not None and is_wanted(holder["owner"]):
+                    if acquired_by_ms is None or holder["acquired_at"] <= acquired_by_ms:
+                        yield _open_hold(lock, holder)
+
+    def _current_locks(self) -> Iterator[Any]:
+        where = self._where
+        if where.key is not None:
+            yield from filter(None, [self._execute(("LOCK.GET", where.key))])
+            return
+        filters = Filter(match=where.match, owner=where.owner).args()
+        cursor = b"0"
+        while True:
+            cursor, locks = self._execute(
+                ("LOCK.LIST", "CURSOR", cursor, *filters, "HELD", "COUNT", history.PAGE_SIZE_MAX)
+            )
+            yield from locks
+            if cursor == b"0":
+                return
+
+    def find_waits(self) -> None:
+        """Rank the locks by waiting time, and list the individual waits for a key or of an owner."""
+        where = self._where
+        if where.owner is None:
+            limit = min(self._limit, history.PAGE_SIZE_MAX - 1)  # a ranking has only one page
+            locks = self._run(history.contended(where, limit + 1))
+            self.report.locks = self._truncate(locks, "most contended locks", limit)
+        if where.key is not None or where.owner is not None:
+            waits = self._run(history.waits(where, self._limit + 1))
+            self.report.waits = self._truncate(waits, "latest waits")[::-1]
+
+    def find_overlaps(self) -> None:
+        """Find the holds that were used after they were lost, and who held the lock by then."""
+        from_ms = self._where.from_ms or 0
+        where = self._where._replace(from_ms=max(from_ms - _LOOKBACK_MS, 0) or None)
+        search = history.holds(where, LOST_HOLDS_MAX, only_lost=True)
+        lost = [
+            hold
+            for hold in self._run(search)
+            if max(hold.ended_at or 0, hold.late_last_at or 0) >= from_ms
+        ]
+        if search.cursor:
+            self.report.omissions.append(
+                f"Only the latest {LOST_HOLDS_MAX:,} lost holds were examined; narrow the search."
+            )
+        late = self._truncate([hold for hold in lost if hold.late_count], "latest late attempts")
+        self.report.overlaps = [Overlap(hold, self._successor(hold)) for hold in reversed(late)]
+        if silent := sum(not hold.late_count for hold in lost):
+            self.report.hints.append(
+                f"Holds that were lost without a later attempt to use them: {silent:,} (see --lost). "
+                "A holder that keeps working without contacting the server leaves no evidence."
+            )
+
+    def _successor(self, lost: Hold) -> Hold | None:
+        """Return the first conflicting grant between the end of a hold and its last late attempt.
+
+        Tokens show which grants came after the end. A late attempt has only a time, so the range is
+        widened wherever the clock stepped back.
+        """
+        assert lost.ended_at is not None
+        assert lost.end_version is not None
+        from_ms, to_ms = sorted((lost.ended_at, lost.late_last_at or lost.ended_at))
+        for gap in self.report.gaps:
+            if gap.reason == "clock" and gap.from_ms <= to_ms and from_ms <= gap.to_ms:
+                from_ms, to_ms = min(from_ms, gap.from_ms), max(to_ms, gap.to_ms)
+        where = Filter(key=lost.key, from_ms=from_ms, to_ms=to_ms)
+        later = [
+            hold
+            for hold in self._run(history.holds(where, history.PAGE_SIZE_MAX))
+            if hold.version > lost.end_version and _conflicts(lost, hold)
+        ]
+        return min(later, key=lambda hold: hold.version, default=None)
+
+    def _run(self, search: Search[Record]) -> list[Record]:
+        while command := search.next_command():
+            search.add(self._execute(command))
+        report = self.report
+        report.gaps = list(dict.fromkeys([*report.gaps, *search.gaps]))
+        for node, status in search.nodes.items():
+            if report.nodes.get(node, "ok") == "ok":
+                report.nodes[node] = status
+        return search.records
+
+    def _truncate(self, entries: list[Any], what: str, limit: int | None = None) -> list[Any]:
+        limit = limit or self._limit
+        if len(entries) > limit:
+            self.report.omissions.append(
+                f"The list is limited to the {what} ({limit:,}); raise --limit or narrow the search."
+            )
+        return entries[:limit]
+
+
+def _conflicts(lost: Hold, later: Hold) -> bool:
+    """Return whether `later` was granted to another worker, which expected to exclude `lost`."""
+    if later.end == "unclaimed" or lost.mode == later.mode == "shared":
+        return False
+    return any(getattr(lost, name) != getattr(later, name) for name in _IDENTITY)
+
+
+def _open_hold(lock: Fields, holder: Fields) -> OpenHold:
+    # `last_modified` describes a collection as a whole, and otherwise the oldest hold.
+    is_known = "type" in lock or holder["version"] == lock["version"]
+    modified_at = lock["last_modified"] if is_known else 0
+    hold = Hold(
+        lock["key"],
+        holder["owner"],
+        holder["version"],
+        holder["acquired_at"],
+        mode=text(lock.get("type") or lock["mode"]),
+        user=holder.get("user"),
+        client_name=holder.get("client_name"),
+        address=holder.get("address"),
+        renewed_at=modified_at if modified_at > holder["acquired_at"] else None,
+    )
+    return OpenHold(hold, holder["expires_at"] or None, lock["waiter_count"])

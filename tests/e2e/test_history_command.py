@@ -1,0 +1,111 @@
+"""`resplock history` against a real server. tests/cli/test_history.py covers the wording and the options."""
+
+from __future__ import annotations
+
+import json
+import os
+import sqlite3
+import subprocess
+from collections.abc import Iterator
+from contextlib import closing
+from typing import Any
+
+import pytest
+import redis
+from click.testing import CliRunner, Result
+
+from resplock.cli import main
+from tests.e2e import pages
+from tests.e2e.process import ServerProcess
+from tests.e2e.waiting import eventually
+from tests.tools import find_tool
+
+TTL_MS = 600_000
+
+
+@pytest.fixture
+def client(server: ServerProcess) -> Iterator[redis.Redis]:
+    with redis.Redis("127.0.0.1", server.port, protocol=3, client_name="tests") as connected:
+        yield connected
+
+
+def history(server: ServerProcess, *words: str, db: int = 0, status: int = 0) -> Result:
+    url = f"redis://127.0.0.1:{server.port}/{db}"
+    result = CliRunner().invoke(main, ["history", "--url", url, *words], catch_exceptions=False)
+    assert result.exit_code == status, result.output
+    return result
+
+
+def report(server: ServerProcess, *words: str, db: int = 0) -> Any:
+    return json.loads(history(server, "--json", *words, db=db).stdout)
+
+
+def acquire(client: redis.Redis, key: str, owner: str, ttl_ms: int, *more: Any) -> Any:
+    return client.execute_command("LOCK.ACQUIRE", key, owner, "TTL", ttl_ms, *more).get(b"version")
+
+
+def test_an_expired_holder_that_keeps_working(server: ServerProcess, client: redis.Redis) -> None:
+    first = acquire(client, "orders/1", "importer", 50)
+    second = acquire(client, "orders/1", "exporter", TTL_MS, "WAIT", 20_000)
+    assert "no evidence" in history(server, "orders/1", "--overlaps").stdout
+    with pytest.raises(redis.ResponseError):
+        client.execute_command("LOCK.RENEW", "orders/1", "importer", "VERSION", first)
+
+    holds = report(server, "orders/1", "--since", "1h")["holds"]
+    assert [(each["version"], each["end"]) for each in holds] == [
+        (first, "expired"),
+        (second, "open"),
+    ]
+    at = str(holds[0]["acquired_at"])
+    assert first in [each["version"] for each in report(server, "--at", at)["holds"]]
+    lost = history(server, "--owner", "imp*", "--lost").stdout
+    assert "never renewed, although its connection was open; tried to renew it" in lost
+    (overlap,) = report(server, "orders/1", "--overlaps")["overlaps"]
+    assert (overlap["lost"]["version"], overlap["successor"]["version"]) == (first, second)
+
+
+def test_waits(server: ServerProcess, client: redis.Redis) -> None:
+    acquire(client, "orders/2", "slow", TTL_MS)
+    acquire(client, "orders/2", "patient", TTL_MS, "WAIT", 1200)
+    eventually(lambda: "caused by tests" in history(server, "--waits", "--match", "*/2").stdout)
+    (wait,) = report(server, "orders/2", "--waits")["waits"]
+    assert (wait["owner"], wait["outcome"], wait["behind"]) == ("patient", "timeout", "tests")
+
+
+def test_the_printed_commands_break_the_locks(server: ServerProcess) -> None:
+    keys = [b'it\'s $(a) "b" \\n', b"\x1b[2J\xff\n'\\", "東京".encode(), b"-x", b"nul\0"]
+    with redis.Redis("127.0.0.1", server.port, db=1) as client:
+        for key in keys:
+            client.set(key, "token", px=TTL_MS)
+        client.hset("redisson", "uuid:1", 1)
+        client.pexpire("redisson", TTL_MS)
+        lines = history(server, "--open", db=1).stdout.splitlines()
+        commands = [line for line in lines if line.startswith("    redis-cli ")]
+        assert len(commands) == len(keys) + 1
+        script = "\n".join(commands).replace("redis-cli", '"$0"')
+        printed = subprocess.check_output(["sh", "-c", script, find_tool("redis-cli")], text=True)
+        assert (printed.split(), client.keys()) == (["1"] * len(commands), [])
+    (hold,) = report(server, os.fsdecode(keys[1]), db=1)["holds"]
+    assert (bytes.fromhex(hold["key_hex"]), hold["end"]) == (keys[1], "broken")
+
+
+def test_permissions(server: ServerProcess, client: redis.Redis) -> None:
+    client.execute_command("ACL", "SETUSER", "reader", "on", ">pw", "%R~mine/*", "+lock.history")
+    for key in ("mine/1", "theirs/1"):
+        acquire(client, key, "me", TTL_MS)
+        client.execute_command("LOCK.RELEASE", key, "me")
+    login = ("--user", "reader", "--password", "pw")
+    assert [each["key"] for each in report(server, *login)["holds"]] == ["mine/1"]
+    assert "only the keys that this user may read" in history(server, *login, "theirs/1").stdout
+    assert "needs +lock.waits" in history(server, *login, "--waits", status=1).stderr
+
+
+def test_the_documented_sql_reads_a_stopped_node(own_server: ServerProcess) -> None:
+    own_server.call("LOCK.ACQUIRE", "orders/42", "job-7", "TTL", TTL_MS)
+    own_server.call("LOCK.BREAK", "orders/42")
+    assert report(own_server, "orders/42")["holds"]  # a query also writes the pending records
+    assert own_server.terminate() == 0
+    (sql,) = pages.read((pages.ROOT / "docs" / "lock-history.md").read_text()).others
+    (file,) = own_server.directory.rglob("history/history.db")
+    with closing(sqlite3.connect(file)) as database:
+        assert [row[1:4] for row in database.execute(sql)] == [("job-7", None, "broken")]
