@@ -327,8 +327,8 @@ class Trial:
         eventually(self._replicas_agree, "every node has the same locks")
 
     def _replicas_agree(self) -> bool:
-        tables = [_table(holds_at(node, own=True)) for node in self.cluster]
-        return all(table == tables[0] for table in tables)
+        first, *others = map(_local_owners, self.cluster)
+        return first is not None and all(other == first for other in others)
 
 
 def _flush(node: ClusterNode) -> None:
@@ -338,12 +338,10 @@ def _flush(node: ClusterNode) -> None:
         assert by_field(wire.call("LOCK.RELEASE", f"flush/{node.id}", "me"))["released"] == 1
 
 
-def holds_at(node: ClusterNode, *, own: bool = False) -> State:
-    """Return all held locks according to this node. With `own`, read its local, possibly stale, state."""
+def holds_at(node: ClusterNode) -> State:
+    """Return all held locks, with linearizable reads through this node."""
     found: State = {}
     with node.wire(protocol=3) as wire:
-        if own:
-            assert wire.call("READONLY") == "OK"
         cursor = b"0"
         while True:
             asked = time.monotonic()
@@ -357,5 +355,14 @@ def holds_at(node: ClusterNode, *, own: bool = False) -> State:
                 return found
 
 
-def _table(state: State) -> dict[str, tuple[str, int]]:
-    return {key: (hold.owner, hold.version) for key, hold in state.items()}
+def _local_owners(node: ClusterNode) -> dict[bytes, bytes] | None:
+    """Return each lock's owner in the node's own replica, or None if the node serves no reads.
+
+    This uses Redis commands, because LOCK commands ignore READONLY.
+    """
+    with node.wire(protocol=3) as wire:
+        assert wire.call("READONLY") == "OK"
+        keys = wire.call("KEYS", "*")
+        if isinstance(keys, ErrorReply):
+            return None
+        return {key: wire.call("GET", key) for key in keys}
