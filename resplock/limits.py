@@ -314,6 +314,10 @@ budget, as does a LOCK.KEEPALIVE of this many holds.
 """
 PIPELINE_DEPTH_MAX: Final = 1024
 """Commands awaiting replies per connection. At this limit, the node stops reading the socket."""
+PIPELINE_BYTES_MAX: Final = 256 * 1024
+"""Bytes of commands after which a connection waits for all its replies before it runs more. Until it is
+applied, a command exists in several copies, even if it is then rejected.
+"""
 QUERY_BUFFER_BYTES_MAX: Final = 256 * 1024
 """Unparsed bytes per connection. At this limit, the node stops reading the socket."""
 COMMAND_BYTES_MAX = 1 << 20

@@ -17,9 +17,10 @@ Blocking: while a client waits for a lock or a list element, its later commands 
 socket is still read, to detect a disconnect and remove the waiter. If a blocked client half-closes the
 connection, that counts as a disconnect.
 
-Backpressure never closes a connection. A client's commands stop running while PIPELINE_DEPTH_MAX of them are
-outstanding, or while more than OUTPUT_PAUSE_BYTES of replies are unsent. The socket is read at most
-QUERY_BUFFER_BYTES_MAX ahead. `Clients` closes connections that use far too much memory.
+Backpressure never closes a connection. A client's commands stop running while PIPELINE_DEPTH_MAX of them,
+or about PIPELINE_BYTES_MAX, are outstanding, or while more than OUTPUT_PAUSE_BYTES of replies are unsent. The
+socket is read at most QUERY_BUFFER_BYTES_MAX ahead. `Clients` closes connections that use far too much
+memory.
 
 A protocol error closes the connection after an error reply; see `_linger`. An oversized command only gets an
 error reply, like an unknown command.
@@ -42,6 +43,7 @@ from resplock.errors import CommandError, ProtocolError
 from resplock.limits import (
     LINGER_MS_MAX,
     OUTPUT_PAUSE_BYTES,
+    PIPELINE_BYTES_MAX,
     PIPELINE_DEPTH_MAX,
     PUBSUB_BUFFER_BYTES_MAX,
     QUERY_BUFFER_BYTES_MAX,
@@ -140,6 +142,7 @@ class Connection(asyncio.Protocol):
         """Whether `data_received` may take the fast path: `_is_normal_mode` and not `_monitored`."""
         self._backlog: deque[list[bytes]] = deque()
         self._outstanding = 0
+        self._pipeline_bytes = 0  # input buffered or received since no command was outstanding
         self._outstanding_route: Route | None = _PROPOSE  # None: the last command may block
         self.transaction: Transaction | None = None
         """The commands queued since MULTI; None outside of a transaction."""
@@ -203,6 +206,7 @@ class Connection(asyncio.Protocol):
         if is_large:
             self._yield_at -= len(data) // _TURN_BYTES_PER_COMMAND
         self.parser.feed(data)
+        self._pipeline_bytes += len(data)
         self._run_parsed()
         if self._has_more:
             self._update_read_pause()
@@ -261,6 +265,10 @@ class Connection(asyncio.Protocol):
         try:
             while True:
                 capacity = PIPELINE_DEPTH_MAX - self._outstanding
+                if not self._outstanding:
+                    self._pipeline_bytes = parser.buffered
+                elif self._pipeline_bytes - parser.buffered > PIPELINE_BYTES_MAX:
+                    capacity = 0
                 if (
                     capacity <= 0
                     or self._backlog

@@ -64,6 +64,22 @@ def test_reading_stops_at_the_query_buffer_and_nothing_is_lost(
     assert len(client.take()) == chunks * 2_000
 
 
+def test_the_bytes_of_outstanding_commands_are_bounded(
+    server: FakeServer, client: FakeClient
+) -> None:
+    large = array(b"SET", b"a", bytes(60_000))
+    for _ in range(100):
+        client.send(large)
+    assert not client.transport.reading
+    bytes_max = limits.PIPELINE_BYTES_MAX + limits.QUERY_BUFFER_BYTES_MAX + 2 * len(large)
+    while server.engine.waiting:
+        assert len(server.engine.waiting) * len(large) <= bytes_max
+        server.engine.answer(1)
+        server.loop.run()
+    assert len(client.take()) == 100
+    assert client.transport.reading
+
+
 def test_reading_goes_on_while_a_large_command_comes_in(
     server: FakeServer, client: FakeClient
 ) -> None:
