@@ -44,6 +44,7 @@ from resplock.server.engine import Engine
 from resplock.server.handlers import LocalHandlers, ServerContext
 from resplock.server.handlers.memory import resident_bytes
 from resplock.server.health import DataPaths
+from resplock.server.heap import collect_and_freeze, share_one_arena
 from resplock.server.history.lifecycle import History
 from resplock.server.lease_promise import LeasePromise
 from resplock.server.membership_conflict import MembershipConflictDetector
@@ -76,6 +77,7 @@ def run(settings: Settings, reread: Callable[[], Settings] | None = None) -> Non
 
     Raises StorageError if the data directory is unusable, and ConfigError for an invalid address.
     """
+    share_one_arena()
     logs.configure(settings.log_level, settings.log_format)
     signal.signal(signal.SIGHUP, signal.SIG_IGN)  # until the event loop installs a handler
     directory = DataDirectory.open(settings.data_dir, NodeId(settings.node_id))
@@ -526,7 +528,6 @@ def _freeze_long_lived_objects() -> None:
     The state machine's records cannot form cycles and are untracked. Other long-lived objects (code, the
     dicts of the restored state) are frozen here, so that a collection examines only newer objects.
     """
-    gc.collect()
-    gc.freeze()
+    collect_and_freeze()
     gc.set_threshold(50_000, 20, 100)
     gc.enable()

@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import asyncio
+import gc
+import weakref
 from collections.abc import Sequence
 from pathlib import Path
 from types import SimpleNamespace
@@ -16,11 +18,12 @@ from resplock import levels, limits
 from resplock.errors import StorageError
 from resplock.operations import Acquire, CheckFencingToken, Granted, Publish, Result
 from resplock.raft.configurations import with_level
-from resplock.raft.entries import Entry, HardState, Member
+from resplock.raft.entries import Entry, HardState, Member, SnapshotMeta
 from resplock.raft.log_reports import AckWatermark, LogReport
 from resplock.raft.messages import Heartbeat
 from resplock.server import engine as engine_module
 from resplock.server.engine import Engine
+from resplock.state.table import LockTable
 from resplock.types import NodeId, lock_name
 from tests.node.servers import Server
 from tests.server.fakes import FakeLoop
@@ -426,6 +429,31 @@ def test_a_snapshot_is_taken_when_commands_have_taken_long(monkeypatch: pytest.M
     bench.snapshots.is_due = True
     tick(bench)
     assert bench.snapshots.started == 1
+
+
+@pytest.mark.parametrize("is_loading_another", [False, True])
+def test_a_replaced_state_is_freed_although_it_was_frozen(
+    bench: Bench, is_loading_another: bool
+) -> None:
+    def marker(*_: object) -> None:
+        """Lives as long as the table, which has no weak references in the compiled build."""
+
+    discarded = LockTable() if is_loading_another else bench.node.table
+    discarded.on_applied, is_alive = marker, weakref.ref(marker)
+    del marker, discarded
+    gc.freeze()
+    try:
+        if is_loading_another:
+            with mock.patch.object(bench.engine.recovery, "mark_unverified_copy"):
+                bench.engine.snapshot_complete(SnapshotMeta())
+        else:
+            table = LockTable()
+            with mock.patch.object(type(bench.node.recovery), "finish_rebuild", return_value=True):
+                bench.node.finish_rebuild(SimpleNamespace(table=table))
+            bench.engine.recovery.poll()
+    finally:
+        gc.unfreeze()
+    assert is_alive() is None
 
 
 def test_a_snapshot_is_taken_when_it_is_due_and_only_one(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -93,13 +93,13 @@ class SnapshotJob:
             self._loop.call_later(_ENTRY_POLL_S, self._start_writing)
             return
         self.is_writing = True
-        self._meta, self._snapshot = self._node.snapshots.start()
+        meta, snapshot = self._node.snapshots.start()
         self.applied_ns = 0
         self._chunks: queue.Queue[bytes | None] = queue.Queue(_QUEUED_CHUNKS)
         threading.Thread(
-            target=self._write, args=(self._meta, self._chunks), name="snapshot", daemon=True
+            target=self._write, args=(meta, self._chunks), name="snapshot", daemon=True
         ).start()
-        self._slice(self._snapshot)
+        self._slice(snapshot)
 
     def _slice(self, snapshot: TableSnapshot) -> None:
         """Encode chunks for one time slice, then yield to the event loop."""

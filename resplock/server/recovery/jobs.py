@@ -12,6 +12,7 @@ from resplock.node import Node
 from resplock.raft.entries import SnapshotMeta
 from resplock.server.disk.log import Log
 from resplock.server.disk.snapshot_job import SnapshotJob
+from resplock.server.heap import collect_and_freeze
 from resplock.server.recovery.consistency_log import ConsistencyLog
 from resplock.server.recovery.hashing import HashingJob
 from resplock.server.recovery.rebuild import RebuildJob
@@ -33,6 +34,8 @@ class RecoveryJobs:
         """schedule: schedules a turn of the engine.
         fatal: exits the process after a failed write.
         """
+        self._node = node
+        self._table = node.table
         self._resync = ResyncJob(node, log, snapshots, schedule)
         self._rebuild = RebuildJob(node, log, schedule, fatal)
         self._hashing = HashingJob(node.recovery, schedule)
@@ -44,7 +47,10 @@ class RecoveryJobs:
         self._rebuild.load(data_directory)
 
     def poll(self) -> None:
-        """Log new events, delete an obsolete marker file, and start a rebuild if one is needed."""
+        """Free a replaced state, log new events, delete an obsolete marker file, and start a due rebuild."""
+        if self._table is not self._node.table:
+            self._table = self._node.table
+            collect_and_freeze()
         self._consistency_log.poll()
         self._resync.poll()
         self._rebuild.poll()

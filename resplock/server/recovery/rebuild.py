@@ -23,6 +23,7 @@ from resplock.raft.entries import SnapshotMeta
 from resplock.server.disk import snapshot_files
 from resplock.server.disk.files import replace_file, storage_errors
 from resplock.server.disk.log import Log
+from resplock.server.heap import collect_and_freeze
 from resplock.server.peers.tasks import in_thread, raise_task_error
 from resplock.state.snapshots import restore
 from resplock.state.table import LockTable
@@ -84,6 +85,7 @@ class RebuildJob:
         """Rebuild the state machine. After a failure, retry later; the leader may resync the node first."""
         meta = self._log.snapshot
         started_s = time.monotonic()
+        collect_and_freeze()
         try:
             table = await in_thread(_load, self._log.snapshot_directory, meta)
             state_rebuild = self._node.recovery.start_rebuild(table, meta.index)
