@@ -35,13 +35,14 @@
 #   make bench-extras      Cost of TLS, users and monitoring.
 #   make bench-client      Client-side cost of resplock.Lock, compared with redis-py's Lock.
 #   make bench-complexity  Each command's cost, compared with its documented complexity.
+#   make bench-memory      The memory estimate, compared with resident memory.
 #   make scale             Memory, pauses, restart time and idle connections at scale.
 #
 # ARGS is passed to the underlying command, as in: make test ARGS="tests/resp -k inline"
 # Every target creates .venv if it is missing, and updates it when pyproject.toml changes. Targets that need the
 # compiled build recompile first, if a source has changed and a C compiler is available.
 
-.PHONY: run console compile test test-all test-tools test-rare test-checkers test-update drills check format fuzz sim safety compat recipes conformance redis-suites packages test-packages bench bench-cluster bench-far bench-layouts bench-failover bench-stability bench-waiting bench-extras bench-client bench-complexity scale
+.PHONY: run console compile test test-all test-tools test-rare test-checkers test-update drills check format fuzz sim safety compat recipes conformance redis-suites packages test-packages bench bench-cluster bench-far bench-layouts bench-failover bench-stability bench-waiting bench-extras bench-client bench-complexity bench-memory scale
 .DEFAULT_GOAL := run
 
 BIN := .venv/bin
@@ -194,6 +195,9 @@ bench-client: $(COMPILED)
 
 bench-complexity: $(DEV_READY)
 	$(BIN)/python -m bench.complexity $(ARGS)
+
+bench-memory: $(RUN_READY)
+	$(BIN)/python -m bench.memory $(ARGS)
 
 scale: $(COMPILED)
 	$(BIN)/python -m bench.scale $(ARGS)

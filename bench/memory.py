@@ -1,6 +1,6 @@
 """Compare the memory estimate with the growth of resident memory, for each kind of data.
 
-usage: python -m bench.memory [KIND]
+usage: make bench-memory
 
 Each kind runs in its own process, which applies decoded log entries to a state machine. Linux only.
 """
@@ -10,6 +10,7 @@ from __future__ import annotations
 import subprocess
 import sys
 from collections.abc import Callable
+from pathlib import Path
 
 from resplock import levels
 from resplock import operations as ops
@@ -17,6 +18,7 @@ from resplock.server.handlers.memory import resident_bytes
 from resplock.state.table import LockTable
 from resplock.types import LockName, lock_name
 
+_ROOT = Path(__file__).parents[1]
 _DATA_BYTES = 24 << 20
 _WAIT = ops.AcquireOptions(wait_ms=600_000, blocking=False)
 
@@ -32,41 +34,47 @@ def _owner(number: int) -> bytes:
 KINDS: dict[str, Callable[[int], ops.Operation]] = {
     "lock": lambda n: ops.Acquire(_key(n), _owner(n), 600_000),
     "lock with REQUEST": lambda n: ops.Acquire(_key(n), _owner(n), 600_000, request=b"%016d" % n),
-    "waiter": lambda n: ops.Acquire(_key(n // 100), _owner(n), 600_000, options=_WAIT),
+    "waiter in a queue of 100": lambda n: ops.Acquire(
+        _key(n // 100), _owner(n), 600_000, options=_WAIT
+    ),
     "10 kB string": lambda n: ops.SetString(_key(n), b"%010000d" % n),
     "hash with one field": lambda n: ops.HSet(_key(n), (_owner(n), b"1")),
     "hash field": lambda n: ops.HSet(_key(n // 1000), (_owner(n), b"%08d" % n)),
     "sorted set member": lambda n: ops.ZAdd(_key(n // 1000), ((float(n), _owner(n)),)),
-    "100 list items": lambda n: ops.ListPush(_key(n // 10), (_owner(n),) * 100),
+    "set member": lambda n: ops.SAdd(_key(n // 1000), (_owner(n),)),
+    "100 items of a short list": lambda n: ops.ListPush(_key(n), (_owner(n),) * 100),
+    "100 items of a long list": lambda n: ops.ListPush(_key(0), (_owner(n),) * 100),
 }
 
 
-def measure(kind: str) -> tuple[int, int]:
+def measure(kind: str, data_bytes: int) -> tuple[int, int]:
     """Return the estimated and the resident bytes per command."""
     table = LockTable()
     table.raise_level(levels.NEWEST)
     before, count = resident_bytes(), 0
-    while table.memory.used_bytes < _DATA_BYTES:
+    while table.memory.used_bytes < data_bytes:
         batch = [KINDS[kind](number) for number in range(count, count + 20)]
         table.apply(count + 1, 1000 + count // 20, ops.decode_batch(ops.encode_batch(batch)))
         count += len(batch)
     return table.memory.used_bytes // count, (resident_bytes() - before) // count
 
 
-def measure_in_subprocess(kind: str) -> tuple[int, int]:
+def measure_in_subprocess(kind: str, data_bytes: int = _DATA_BYTES) -> tuple[int, int]:
     """Run `measure` in a new process, whose heap has no free memory to reuse."""
-    output = subprocess.check_output([sys.executable, "-m", "bench.memory", kind])
+    output = subprocess.check_output(
+        [sys.executable, "-m", "bench.memory", kind, str(data_bytes)], cwd=_ROOT
+    )
     estimated, resident = map(int, output.split())
     return estimated, resident
 
 
 def main() -> None:
     if len(sys.argv) > 1:
-        print(*measure(sys.argv[1]))
+        print(*measure(sys.argv[1], int(sys.argv[2])))
         return
     for kind in KINDS:
         estimated, resident = measure_in_subprocess(kind)
-        print(f"{kind:20} estimated {estimated:6} B, resident {resident:6} B")
+        print(f"{kind:26} estimated {estimated:6} B, resident {resident:6} B")
 
 
 if __name__ == "__main__":

@@ -117,7 +117,7 @@ spec:
             httpGet: { path: /readyz, port: metrics }
             periodSeconds: 5
             timeoutSeconds: 5
-          resources:
+          resources: # if you add a memory limit, the default maxmemory follows it; see docs/memory.md
             requests: { cpu: 500m, memory: 256Mi }
           securityContext: { allowPrivilegeEscalation: false, capabilities: { drop: [ALL] } }
           volumeMounts:

@@ -113,7 +113,7 @@ groups:
           runbook: docs/runbooks.md#resplockmanyclients
 
       - alert: ResplockMemoryHigh
-        expr: resplock_memory_used_bytes / (resplock_memory_limit_bytes > 0) > 0.8
+        expr: resplock_memory_used_bytes / resplock_memory_limit_bytes > 0.8 and resplock_memory_limit_bytes > 0
         for: 1m
         labels: {severity: warning}
         annotations:

@@ -136,6 +136,26 @@ class TestDifferences:
         assert cluster_of({"n1": answer("n1", "leader")}).divergence == ""
 
 
+class TestMemory:
+    def cluster(self, limit: int, state: str) -> ClusterStatus:
+        memory = {"memory_used": 3 << 20, "memory_limit": limit, "memory_state": state}
+        return cluster_of({"n1": answer("n1", "leader", **memory)}, MEMBERS[:1])
+
+    def test_below_the_limit(self) -> None:
+        cluster = self.cluster(4 << 20, "ok")
+        assert (cluster.memory, cluster.memory_warning) == ("data: 3.0 MiB of 4.0 MiB (75%)", "")
+        assert self.cluster(0, "ok").memory == "data: 3.0 MiB, no limit"
+
+    def test_above_the_limit(self) -> None:
+        full, unenforced = (self.cluster(2 << 20, state) for state in ("full", "unenforced"))
+        assert "(150%); commands that add data are rejected" in full.memory_warning
+        assert "(150%); the limit is not enforced" in unenforced.memory_warning
+
+    def test_an_older_leader_reports_nothing(self) -> None:
+        cluster = cluster_of({"n1": answer("n1", "leader")}, MEMBERS[:1])
+        assert cluster.memory == cluster.memory_warning == ""
+
+
 class TestTrouble:
     def test_one_is_down(self) -> None:
         down = peer("n3", 5, connected=0, last_error="connection refused")

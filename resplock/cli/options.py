@@ -330,7 +330,7 @@ SHARED = (
         type=Size(0, MEMORY_LIMIT_BYTES_MAX),
         metavar="SIZE",
         help="Reject commands that add data once the data reaches this size, such as 512mb; 0 disables "
-        "the limit. The default is less than a third of the container's or the machine's memory.",
+        "the limit. The default is less than a fifth of the container's or the machine's memory.",
     ),
     setting(
         "timeout",

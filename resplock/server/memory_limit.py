@@ -20,8 +20,11 @@ logger = structlog.get_logger()
 
 _PROCESS_BYTES = 256 << 20
 """Memory set aside for everything but the data: the interpreter, the log's caches, and client buffers."""
-_COPIES = 3
-"""A node that installs a snapshot holds two copies of the data. The third share covers fragmentation."""
+_COPIES = 5
+"""A node that installs a snapshot holds two copies of the data. Small objects and large values come from
+separate heaps, which seldom shrink, so each heap can end up that large. The fifth share covers the reserve
+and fragmentation.
+"""
 _SHARE_MIN_DIVISOR = 16
 """The default is at least this fraction of the available memory, even in a very small container."""
 _CGROUP_FILES = {"": "memory.max", "memory": "memory.limit_in_bytes"}
@@ -42,12 +45,17 @@ def default_limit_bytes(available: int) -> int:
 
 def available_bytes(root: Path = Path("/")) -> int:
     """Return the smallest of the physical memory, the cgroup limits and the resource limits."""
-    found = [os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE"), *_cgroup_limits(root)]
+    found = [system_bytes(), *_cgroup_limits(root)]
     for kind in (resource.RLIMIT_AS, resource.RLIMIT_DATA):
         soft, _ = resource.getrlimit(kind)
         if soft != resource.RLIM_INFINITY:
             found.append(soft)
     return min(found)
+
+
+def system_bytes() -> int:
+    """Return the machine's physical memory."""
+    return os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE")
 
 
 def _cgroup_limits(root: Path) -> Iterator[int]:

@@ -1,40 +1,52 @@
-"""Floods against three nodes under hard memory caps, with the default `maxmemory`."""
+"""Floods against three nodes under a hard memory cap, with the default `maxmemory`.
+
+RESPLOCK_DRILL_MEMORY_MIB sets the cap. Run pytest with -s to see each node's peak resident memory.
+"""
 
 from __future__ import annotations
 
+import os
 from pathlib import Path
 
 import pytest
 
-from tests.drills.memory import FLOODS, CappedCluster, capped_cluster, wait_for
+from tests.drills.memory import FLOODS, CappedCluster, capped_cluster
+from tests.e2e.waiting import eventually
+from tests.e2e.wire import ConnectionClosed
+
+CAP_BYTES = int(os.environ.get("RESPLOCK_DRILL_MEMORY_MIB", "384")) << 20
 
 
-@pytest.mark.timeout(900)
-def test_no_node_dies_and_no_lock_is_lost(tmp_path: Path) -> None:
-    with capped_cluster(tmp_path) as cluster:
-        cluster.clients[0].execute_command("LOCK.ACQUIRE", "held", "me", "TTL", 900_000)
+@pytest.mark.timeout(3600)
+def test_no_node_dies_and_no_held_lock_is_lost(tmp_path: Path) -> None:
+    with capped_cluster(tmp_path, CAP_BYTES) as cluster:
+        # Only n2 and n3 restart, so n1 accumulates the heap fragmentation of all floods.
+        n1, n2, n3 = cluster.nodes
         for kind in FLOODS:
-            survive(cluster, kind)
-            peaks = [cluster.memory(node)["used_memory_peak_human"] for node in range(3)]
-            print(kind, "peak resident memory:", *peaks)  # noqa: T201
+            cluster.flood(kind)
+            finish(cluster, kind, "flood")
+            cluster.snapshot()
+            finish(cluster, kind, "snapshot")
+            cluster.restart(n2)
+            finish(cluster, kind, "restart of n2")
+            cluster.resync(n3)
+            finish(cluster, kind, "resync of n3")
+            for node in (n1, n1, n2, n3):
+                cluster.install_snapshot(node)
+                finish(cluster, kind, f"install on {node.id}")
+            cluster.free()
+            finish(cluster, kind, "recovery")
 
 
-def survive(cluster: CappedCluster, kind: str) -> None:
-    """Fill the cluster, and make a follower restart and install a snapshot while it is full."""
-    leader = cluster.leader()
-    client, follower = cluster.clients[leader], (leader + 1) % 3
-    cluster.flood(leader, kind)
-    for each in cluster.clients:
-        each.execute_command("RAFT.SNAPSHOT")
-    cluster.kill(follower)
-    for _ in range(2):  # the second snapshot compacts the log
-        client.execute_command("LOCK.RENEW", "held", "me")
-        client.execute_command("RAFT.SNAPSHOT")
-    cluster.start(follower)
-    wait_for(lambda: cluster.clients[follower].execute_command("LOCK.RENEW", "held", "me"))
-    wait_for(lambda: len({cluster.memory(node)["used_memory_estimate"] for node in range(3)}) == 1)
-    if kind != "waiters":  # the last flood: deleting a lock would grant it to a waiter
-        keys = list(client.scan_iter("flood/*", count=1000))
-        for start in range(0, len(keys), 1000):
-            client.delete(*keys[start : start + 1000])
-        assert client.set("recovered", kind)
+def finish(cluster: CappedCluster, kind: str, phase: str) -> None:
+    """Check the cluster after a phase, and print the peaks of that phase."""
+    cluster.check()
+    peaks = " ".join(f"{peak:5}" for peak in cluster.take_peaks_mib())
+    print(f"{kind:13} {phase:14} peak resident MiB: {peaks}")  # noqa: T201
+
+
+def test_without_a_limit_the_flood_exceeds_the_cap(tmp_path: Path) -> None:
+    with capped_cluster(tmp_path, CAP_BYTES, "--maxmemory=0") as cluster:
+        with pytest.raises((ConnectionClosed, OSError, AssertionError)):
+            cluster.flood("large values")
+        eventually(cluster.has_failed_allocation)

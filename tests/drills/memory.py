@@ -1,108 +1,209 @@
-"""Three nodes under a hard memory cap (RLIMIT_DATA), and the floods that fill them."""
+"""Three nodes under a hard memory cap, the floods that fill them, and the events that need extra memory.
+
+The cap is RLIMIT_DATA, which needs no privileges. It is stricter than a cgroup limit, because it also counts
+memory that is allocated but not resident, such as thread stacks.
+"""
 
 from __future__ import annotations
 
 import contextlib
-import resource
-import subprocess
-import sys
+import re
+import shutil
 from collections.abc import Callable, Iterator
-from itertools import count
 from pathlib import Path
-from time import monotonic, sleep
 from typing import Any
 
-import redis
+from tests.e2e.cluster import Cluster, ClusterNode, paused
+from tests.e2e.corruption import change_lists
+from tests.e2e.process import with_resource_limit
+from tests.e2e.waiting import eventually
+from tests.e2e.wire import ConnectionClosed, ErrorReply, by_field, command
 
-from bench.servers import free_port
+DEADLINE_S = 120
+_HOUR_MS = 3_600_000
+_HELD_LOCKS = 20
+_FLOOD_DB = 1
+_CONNECTIONS_PER_NODE = 2
+_PIPELINE_DEPTH = 100
+_ROUNDS_AT_LIMIT = 3
+_TRANSIENT = ("CLUSTERDOWN", "LOADING", "BUSY", "INDOUBT")
 
-CAP_BYTES = 384 << 20
-FLOODS: dict[str, Callable[[int], tuple[Any, ...]]] = {
-    "small locks": lambda n: ("LOCK.ACQUIRE", f"flood/{n}", f"{n:036}", "TTL", 600_000),
+
+def _elements(number: int) -> list[str]:
+    return [f"{number:018}{each:018}" for each in range(50)]
+
+
+def _collection(number: int) -> tuple[object, ...]:
+    """Return a command that extends a long list, or creates a hash, a set or a sorted set."""
+    key, elements = f"flood/{number}", _elements(number)
+    pairs = [word for score, each in enumerate(elements) for word in (score, each)]
+    return (
+        ("RPUSH", f"flood/list/{number // 40_000}", *elements),
+        ("HSET", key, *reversed(pairs)),
+        ("SADD", key, *elements),
+        ("ZADD", key, *pairs),
+    )[number % 4]
+
+
+FLOODS: dict[str, Callable[[int], tuple[object, ...]]] = {
+    "small locks": lambda n: ("LOCK.ACQUIRE", f"flood/{n}", f"{n:036}", "TTL", _HOUR_MS),
     "large values": lambda n: ("SET", f"flood/{n}", f"{n:060000}"),
-    "collections": lambda n: ("SADD", f"flood/{n}", *(f"{each:036}" for each in range(100))),
+    "collections": _collection,
     "waiters": lambda n: (
-        "LOCK.ENQUEUE",
-        f"flood/{n // 5000}",
-        f"{n:036}",
-        "TTL",
-        600_000,
+        *("LOCK.ENQUEUE", f"flood/{n // 10}", f"{n:036}", "TTL", _HOUR_MS),
+        *("META", 2, "host", f"{n:0256}", "trace", f"{n:0256}"),
     ),
 }
+"""The nth command of each flood."""
 
 
-def wait_for(condition: Callable[[], Any]) -> None:
-    """Poll until a condition is true. Errors from nodes that are starting count as false."""
-    deadline = monotonic() + 120
-    while monotonic() < deadline:
-        with contextlib.suppress(redis.RedisError):
-            if condition():
-                return
-        sleep(0.05)
-    raise AssertionError("timed out")
+def call(node: ClusterNode, *words: object, db: int = 0) -> Any:
+    """Send an idempotent command, and retry it while the node is starting or has no leader."""
+
+    def attempt() -> list[Any]:
+        with node.wire(protocol=3, patience_s=DEADLINE_S) as wire:
+            reply = wire.pipeline(("SELECT", db), words)[1]
+        return [] if isinstance(reply, ErrorReply) and reply.code in _TRANSIENT else [reply]
+
+    [reply] = eventually(attempt, f"a reply to {words[0]}", deadline_s=DEADLINE_S)
+    assert not isinstance(reply, ErrorReply), reply
+    return reply
 
 
 class CappedCluster:
-    """Three server processes. Each derives its default `maxmemory` from the cap."""
+    """A cluster whose nodes derive their default `maxmemory` from the cap, and that has some locks held."""
 
-    def __init__(self, directory: Path) -> None:
-        self._directory = directory
-        self.ports = [free_port() for _ in range(3)]
-        self._members = ",".join(
-            f"n{node}=127.0.0.1:{port}@{free_port()}" for node, port in enumerate(self.ports)
-        )
-        self.processes: dict[int, subprocess.Popen[bytes]] = {}
-        self.clients: list[Any] = [redis.Redis(port=port, protocol=3) for port in self.ports]
+    def __init__(self, directory: Path, cap_bytes: int, *options: str) -> None:
+        cap = with_resource_limit("RLIMIT_DATA", cap_bytes)
+        self.nodes = Cluster(directory, 3, *options, through=dict.fromkeys(("n1", "n2", "n3"), cap))
+        self.cap_bytes = cap_bytes
+        self._tokens: dict[str, int] = {}
 
-    def start(self, node: int) -> None:
-        command = [sys.executable, "-m", "resplock", "serve", "--cluster", self._members]
-        command += ["--node-id", f"n{node}", "--data-dir", str(self._directory / f"n{node}")]
-        with (self._directory / f"n{node}.log").open("ab") as log:
-            self.processes[node] = subprocess.Popen(
-                command,
-                stdout=log,
-                stderr=log,
-                preexec_fn=lambda: resource.setrlimit(resource.RLIMIT_DATA, (CAP_BYTES, CAP_BYTES)),  # noqa: PLW1509
-            )
+    def start(self) -> None:
+        self.nodes.start().wait_for_newest_level()
+        node = self.nodes["n1"]
+        for number in range(_HELD_LOCKS):
+            key = f"held/{number}"
+            grant = call(node, "LOCK.ACQUIRE", key, "me", "TTL", _HOUR_MS, "REQUEST", key)
+            self._tokens[key] = by_field(grant)["version"]
+        call(node, "RPUSH", "diverging", "item")
 
-    def kill(self, node: int) -> None:
-        process = self.processes.pop(node)
-        exit_status = process.poll()
-        process.kill()
-        process.wait()
-        assert exit_status is None, f"n{node} died"
+    # --- floods ---
 
-    def memory(self, node: int) -> dict[str, Any]:
-        info: dict[str, Any] = self.clients[node].info("memory")
-        return info
+    def flood(self, kind: str, nodes: list[ClusterNode] | None = None) -> None:
+        """Send commands to all nodes concurrently, until several rounds in a row have had an -OOM."""
+        with contextlib.ExitStack() as stack:
+            wires = [
+                stack.enter_context(node.wire(patience_s=DEADLINE_S))
+                for node in nodes or self.nodes
+                for _ in range(_CONNECTIONS_PER_NODE)
+            ]
+            for wire in wires:
+                wire.call("SELECT", _FLOOD_DB)
+            sent = rounds_at_limit = 0
+            while rounds_at_limit < _ROUNDS_AT_LIMIT:
+                for wire in wires:
+                    numbers = range(sent, sent + _PIPELINE_DEPTH)
+                    wire.send_bytes(b"".join(command(*FLOODS[kind](each)) for each in numbers))
+                    sent += _PIPELINE_DEPTH
+                replies = [wire.receive() for wire in wires for _ in range(_PIPELINE_DEPTH)]
+                codes = {reply.code for reply in replies if isinstance(reply, ErrorReply)}
+                assert codes <= {"OOM", *_TRANSIENT}, codes
+                rounds_at_limit = rounds_at_limit + 1 if "OOM" in codes else 0
+                assert sent < self.cap_bytes // 200, "the limit was never reached"
 
-    def leader(self) -> int:
-        wait_for(lambda: any(self.is_leader(node) for node in self.processes))
-        return max(self.processes, key=self.is_leader)
+    def free(self) -> None:
+        """Delete the flood's data. Deleting a lock grants it to its next waiter, so this takes rounds."""
+        node = self.nodes.leader(DEADLINE_S)
+        while call(node, "DBSIZE", db=_FLOOD_DB):
+            call(node, "FLUSHDB", db=_FLOOD_DB)
+        for each in self.nodes:
+            assert call(each, "SET", f"recovered/{each.id}", bytes(10_000)) == "OK"
 
-    def is_leader(self, node: int) -> bool:
-        return bool(self.clients[node].execute_command("RAFT.STATUS")[b"role"] == b"leader")
+    # --- events that need extra memory ---
 
-    def flood(self, node: int, kind: str) -> None:
-        """Send commands until one gets -OOM."""
-        for start in count(step=100):
-            pipeline = self.clients[node].pipeline(transaction=False)
-            for number in range(start, start + 100):
-                pipeline.execute_command(*FLOODS[kind](number))
-            replies = pipeline.execute(raise_on_error=False)
-            if any(isinstance(reply, redis.OutOfMemoryError) for reply in replies):
-                return
-            assert not any(isinstance(reply, Exception) for reply in replies), replies
-            assert start < 1_000_000, "the limit was never reached"
+    def snapshot(self) -> None:
+        """Take a snapshot on every node."""
+        for node in self.nodes:
+            call(node, "RAFT.SNAPSHOT")
+
+    def restart(self, node: ClusterNode) -> None:
+        """Kill a node, which then loads its snapshot and replays its log."""
+        assert node.running, f"{node.id} has died"
+        node.restart()
+
+    def install_snapshot(self, node: ClusterNode) -> None:
+        """Let a node fall behind the others' logs, so that it loads a snapshot while it holds its state."""
+        others = [each for each in self.nodes if each is not node]
+        installed = node.log().count("snapshot received")
+
+        def has_installed() -> bool:
+            with paused(node):
+                self.nodes.leader(DEADLINE_S)
+                # Rejected commands are logged too. These exceed what the leader sends without a reply.
+                self.flood("large values", others)
+                for each in others * 2:  # the second snapshot compacts the log
+                    call(each, "LOCK.RENEW", "held/0", "me", "TTL", _HOUR_MS)
+                    call(each, "RAFT.SNAPSHOT")
+            self.nodes.wait_until_healthy(DEADLINE_S)
+            return node.log().count("snapshot received") > installed
+
+        eventually(has_installed, deadline_s=DEADLINE_S)
+
+    def resync(self, node: ClusterNode) -> None:
+        """Make a node diverge, so that it compares its state with the leader's snapshot and replaces it."""
+        resynced = "resynced the state from the leader's snapshot"
+        count = node.log().count(resynced)
+        shutil.rmtree(node.data_dir / "differences", ignore_errors=True)  # ends the resync cooldown
+        change_lists(node, lambda items: items.append(b"wrong"))
+        self.nodes.wait_until_healthy(DEADLINE_S)
+        call(self.nodes.leader(DEADLINE_S), "RAFT.COMPARE")
+        eventually(lambda: node.log().count(resynced) > count, resynced, deadline_s=DEADLINE_S)
+
+    # --- checks ---
+
+    def check(self) -> None:
+        """Assert that no node has died, and that each renews the held locks with their original tokens."""
+        assert [node.id for node in self.nodes if not node.running] == []
+        self.nodes.wait_until_healthy(DEADLINE_S)
+        for node in self.nodes:
+            for key, token in self._tokens.items():
+                call(node, "LOCK.RENEW", key, "me", "TTL", _HOUR_MS)
+                assert by_field(call(node, "LOCK.GET", key))["version"] == token
+        self.nodes.assert_clean_logs()
+
+    def take_peaks_mib(self) -> list[int]:
+        """Return each node's peak resident memory since the previous call, or since it started."""
+        peaks = []
+        for node in self.nodes:
+            peaks.append(process_bytes(node, "VmHWM") >> 20)
+            with contextlib.suppress(OSError):
+                Path(f"/proc/{node.pid}/clear_refs").write_text("5")  # resets the peak; see proc(5)
+        return peaks
+
+    def has_failed_allocation(self) -> bool:
+        """Return whether a node has died or has logged a failed allocation."""
+        return any(not node.running or "MemoryError" in node.log() for node in self.nodes)
+
+
+def process_bytes(node: ClusterNode, field: str) -> int:
+    """Return a size from /proc/<pid>/status."""
+    [kib] = re.findall(rf"{field}:\s*(\d+) kB", Path(f"/proc/{node.pid}/status").read_text())
+    return int(kib) << 10
 
 
 @contextlib.contextmanager
-def capped_cluster(directory: Path) -> Iterator[CappedCluster]:
-    """Run a cluster, and check at the end that no node has died."""
-    cluster = CappedCluster(directory)
-    with contextlib.ExitStack() as stack:
-        for node in range(3):
-            cluster.start(node)
-            stack.callback(lambda node=node: node in cluster.processes and cluster.kill(node))
-        wait_for(lambda: all(client.dbsize() == 0 for client in cluster.clients))
+def capped_cluster(directory: Path, cap_bytes: int, *options: str) -> Iterator[CappedCluster]:
+    """Run a `CappedCluster`. After a failure, print the end of each node's log."""
+    cluster = CappedCluster(directory, cap_bytes, *options)
+    try:
+        cluster.start()
         yield cluster
+    except (AssertionError, ConnectionClosed, OSError):
+        for node in cluster.nodes:
+            print(f"--- {node.id} (running: {node.running})\n{node.log()[-3000:]}")  # noqa: T201
+        raise
+    finally:
+        cluster.nodes.discard()
+        for node in cluster.nodes:
+            node.wipe()  # the logs and snapshots are large

@@ -45,12 +45,17 @@ def environment(settings: Mapping[str, str] | None = None) -> dict[str, str]:
 
 def with_file_size_limit(file_bytes_max: int) -> tuple[str, ...]:
     """Return a command prefix that limits file sizes, to simulate a full disk."""
+    return with_resource_limit("RLIMIT_FSIZE", file_bytes_max)
+
+
+def with_resource_limit(name: str, maximum: int) -> tuple[str, ...]:
+    """Return a command prefix that sets a hard resource limit; see setrlimit(2)."""
     code = (
-        "import os, resource, sys; most = int(sys.argv[1]); "
-        "resource.setrlimit(resource.RLIMIT_FSIZE, (most, most)); "
-        "os.execv(sys.argv[2], sys.argv[2:])"
+        "import os, resource, sys; "
+        f"resource.setrlimit(resource.{name}, ({maximum}, {maximum})); "
+        "os.execv(sys.argv[1], sys.argv[1:])"
     )
-    return (sys.executable, "-c", code, str(file_bytes_max))
+    return (sys.executable, "-c", code)
 
 
 def unprivileged() -> tuple[str, ...]:

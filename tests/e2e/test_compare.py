@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import signal
 import subprocess
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 from threading import Thread
@@ -13,11 +13,9 @@ from typing import IO
 import msgspec
 import pytest
 
-from resplock.server.disk import snapshot_files
-from resplock.server.disk.snapshot_files import SnapshotWriter
-from resplock.state.chunks import CollectionsChunk, chunk_decoder
 from tests.e2e.cluster import Cluster, ClusterNode
 from tests.e2e.conftest import MakeCluster, MakeServer
+from tests.e2e.corruption import change_lists
 from tests.e2e.process import COMMAND, ProcessResult, ServerProcess, run, spawn
 from tests.e2e.waiting import DEADLINE_S, eventually, now_ms
 from tests.e2e.wire import by_field
@@ -44,26 +42,6 @@ def restarting(
                 if process.poll() is None:
                     process.send_signal(signal.SIGKILL)
                     process.wait(DEADLINE_S)
-
-
-def change_lists(node: ServerProcess, change: Callable[[list[bytes]], None]) -> None:
-    """Change what a node has in its lists: all of it is in its last snapshot."""
-    assert isinstance(node.call("RAFT.SNAPSHOT"), dict)
-    node.terminate()
-    directory = node.data_dir / "snapshots"
-    meta = snapshot_files.latest(directory)
-    assert meta is not None
-    chunks = list(snapshot_files.read(directory, meta))
-    writer = SnapshotWriter(directory, meta)
-    for number, encoded in enumerate(chunks):
-        chunk = chunk_decoder.decode(encoded) if number else None  # the first one is the head
-        if isinstance(chunk, CollectionsChunk):
-            for record in chunk.items:
-                change(record.items)
-            encoded = msgspec.msgpack.encode(chunk)
-        writer.write(encoded)
-    writer.commit()
-    node.start()
 
 
 def test_nodes_that_differ_are_named(cluster: Cluster) -> None:

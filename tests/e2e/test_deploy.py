@@ -59,7 +59,7 @@ FIRING = {
     },
     "ResplockManyClients": {"resplock_clients": "95x60", "resplock_clients_max": "100x60"},
     "ResplockMemoryHigh": {
-        "resplock_memory_used_bytes": "85x60",
+        "resplock_memory_used_bytes": "81x60",
         "resplock_memory_limit_bytes": "100x60",
     },
     "ResplockClientsRefused": {"resplock_rejected_connections_total": "0+1x60"},
@@ -108,6 +108,17 @@ def test_what_a_node_is_taken_for(
     """Values every 15 seconds, as many people have it."""
     of_job = {f'{each}{{job="{job}"}}': values for each, values in series.items()}
     assert fires(name, of_job, "15s", "14m30s", tmp_path) == is_wanted
+
+
+@pytest.mark.parametrize(("used", "limit"), [(80, 100), (85, 0), (0, 0)])
+def test_the_memory_alert_needs_a_limit_and_more_than_80_percent(
+    used: int, limit: int, tmp_path: Path
+) -> None:
+    series = {
+        "resplock_memory_used_bytes": f"{used}x60",
+        "resplock_memory_limit_bytes": f"{limit}x60",
+    }
+    assert not fires("ResplockMemoryHigh", series, "1m", "50m", tmp_path)
 
 
 def fires(name: str, series: dict[str, str], interval: str, end: str, tmp_path: Path) -> bool:

@@ -47,6 +47,7 @@ ELSEWHERE = {
     r'"looked": ': "a history, which tests/safety/test_page.py checks",
     r"^defaults\n": "test_load_balancer.py runs HAProxy with it",
     r"RAFT\.(COMPARE TRUST|SKIP) ": "test_compare.py and test_stuck.py do this",
+    r"-n 0 --(scan|memkeys)": "test_memory_limit.py runs these commands against a full server",
     r" audit ": "a line of the log, which tests/server/clients/test_users.py reads",
     r"^(flowchart \w+|sequenceDiagram)\n": "Mermaid diagrams, which contain nothing to run",
 }

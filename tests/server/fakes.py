@@ -32,6 +32,7 @@ from resplock.limits import OUTPUT_PAUSE_BYTES
 from resplock.node import Client, NodeSettings
 from resplock.node.admin_requests import AdminRequest
 from resplock.node.leader_priority import PriorityPolicy
+from resplock.node.memory_limits import MemoryLimitTracker
 from resplock.node.peers import PeerLinks
 from resplock.node.proposal_counters import ProposalCounters
 from resplock.node.upgrade import Upgrade
@@ -257,6 +258,7 @@ class FakeEngine:
             status=lambda: SimpleNamespace(role="leader", peers=()),
             voting_peers=[],
         )
+        memory_limits = MemoryLimitTracker(core, PeerLinks(core), mock.Mock(), None)
         self.node = SimpleNamespace(
             core=core,
             table=self.table,
@@ -269,6 +271,8 @@ class FakeEngine:
             pending_disconnects=0,
             applier=SimpleNamespace(applied_configuration=core.configuration),
             upgrade=Upgrade(core, levels.NEWEST, -1),
+            memory_limits=memory_limits,
+            set_memory_limit=memory_limits.set_own,
             priorities=PriorityPolicy(core, PeerLinks(core), 1, 500),
             recovery=SimpleNamespace(
                 checker=SimpleNamespace(last=None, finished_ms=0),
@@ -314,6 +318,9 @@ class FakeEngine:
         core = self.node.core
         core.configuration = replace(core.configuration, level=level)
         self.on_users_changed()
+
+    def schedule(self) -> None:
+        pass
 
     def submit(self, client: Client, operations: list[Operation]) -> None:
         assert operations

@@ -83,6 +83,10 @@ COMMANDS = (
         - leader_priority (integer): This node's `--leader-priority`.
         - handover (bulk string or nil): On the leader, why a node with a higher priority does not lead yet;
           otherwise nil.
+        - memory_used (integer): The estimated size of the data, in bytes.
+        - memory_limit (integer): The cluster's memory limit, or this node's if none is enforced; 0 for none.
+        - memory_state (bulk string): `ok`, `full` if commands that add data are rejected, or `unenforced` if
+          they are accepted although the data exceeds this node's limit.
     """),
     _status_command("""
         RAFT.PROPOSALS

@@ -17,6 +17,7 @@ MUTABLE_PARAMETERS = (
     "leader-priority",
     "loglevel",
     "maxclients",
+    "maxmemory",
     "slowlog-log-slower-than",
     "slowlog-max-len",
     "tcp-keepalive",

@@ -23,8 +23,8 @@ from resplock.server.clients.traffic import Traffic
 from resplock.server.clocks import now_ms, unix_ms
 from resplock.server.handlers.connection import REDIS_VERSION, redis_mode
 from resplock.server.handlers.context import ServerContext
-from resplock.server.handlers.memory import clients_bytes, peak_bytes, resident_bytes, system_bytes
-from resplock.server.memory_limit import effective_limit_bytes, memory_state
+from resplock.server.handlers.memory import clients_bytes, peak_bytes, resident_bytes
+from resplock.server.memory_limit import effective_limit_bytes, memory_state, system_bytes
 from resplock.server.reporting import logs
 from resplock.server.reporting.histogram import DurationHistogram
 from resplock.server.reporting.observer import Observer
@@ -148,6 +148,7 @@ def _memory(context: ServerContext) -> Fields:
         "total_system_memory": system,
         "total_system_memory_human": _format_bytes(system),
         "number_of_cached_scripts": len(table.scripts.sources()),
+        "number_of_cached_replies": len(table.reply_cache),
         "number_of_functions": table.libraries.function_count,
         "number_of_libraries": len(table.libraries),
         "used_memory_estimate": table.memory.used_bytes,
