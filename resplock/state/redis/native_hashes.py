@@ -79,6 +79,8 @@ def acquire(store: Store, operation: Eval, index: int) -> ScriptReply | None:
     except CommandError:
         return None
     if is_mine is False:
+        if store.feature_level >= levels.RELEASE_0_5:
+            store.totals.refusals += 1
         if store.journal is not None:
             store.journal.rejected(store, name, holder, store.locks.get(name))
         pttl = strings.execute(store, _parse_command(name, b"PTTL"), index)

@@ -29,6 +29,7 @@ from resplock.script.shebang import NO_WRITES
 from resplock.state import undo
 from resplock.state.libraries import Libraries
 from resplock.state.memory import OUT_OF_MEMORY
+from resplock.state.records import Mode
 from resplock.state.redis import elements
 from resplock.state.redis.native import ACTIONS, NATIVE_BY_SHAPE
 from resplock.state.redis.script_commands import ScriptContext, steps_for_elements
@@ -129,8 +130,14 @@ def _run(
         context.finish()
         if journal is not None:
             journal.script_arguments = ()
-    if journal is not None and changes == totals.acquisitions + totals.releases + totals.renewals:
-        journal.script_had_no_effect(store, operation, context.first_command, context.last_command)
+    if changes == totals.acquisitions + totals.releases + totals.renewals:
+        if store.feature_level >= levels.RELEASE_0_5 and _found_hash_held(
+            store, operation, context
+        ):
+            totals.refusals += 1
+        if journal is not None:
+            first, last = context.first_command, context.last_command
+            journal.script_had_no_effect(store, operation, first, last)
     store.script_steps_left += budget - steps
     if savepoint is not None:
         has_overshot = savepoint.is_outermost and store.memory.has_overshot(savepoint.used_bytes, 0)
@@ -140,6 +147,17 @@ def _run(
         if has_overshot:
             return OUT_OF_MEMORY
     return encode_reply(reply)
+
+
+def _found_hash_held(store: Store, operation: ops.Eval | ops.FCall, context: ScriptContext) -> bool:
+    """Return whether a script that changed nothing was a rejected attempt at a lock like Redisson's.
+
+    Such a script probes the hash, and returns its TTL if another client holds it.
+    """
+    if context.last_command != b"PTTL" or context.first_command not in (b"EXISTS", b"HGET"):
+        return False
+    lock = store.locks.get(operation.names[0]) if operation.names else None
+    return lock is not None and lock.mode is Mode.HASH
 
 
 def script_load(store: Store, operation: ops.ScriptLoad, index: int) -> ops.ScriptReply | ops.Busy:
