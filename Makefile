@@ -33,6 +33,7 @@
 #   make bench-stability   Spurious elections under full load.
 #   make bench-waiting     Cost of waiters, mass expiry and subscribers.
 #   make bench-extras      Cost of TLS, users and monitoring.
+#   make bench-history     CPU cost of the lock history, and queries over a full store.
 #   make bench-client      Client-side cost of resplock.Lock, compared with redis-py's Lock.
 #   make bench-complexity  Each command's cost, compared with its documented complexity.
 #   make bench-memory      The memory estimate, compared with resident memory.
@@ -42,7 +43,7 @@
 # Every target creates .venv if it is missing, and updates it when pyproject.toml changes. Targets that need the
 # compiled build recompile first, if a source has changed and a C compiler is available.
 
-.PHONY: run console compile test test-all test-tools test-rare test-checkers test-update drills check format fuzz sim safety compat recipes conformance redis-suites packages test-packages bench bench-cluster bench-far bench-layouts bench-failover bench-stability bench-waiting bench-extras bench-client bench-complexity bench-memory scale
+.PHONY: run console compile test test-all test-tools test-rare test-checkers test-update drills check format fuzz sim safety compat recipes conformance redis-suites packages test-packages bench bench-cluster bench-far bench-layouts bench-failover bench-stability bench-waiting bench-extras bench-history bench-client bench-complexity bench-memory scale
 .DEFAULT_GOAL := run
 
 BIN := .venv/bin
@@ -189,6 +190,9 @@ bench-waiting: $(COMPILED)
 bench-extras: $(COMPILED)
 	@scripts/fetch-redis
 	$(BIN)/python -m bench.extras $(ARGS)
+
+bench-history: $(COMPILED)
+	$(BIN)/python -m bench.history $(ARGS)
 
 bench-client: $(COMPILED)
 	$(BIN)/python -m bench.locks $(ARGS)

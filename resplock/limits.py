@@ -610,8 +610,8 @@ HISTORY_ANSWER_MS = 3_000
 """How long a history query waits for a node's file, including the time in its queue."""
 HISTORY_OPEN_CLOSE_MS = 2_000
 """How long startup and shutdown wait for the history file."""
-HISTORY_QUEUED_RECORDS_MAX = 60_000
-"""Records that can wait for the history file. Further ones are dropped."""
+HISTORY_QUEUED_BYTES_MAX = 32 << 20
+"""While this much memory waits for the history file, further records are dropped."""
 HTTP_REQUEST_BYTES_MAX: Final = 16 << 10
 """Size of a request to the monitoring port."""
 HTTP_CONNECTIONS_MAX = 64

@@ -349,7 +349,7 @@ SHARED = (
     setting(
         "history_days",
         STORAGE,
-        type=click.IntRange(0, 366),
+        type=Duration("days", 0, 366),
         metavar="DAYS",
         help="Keep the lock history for this many days; 0 disables the history and deletes its file.",
     ),

@@ -325,7 +325,7 @@ class Store:
         """
         if self.journal is not None:
             if lock.has_waiters:
-                self.journal.waits.charge_queue(self, name)
+                self.journal.queue_changing(name)
             self.journal.holds_ending(name, lock, removed, end, reason)
         if lock.mode >= Mode.HASH:
             self.collections.remove(name)
@@ -397,7 +397,7 @@ class Store:
         """Add a new waiter to the queues of its locks."""
         for name in waiter.names:
             if self.journal is not None:
-                self.journal.waits.charge_queue(self, name)
+                self.journal.queue_changing(name)
             if not self.queues.count(name):
                 lock = self.locks.get(name)
                 self.put(name, lock, with_waiters_flag(lock or FREE_LOCK, has_waiters=True))
@@ -419,7 +419,7 @@ class Store:
         """Remove a waiter from the queues of its locks."""
         if self.journal is not None:
             for name in waiter.names:
-                self.journal.waits.charge_queue(self, name)
+                self.journal.queue_changing(name)
         self.queues.remove(waiter)
         if self.undo is not None:
             self.undo.waiters.append((waiter, None))

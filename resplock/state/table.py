@@ -324,7 +324,7 @@ class LockTable(Store):
     def acquire(self, operation: Acquire, index: int) -> ops.Answer:
         """Apply LOCK.ACQUIRE or LOCK.ENQUEUE, with fast paths for free and plain locks."""
         if self.journal is not None:
-            self.journal.owners.add(self, operation.owner)
+            self.journal.owner_named(self, operation.owner)
         if operation.request:
             return self.acquire_idempotently(operation, index)
         name = operation.name
@@ -348,7 +348,7 @@ class LockTable(Store):
     def acquire_all(self, operation: ops.AcquireAll, index: int) -> ops.Answer:
         """Apply LOCK.MACQUIRE: acquire all of the locks or none of them."""
         if self.journal is not None:
-            self.journal.owners.add(self, operation.owner)
+            self.journal.owner_named(self, operation.owner)
         if operation.request:
             return self.acquire_idempotently(operation, index)
         return acquire.acquire_or_queue(self, operation, index)
@@ -474,7 +474,7 @@ class LockTable(Store):
     def renew(self, operation: ops.Renew, index: int) -> ops.Answer:
         """Apply LOCK.RENEW, with a fast path for a plain lock."""
         if self.journal is not None:
-            self.journal.owners.add(self, operation.owner)
+            self.journal.owner_named(self, operation.owner)
         name = operation.name
         slot = self.locks.writable(name)
         lock = slot.get(name)
@@ -518,7 +518,7 @@ class LockTable(Store):
         if rejection := self._keep_alive_limit_error(operation, self.feature_level):
             return rejection
         if self.journal is not None:
-            self.journal.owners.add(self, operation.owner)
+            self.journal.owner_named(self, operation.owner)
         sort = IncrementalSort(list(self.owners.unordered_members(operation.owner)))
         while not sort.sort_next_run():
             yield

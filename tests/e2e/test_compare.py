@@ -75,6 +75,8 @@ def test_a_node_that_differs_gets_the_table_of_the_majority(cluster: Cluster) ->
     leader.wait_for_log("nodes have diverged")
     wrong.wait_for_log("resynced the state from the leader's snapshot")
     cluster.wait_until_healthy()
+    # The node has discarded its history. A gap in polling waits is one that no other node fills.
+    eventually(lambda: "resync" in str(wrong.call("LOCK.WAITS", "LIST")), "the history's gap")
     assert node.call("RAFT.COMPARE") == b"n1 and n2 and n3 are consistent"
     [saved] = (wrong.data_dir / "differences").iterdir()
     assert msgspec.json.decode(saved.read_bytes()) == {

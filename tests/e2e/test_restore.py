@@ -17,6 +17,7 @@ from resplock.limits import VERSION_MAX
 from tests.e2e.conftest import MakeCluster, MakeServer
 from tests.e2e.corruption import write_ahead_log
 from tests.e2e.process import COMMAND, ProcessResult, ServerProcess, run, unprivileged
+from tests.e2e.waiting import eventually
 from tests.e2e.wire import by_field
 from tests.write_ahead_log import flip_bit, truncate_half
 
@@ -87,6 +88,11 @@ def test_a_backup_over_the_network(make_server: MakeServer, tmp_path: Path) -> N
     assert restored(backup, fresh).status == 0
     fresh.start()
     assert by_field(fresh.call("LOCK.GET", "7"))["version"] == versions["7"]
+
+    def gaps() -> list[bytes]:
+        return [by_field(gap)["reason"] for gap in by_field(fresh.call("LOCK.HISTORY"))["gaps"]]
+
+    assert eventually(gaps) == [b"start"]
     with fresh.wire() as wire:
         assert wire.call("AUTH", "team", "secret") == "OK"
     kept = backup.read_bytes()

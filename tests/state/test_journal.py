@@ -1,11 +1,18 @@
 """The journal records ended holds and waits without changing any answer."""
 
+import random
+
+import pytest
+
 from resplock import levels
 from resplock import operations as ops
 from resplock.state.journal.journal import Journal
-from resplock.state.journal.sampling import BURST
+from resplock.state.journal.sampling import BURST, pattern_hash, pattern_of
+from resplock.state.journal.waits import POLLERS_MAX
 from resplock.state.table import LockTable
 from resplock.types import lock_name
+from tests.state import test_native
+from tests.state.test_native import TAKES, hash_steps, outcome_of, steps
 
 NAME = lock_name(0, b"orders/42")
 
@@ -56,3 +63,60 @@ def test_every_dropped_release_is_declared():
     assert len(journal.take()[0]) == BURST
     [gap] = journal.gaps.take()
     assert (gap.reason, gap.count, gap.threshold_ms) == ("sampled", 50, 1)
+
+
+@pytest.mark.parametrize("is_broken", [False, True])
+@pytest.mark.parametrize("seed", range(10))
+def test_the_journal_changes_no_result_even_if_it_fails(seed, is_broken, monkeypatch):
+    sequence = steps(seed) + hash_steps(seed)
+    expected = outcome_of(sequence, levels.NEWEST)
+    journals = []
+
+    def table_with_journal():
+        table = LockTable()
+        journals.append(Journal(table))
+        journals[0].is_leader = True
+        if is_broken:
+            journals[0].owners = journals[0].waits = journals[0].hold_times = None
+            journals[0].lost = 1
+        return table
+
+    monkeypatch.setattr(test_native, "LockTable", table_with_journal)
+    assert outcome_of(sequence, levels.NEWEST) == expected
+    assert (journals[0].error is not None) == is_broken
+
+
+def test_lost_holds_take_bounded_memory():
+    value = b"v" * 4000
+    entries = [(n, ops.SetString(lock_name(0, b"page/%d" % n), value, 1)) for n in range(4000)]
+    journal = run(*entries)
+    remembered = [record for records in journal.lost.values() for record in records]
+    assert 1000 < len(remembered) < (8 << 20) // len(value)
+    assert remembered[-1].name == lock_name(0, b"page/3998")
+
+
+def test_pollers_take_bounded_memory():
+    journal = run((1000, ops.Acquire(NAME, b"holder", 0)))
+    table = LockTable()
+    for number in range(POLLERS_MAX + 7):
+        journal.rejected(table, NAME, b"%d" % number, None)
+    assert len(journal.waits.pollers[NAME]) == POLLERS_MAX
+    journal.waits.take_contentions(0)
+    assert [(gap.reason, gap.count) for gap in journal.gaps.take()] == [("pollers", 7)]
+
+
+def test_names_have_the_same_hash_exactly_if_they_have_the_same_pattern():
+    rng = random.Random(1)
+    names = [bytes(rng.choices(b"aZ19/*:\xff", k=rng.choice([2, 5, 100]))) for _ in range(3000)]
+    pairs = {(pattern_of(name), pattern_hash(name)) for name in names}
+    assert len(pairs) == len({pattern for pattern, _ in pairs}) == len({hash for _, hash in pairs})
+
+
+@pytest.mark.parametrize(("level", "refusals"), [(levels.RELEASE_0_4, 0), (levels.RELEASE_0_5, 1)])
+@pytest.mark.parametrize("source", [TAKES, b"local interpreted = 1; " + TAKES])
+def test_redissons_rejections_are_counted_from_level_15(level, refusals, source):
+    table = LockTable()
+    table.raise_level(level)
+    attempts = [ops.Eval(source, (NAME,), (b"9000", holder)) for holder in (b"a", b"a", b"b")]
+    table.apply(1, 1000, attempts)
+    assert table.totals.refusals == refusals

@@ -10,6 +10,7 @@ I/O layer.
       marks  stale         (resplock.server.ack_watermarks)
       log/  snapshots/     (resplock.server.disk.log)
       differences/         (resplock.server.recovery.differences)
+      history/             (resplock.server.history)
       unapplied            (resplock.server.recovery.rebuild)
       promise              (resplock.server.lease_promise)
       claimed              (resplock.server.membership_conflict)

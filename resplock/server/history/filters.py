@@ -20,9 +20,9 @@ class Filter:
         self.parameters: dict[str, object] = {}
         self.index_ranges: list[tuple[str, list[tuple[str, str]]]] = []
         """Each item is a column, and inclusive ranges of its values that contain all matching rows."""
-        self._conditions = [f"db = {self.bind(query.db)}"]
+        self._conditions = [f"+db = {self.bind(query.db)}"]
         if query.key is not None:
-            self._conditions.append(f'"key" = {self.bind(to_text(query.key))}')
+            self._conditions.append(f'+"key" = {self.bind(to_text(query.key))}')
         if query.owner is not None:
             self._require("owner", owner_patterns(query.owner))
         if query.match is not None:

@@ -67,6 +67,7 @@ def merge(query: Query, answers: Mapping[str, Answer], hides_addresses: bool) ->
 def _holds(answers: Sequence[Answer]) -> Iterable[HoldRow]:
     """Return each hold once, with what any node knows about it. The first node is the most up to date."""
     holds: dict[object, HoldRow] = {}
+    ambiguous: list[HoldRow] = []
     for answer in answers:
         for row in answer.holds:
             known = holds.setdefault(row.identity, row)
@@ -74,11 +75,17 @@ def _holds(answers: Sequence[Answer]) -> Iterable[HoldRow]:
                 known.owner, known.owner_masked = row.owner, 0
             if known.connection is None:
                 known.connection, known.closed_at = row.connection, row.closed_at
+            elif row.connection not in (None, known.connection):
+                ambiguous.append(
+                    known
+                )  # A client can use one port for connections to several nodes.
             if row.late_first_at and row.late_last_at:
                 known.late_count = max(known.late_count, row.late_count)
                 known.late_first_at = min(known.late_first_at or FOREVER, row.late_first_at)
                 if row.late_last_at > (known.late_last_at or 0):
                     known.late_last_at, known.late_action = row.late_last_at, row.late_action
+    for row in ambiguous:
+        row.connection = row.closed_at = None
     for row in answers[0].open_holds if answers else ():
         holds.setdefault(row.identity, row)
     return holds.values()

@@ -133,6 +133,7 @@ def roll_up(store: Store, now_ms: int) -> bool:
     everything = Filter(Query("ranking"))
     everything.sql = "true"
     rows = _add_up(store, [_Range(_PART_MS[length_ms], start, last + 1)], everything, _LOCKS_MAX)
+    rows.sort(key=lambda row: (row.db, row.key))  # Inserting in order fills the pages.
     for row in rows:
         row.started_at, row.ended_at = start, last
     with store.transaction():

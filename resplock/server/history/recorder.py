@@ -27,6 +27,8 @@ from resplock.state.records import Mode
 from resplock.types import lock_name
 
 _FLUSH_INTERVAL_MS: Final = 1_000
+_PENDING_MS: Final = 60_000
+"""The journal records an abandoned polling wait up to this long after its end."""
 _CLOSED_MAX: Final = 10_000
 """The number of closed connections that are remembered."""
 _LONG_WAITS_LOGGED_MAX: Final = 10
@@ -54,11 +56,10 @@ class Recorder:
         self._lost: Counter[str] = Counter(sampled=0, limit=0)
         self._logged_locks: set[bytes] = set()
         self._next_flush_ms = self._next_minute_ms = 0
-        self._flushed = Batch(Progress(), Progress())
-        """The last batch, without its records."""
-        stored = worker.start()
-        self._flushed.until = max(self._progress(), stored, key=lambda each: each.index)
-        self.journal = Journal(node.table, stored.index, stored.clock_ms)
+        self._stored = worker.start()
+        """How far an earlier run has recorded the log."""
+        self._flushed = max(self._progress(), self._stored)
+        self.journal = Journal(node.table, self._stored.index, self._stored.clock_ms)
 
     @property
     def lost_records(self) -> dict[str, int]:
@@ -84,8 +85,8 @@ class Recorder:
     def on_resync(self) -> None:
         """Discard all records, because the state that the node has just replaced may have been wrong."""
         self._worker.discard_records()
+        self._stored, self._flushed = Progress(), self._progress()
         self._restart_journal()
-        self._flushed = Batch(Progress(), self._progress())
 
     def on_connection_closed(self, connection: ClientConnection) -> None:
         """Remember a closed connection, whose holds may expire later."""
@@ -103,10 +104,9 @@ class Recorder:
 
     def flush(self) -> None:
         """Hand the journal's records to the worker."""
-        last = self._flushed
-        until = max(self._progress(), last.until, key=lambda each: each.index)
-        batch = Batch(last.until, until)
-        batch.has_diverged = bool(self._node.recovery.health.divergence_reason)
+        batch = Batch(self._flushed, max(self._progress(), self._flushed))
+        self._flushed, health = batch.until, self._node.recovery.health
+        batch.has_diverged = bool(health.divergence_reason or health.taint_reason)
         try:
             self._collect(batch)
         except Exception as error:  # noqa: BLE001 (logged below)
@@ -116,15 +116,11 @@ class Recorder:
                 "failed to record the lock history: internal error (this is a bug, please report it)",
                 exc_info=failure,
             )
-            batch.gaps.append(Gap("dropped", EVERYTHING, batch.since.at, max(until.at, unix_ms())))
+            batch.gaps.append(
+                Gap("dropped", EVERYTHING, batch.since.at - _PENDING_MS, batch.until.at)
+            )
             self._restart_journal()
-        self._flushed = Batch(last.since, until)
-        self._flushed.has_diverged, self._flushed.has_pollers = (
-            batch.has_diverged,
-            batch.has_pollers,
-        )
-        if batch.records or batch.gaps or self._flushed != last:
-            self._worker.write(batch)
+        self._worker.write(batch)
 
     def _collect(self, batch: Batch) -> None:
         journal, table = self.journal, self._node.table
@@ -142,7 +138,7 @@ class Recorder:
 
     def _restart_journal(self) -> None:
         before = self.journal
-        self.journal = Journal(self._node.table)
+        self.journal = Journal(self._node.table, self._stored.index, self._stored.clock_ms)
         self.journal.is_leader, self.journal.open_entry = before.is_leader, before.open_entry
         self.journal.hold_times, self.journal.waits.times = before.hold_times, before.waits.times
         self.journal.waits.serial = before.waits.serial
@@ -163,11 +159,13 @@ class Recorder:
             # Ports are reused, so the connection must have existed at the grant or the last renewal.
             used_at, slack_ms = record.hold.modified_at, 2 * limits.UNIX_OFFSET_DRIFT_MS
             opened_at, closed_at = self._closed.get(address, (0, 0))
-            if opened_at - slack_ms <= used_at <= closed_at + slack_ms:
-                is_closed = closed_at <= record.ended_at or record.end == "disconnected"
-                record.connection = "closed" if is_closed else "open"
-                record.closed_at = closed_at if is_closed else 0
-            elif address in connections and _opened_at(connections[address]) - slack_ms <= used_at:
+            may_be_closed = opened_at - slack_ms <= used_at <= closed_at + slack_ms
+            current = connections.get(address)
+            may_be_open = current is not None and _opened_at(current) - slack_ms <= used_at
+            if may_be_closed and (closed_at <= record.ended_at or record.end == "disconnected"):
+                if not may_be_open:
+                    record.connection, record.closed_at = "closed", closed_at
+            elif may_be_closed or may_be_open:
                 record.connection = "open"
 
     def _log_long_waits(self) -> None:
@@ -201,7 +199,7 @@ class Recorder:
         progress, open_holds = self._progress(), self._open_holds(query)
         try:
             async with asyncio.timeout(limits.HISTORY_ANSWER_MS / 1000):
-                answer = await asyncio.wrap_future(self._worker.ask(query))
+                answer = await asyncio.wrap_future(self._worker.ask(query, progress))
         except TimeoutError:
             return Answer("unavailable")
         answer.progress, answer.open_holds = progress, open_holds

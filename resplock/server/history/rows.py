@@ -125,7 +125,7 @@ class GapRow(msgspec.Struct, array_like=True, gc=False):
     threshold_ms: int = 0
 
 
-class Progress(msgspec.Struct, frozen=True, array_like=True):
+class Progress(msgspec.Struct, frozen=True, order=True, array_like=True):
     """A position in the log: its index, replicated clock and Unix time."""
 
     index: int = 0

@@ -20,7 +20,7 @@ from resplock.types import lock_name
 _INDEX_ROWS_MAX: Final = 20_000
 """With more candidates than this, a scan soon fills a page, and an index would only add a sort."""
 _CHUNK_ROWS_MIN, _CHUNK_ROWS_MAX = 128, 65_536
-_CHUNK_S: Final = 0.02
+_CHUNK_S: Final = 0.03
 """Chunks grow while they take less than this."""
 _GAPS_MAX: Final = 64
 """If there are more gaps than this, they are merged into about a quarter as many periods."""
@@ -34,19 +34,19 @@ def find_page(store: Store, table: Table, query: Query, deadline: float) -> tupl
     scan = _Scan(store, table, query)
     rows: list[Any] = []
     floor, size = query.before, _CHUNK_ROWS_MIN
-    while (highest := scan.highest_below(floor)) is not None:
-        started = monotonic()
-        try:
+    try:
+        while (highest := scan.highest_below(floor)) is not None:
+            started = monotonic()
+            if len(rows) >= query.count or (started >= deadline and floor < query.before):
+                return rows, floor
             found, floor = scan.read(highest, size, query.count - len(rows))
-        except sqlite3.OperationalError as error:
-            if not was_interrupted(error) or floor == query.before:
-                raise
-            return rows, floor
-        rows += found
-        if len(rows) >= query.count or monotonic() >= deadline:
-            return rows, 0 if scan.highest_below(floor) is None else floor
-        if size < 16 * _CHUNK_ROWS_MIN or monotonic() - started < _CHUNK_S:
-            size = min(4 * size, _CHUNK_ROWS_MAX)
+            rows += found
+            if size < 16 * _CHUNK_ROWS_MIN or monotonic() - started < _CHUNK_S:
+                size = min(4 * size, _CHUNK_ROWS_MAX)
+    except sqlite3.OperationalError as error:
+        if not was_interrupted(error) or floor == query.before:
+            raise
+        return rows, floor
     return rows, 0
 
 
@@ -68,12 +68,12 @@ class _Scan:
         self._source = f"{table.name} WHERE true"
         """The candidate rows, as the start of a statement's FROM and WHERE clauses."""
         self._is_short = False
-        if query.key is not None:
-            key = conditions.bind(to_text(query.key))
-            self._source = f'{table.name} INDEXED BY {table.name}_by_key WHERE "key" = {key}'
-        elif candidates := self._indexed_candidates(conditions):
+        if candidates := self._indexed_candidates(conditions):
             self._source = f"{table.name} WHERE {table.position} IN ({candidates})"
             self._is_short = True
+        elif query.key is not None:
+            key = conditions.bind(to_text(query.key))
+            self._source = f'{table.name} INDEXED BY {table.name}_by_key WHERE "key" = {key}'
 
     def _indexed_candidates(self, conditions: Filter) -> str:
         """Return a statement that selects the positions of few candidates from an index, if there is one."""

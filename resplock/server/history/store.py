@@ -101,12 +101,34 @@ MINUTES: Final = Table("contention_minutes", ContentionRow, 5, RANKING, _TOTALS)
 HOURS: Final = Table("contention_hours", ContentionRow, 5, RANKING, _TOTALS)
 DAYS: Final = Table("contention_days", ContentionRow, 5, RANKING, _TOTALS)
 GAPS: Final = Table("gaps", GapRow, 4, EVERYTHING, _WIDEN)
-_TABLES: Final = (RELEASED_HOLDS, ENDED_WAITS, MINUTES, HOURS, DAYS, GAPS, LOST_HOLDS)
-"""All tables of records, in the order in which they give up space."""
+_WEIGHTS: Final = {
+    LOST_HOLDS: 1,
+    RELEASED_HOLDS: 10,
+    ENDED_WAITS: 30,
+    GAPS: 30,
+    MINUTES: 60,
+    HOURS: 60,
+    DAYS: 60,
+}
+"""How readily each table gives up space. A full file keeps up to ten lost holds for each released one."""
+
+
+class State(NamedTuple):
+    """How far the log is recorded, and what the next run must know if this one ends here."""
+
+    progress: Progress
+    has_diverged: bool
+    has_pollers: bool
 
 
 class ForeignFile(sqlite3.DatabaseError):
     """The file is intact, but its records are not this node's, or cannot be trusted."""
+
+
+class CorruptRow(sqlite3.DatabaseError):
+    """Corruption within a row, which SQLite does not detect."""
+
+    sqlite_errorcode = sqlite3.SQLITE_CORRUPT
 
 
 class Store:
@@ -123,13 +145,13 @@ class Store:
         os.close(os.open(directory / FILE_NAME, os.O_CREAT | os.O_RDWR, 0o600))
         self.connection = sqlite3.connect(directory / FILE_NAME, timeout=0, isolation_level=None)
         try:
-            self.progress = self._prepare(origin)
-            """How far the log is recorded."""
+            self.state = self._prepare(origin)
+            """The last committed `write_state`."""
         except BaseException:
             self.connection.close()
             raise
 
-    def _prepare(self, origin: str) -> Progress:
+    def _prepare(self, origin: str) -> State:
         # Exclusive locking avoids a memory-mapped file, where a disk error would be a fatal SIGBUS. It also
         # keeps out other readers, which could make the WAL grow without bound.
         self.connection.executescript(f"""
@@ -153,7 +175,8 @@ class Store:
             raise ForeignFile("it belongs to another data directory")
         if self.value("SELECT has_diverged FROM progress"):
             raise ForeignFile("it was recorded from a state that had diverged")
-        return self.select(Progress, 'SELECT "index", clock_ms, at FROM progress')[0]
+        [progress] = self.select(Progress, "SELECT * FROM progress")
+        return State(progress, False, bool(self.value("SELECT has_pollers FROM progress")))
 
     def close(self) -> None:
         with suppress(sqlite3.Error):
@@ -180,10 +203,12 @@ class Store:
             "json(holders)" if name == "holders" else f'"{name}"'
             for name in row_type.__struct_fields__  # type: ignore[attr-defined]
         )
-        text = self.value(
-            f"SELECT json_group_array(json_array({columns})) FROM ({sql})", parameters
-        )
-        return msgspec.json.decode(text, type=list[row_type])  # type: ignore[valid-type]
+        array = f"CAST(json_group_array(json_array({columns})) AS BLOB)"
+        encoded = self.value(f"SELECT {array} FROM ({sql})", parameters)
+        try:
+            return msgspec.json.decode(encoded, type=list[row_type])  # type: ignore[valid-type]
+        except (msgspec.DecodeError, UnicodeDecodeError) as error:
+            raise CorruptRow(f"a record is corrupt: {error}") from error
 
     # --- writes ----------------------------------------------------------------------------------
 
@@ -222,8 +247,9 @@ class Store:
         """Add gaps."""
         self.insert(GAPS, [gap_row(gap) for gap in gaps])
 
-    def set_progress(self, progress: Progress, has_diverged: bool, has_pollers: bool) -> None:
-        """Store how far the log is recorded, and what the next run must know if this one ends here."""
+    def write_state(self, state: State) -> None:
+        """Replace the stored state. Call this in a transaction."""
+        progress, has_diverged, has_pollers = state
         self.connection.execute(
             'UPDATE progress SET "index" = ?, clock_ms = ?, at = ?, has_diverged = ?, has_pollers = ?',
             (progress.index, progress.clock_ms, progress.at, has_diverged, has_pollers),
@@ -233,7 +259,7 @@ class Store:
 
     def expire(self, before_ms: int) -> bool:
         """Delete some records that ended before a time, and return whether there may be more."""
-        return max(self._delete(table, before_ms - 1) for table in _TABLES) == _PRUNE_ROWS
+        return max(self._delete(table, before_ms - 1) for table in _WEIGHTS) == _PRUNE_ROWS
 
     def make_room(self, new_rows: int) -> None:
         """Enforce the size limit, and delete the oldest records until there is room for `new_rows` more."""
@@ -241,23 +267,8 @@ class Store:
         available = shutil.disk_usage(self._directory).free + size
         limit = max(min(self._max_bytes, available // 10), _FILE_BYTES_MIN)
         target = max(limit * 9 // 10 - 2 * new_rows * _ROW_BYTES, limit // 2)
-        # A table gives up space only while it has more than its share, so that none is emptied for another.
-        share = limit // _ROW_BYTES // 20
-        while share and self._used_bytes() > target:
-            table = next((each for each in _TABLES if self._has_more_rows(each, share)), None)
-            if table is None:
-                share //= 2
-                continue
-            # The median, so that a few long holds survive the short ones that were granted around them.
-            count = min(share, _PRUNE_ROWS)
-            through_ms = self.value(
-                f"""SELECT ended_at FROM (
-                    SELECT ended_at FROM {table.name} WHERE {table.position} >= 0
-                    ORDER BY {table.position} LIMIT {count})
-                ORDER BY 1 LIMIT 1 OFFSET {count // 2}"""
-            )
-            if not self._delete(table, through_ms):
-                break
+        if self._used_bytes() > target:
+            self._shrink(target - limit // 100)
         if size > limit:
             self.connection.executescript(
                 f"PRAGMA incremental_vacuum({(size - limit) // _PAGE_BYTES + 1})"
@@ -268,9 +279,23 @@ class Store:
         pages: int = self.value("PRAGMA page_count") - self.value("PRAGMA freelist_count")
         return pages * _PAGE_BYTES
 
-    def _has_more_rows(self, table: Table, count: int) -> bool:
-        sql = f"SELECT 1 FROM {table.name} WHERE {table.position} >= 0 LIMIT 1 OFFSET {count}"
-        return self.value(sql) is not None
+    def _shrink(self, target_bytes: int) -> None:
+        """Delete the oldest rows of the tables that have the most, by weight."""
+        counts = {table: self.value(f"SELECT count(*) FROM {table.name}") for table in _WEIGHTS}
+        while self._used_bytes() > target_bytes:
+            table = max(counts, key=lambda each: counts[each] * _WEIGHTS[each])
+            # The median end, so that a few long holds survive the short ones that were granted around them.
+            oldest = min(counts[table] // 10 + 1, 2 * _PRUNE_ROWS)
+            through_ms = self.value(
+                f"""SELECT ended_at FROM (
+                    SELECT ended_at FROM {table.name} WHERE {table.position} >= 0
+                    ORDER BY {table.position} LIMIT {oldest})
+                ORDER BY 1 LIMIT 1 OFFSET {oldest // 2}"""
+            )
+            deleted = 0 if through_ms is None else self._delete(table, through_ms)
+            counts[table] = counts[table] - deleted if deleted else 0
+            if not any(counts.values()):
+                return
 
     def _delete(self, table: Table, through_ms: int) -> int:
         """Delete up to `_PRUNE_ROWS` rows that ended by a time, and return their number."""
@@ -300,7 +325,7 @@ class Store:
 
 
 def _schema() -> Iterator[str]:
-    for table in _TABLES:
+    for table in _WEIGHTS:
         columns = ", ".join(table.columns)
         yield f"CREATE TABLE {table.name} ({columns}, PRIMARY KEY ({table.primary_key})) WITHOUT ROWID"
         for column in ("key", "owner") if table.started else ():

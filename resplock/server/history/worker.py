@@ -44,9 +44,11 @@ from resplock.server.history.store import (
     MINUTES,
     RELEASED_HOLDS,
     ForeignFile,
+    State,
     Store,
     delete_files,
 )
+from resplock.state.journal.journal import record_bytes
 from resplock.state.journal.records import (
     EVERYTHING,
     MINUTE_MS,
@@ -67,8 +69,8 @@ _CORRUPT: Final = (sqlite3.SQLITE_CORRUPT, sqlite3.SQLITE_NOTADB)
 _MAINTENANCE_INTERVAL_S: Final = 60
 _ROWS_PER_STATEMENT: Final = 500
 """Bounds how long encoding rows holds the GIL."""
-_JOB_COST: Final = 100
-"""What a batch costs in the queue, in records, even if it is empty."""
+_OTHER_RECORD_BYTES: Final = 1024
+"""The estimated memory of a wait, a contention, a gap or an empty batch."""
 
 
 class Batch(msgspec.Struct):
@@ -115,7 +117,7 @@ class Worker:
         self._jobs: SimpleQueue[Callable[[], None] | None] = SimpleQueue()
         self._lock = threading.Lock()
         """Guards the next three fields. It is never held during I/O."""
-        self._queued_records = 0
+        self._queued_bytes = 0
         self._queued_queries = 0
         self._missed: Gap | None = None
         """Covers the dropped batches, until a write stores it."""
@@ -144,10 +146,13 @@ class Worker:
 
     def write(self, batch: Batch) -> None:
         """Queue a batch, or drop it if the queue is full."""
-        cost = batch.records + len(batch.gaps) + _JOB_COST
+        cost = sum(map(record_bytes, batch.holds))
+        cost += _OTHER_RECORD_BYTES * (
+            len(batch.waits) + len(batch.contentions) + len(batch.gaps) + 1
+        )
         with self._lock:
-            fits = self._queued_records + cost <= limits.HISTORY_QUEUED_RECORDS_MAX
-            self._queued_records += cost if fits else 0
+            fits = self._queued_bytes < limits.HISTORY_QUEUED_BYTES_MAX
+            self._queued_bytes += cost if fits else 0
         if fits:
             self._jobs.put(partial(self._write, batch, cost))
         else:
@@ -158,14 +163,14 @@ class Worker:
         """Delete all records that were submitted so far, because they may be false."""
         self._jobs.put(partial(self._replace_file, "resync"))
 
-    def ask(self, query: Query) -> Future[Answer]:
-        """Queue a query. Cancel the future to skip it."""
+    def ask(self, query: Query, applied: Progress) -> Future[Answer]:
+        """Queue a query, after the batches up to `applied`. Cancel the future to skip it."""
         future: Future[Answer] = Future()
         with self._lock:
             fits = self._queued_queries < 4 * limits.HISTORY_QUERIES_MAX
             self._queued_queries += fits
         if fits:
-            self._jobs.put(partial(self._answer, query, future))
+            self._jobs.put(partial(self._answer, query, applied, future))
         else:
             future.set_result(Answer("unavailable"))
         return future
@@ -237,8 +242,8 @@ class Worker:
         progress = Progress()
         with self._surviving("open"):
             store = self._open()
-            progress = store.progress
-            if store.value("SELECT has_pollers FROM progress"):
+            progress = store.state.progress
+            if store.state.has_pollers:
                 store.declare(Gap("pollers", WAITS | RANKING, progress.at, unix_ms()))
         if opened.set_running_or_notify_cancel():
             opened.set_result(progress)
@@ -266,17 +271,16 @@ class Worker:
         if not is_written:
             self._drop(batch, missed)
         with self._lock:
-            self._queued_records -= cost
+            self._queued_bytes -= cost
 
     def _store_batch(self, store: Store, batch: Batch, gaps: list[Gap]) -> None:
-        stored = store.progress
-        if batch.since.index > stored.index:
-            reason = "dropped" if stored.index else self._empty_reason
-            gaps = [*gaps, Gap(reason, EVERYTHING, stored.at, batch.since.at)]
+        gaps = [*gaps, *self._gap_before(store, batch.since), *batch.gaps]
+        state = State(max(batch.until, store.state.progress), batch.has_diverged, batch.has_pollers)
+        if not batch.records and not gaps and state == store.state:
+            return
         # If the file opened too late to tell the journal what it has, the journal counts that waiting again.
         counted_until = self._replayed_until.at // MINUTE_MS
         contentions = [each for each in batch.contentions if each.minute >= counted_until]
-        progress = max(batch.until, stored, key=lambda each: each.index)
         store.make_room(batch.records)
         with store.transaction():
             for start in range(0, len(batch.holds), _ROWS_PER_STATEMENT):
@@ -287,9 +291,17 @@ class Worker:
                 store.insert(LOST_HOLDS, [each for each in holds if each.end != "released"])
             store.insert(ENDED_WAITS, [wait_row(each) for each in batch.waits])
             store.insert(MINUTES, [contention_row(each, self._first_part) for each in contentions])
-            store.declare(*gaps, *batch.gaps)
-            store.set_progress(progress, batch.has_diverged, batch.has_pollers)
-        store.progress = progress
+            store.declare(*gaps)
+            store.write_state(state)
+        store.state = state
+
+    def _gap_before(self, store: Store, position: Progress) -> list[Gap]:
+        """Return the gap between the file's last entry and a position in the log, if there is one."""
+        stored = store.state.progress
+        if position <= stored:
+            return []
+        reason = "dropped" if stored.index else self._empty_reason
+        return [Gap(reason, EVERYTHING, min(stored.at, position.at), max(stored.at, position.at))]
 
     def _drop(self, batch: Batch, earlier: Gap | None = None) -> None:
         gap = batch.as_gap()
@@ -304,14 +316,16 @@ class Worker:
 
     # --- queries ---------------------------------------------------------------------------------
 
-    def _answer(self, query: Query, future: Future[Answer]) -> None:
+    def _answer(self, query: Query, applied: Progress, future: Future[Answer]) -> None:
         if future.set_running_or_notify_cancel():
             answer = Answer("unavailable")
             with self._surviving("search"):
-                answer = answer_query(self._open(), query)
-                missed = self._missed
-                if missed is not None and missed.to_ms >= query.from_ms:
-                    answer.gaps.append(gap_row(missed))
+                store = self._open()
+                answer = answer_query(store, query)
+                unwritten = [self._missed, *self._gap_before(store, applied)]
+                answer.gaps += [
+                    gap_row(gap) for gap in unwritten if gap and gap.to_ms >= query.from_ms
+                ]
             future.set_result(answer)
         with self._lock:
             self._queued_queries -= 1
@@ -354,11 +368,18 @@ def _rank(store: Store, query: Query) -> Answer:
 @contextmanager
 def _time_limit(store: Store) -> Iterator[None]:
     """Interrupt a statement that is still running at the limit. Unlike a progress handler, needs no GIL."""
-    timer = threading.Timer(limits.HISTORY_STATEMENT_MS / 1000, store.connection.interrupt)
-    timer.daemon = True
-    timer.start()
+    is_done = threading.Event()
+
+    def watch() -> None:
+        # In steps, so that a pause of the whole process does not use up the time.
+        if not any(is_done.wait(limits.HISTORY_STATEMENT_MS / 10_000) for _ in range(10)):
+            while not is_done.wait(0.001):  # An interrupt between two statements has no effect.
+                store.connection.interrupt()
+
+    watcher = threading.Thread(target=watch, name="history-time-limit", daemon=True)
+    watcher.start()
     try:
         yield
     finally:
-        timer.cancel()
-        timer.join()
+        is_done.set()
+        watcher.join()

@@ -6,9 +6,12 @@ when it ends. Every node applies the same ends with the same timestamps, so each
 Invariants:
 
 - the journal never modifies the state machine;
+- no hook raises: an exception would make this node's `apply` differ from the others', so it goes to `error`;
 - changes that are rolled back leave no record: while an undo log is open, records wait in `deferred`;
 - the records of an entry are handed out only once it is fully applied, because it may yet fail.
 """
+
+# ruff: noqa: BLE001 (see the invariants)
 
 from __future__ import annotations
 
@@ -40,7 +43,7 @@ ELEMENTS_MAX: Final = 64
 """The number of elements that get a record when a whole collection ends."""
 _OWNER_BYTES_MAX: Final = 4096
 """A longer string value is data, not a lock. Records would keep it in memory."""
-_LOST_LOCKS_MAX: Final = 10_000
+_LOST_BYTES_MAX: Final = 8 << 20
 _LOST_PER_LOCK: Final = 16
 _NO_ARGUMENTS: Final[tuple[bytes, ...]] = ()
 _PROBES: Final = (b"EXISTS", b"HGET")
@@ -75,8 +78,11 @@ class Journal:
         self._sampler = DurationSampler(RELEASED)
         self._limiter = PatternLimiter()
         self._overflow = Drops("dropped", RELEASED | LOST)
+        self._omitted_elements = Drops("limit", RELEASED | LOST)
+        self._lost_bytes = 0
+        """The estimated size of `lost`."""
         store.journal = self
-        self.waits.track_queues(store)
+        self._track_queues()
 
     def move_to(self, store: Store) -> None:
         """Follow the node to a state machine that it has received or rebuilt."""
@@ -85,11 +91,18 @@ class Journal:
             self._ended = [each for each in self._ended if each.index < self.open_entry]
             self.waits.ended = [each for each in self.waits.ended if each.index < self.open_entry]
         if not self.open_entry or store.clock_ms > before.clock_ms:
-            self.gaps.declare(Gap("snapshot", EVERYTHING, before.now.unix_ms, store.now.unix_ms))
+            times = (before.now.unix_ms, store.now.unix_ms)
+            self.gaps.declare(Gap("snapshot", EVERYTHING, min(times), max(times)))
         self.open_entry, self.deferred, self.script_arguments = 0, [], _NO_ARGUMENTS
-        self.lost, self._late = {}, {}
+        self.lost, self._late, self._lost_bytes = {}, {}, 0
         self._store, before.journal, store.journal = store, None, self
-        self.waits.track_queues(store)
+        self._track_queues()
+
+    def _track_queues(self) -> None:
+        try:
+            self.waits.track_queues(self._store)
+        except Exception as error:
+            self.error = error
 
     def take(self) -> tuple[list[EndedHold], list[EndedWait]]:
         """Return and clear the new and changed records of the fully applied entries."""
@@ -102,43 +115,64 @@ class Journal:
             waits = [each for each in waits if each.index < first]
         self.gaps.collect(self._sampler.drops)
         self.gaps.collect(self._overflow)
+        self.gaps.collect(self._omitted_elements)
         self._limiter.collect(self.gaps, self._store.clock_ms)
         return holds, waits
 
     def commit_deferred(self) -> None:
         """Record the changes of a script or transaction, which can no longer be rolled back."""
-        deferred, self.deferred = self.deferred, []
-        for record in deferred:
-            record()
+        try:
+            deferred, self.deferred = self.deferred, []
+            for record in deferred:
+                record()
+        except Exception as error:
+            self.error = error
 
     # --- holds -----------------------------------------------------------------------------------
 
+    def owner_named(self, store: Store, owner: bytes) -> None:
+        """Note that a LOCK command names an owner, which is therefore not a secret."""
+        try:
+            self.owners.add(store, owner)
+        except Exception as error:
+            self.error = error
+
     def hold_granted(self, name: LockName, owner: bytes) -> None:
         """Note a grant, which may end a poller's wait."""
-        if self.lost:
-            self._supersede(name, owner)
-        if self.waits.pollers and name in self.waits.pollers:
-            store = self._store
-            if store.undo is None:
-                self.waits.grant(store, name, owner, store.sender)
-            else:
-                self.deferred.append(partial(self.waits.grant, store, name, owner, store.sender))
+        try:
+            if self.lost:
+                self._supersede(name, owner)
+            if self.waits.pollers and name in self.waits.pollers:
+                store = self._store
+                if store.undo is None:
+                    self.waits.grant(store, name, owner, store.sender)
+                else:
+                    self.deferred.append(
+                        partial(self.waits.grant, store, name, owner, store.sender)
+                    )
+        except Exception as error:
+            self.error = error
 
     def holds_ending(
         self, name: LockName, lock: Lock, holds: Sequence[Hold], end: str, reason: bytes
     ) -> None:
         """Record the ends of some of a lock's holds, or of a collection, before they are removed."""
-        if lock.mode < Mode.HASH:
-            for hold in holds:
-                # A hold that ends before its TTL was granted to a waiter that never claimed it.
-                is_unclaimed = end == "expired" and hold.ends_ms != hold.deadline_ms
-                self.hold_ended(name, hold, lock.mode, "unclaimed" if is_unclaimed else end, reason)
-            return
-        for hold in self.open_holds(name, lock):
-            self.hold_ended(name, hold, lock.mode, end, reason)
-        collection = self._store.collections.get(name)
-        if collection is not None and len(collection.elements) > ELEMENTS_MAX:
-            self._overflow.add(lock.holds[0].acquired_at, self._store.now.unix_ms)
+        try:
+            if lock.mode < Mode.HASH:
+                for hold in holds:
+                    # A hold that ends before its TTL was granted to a waiter that never claimed it.
+                    is_unclaimed = end == "expired" and hold.ends_ms != hold.deadline_ms
+                    self.hold_ended(
+                        name, hold, lock.mode, "unclaimed" if is_unclaimed else end, reason
+                    )
+                return
+            for hold in self.open_holds(name, lock):
+                self.hold_ended(name, hold, lock.mode, end, reason)
+            collection = self._store.collections.get(name)
+            if collection is not None and len(collection.elements) > ELEMENTS_MAX:
+                self._omitted_elements.add(lock.holds[0].acquired_at, self._store.now.unix_ms)
+        except Exception as error:
+            self.error = error
 
     def open_holds(self, name: LockName, lock: Lock) -> Sequence[Hold]:
         """Return a lock's holds, or a collection's oldest elements as holds."""
@@ -155,8 +189,11 @@ class Journal:
         self, name: LockName, owner: bytes, element: Element, mode: Mode, end: str
     ) -> None:
         """Record the removal of a hash field or a member."""
-        if owner != b"mode":
-            self.hold_ended(name, self._as_hold(owner, element, 0), mode, end, b"")
+        try:
+            if owner != b"mode":
+                self.hold_ended(name, self._as_hold(owner, element, 0), mode, end, b"")
+        except Exception as error:
+            self.error = error
 
     def _as_hold(self, owner: bytes, element: Element, renewed_at: int) -> Hold:
         at = element.acquired_at
@@ -178,20 +215,23 @@ class Journal:
         Redis libraries release a lock by deleting it. A deletion is therefore a release if its script has the
         owner as an argument, or if it comes from the holder's own connection.
         """
-        store = self._store
-        if end != "released":
-            owner = hold.owner
-            if len(owner) > _OWNER_BYTES_MAX or (len(owner) == 1 and _is_redisson_helper(name)):
-                return
-            if end == "deleted" and (
-                owner in self.script_arguments or (store.sender and store.sender == hold.sender)
-            ):
-                end = "released"
-        if store.undo is None:
-            self._record(name, hold, mode, end, reason, store.last_version)
-        else:
-            record = partial(self._record, name, hold, mode, end, reason, store.last_version)
-            self.deferred.append(record)
+        try:
+            store = self._store
+            if end != "released":
+                owner = hold.owner
+                if len(owner) > _OWNER_BYTES_MAX or (len(owner) == 1 and _is_redisson_helper(name)):
+                    return
+                if end == "deleted" and (
+                    owner in self.script_arguments or (store.sender and store.sender == hold.sender)
+                ):
+                    end = "released"
+            if store.undo is None:
+                self._record(name, hold, mode, end, reason, store.last_version)
+            else:
+                record = partial(self._record, name, hold, mode, end, reason, store.last_version)
+                self.deferred.append(record)
+        except Exception as error:
+            self.error = error
 
     def _record(
         self, name: LockName, hold: Hold, mode: Mode, end: str, reason: bytes, end_version: int
@@ -221,9 +261,22 @@ class Journal:
         if not is_stored:
             self._ended.append(record)
         if is_lost:
-            if len(self.lost) >= _LOST_LOCKS_MAX:
-                self.lost = dict(islice(self.lost.items(), _LOST_LOCKS_MAX // 4, None))
-            self.lost[name] = [record, *self.lost.pop(name, [])[: _LOST_PER_LOCK - 1]]
+            self._remember_lost(record)
+
+    def _remember_lost(self, record: EndedHold) -> None:
+        """Add to `lost`. If that is too large, forget the locks whose last loss is the oldest."""
+        records = self.lost.pop(record.name, [])
+        records.insert(0, record)
+        self.lost[record.name] = records
+        self._lost_bytes += record_bytes(record)
+        if len(records) > _LOST_PER_LOCK:
+            self._lost_bytes -= record_bytes(records.pop())
+        if self._lost_bytes > _LOST_BYTES_MAX:
+            for name in list(self.lost):
+                for each in self.lost.pop(name):
+                    self._lost_bytes -= record_bytes(each)
+                if self._lost_bytes < _LOST_BYTES_MAX * 3 // 4:
+                    break
 
     def _is_replaying(self) -> bool:
         return 0 < self.open_entry <= self._stored_index
@@ -246,65 +299,92 @@ class Journal:
 
     def clock_stepped(self, from_ms: int, to_ms: int) -> None:
         """Note a change of the Unix time. After a step back, some times occur twice."""
-        if to_ms < from_ms and not self._is_replaying():
-            self.gaps.declare(Gap("clock", EVERYTHING, to_ms, from_ms, to_ms))
+        try:
+            if to_ms < from_ms and not self._is_replaying():
+                self.gaps.declare(Gap("clock", EVERYTHING, to_ms, from_ms, to_ms))
+        except Exception as error:
+            self.error = error
 
     # --- waits -----------------------------------------------------------------------------------
 
+    def queue_changing(self, name: LockName) -> None:
+        """Charge a queue's waiting up to now, before its length or its lock's holders change."""
+        try:
+            self.waits.charge_queue(self._store, name)
+        except Exception as error:
+            self.error = error
+
     def wait_ended(self, waiter: QueueEntry, outcome: str) -> None:
         """Record the end of a queued wait."""
-        store = self._store
-        index = store.applying_index or self.open_entry
-        if self._is_replaying():
-            return
-        if store.undo is None:
-            self.waits.end_queued(store, waiter, outcome, index)
-        else:
-            self.deferred.append(partial(self.waits.end_queued, store, waiter, outcome, index))
+        try:
+            store = self._store
+            index = store.applying_index or self.open_entry
+            if self._is_replaying():
+                return
+            if store.undo is None:
+                self.waits.end_queued(store, waiter, outcome, index)
+            else:
+                self.deferred.append(partial(self.waits.end_queued, store, waiter, outcome, index))
+        except Exception as error:
+            self.error = error
 
     def rejected(self, store: Store, name: LockName, owner: bytes, lock: Lock | None) -> None:
         """Note an attempt that found the lock held. `store` may be a dry run, here and below."""
-        if self.lost:
-            self._supersede(name, owner)
-        if self.is_leader:
-            self.waits.reject(store, name, owner, FREE_LOCK if lock is None else lock)
+        try:
+            if self.lost:
+                self._supersede(name, owner)
+            if self.is_leader:
+                self.waits.reject(store, name, owner, FREE_LOCK if lock is None else lock)
+        except Exception as error:
+            self.error = error
 
     # --- late attempts ---------------------------------------------------------------------------
 
     def late(self, name: LockName, owner: bytes, version: int, action: str, unix_ms: int) -> None:
         """Note a failed command, if it refers to a lost hold: by fencing token if given, else by owner."""
-        records = self.lost.get(name)
-        if records is None:
-            return
-        for record in records:
-            hold = record.hold
-            if version:
-                if hold.version != version or (owner and hold.owner != owner):
+        try:
+            records = self.lost.get(name)
+            if records is None:
+                return
+            for record in records:
+                hold = record.hold
+                if version:
+                    if hold.version != version or (owner and hold.owner != owner):
+                        continue
+                elif hold.owner != owner or record.is_superseded:
                     continue
-            elif hold.owner != owner or record.is_superseded:
-                continue
-            if unix_ms != record.late_last_at:  # A dry run and the log can report the same attempt.
-                record.late_count += 1
-            record.late_first_at = record.late_first_at or unix_ms
-            record.late_last_at, record.late_action = unix_ms, action
-            self._late[name, hold.version] = record
-            return
+                if (
+                    unix_ms != record.late_last_at
+                ):  # A dry run and the log can report the same attempt.
+                    record.late_count += 1
+                record.late_first_at = record.late_first_at or unix_ms
+                record.late_last_at, record.late_action = unix_ms, action
+                self._late[name, hold.version] = record
+                return
+        except Exception as error:
+            self.error = error
 
     def command_applied(self, operation: ops.Operation, answer: ops.Answer) -> None:
         """Note a LOCK.RELEASE or LOCK.RENEW that failed."""
-        if not isinstance(answer, (ops.NotHeld, ops.NotOwner, ops.Stale)):
-            return
-        if isinstance(operation, (ops.Release, ops.Renew)):
-            action = "release" if isinstance(operation, ops.Release) else "renew"
-            unix_ms = self._store.now.unix_ms
-            self.late(operation.name, operation.owner, operation.version, action, unix_ms)
+        try:
+            if not isinstance(answer, (ops.NotHeld, ops.NotOwner, ops.Stale)):
+                return
+            if isinstance(operation, (ops.Release, ops.Renew)):
+                action = "release" if isinstance(operation, ops.Release) else "renew"
+                unix_ms = self._store.now.unix_ms
+                self.late(operation.name, operation.owner, operation.version, action, unix_ms)
+        except Exception as error:
+            self.error = error
 
     def late_script(self, store: Store, script: ops.Eval | ops.FCall, action: str) -> None:
         """Note a script that has the owner of a lost hold as an argument."""
-        for name in script.names:
-            for record in self.lost.get(name, []):
-                if not record.is_superseded and record.hold.owner in script.arguments:
-                    self.late(name, b"", record.hold.version, action, store.now.unix_ms)
+        try:
+            for name in script.names:
+                for record in self.lost.get(name, []):
+                    if not record.is_superseded and record.hold.owner in script.arguments:
+                        self.late(name, b"", record.hold.version, action, store.now.unix_ms)
+        except Exception as error:
+            self.error = error
 
     def script_had_no_effect(
         self, store: Store, script: ops.Eval | ops.FCall, first: bytes, last: bytes
@@ -314,15 +394,17 @@ class Journal:
         An acquire script probes the key, and gives up if it exists. A release or renewal gives up after
         reading the owner.
         """
-        if last in _OWNER_CHECKS:
-            self.late_script(store, script, "script")
-        elif first in _PROBES and last in _REJECTIONS and script.names:
-            lock = store.locks.get(script.names[0])
-            position = int(
-                lock is not None and lock.mode is Mode.HASH
-            )  # Redisson passes the TTL first.
-            if lock is not None and position < len(script.arguments):
-                self.rejected(store, script.names[0], script.arguments[position], lock)
+        try:
+            if last in _OWNER_CHECKS:
+                self.late_script(store, script, "script")
+            elif first in _PROBES and last in _REJECTIONS and script.names:
+                lock = store.locks.get(script.names[0])
+                # Redisson passes the TTL first.
+                position = int(lock is not None and lock.mode is Mode.HASH)
+                if lock is not None and position < len(script.arguments):
+                    self.rejected(store, script.names[0], script.arguments[position], lock)
+        except Exception as error:
+            self.error = error
 
     def _supersede(self, name: LockName, owner: bytes) -> None:
         records = self.lost.get(name)
@@ -330,6 +412,12 @@ class Journal:
             for record in records:
                 if record.hold.owner == owner:
                     record.is_superseded = True
+
+
+def record_bytes(record: EndedHold) -> int:
+    """Estimate the memory that a record keeps alive."""
+    hold = record.hold
+    return 512 + len(record.name) + len(hold.owner) + 400 * len(hold.metadata)
 
 
 def _is_redisson_helper(name: bytes) -> bool:

@@ -37,18 +37,19 @@ def pattern_of(name: bytes) -> bytes:
 
 def pattern_hash(name: bytes) -> int:
     """Return a hash of `pattern_of(name)`, without building the pattern."""
+    # Each step multiplies by 257 with a shift, because mypyc allocates for a product above 31 bits.
     result = before_word = 0
     is_id = False
     for position in range(min(len(name), _PATTERN_BYTES_MAX)):
         byte = name[position]
         if 48 <= byte <= 57:
             is_id = True
-            result = (before_word * 257 + _STAR) & _HASH_MASK
+            result = ((before_word << 8) + before_word + _STAR + 1) & _HASH_MASK
         elif not 97 <= byte | 32 <= 122:
             is_id = False
-            result = before_word = (result * 257 + byte + 1) & _HASH_MASK
+            result = before_word = ((result << 8) + result + byte + 1) & _HASH_MASK
         elif not is_id:
-            result = (result * 257 + byte + 1) & _HASH_MASK
+            result = ((result << 8) + result + byte + 1) & _HASH_MASK
     return result
 
 
